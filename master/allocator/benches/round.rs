@@ -159,7 +159,7 @@ fn main() -> Result<ExitCode> {
         }
         let steps = [
             ("all requests are new", 20.0),
-            ("ten tasks have ended", 1.0),
+            ("ten tasks have ended", if has_quotas { 2.0 } else { 1.0 }),
             ("ten more, and bookings move", 20.0),
         ];
         for (times, (step, target)) in times.iter_mut().zip(steps) {

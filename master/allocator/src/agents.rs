@@ -203,6 +203,12 @@ pub(crate) struct Agents {
     /// Agents that have changed since the last [`take_changed`](Agents::take_changed). `None`:
     /// changes are not recorded.
     changed: Option<Vec<AgentIndex>>,
+    /// Free amounts of all agents by their numbers, and whether they are plain. Reading this list is much faster than reading the agents.
+    free: Vec<Option<(Amounts, AgentIndex, bool)>>,
+    /// Agents whose entries in `free` are outdated.
+    stale: Vec<AgentIndex>,
+    /// Number of entries in `free` that are not plain.
+    special: usize,
 }
 
 impl Agents {
@@ -234,7 +240,28 @@ impl Agents {
         self.changed.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
+    /// Updates what [`free`](Agents::free) returns.
+    pub(crate) fn refresh(&mut self) {
+        for index in self.stale.drain(..) {
+            self.free.resize(self.free.len().max(index.number() + 1), None);
+            let new = self.slab.get(index).map(|it| (it.amounts, index, it.is_plain));
+            let old = std::mem::replace(&mut self.free[index.number()], new);
+            self.special += usize::from(new.is_some_and(|it| !it.2));
+            self.special -= usize::from(old.is_some_and(|it| !it.2));
+        }
+    }
+
+    pub(crate) fn free(&self) -> impl Iterator<Item = (&Amounts, &AgentIndex)> {
+        self.free.iter().flatten().map(|(amounts, index, _)| (amounts, index))
+    }
+
+    /// Returns whether no agent has reservations, which quotas do not count as other resources.
+    pub(crate) fn are_plain(&self) -> bool {
+        self.special == 0
+    }
+
     fn note_change(&mut self, index: AgentIndex) {
+        self.stale.extend((self.stale.last() != Some(&index)).then_some(index));
         if let Some(changed) = self.changed.as_mut().filter(|c| c.last() != Some(&index)) {
             changed.push(index);
         }
@@ -283,8 +310,7 @@ impl Agents {
 
     /// Returns the candidates, in any order.
     pub(crate) fn candidates(&self) -> Vec<AgentIndex> {
-        let candidates = self.iter().filter(|(_, agent)| self.all_candidates || agent.candidate);
-        candidates.map(|(index, _)| index).collect()
+        self.slab.indices().filter(|it| self.all_candidates || self.get(*it).candidate).collect()
     }
 
     /// Takes the candidates, in the order in which they were marked.

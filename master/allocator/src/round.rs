@@ -76,10 +76,10 @@ impl Allocator {
         self.expire_skips(now_ms);
         self.advance(now_ms);
         self.line.wake_ms = None;
+        self.prepare_line();
         if self.paused {
             return Vec::new();
         }
-        self.prepare_line();
         if !self.quotas.is_empty() {
             for agent in self.quotas.loosened() {
                 self.agents.add_candidate(agent);
@@ -128,6 +128,7 @@ impl Allocator {
         if !self.quotas.is_empty() {
             self.quotas.refresh(&mut self.agents, &self.roles);
         }
+        self.agents.refresh();
         self.count_siblings();
         self.update_neighbors();
     }

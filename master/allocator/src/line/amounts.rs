@@ -47,7 +47,8 @@ impl Amounts {
     }
 
     pub(crate) fn contains(&self, other: &Self) -> bool {
-        self.0.iter().zip(&other.0).all(|(ours, theirs)| ours >= theirs)
+        let ([a, b, c, d, e], theirs) = (self.0, other.0);
+        a >= theirs[0] && b >= theirs[1] && c >= theirs[2] && d >= theirs[3] && e >= theirs[4]
     }
 
     /// Returns how many times the amounts contain a need.

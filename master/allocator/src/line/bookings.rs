@@ -29,9 +29,12 @@ const LATE_MS: u64 = 60_000;
 /// Time in milliseconds for which a new allocator expects the agents of requests that are older than itself.
 const RETURN_MS: u64 = 10_000;
 
+/// Part of the suitable agents from which on no further ones are booked, in percent: for a known time, and for an unknown one.
+const BOOKED_PERCENT: usize = 50;
+const UNKNOWN_PERCENT: usize = 25;
 /// Part of a gang that small tasks may pass it with, and part of the cluster below which tasks outside gangs count as rare.
 const PASSING: f64 = 1.0 / 8.0;
-/// Number of openings in a search for which the tasks in the way are counted exactly. For further ones, all tasks count.
+/// Number of agents in a search for which the tasks in the way are counted exactly. For further ones, all tasks count.
 const COUNTED: usize = 500;
 
 /// Room for tasks of a request. Times are in milliseconds.
@@ -350,7 +353,7 @@ impl Walk<'_> {
         let ask = claim.ask;
         let own = self.booking(claim.own);
         let (mut open, mut taken) = (Vec::new(), Vec::new());
-        let (mut suiting, mut booked, mut active) = (0, 0, 0);
+        let (mut suiting, mut booked, mut active, mut worst) = (0, 0, 0, None);
         for (index, agent) in self.all.agents.iter() {
             active += usize::from(agent.active);
             if !self.could_run(ask, index) {
@@ -365,7 +368,12 @@ impl Walk<'_> {
             suiting += 1;
             booked += usize::from(is_booked);
             let list = if is_booked || is_closed { &mut taken } else { &mut open };
-            self.add_openings(claim, (index, wanted), list);
+            let limits = (worst.filter(|_| !is_own), suiting <= COUNTED || is_own);
+            self.add_openings(claim, (index, wanted), limits, list);
+            if open.len() > 2 * wanted as usize && self.others(ask).is_empty() {
+                worst = Some(*open.select_nth_unstable(wanted as usize - 1).1);
+                open.truncate(wanted as usize);
+            }
         }
         let closed = Vain::Closed(suiting == active);
         let Some((seats, at_ms)) = self.earliest(claim, &mut open, wanted) else {
@@ -378,8 +386,8 @@ impl Walk<'_> {
         if !limit.allow(&claims[0]) || !unguaranteed.allow(&claims[1]) {
             return Ok((Vec::new(), self.quota_ms(claim, wanted).ok_or(Vain::Never)?.max(at_ms)));
         }
-        let part = if at_ms == UNKNOWN { 4 } else { 2 };
-        if own.is_none() && booked > 0 && booked * part >= suiting {
+        let percent = if at_ms == UNKNOWN { UNKNOWN_PERCENT } else { BOOKED_PERCENT };
+        if own.is_none() && booked > 0 && 100 * booked >= percent * suiting {
             return Err(closed);
         }
         Ok((booking.seats.to_vec(), at_ms))
@@ -390,11 +398,7 @@ impl Walk<'_> {
             && self.suits(ask, agent)
     }
 
-    fn earliest(&self, claim: &Claim<'_>, all: &mut Vec<Opening>, wanted: u32) -> Option<Room> {
-        if self.others(claim.ask).is_empty() && all.len() > wanted as usize {
-            all.select_nth_unstable(wanted as usize);
-            all.truncate(wanted as usize);
-        }
+    fn earliest(&self, claim: &Claim<'_>, all: &mut [Opening], wanted: u32) -> Option<Room> {
         all.sort_unstable();
         let seats: Vec<Seat> = all.iter().map(|(.., seat)| *seat).collect();
         let chosen = self.seat(claim, &seats, wanted)?;
@@ -404,19 +408,24 @@ impl Walk<'_> {
     }
 
     /// Adds the room that an agent has for at most `wanted` tasks: now, when tasks reach their time limits, and when all others have
-    /// ended that are expected to.
-    fn add_openings(&self, claim: &Claim<'_>, (index, wanted): Seat, openings: &mut Vec<Opening>) {
+    /// ended that are expected to. Room that is worse than `worst` may be left out.
+    fn add_openings(
+        &self,
+        claim: &Claim<'_>,
+        (index, wanted): Seat,
+        (worst, is_counted): (Option<Opening>, bool),
+        openings: &mut Vec<Opening>,
+    ) {
         let is_own = self.booking(claim.own).is_some_and(|it| it.on(index) > 0);
         let (ask, agent, now_ms) = (claim.ask, self.agent(index), self.all.now_ms);
         let (tasks, time_limit) = (self.tasks_on(index), self.request(ask).tasks.time_limit);
-        let stays = |task: &&Task| !task.is_stoppable || !self.may_stop(&claim.rank, task);
+        let has_rank = claim.rank.is_guaranteed || claim.rank.priority == Priority::High;
+        let may_stop = self.all.line.stoppable > 0 && (has_rank || is_own);
+        let stays = |task: &&Task| !may_stop || !self.may_stop(&claim.rank, task);
         let mut space = self.free(ask, index);
-        if self.all.line.stoppable > 0 {
-            tasks.iter().filter(|task| !stays(task)).for_each(|task| space.add(task));
-        }
+        tasks.iter().take_while(|_| may_stop).filter(|it| !stays(it)).for_each(|it| space.add(it));
         let (free, mut before) = (space.amounts, 0);
         let all_staying = || tasks.iter().filter(stays).collect();
-        let is_counted = openings.len() < COUNTED;
         let mut add = |at_ms: u64, space: &_| {
             let all = self.count(ask, space).min(wanted);
             let from_ms = if at_ms == UNKNOWN { now_ms } else { at_ms };
@@ -437,12 +446,17 @@ impl Walk<'_> {
         if add(now_ms, &space) {
             return;
         }
-        let timed = tasks.iter().take_while(|it| it.ends_ms != UNKNOWN).filter(stays);
+        let (worst_ms, most) = worst.map_or((UNKNOWN, u32::MAX), |it| (it.0, it.1));
+        let timed =
+            tasks.iter().take_while(|it| it.ends_ms <= worst_ms.min(UNKNOWN - 1)).filter(stays);
         for task in timed.filter(|it| !it.is_stopping || it.ends_ms > now_ms) {
             space.add(task);
             if add(task.ends_ms.max(now_ms), &space) {
                 return;
             }
+        }
+        if worst_ms != UNKNOWN || !is_counted && tasks.len() as u32 >= most {
+            return;
         }
         let mut space = self.whole(ask, index);
         let lasting = tasks.iter().filter(|it| self.lasts(ask, it));
@@ -576,7 +590,7 @@ impl Walk<'_> {
             changes.bookings.len() - 1
         });
         booking.agents().for_each(|agent| changes.booked.entry(agent).or_default().push(place));
-        changes.bookings[place] = Some(booking);
+        (changes.bookings[place], changes.can_start) = (Some(booking), false);
     }
 
     /// Removes a booking, whose tasks count as waiting again.

@@ -292,6 +292,8 @@ impl Walk<'_> {
             let middle = together + (most - together).div_ceil(2);
             if fits(&rooms, middle) { together = middle } else { most = middle - 1 }
         }
+        let is_too_large =
+            if gang { !fits(&capacities, all) } else { capacities.iter().all(|it| it.1 == 0) };
         Outlook {
             place: place.map(|place| place as u64 + 1),
             ahead: ahead.iter().take(NAMED).map(|it| self.name_of(it.0)).collect(),
@@ -301,10 +303,7 @@ impl Walk<'_> {
             booking: self.forecast(ask),
             agents,
             room_together: if gang && is_offered { all } else { together },
-            is_too_large: match gang {
-                true => !is_offered && !fits(&capacities, all),
-                false => capacities.iter().all(|(_, tasks)| *tasks == 0),
-            },
+            is_too_large: !is_offered && is_too_large,
             is_in_vain: memo.stops_ms > now_ms,
             ..Outlook::default()
         }

@@ -265,10 +265,10 @@ impl<'a> Walk<'a> {
     }
 
     pub(super) fn may_stop_with(&self, ledger: &Ledger, rank: &Rank<'_>, task: &Task) -> bool {
-        let has_rank = |top: &Role| match top == rank.top {
-            true => rank.priority == Priority::High,
-            false => rank.is_guaranteed && ledger.is_above_guarantee(top),
-        };
+        let is_urgent = |top: &Role| rank.priority == Priority::High && top == rank.top;
+        let is_owed =
+            |top: &Role| rank.is_guaranteed && top != rank.top && ledger.is_above_guarantee(top);
+        let has_rank = |top| is_urgent(top) || is_owed(top);
         task.is_stoppable && (task.detail.lender == Some(rank.serial) || has_rank(&task.detail.top))
     }
 }

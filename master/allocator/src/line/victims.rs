@@ -152,6 +152,23 @@ impl<'w> Search<'w, '_> {
         count(&raised, &self.walk.request(self.claim.ask).need)
     }
 
+    /// Like [`seat`](Search::seat). A gang or a large victim can leave room that spares those chosen before it, so the tasks are
+    /// seated again with that room.
+    fn seat_sparingly(&mut self, agents: &[AgentIndex], wanted: u32) -> (u32, Vec<Place>) {
+        let mut certain = Vec::new();
+        loop {
+            let (seated, victims) = self.seat(agents, wanted);
+            let leaves_room = |it: &Place| self.gang(*it).is_some() || self.room(it.0) > 0;
+            let (large, others): (Vec<_>, Vec<_>) = victims.into_iter().partition(leaves_room);
+            if large.is_empty() || others.is_empty() || seated < wanted {
+                return (seated, [certain, large, others].concat());
+            }
+            others.into_iter().for_each(|place| self.set(place, false));
+            self.seats.clear();
+            certain.extend(large);
+        }
+    }
+
     /// Seats up to `wanted` tasks on some agents, the cheapest first. Returns their number, and the victims.
     fn seat(&mut self, agents: &[AgentIndex], wanted: u32) -> (u32, Vec<Place>) {
         let walk = self.walk;
@@ -326,16 +343,7 @@ impl<'a> Walk<'a> {
             search.ledger.clone_from(&unchanged);
             (search.chosen, search.seats) = Default::default();
             let agents: Vec<AgentIndex> = group.iter().map(|place| agents[*place]).collect();
-            let (mut seated, mut victims) = search.seat(&agents, wanted);
-            let is_gang = |place: &&Place| search.gang(**place).is_some();
-            let (gangs, alone): (Vec<Place>, Vec<Place>) = victims.iter().partition(is_gang);
-            if !gangs.is_empty() && !alone.is_empty() {
-                // The room of these gangs may be enough without the tasks that were chosen before them.
-                alone.into_iter().for_each(|place| search.set(place, false));
-                search.seats.clear();
-                (seated, victims) = search.seat(&agents, wanted);
-                victims.extend(gangs);
-            }
+            let (seated, mut victims) = search.seat_sparingly(&agents, wanted);
             for place in own_role.iter().filter(|_| seated >= least) {
                 if search.within_limit(&limit) < seated && search.may_stop(*place) {
                     search.set(*place, true);

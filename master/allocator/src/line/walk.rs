@@ -73,14 +73,14 @@ pub(crate) struct Changes {
     views: BTreeMap<AgentIndex, (Amounts, Resources, Vec<Task>)>,
     /// Agents with free room, the fullest first: those that have changed since the last round, and all. `None`: not needed yet.
     open: [Option<Vec<(Amounts, AgentIndex)>>; 2],
-    /// True if one of these agents has resources that quotas may not count.
-    has_special: bool,
     /// Least amounts that any request needs.
     least: Amounts,
     /// Needs that fit on no agent of each list in `open`, by the constraints on agents that they have.
     misses: [HashMap<Arc<str>, Vec<Amounts>>; 2],
     /// All requests before this position cannot start.
     witness: usize,
+    /// True if the request at that position can start, and nothing was given away since that was found.
+    pub(super) can_start: bool,
     /// All requests before this position cannot stop tasks.
     claimant: usize,
 }
@@ -212,8 +212,10 @@ impl Changes {
             }
         }
         let changed = changed.iter().filter(|_| !asks.is_empty());
+        let mut changed: Vec<_> = changed.map(|it| (all.agents.get(*it).amounts, *it)).collect();
+        changed.sort_unstable();
         Self {
-            open: [Some(changed.map(|it| (Amounts::MAX, *it)).collect()), None],
+            open: [Some(changed), None],
             asks,
             ledger: Ledger::new(&all.quotas, all.quotas.sums()),
             total: *all.totals.amounts(),
@@ -231,6 +233,7 @@ impl Changes {
     /// Records an offer that is in the allocator already, or will not be added to it.
     pub(crate) fn note_offer(&mut self, agent: AgentIndex, record: &Task) {
         self.ledger.add(record);
+        self.can_start = false;
 
         if let Some((amounts, free, tasks)) = self.views.get_mut(&agent) {
             *amounts -= record.amounts;
@@ -245,8 +248,6 @@ impl<'a> Walk<'a> {
     pub(crate) fn begin(&mut self) {
         let needs = self.changes.asks.iter().map(|ask| &ask.need);
         self.changes.least = needs.fold(Amounts::MAX, Amounts::least);
-        let changed = self.changes.open[0].take().unwrap_or_default();
-        self.changes.open[0] = Some(self.sorted(changed.into_iter().map(|(_, agent)| agent)));
         self.serve_bookings();
         if !self.changes.offers.is_empty() {
             self.begin_order(); // before a round adds these offers to the shares
@@ -290,13 +291,13 @@ impl<'a> Walk<'a> {
     }
 
     fn can_any_start(&mut self) -> bool {
-        while let Some(ask) = self.changes.asks.get(self.changes.witness) {
-            if ask.left > 0 && self.find(self.changes.witness, None).is_some() {
-                return true;
-            }
-            self.changes.witness += 1;
+        while !self.changes.can_start && self.changes.witness < self.changes.asks.len() {
+            let ask = self.changes.witness;
+            self.changes.can_start =
+                self.changes.asks[ask].left > 0 && self.find(ask, None).is_some();
+            self.changes.witness += usize::from(!self.changes.can_start);
         }
-        false
+        self.changes.can_start
     }
 
     fn may_any_stop(&mut self) -> bool {
@@ -362,22 +363,21 @@ impl<'a> Walk<'a> {
     /// Returns the position in [`Changes::open`] of the agents on which a request may have room.
     fn list(&mut self, is_settled: bool) -> usize {
         if !is_settled && self.changes.open[1].is_none() {
-            self.changes.open[1] = Some(self.sorted(self.all.agents.iter().map(|(it, _)| it)));
+            let Changes { views, least, .. } = &mut *self.changes;
+            let mut open = Vec::new();
+            for (free, agent) in self.all.agents.free() {
+                let free = views.get(agent).map_or(*free, |view| view.0);
+                open.extend(free.contains(least).then_some((free, *agent)));
+            }
+            open.sort_unstable();
+            self.changes.open[1] = Some(open);
         }
         usize::from(!is_settled)
     }
 
-    fn sorted(&mut self, agents: impl Iterator<Item = AgentIndex>) -> Vec<(Amounts, AgentIndex)> {
-        let mut open: Vec<_> = agents.map(|agent| (self.view(agent).0, agent)).collect();
-        open.retain(|(free, _)| free.contains(&self.changes.least));
-        open.sort_unstable();
-        self.changes.has_special |= open.iter().any(|(_, agent)| !self.agent(*agent).is_plain);
-        open
-    }
-
     /// Returns whether quotas refuse some tasks of a request on all open agents.
     fn exceeds(&self, ask: usize, allowance: &ResourceLimits, tasks: u32) -> bool {
-        !self.changes.has_special && count(allowance, &self.request(ask).need) < tasks
+        self.all.agents.are_plain() && count(allowance, &self.request(ask).need) < tasks
     }
 
     /// Returns the first agent with room: the fullest one, or the emptiest of those with the fewest tasks if they are spread.
@@ -411,7 +411,8 @@ impl<'a> Walk<'a> {
             }
             let from_end = open.len() - 1 - search.cursor;
             let (free, agent) = &open[if request.tasks.spread { from_end } else { search.cursor }];
-            if free.contains(&need) && request.allows(self.agent(*agent)) | self.is_subject(ask) {
+            if free.contains(&need) && (self.is_subject(ask) || request.allows(self.agent(*agent)))
+            {
                 search.was_close = true;
                 let rights = &*rights.get_or_insert_with(|| self.rights(ask, own));
                 search.depends_on_quotas |= !self.changes.ledger.is_empty();
@@ -568,10 +569,10 @@ impl<'a> Walk<'a> {
     /// Lets all requests try agents again, which have become free or are no longer booked.
     pub(super) fn reopen(&mut self, agents: &[AgentIndex]) {
         let more: Vec<_> = agents.iter().map(|agent| (self.view(*agent).0, *agent)).collect();
-        let Changes { open, asks, misses, witness, .. } = &mut *self.changes;
+        let Changes { open, asks, misses, witness, can_start, .. } = &mut *self.changes;
         open[0].get_or_insert_default().extend(more);
         asks.iter_mut().for_each(|ask| ask.search = Search::default());
-        (*misses, *witness) = Default::default();
+        (*misses, *witness, *can_start) = Default::default();
         for ask in 0..self.changes.asks.len() {
             if self.changes.asks[ask].left > 0 {
                 self.requeue(ask);

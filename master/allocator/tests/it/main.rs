@@ -21,4 +21,5 @@ mod properties;
 mod quotas;
 mod requests;
 mod sequences;
+mod silence;
 mod victims;

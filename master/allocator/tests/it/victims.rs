@@ -28,6 +28,15 @@ fn gang_costs_the_work_of_all_its_tasks() {
 }
 
 #[test]
+fn room_that_a_large_victim_leaves_spares_small_ones() {
+    let mut cluster = Cluster::new(&[2, 3]);
+    cluster.submit(job("small", "a", 1, FOR_EVER).low().array(2));
+    cluster.submit(job("large", "a", 3, FOR_EVER).low());
+    cluster.submit(job("urgent", "a", 1, 600).urgent().array(3)).run(9);
+    assert_eq!(cluster.victims(), ["large"]);
+}
+
+#[test]
 fn guarantee_stops_borrowers_but_leaves_them_their_own() {
     for wanted in [job("back", "a", 8, 600).array(3), job("back", "a", 8, 600).gang(3)] {
         let mut cluster = Cluster::new(&[8; 6]);

@@ -84,7 +84,7 @@ fn guarantee_is_lent_to_preemptible_tasks_and_given_back() {
         let offers = batch.expect::<Offers>().await.offers;
         let lent = |offer: &types::Offer| offer.request.as_ref().map(|it| (it.count, it.lent));
         let all: Vec<_> = offers.iter().filter_map(lent).collect();
-        assert_eq!(all, [(1, false), (3, true)]);
+        assert_eq!(all, [(4, true)]);
         for (number, offer) in offers.iter().enumerate() {
             let task = |index| {
                 let mut task = task(&format!("t{number}{index}"), offer);
