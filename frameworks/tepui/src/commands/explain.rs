@@ -207,7 +207,7 @@ fn shown(explanations: &[Explanation], named: bool) -> String {
     }
     let is_ambiguous = has_several_owners(explanations);
     let texts = explanations.iter().map(|it| match named {
-        true if is_ambiguous => {
+        true if is_ambiguous && it.name != it.framework => {
             Explanation { name: format!("{} of {}", it.name, it.framework), ..it.clone() }
                 .to_string()
         }
