@@ -265,7 +265,7 @@ pub struct NamedMount {
     pub subpath: Option<PathBuf>,
     /// True if an empty volume only gets the owner and the mode of the image's directory, and not its files.
     pub no_copy: bool,
-    /// Directory in the sandbox whose files the whole volume gets if it is empty. `None`: the image provides them.
+    /// Directory in the sandbox whose files the whole volume gets if it is [marked](crate::mark_unfilled). `None`: the image provides them.
     pub fill_from: Option<PathBuf>,
 }
 

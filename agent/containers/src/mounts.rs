@@ -37,7 +37,7 @@ use crate::{
     secrets::{self, Owner},
 };
 use cgroups::CgroupDirectories;
-pub use filling::is_filled;
+pub use filling::{is_filled, mark_unfilled};
 use names::NameFiles;
 use order::{Target, outer_first};
 use overlay::lay;

@@ -44,17 +44,16 @@ fn uris<'a>(tasks: impl IntoIterator<Item = &'a TaskInfo>) -> Vec<Uri> {
 }
 
 /// Leaves out the uploads that would only fill volumes which have their files: a database would be unpacked at each start.
-fn skip_filled_volumes(request: &mut LaunchRequest, uris: &mut Vec<Uri>) {
-    let ProcessPlacement::New(container) = &mut request.place else {
+fn skip_filled_volumes(request: &LaunchRequest, uris: &mut Vec<Uri>) {
+    let ProcessPlacement::New(container) = &request.place else {
         return;
     };
     let (mut needed, mut skipped) = (BTreeSet::new(), BTreeSet::new());
-    for volume in &mut container.volumes {
-        let Some(named) = &mut volume.named else { continue };
+    for volume in &container.volumes {
+        let Some(named) = &volume.named else { continue };
         let Some(from) = &named.fill_from else { continue };
         let archive = format!("{}.tar", from.display());
         if containers::is_filled(&volume.source) {
-            named.fill_from = None;
             skipped.insert(archive);
         } else {
             needed.insert(archive);
@@ -70,7 +69,7 @@ impl Agent {
         let activity = self.state.activity(container_id);
         if let Some(prepared) = activity.and_then(|activity| activity.launch.as_mut()) {
             let mut uris = std::mem::take(&mut prepared.uris);
-            skip_filled_volumes(&mut prepared.request, &mut uris);
+            skip_filled_volumes(&prepared.request, &mut uris);
             let place = prepared.request.clone();
             let executor = self.state.executor_in(container_id);
             let used = executor.and_then(|executor| executor.settings.secrets());

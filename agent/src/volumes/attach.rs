@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use containers::{NamedMount, Volume};
 use libproc::text::Chain;
 use mesos_api::convert::TaskMount;
-use types::{Holding, Resources, Role, VolumeMode};
+use types::{Holding, Resources, Role, VolumeFiles, VolumeMode};
 
 use super::Volumes;
 use crate::sandbox::Sandbox;
@@ -76,7 +76,8 @@ impl Volumes {
             };
             let holding = holdings.iter().find(|it| is_mounted_by(it, one)).filter(is_allowed);
             let unknown = || format!("the agent has no volume {} for this task", mount.name);
-            let prepared = self.prepare(holding.ok_or_else(unknown)?, user);
+            let holding = holding.ok_or_else(unknown)?;
+            let prepared = self.prepare(holding, user);
             let source =
                 prepared.map_err(|error| Chain(&error).to_string())?.ok_or_else(unknown)?;
             let source = std::path::absolute(&source).unwrap_or(source);
@@ -84,6 +85,12 @@ impl Volumes {
             if let Some(sandbox) = links {
                 link(&source, sandbox, &target)?;
                 continue;
+            }
+            let has_origin = holding.label.as_ref().is_some_and(|label| label.origin.is_some());
+            if holding.files == VolumeFiles::Unused && (has_origin || mount.fill_from.is_some()) {
+                containers::mark_unfilled(&source).map_err(|error| {
+                    format!("could not make the volume {}: {error}", mount.name)
+                })?;
             }
             let mut named = NamedMount::default();
             named.subpath = mount.subpath.as_ref().map(PathBuf::from);

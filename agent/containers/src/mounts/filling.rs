@@ -2,6 +2,8 @@
 //!
 //! Files are copied into a directory in the volume, and moved up when they are complete. So the next container repeats a copy
 //! that was interrupted, and never deletes a file that a program has written.
+//!
+//! An image fills a volume whenever that is empty. An upload fills it once: the new volume has a mark, which the copy removes.
 
 use std::{
     fs::{self, File},
@@ -25,6 +27,17 @@ const COPYING: &str = ".tepui-copying";
 /// Directory in a volume with the files of a complete copy that have not been moved up yet.
 const COPIED: &str = ".tepui-copied";
 
+/// File in a new volume that waits for the files of an upload.
+const UNFILLED: &str = ".tepui-unfilled";
+
+/// When a volume gets files.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum When {
+    Empty,
+    /// It contains only [`UNFILLED`].
+    Marked,
+}
+
 /// Owner of copied files.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Owners {
@@ -47,7 +60,7 @@ pub(super) fn fill(volume: &Path, covered: &Path, content: bool) -> io::Result<(
     if !about.is_dir() || !volume.is_dir() {
         return Ok(());
     }
-    if_empty(volume, || {
+    fill_if(When::Empty, volume, || {
         if content {
             copy_aside(covered, volume, Owners::OfImage)?;
         }
@@ -56,27 +69,47 @@ pub(super) fn fill(volume: &Path, covered: &Path, content: bool) -> io::Result<(
     })
 }
 
-/// Copies a directory to an empty volume. The volume and its files belong to this user and group afterwards.
+/// Copies a directory to a volume that [waits for it](mark_unfilled). The volume and its files belong to this user and group
+/// afterwards. `open` is only called if the directory is needed.
 ///
 /// # Errors
 /// A file could not be read or written.
-pub(super) fn fill_for((uid, gid): (u32, u32), volume: &Path, files: &Path) -> io::Result<()> {
-    if_empty(volume, || {
-        copy_aside(files, volume, Owners::Fixed(uid, gid))?;
+pub(super) fn fill_for(
+    (uid, gid): (u32, u32),
+    volume: &Path,
+    open: impl FnOnce() -> io::Result<std::os::fd::OwnedFd>,
+) -> io::Result<()> {
+    fill_if(When::Marked, volume, || {
+        let files = open()?;
+        copy_aside(&path_of(&files), volume, Owners::Fixed(uid, gid))?;
         std::os::unix::fs::chown(volume, Some(uid), Some(gid))?;
-        fs::set_permissions(volume, fs::metadata(files)?.permissions())
+        fs::set_permissions(volume, fs::metadata(path_of(&files))?.permissions())
     })
 }
 
-/// Returns whether a volume has files, and no copy into it is unfinished. `false` if it cannot be read.
-pub fn is_filled(volume: &Path) -> bool {
-    // A copy creates its directory first, and removes it last.
-    let has_files = fs::read_dir(volume).is_ok_and(|mut files| files.next().is_some());
-    has_files && [COPYING, COPIED].iter().all(|it| volume.join(it).symlink_metadata().is_err())
+/// Marks a new volume, so that the first container with [`fill_from`](crate::NamedMount::fill_from) fills it.
+///
+/// # Errors
+/// The mark could not be created.
+pub fn mark_unfilled(volume: &Path) -> io::Result<()> {
+    let about = fs::metadata(volume)?;
+    match File::create_new(volume.join(UNFILLED)) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+        mark => std::os::unix::fs::fchown(mark?, Some(about.uid()), Some(about.gid())),
+    }
 }
 
-/// Calls `fill` if a volume is empty, and moves up the files that it has copied with [`copy_aside`].
-fn if_empty(volume: &Path, fill: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+/// Returns whether a volume needs no files of an upload. `false` if it cannot be read.
+pub fn is_filled(volume: &Path) -> bool {
+    let lacks = |name: &&str| {
+        volume.join(name).symlink_metadata().is_err_and(|it| it.kind() == io::ErrorKind::NotFound)
+    };
+    // A copy removes them in this order.
+    volume.is_dir() && [UNFILLED, COPYING, COPIED].iter().all(lacks)
+}
+
+/// Calls `fill` if a volume is to get files, and moves up those that it has copied with [`copy_aside`].
+fn fill_if(when: When, volume: &Path, fill: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
     // Several containers can have the same volume. The others wait until it has all files.
     let lock = File::open(volume)?;
     lock.lock()?;
@@ -84,11 +117,17 @@ fn if_empty(volume: &Path, fill: impl FnOnce() -> io::Result<()>) -> io::Result<
     if copying.symlink_metadata().is_ok_and(|found| found.is_dir()) {
         fs::remove_dir_all(&copying)?;
     }
-    if fs::read_dir(volume)?.next().is_none() {
+    let mark = volume.join(UNFILLED);
+    let is_marked = when == When::Marked && mark.symlink_metadata().is_ok_and(|it| it.is_file());
+    let entries = fs::read_dir(volume)?.take(2).count();
+    if (when == When::Empty && entries == 0) || (is_marked && entries == 1) {
         fill()?;
         if copying.exists() {
             fs::rename(&copying, &copied)?;
         }
+    }
+    if is_marked {
+        fs::remove_file(mark)?;
     }
     let Ok(files) = open_directory(&copied) else {
         return Ok(());
@@ -129,7 +168,7 @@ pub(super) fn fill_as((uid, gid): (u32, u32), volume: &Path, covered: &Path) -> 
     if !has_files || !volume.is_dir() {
         return Ok(());
     }
-    if_empty(volume, || copy_as((uid, gid), volume, covered))
+    fill_if(When::Empty, volume, || copy_as((uid, gid), volume, covered))
 }
 
 fn copy_as((uid, gid): (u32, u32), volume: &Path, covered: &Path) -> io::Result<()> {
@@ -241,6 +280,23 @@ mod tests {
             assert_eq!(fs::read_to_string(volume.join("file")).unwrap(), expected);
             assert_eq!(fs::read_dir(volume).unwrap().count(), 1, "{left}");
         }
+    }
+
+    #[test]
+    fn upload_fills_a_volume_once_even_if_it_is_empty_later() {
+        let (upload, volume) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let (upload, volume) = (upload.path(), volume.path());
+        let ids = (geteuid().as_raw(), Gid::effective().as_raw());
+        fs::write(upload.join("job"), "").unwrap();
+        mark_unfilled(volume).unwrap();
+        fill_for(ids, volume, || Err(io::Error::other("interrupted"))).unwrap_err();
+        fs::create_dir(volume.join(COPYING)).unwrap();
+        assert!(!is_filled(volume));
+        fill_for(ids, volume, || open_directory(upload)).unwrap();
+        fs::remove_file(volume.join("job")).unwrap();
+        assert!(is_filled(volume));
+        fill_for(ids, volume, || open_directory(upload)).unwrap();
+        assert_eq!(fs::read_dir(volume).unwrap().count(), 0);
     }
 
     #[test]

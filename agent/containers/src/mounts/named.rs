@@ -44,7 +44,7 @@ pub(super) fn open(
     Ok((open_below(root, subpath, false).map_err(not_found(subpath))?, path.join(subpath)))
 }
 
-/// Fills an empty volume from the sandbox, and creates its subpath. `ids`: the owner of such files.
+/// Fills a new volume from the sandbox, and creates its subpath. `ids`: the owner of such files.
 fn prepare(
     named: &NamedMount,
     root: &OwnedFd,
@@ -52,9 +52,7 @@ fn prepare(
 ) -> Result<(), String> {
     let volume = path_of(root);
     if let Some((from, ids)) = named.fill_from.as_ref().zip(ids) {
-        let files = open_below(sandbox, from, false);
-        let filled = files.and_then(|it| filling::fill_for(ids, &volume, &path_of(&it)));
-        filled
+        filling::fill_for(ids, &volume, || open_below(sandbox, from, false))
             .map_err(|error| format!("could not fill a volume from {}: {error}", from.display()))?;
     } else if (named.no_copy || named.subpath.is_some())
         && fs::read_dir(&volume).is_ok_and(|mut files| files.next().is_none())
