@@ -283,19 +283,42 @@ fn check_new(wanted: &Wanted, new: &[&WantedVolume], facts: &Facts<'_>) -> Resul
     }
     let kept = wanted.volumes.iter().map(|one| &one.name).chain(&wanted.retained);
     let kept: BTreeSet<&str> = kept.map(String::as_str).collect();
-    let mut left: BTreeMap<&str, &str> = BTreeMap::new();
-    for volume in own().filter(|it| it.label.project == wanted.project && it.has_data()) {
-        if !volume.label.is_abandoned && !kept.contains(volume.name()) {
-            let paths = volume.label.paths.iter();
-            left.extend(paths.map(|path| (path.trim_end_matches('/'), volume.name())));
+    let left = own().filter(|it| it.label.project == wanted.project && it.has_data());
+    let left = left.filter(|it| !it.label.is_abandoned && !kept.contains(it.name()));
+    let left = left.flat_map(|it| it.label.paths.iter().map(move |path| (it.name(), &**path)));
+    let new = new.iter().flat_map(|one| one.paths.iter().map(move |path| (&*one.name, &**path)));
+    check_successors(left, new)
+}
+
+/// Splits an entry of [`VolumeLabel::paths`], which is `PATH` or `PATH:subpath=PART`.
+fn path_and_part(entry: &str) -> (&str, &str) {
+    let (path, part) = entry.split_once(":subpath=").unwrap_or((entry, ""));
+    (path.trim_end_matches('/'), part)
+}
+
+/// Checks that no new volume is mounted where one is left behind. Both have an item with their name for each of their paths.
+fn check_successors<'a>(
+    left: impl Iterator<Item = (&'a str, &'a str)>,
+    new: impl Iterator<Item = (&'a str, &'a str)>,
+) -> Result<(), Refusal> {
+    let left: BTreeMap<_, _> = left.map(|(name, entry)| (path_and_part(entry), name)).collect();
+    let mut renamed = None;
+    for (name, entry) in new {
+        let (path, part) = path_and_part(entry);
+        let other = left.range((path, "")..).next().filter(|(key, _)| key.0 == path);
+        if let Some(old) = left.get(&(path, part)) {
+            let (name, old, path) = (name.to_owned(), (*old).to_owned(), path.to_owned());
+            renamed.get_or_insert(Refusal::LeavesData { name, old, path });
+        } else if let Some(((_, before), old)) = other {
+            // After a rename, the service would see another directory of the volume.
+            return Err(Refusal::Denied(format!(
+                "{path} would be the empty directory /{part} of the new volume {name}, while its data is in /{before} of {old}: \
+                 undo the change of the mount, or save the data with `tepui compose cp`, and start without it with `tepui \
+                 compose up --new-volumes`"
+            )));
         }
     }
-    let mut paths = new.iter().flat_map(|one| one.paths.iter().map(|path| (&one.name, path)));
-    let replaced = paths.find_map(|(name, path)| {
-        let old = (*left.get(path.trim_end_matches('/'))?).to_owned();
-        Some(Refusal::LeavesData { name: name.clone(), old, path: path.clone() })
-    });
-    replaced.map_or(Ok(()), Err)
+    renamed.map_or(Ok(()), Err)
 }
 
 #[cfg(test)]

@@ -178,6 +178,9 @@ impl Converter<'_> {
             self.findings.warnings.push(ignored(&format!("{at}/x-tepui"), text));
         }
         let volume = if is_file || is_copy { None } else { self.note_written(path) };
+        if volume.is_some() {
+            self.note_inner_volumes(path, target, is_read_only);
+        }
         if !is_copy && (self.target.is_local || !is_here) {
             if is_here {
                 self.directories.extend((!exists).then(|| path.to_owned()));

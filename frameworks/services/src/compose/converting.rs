@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use serde_json::{Value, json};
 
 use super::builds::Build;
-use super::copies::{Copied, WrittenDirectory};
+use super::copies::{Copied, InnerMount, WrittenDirectory};
 use super::findings::{Findings, ignored};
 use super::loading::Files;
 use super::mentions::Mentions;
@@ -86,6 +86,10 @@ pub(super) struct Converter<'a> {
     pub(super) written: BTreeMap<String, WrittenDirectory>,
     /// Directories to which any service of the files writes, each with whether it has `x-tepui: keep`.
     pub(super) written_paths: BTreeMap<PathBuf, bool>,
+    /// Names of the volumes that the role has.
+    pub(super) existing: &'a BTreeSet<String>,
+    /// Volumes that the current service gets inside its directories.
+    pub(super) inner_mounts: Vec<InnerMount>,
     pub(super) directories: BTreeSet<PathBuf>,
     /// Id of each service of the project within the group.
     pub(super) ids: BTreeMap<String, String>,
@@ -110,6 +114,19 @@ impl Project {
     /// # Errors
     /// Returns all keys that are invalid or not supported.
     pub fn convert(&self, target: Target, files: &dyn Files) -> Result<Converted, Flaws> {
+        self.convert_for_volumes(target, files, &BTreeSet::new())
+    }
+
+    /// Converts the project for a role that has volumes with these names. Directories stay in the volumes that have their data.
+    ///
+    /// # Errors
+    /// Returns all keys that are invalid or not supported.
+    pub fn convert_for_volumes(
+        &self,
+        target: Target,
+        files: &dyn Files,
+        existing: &BTreeSet<String>,
+    ) -> Result<Converted, Flaws> {
         let mut findings = Findings { warnings: self.warnings.clone(), ..Findings::default() };
         findings.check(&self.content);
         let mut converter = Converter {
@@ -121,6 +138,8 @@ impl Project {
             copies: BTreeMap::new(),
             written: BTreeMap::new(),
             written_paths: BTreeMap::new(),
+            existing,
+            inner_mounts: Vec::new(),
             directories: BTreeSet::new(),
             ids: BTreeMap::new(),
             mentions: Mentions::of(self),
@@ -139,7 +158,7 @@ impl Project {
                 continue;
             };
             match converter.app(name, fields) {
-                Ok(app) => apps.push(app),
+                Ok(app) => apps.push(converter.with_inner_mounts(app)),
                 // The check of the keys may have found it, too.
                 Err(flaw) if converter.findings.errors.iter().any(|it| it.path == flaw.path) => {}
                 Err(flaw) => converter.findings.errors.push(flaw),

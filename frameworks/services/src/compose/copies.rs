@@ -3,7 +3,7 @@
 //! Each is an archive with one top entry, which agents unpack in the sandbox. The conversion only mounts these entries. The
 //! caller packs the archives, and [adds](App::fetch_copy) them to the apps.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
@@ -12,6 +12,7 @@ use types::UploadDigest;
 use super::converting::Converter;
 use super::earlier::plain;
 use super::mounts::Mounts;
+use super::named::mount_around;
 use super::stored_files::hash;
 use super::values::text_of;
 use crate::app::{App, External, Fetch, Flaw};
@@ -41,6 +42,15 @@ pub struct WrittenDirectory {
     pub keeps: bool,
     /// True if the services mount the directory itself, because all agents run on this machine.
     pub is_mounted: bool,
+}
+
+/// The volume of a directory that is inside a mounted one.
+pub(super) struct InnerMount {
+    volume: External,
+    /// Path of the outer directory in the container.
+    outer: String,
+    target: String,
+    is_read_only: bool,
 }
 
 /// Value of [`CHOICE`].
@@ -133,12 +143,25 @@ impl Converter<'_> {
         self.files.exists(path) && !self.files.is_directory(path)
     }
 
-    /// Notes the outermost written directory that contains a directory. Returns the mount of its volume. `None`: no service
-    /// writes there.
+    fn volume_of(&self, directory: &Path) -> String {
+        self.project.volume_of_path(&self.portable(directory))
+    }
+
+    /// Notes the directory whose volume contains a directory: the innermost one that has a volume already, so that data stays
+    /// where it is when other mounts change, or else the outermost written one. Returns the mount of its volume. `None`: no
+    /// service writes there.
     pub(super) fn note_written(&mut self, path: &Path) -> Option<External> {
-        let root = path.ancestors().filter(|it| self.written_paths.contains_key(*it)).last()?;
-        let name = self.project.volume_of_path(&self.portable(root));
-        let (keeps, is_mounted) = (self.written_paths[root], self.target.is_local);
+        let outermost =
+            path.ancestors().filter(|it| self.written_paths.contains_key(*it)).last()?;
+        let mut above = path.ancestors().filter(|it| self.is_ours(it));
+        let root =
+            above.find(|it| self.existing.contains(&self.volume_of(it))).unwrap_or(outermost);
+        let name = self.volume_of(root);
+        let keeps = self.written_paths.get(root).copied().unwrap_or_else(|| {
+            let related = |it: &Path| it.starts_with(root) || root.starts_with(it);
+            self.written_paths.iter().filter(|(it, _)| related(it)).all(|(_, keeps)| *keeps)
+        });
+        let is_mounted = self.target.is_local;
         self.written
             .insert(name.clone(), WrittenDirectory { path: root.into(), keeps, is_mounted });
         let mut volume = External::named(name);
@@ -146,6 +169,36 @@ impl Converter<'_> {
         volume.subpath = below.filter(|it| !it.is_empty());
         volume.no_copy = true; // a mounted directory hides the files of the image
         Some(volume)
+    }
+
+    /// Notes the directories inside a written one that have volumes of their own, because they were mounted before it.
+    pub(super) fn note_inner_volumes(&mut self, path: &Path, outer: &str, is_read_only: bool) {
+        let named = self.existing.iter().filter_map(|name| self.project.path_of_volume(name));
+        let named = named.map(|it| self.project.directory.join(it));
+        let mut inner: BTreeSet<PathBuf> =
+            named.chain(self.written_paths.keys().cloned()).collect();
+        inner.retain(|it| it != path && self.existing.contains(&self.volume_of(it)));
+        for directory in &inner {
+            let Ok(below) = directory.strip_prefix(path) else { continue };
+            let target = Path::new(outer).join(below).display().to_string();
+            if let Some(volume) = self.note_written(directory).filter(|_| !self.target.is_local) {
+                let outer = outer.to_owned();
+                self.inner_mounts.push(InnerMount { volume, outer, target, is_read_only });
+            }
+        }
+    }
+
+    /// Adds the [inner volumes](Self::note_inner_volumes) to their app, except where another of its mounts hides them.
+    pub(super) fn with_inner_mounts(&mut self, mut app: App) -> App {
+        let mut mounts = std::mem::take(&mut self.inner_mounts);
+        mounts.retain(|inner| {
+            let around = mount_around(&app, &inner.target);
+            around.is_some_and(|it| Path::new(&it.container_path) == Path::new(&inner.outer))
+        });
+        for mount in mounts {
+            app.add_external(mount.volume, &mount.target, mount.is_read_only);
+        }
+        app
     }
 
     /// Mounts a copy of a file or directory, which each container gets anew.

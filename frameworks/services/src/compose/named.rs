@@ -17,6 +17,8 @@ use crate::app::{App, External, Flaw, Volume};
 
 /// Maximum number of characters for a path in the name of a volume.
 const PATH_MAX: usize = 40;
+/// Number of possible paths for the name of a volume above which the search ends.
+const GUESSES_MAX: usize = 1024;
 
 /// Returns a path as part of a name. Different paths give different parts.
 fn name_part(path: &Path) -> String {
@@ -38,7 +40,7 @@ fn own_volume(project: &str, service: &str, target: &str) -> External {
 }
 
 /// Returns the innermost mount of an app that contains a path.
-fn mount_around<'a>(app: &'a App, path: &str) -> Option<&'a Volume> {
+pub(super) fn mount_around<'a>(app: &'a App, path: &str) -> Option<&'a Volume> {
     let around = app.volumes().iter().filter(|it| Path::new(path).starts_with(&it.container_path));
     around.max_by_key(|it| Path::new(&it.container_path).components().count())
 }
@@ -88,6 +90,24 @@ impl Project {
     /// Returns the name of the volume that stands for a directory of the project. `path`: relative to the project.
     pub fn volume_of_path(&self, path: &Path) -> String {
         format!("{}_.{}", self.name, name_part(path))
+    }
+
+    /// Returns the relative path that a volume stands for. `None`: its name does not determine one.
+    pub(super) fn path_of_volume(&self, name: &str) -> Option<PathBuf> {
+        let part = name.strip_prefix(&format!("{}_.", self.name))?;
+        // The name has lost the kind of each separator, but its hash tells which path is right.
+        let mut words = part.rsplit_once('-').map_or(part, |it| it.0).split(['_', '-', '.']);
+        let mut paths = vec![words.next()?.to_owned()];
+        let separators = if part.contains('-') { &["/", "_", "-", "."][..] } else { &["/"] };
+        for word in words {
+            if paths.len() > GUESSES_MAX {
+                return None;
+            }
+            let longer = paths.iter().flat_map(|path| separators.iter().map(move |it| (path, it)));
+            paths = longer.map(|(path, separator)| format!("{path}{separator}{word}")).collect();
+        }
+        let mut paths = paths.into_iter().map(PathBuf::from);
+        paths.find(|path| path.is_relative() && name_part(path) == part)
     }
 
     /// Returns whether a volume stands for a directory of the project.
@@ -291,6 +311,15 @@ mod tests {
         assert_eq!(names[0].name_for(2), "shop_db.2_a_b");
         assert!(names.iter().all(|it| it.flaw().is_none()));
         assert_eq!(names.iter().map(|it| &it.name).collect::<BTreeSet<_>>().len(), paths.len());
+    }
+
+    #[test]
+    fn path_is_found_from_the_name_of_its_volume() {
+        let project = Project { name: "shop".to_owned(), ..Project::default() };
+        for path in ["", "d/pg", "d/pg_data", ".state/pg-16/x"].map(Path::new) {
+            assert_eq!(project.path_of_volume(&project.volume_of_path(path)).unwrap(), path);
+        }
+        assert_eq!(project.path_of_volume("shop_data"), None);
     }
 
     #[test]

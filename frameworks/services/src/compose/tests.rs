@@ -465,6 +465,35 @@ configs: {hook: {content: 'true'}}";
 }
 
 #[test]
+fn directory_stays_in_its_volume_when_other_mounts_change() {
+    let (inner, outer) = ("'./d/pg:/data'", "'./d:/all'");
+    for (mounts, existing, expected) in [
+        (&[inner][..], &["shop_.d"][..], &["/data shop_.d/pg"][..]),
+        (&[inner, outer], &[], &["/data shop_.d/pg", "/all shop_.d/"]),
+        (
+            &[inner, outer],
+            &["shop_.d_pg"],
+            &["/data shop_.d_pg/", "/all shop_.d/", "/all/pg shop_.d_pg/"],
+        ),
+        (&[outer], &["shop_.d", "shop_.d_pg"], &["/all shop_.d/", "/all/pg shop_.d_pg/"]),
+        (&[outer, "'./e:/all/pg'"], &["shop_.d_pg"], &["/all shop_.d/", "/all/pg shop_.e/"]),
+        (&["'./d/pg:/data:ro'"], &["shop_.d"], &[]),
+    ] {
+        let text = format!("services: {{db: {{image: a, volumes: [{}]}}}}", mounts.join(", "));
+        let files = Memory([("/shop/compose.yaml".into(), text)].into());
+        let mut project = Project::load(&request("/shop", &[]), &files).unwrap();
+        project.select(&[], false).unwrap();
+        let names = existing.iter().map(|it| (*it).to_owned()).collect();
+        let converted = project.convert_for_volumes(Target::default(), &files, &names).unwrap();
+        let found = converted.apps[0].externals().map(|(mount, it)| {
+            let subpath = it.subpath.as_deref().unwrap_or_default();
+            format!("{} {}/{subpath}", mount.container_path, it.name)
+        });
+        assert_eq!(found.collect::<Vec<_>>(), expected, "{mounts:?} {existing:?}");
+    }
+}
+
+#[test]
 fn builds_follow_their_bases_and_serve_all_users_of_a_tag() {
     let text = "services: {app: {build: {context: app, args: [SET, UNSET], additional_contexts: [base=service:base]}}, \
                 base: {build: base, profiles: [never]}, worker: {image: shop-app}, proxy: {image: proxy, build: .}}";

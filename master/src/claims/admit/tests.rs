@@ -200,3 +200,15 @@ fn volume_of_another_user_is_refused() {
     };
     assert_eq!(["ada", "bob", "root", "ada"].map(&mut claim_as), [true, false, true, true]);
 }
+
+#[test]
+fn rename_is_only_advised_if_the_same_part_is_mounted() {
+    let (whole, part) = ("/data", "/data:subpath=pg");
+    for (before, now, is_advised) in
+        [(whole, whole, true), (part, part, true), (whole, part, false), (part, whole, false)]
+    {
+        let refusal = check_successors([("a", before)].into_iter(), [("b", now)].into_iter());
+        let is_rename = matches!(refusal.unwrap_err(), Refusal::LeavesData { .. });
+        assert_eq!(is_rename, is_advised, "{before} {now}");
+    }
+}

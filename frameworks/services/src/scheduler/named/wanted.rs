@@ -7,7 +7,7 @@ use sdk::Calls;
 use types::{Constraint, Role, Scalar};
 
 use super::names_of;
-use crate::app::App;
+use crate::app::{App, External, Volume};
 use crate::compose::PROJECT;
 use crate::path::PathId;
 use crate::scheduler::{Change, Refused, ServiceScheduler};
@@ -23,6 +23,17 @@ pub struct VolumeOptions {
     pub retained: Vec<String>,
     /// Sets of volumes that have to be on one machine, because these other services mount them.
     pub connected: Vec<Vec<String>>,
+}
+
+/// Notes where a volume is mounted: `PATH`, or `PATH:subpath=PART` as in [`types::VolumeMount`].
+fn add_path(volume: &mut WantedVolume, mount: &Volume, external: &External) {
+    let path = match &external.subpath {
+        Some(part) => format!("{}:subpath={part}", mount.container_path),
+        None => mount.container_path.clone(),
+    };
+    if !volume.paths.contains(&path) {
+        volume.paths.push(path);
+    }
 }
 
 /// Returns the claim for the named volumes of apps in a role. New volumes belong to the project and the user of the first app.
@@ -47,9 +58,7 @@ pub fn claim_for(role: &Role, apps: &[&App]) -> Wanted {
                 }
                 volume.size = volume.size.max(external.size.map(Scalar::from_units));
                 volume.origin = volume.origin.take().or_else(|| external.upload.clone());
-                if !volume.paths.contains(&mount.container_path) {
-                    volume.paths.push(mount.container_path.clone());
-                }
+                add_path(volume, mount, external);
                 mounter.volumes.push(name);
             }
             wanted.mounters.push(mounter);
@@ -128,8 +137,8 @@ impl ServiceScheduler {
         let stored: Vec<&App> = stored.filter_map(|it| Some(&*it.wanted.as_ref()?.app)).collect();
         for (mount, external) in stored.iter().flat_map(|app| app.externals()) {
             let same = wanted.volumes.iter_mut().find(|it| it.name == external.name);
-            if let Some(same) = same.filter(|it| !it.paths.contains(&mount.container_path)) {
-                same.paths.push(mount.container_path.clone());
+            if let Some(same) = same {
+                add_path(same, mount, external);
             }
         }
         wanted.retained = options.retained.clone();

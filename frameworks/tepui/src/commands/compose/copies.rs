@@ -45,6 +45,12 @@ fn filling(
     }
 }
 
+/// Returns whether a volume exists, and did not start as the archive `empty`. An empty directory is no reason to refuse it: a new
+/// checkout lacks the data, too.
+fn had_files(volume: Option<Filled>, empty: UploadDigest) -> bool {
+    volume.is_some_and(|it| it.from != Some(empty))
+}
+
 /// Adds the copies of a project to its apps. `deployed`: its apps in the cluster.
 ///
 /// # Errors
@@ -106,22 +112,27 @@ fn filling_for(
         Ok(mut entries) => entries.next().is_none(),
         Err(error) => error.kind() == io::ErrorKind::NotFound,
     };
-    let content = match (is_empty, volume) {
-        (true, None) => Some(packed_empty(&filling_of(name))?),
-        (true, Some(_)) => None,
-        (false, _) if directory.keeps && has_data => None,
-        (false, _) => Some(packed(&filling_of(name), &Copied::Path(path.clone()))?),
-    };
     let filled = volume.map(|volume| {
         let from = volume.label.origin.as_ref();
         let mut mounts = deployed.iter().flat_map(|app| app.externals());
         let is_named = mounts.any(|(_, it)| it.name == name && it.upload.as_ref() == from);
         Filled { from: from.and_then(|it| it.parse().ok()), is_named }
     });
+    let content = match is_empty {
+        true => Some(packed_empty(&filling_of(name))?).filter(|it| !had_files(filled, it.digest())),
+        false if directory.keeps && has_data => None,
+        false => Some(packed(&filling_of(name), &Copied::Path(path.clone()))?),
+    };
+    if is_empty && content.is_none() && !directory.keeps {
+        output::note(&format!(
+            "warning: {shown} has no files on this machine, but services keep those of its volume {name}: delete them in a \
+             container, or confirm this with `x-tepui: keep`"
+        ));
+    }
     let Ok(digest) = filling(content.as_ref().map(Content::digest), filled, directory.keeps) else {
         bail!(
             "{shown} has changed since it became the volume {name}, to which services can write. The two are never merged. \
-             Choose for each mount of it:\n  \
+             Choose for each mount of it, or of a directory in it:\n  \
              :ro            services only read it, and each `up` sends the new files\n  \
              x-tepui: copy  the same, but each container can change its own copy\n  \
              x-tepui: keep  the volume keeps its data, and changes on this machine have no effect\n\
@@ -220,6 +231,14 @@ mod tests {
         ] {
             assert_eq!(filling(here, volume, keeps), expected, "{here:?} {volume:?}");
         }
+    }
+
+    #[test]
+    fn emptied_directory_differs_from_one_that_was_always_empty() {
+        let [empty, files] = [1, 2].map(|byte| UploadDigest::new([byte; 32]));
+        let volume = |from| Some(Filled { from: Some(from), is_named: true });
+        assert!(had_files(volume(files), empty));
+        assert!(!had_files(volume(empty), empty) && !had_files(None, empty));
     }
 
     #[test]

@@ -110,6 +110,7 @@ pub(super) fn run(flags: &ProjectFlags, args: Args) -> Result<ExitCode> {
                 deployed::role(client, &master).await?,
             ),
         };
+        volumes::keep_directories((&master, &role), (&project, &mut converted), target).await?;
         converted.store_in(&role);
         let building = if args.build { Building::All } else { Building::Missing };
         let files = (&project, &mut converted);

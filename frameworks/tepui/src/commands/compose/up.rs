@@ -245,6 +245,7 @@ async fn start(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<Sta
     warn(&converted, args.strict)?;
     let state = deployed::State::read(client, &project).await?;
     let role = deployed::role(client, &master).await?;
+    volumes::keep_directories((&master, &role), (&project, &mut converted), target).await?;
     converted.store_in(&role);
     let files = (&project, &mut converted);
     let uploads = Outgoing::prepare((&master, &role), files, &state.views, args.building()).await?;

@@ -19,7 +19,7 @@ use services::view::AppView;
 use types::Role;
 
 use super::deployed::State;
-use super::project::variables;
+use super::project::{Disk, variables};
 use crate::client::Client as Master;
 use crate::commands::services::Client;
 use crate::output;
@@ -74,6 +74,22 @@ pub(super) async fn named(master: &Master, role: &Role) -> Result<Vec<NamedVolum
     let role = role.for_volumes();
     volumes.retain(|it| it.role == role);
     Ok(volumes)
+}
+
+/// Converts a project again, so that its writable directories stay in the volumes that have their data.
+///
+/// # Errors
+/// Fails if the master does not answer, or a file has become invalid.
+pub(super) async fn keep_directories(
+    (master, role): (&Master, &Role),
+    (project, converted): (&Project, &mut Converted),
+    target: Target,
+) -> Result<()> {
+    if !converted.written.is_empty() {
+        let names = named(master, role).await?.iter().map(|it| it.name().to_owned()).collect();
+        *converted = project.convert_for_volumes(target, &Disk, &names)?;
+    }
+    Ok(())
 }
 
 /// What the user allows a command to do with the volumes of a project.
