@@ -226,7 +226,9 @@ impl ServiceScheduler {
         }
         let own = self.named.all().filter(|it| it.label.project.as_ref() == Some(project));
         let is_same = |it: &NamedVolume| key_of(&it.id) == volume.name;
-        let replaced = own.filter(|it| is_same(it) || it.label.paths.contains(&volume.path));
+        let is_there =
+            |entry: &String| entry.split(":subpath=").next() == Some(volume.path.as_str());
+        let replaced = own.filter(|it| is_same(it) || it.label.paths.iter().any(is_there));
         replaced.filter(|it| !it.label.is_abandoned).max_by_key(|it| is_same(it))
     }
 
