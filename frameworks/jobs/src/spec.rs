@@ -40,6 +40,9 @@ pub struct Spec {
     /// manages the role.
     #[serde(default = "default_user")]
     pub user: String,
+    /// True if the submitter has not chosen `user`. The queue then prefers the authenticated name, and stores false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_default_user: bool,
     /// The role whose share the job uses. `None`: the default role of the queue.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<Role>,
@@ -188,6 +191,7 @@ impl Spec {
             name: None,
             app: default_app(),
             user: default_user(),
+            has_default_user: false,
             role: None,
             command,
             task: TaskSpec::default(),

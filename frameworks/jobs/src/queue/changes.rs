@@ -25,7 +25,7 @@ pub struct Change {
     /// Priority among the jobs of the user.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub priority: Option<i8>,
-    /// Time limit of each attempt.
+    /// Time limit of each attempt. Zero: the longest that the queue allows.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub timeout: Option<Duration>,
     /// Amounts of each run. Other resources are kept.
@@ -34,10 +34,10 @@ pub struct Change {
 }
 
 impl Change {
+    /// Applies all but the time limit, which depends on the settings of the queue.
     fn apply(&self, spec: &mut Spec) -> Result<(), BadSpec> {
         spec.held = self.held.unwrap_or(spec.held);
         spec.priority = self.priority.unwrap_or(spec.priority);
-        spec.task.timeout = self.timeout.or(spec.task.timeout);
         for (name, amount) in &self.amounts {
             let mut need = spec.task.need.filter(|it| it.name != *name);
             let inserted = need.insert(Resource::scalar(name.clone(), *amount));
@@ -78,7 +78,7 @@ impl Queue {
         let mut spec = Spec::clone(&job.spec);
         change.apply(&mut spec)?;
         if change.timeout.is_some() {
-            self.settings.timeout(change.timeout)?;
+            spec.task.timeout = self.settings.timeout(change.timeout)?;
         }
         // A job can be held even if the agents that could run it have been removed.
         match change.amounts.is_empty() {

@@ -45,12 +45,46 @@ impl Settings {
         spec.role.as_ref().map_or(!self.roles.contains_key(offered), |role| role == offered)
     }
 
-    /// Returns the time limit of a job that asks for `wanted`.
+    /// Returns the time limit of a job that asks for `wanted`. Zero asks for the longest that the queue allows.
     pub(super) fn timeout(&self, wanted: Option<Duration>) -> Result<Option<Duration>, Refused> {
-        let timeout = wanted.or(self.default_timeout).or(self.max_timeout);
+        let timeout =
+            wanted.or(self.default_timeout).filter(|it| !it.is_zero()).or(self.max_timeout);
         match timeout.zip(self.max_timeout) {
             Some((wanted, most)) if wanted > most => Err(Refused::Timeout { wanted, most }),
             _ => Ok(timeout),
         }
+    }
+
+    /// Checks the grace period of a job, during which it can run beyond its time limit.
+    pub(super) fn check_stop_timeout(&self, wanted: Option<Duration>) -> Result<(), Refused> {
+        match wanted.zip(self.max_timeout) {
+            Some((wanted, most)) if wanted > most => Err(Refused::StopTimeout { wanted, most }),
+            _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR: Duration = Duration::from_secs(3_600);
+
+    #[test]
+    fn zero_is_the_longest_time_limit() {
+        let mut settings = Settings { default_timeout: Some(HOUR), ..Settings::default() };
+        assert_eq!(settings.timeout(Some(Duration::ZERO)), Ok(None));
+        settings.max_timeout = Some(2 * HOUR);
+        assert_eq!(settings.timeout(Some(Duration::ZERO)), Ok(Some(2 * HOUR)));
+    }
+
+    #[test]
+    fn maximum_time_limit_bounds_the_grace_period() {
+        let (wanted, most) = (2 * HOUR, HOUR);
+        assert_eq!(Settings::default().check_stop_timeout(Some(wanted)), Ok(()));
+        let settings = Settings { max_timeout: Some(most), ..Settings::default() };
+        assert_eq!(settings.check_stop_timeout(Some(most)), Ok(()));
+        let refused = Refused::StopTimeout { wanted, most };
+        assert_eq!(settings.check_stop_timeout(Some(wanted)), Err(refused));
     }
 }

@@ -92,6 +92,17 @@ pub enum Refused {
         /// The maximum.
         most: Duration,
     },
+    /// The grace period is above the maximum time limit of the queue.
+    #[error(
+        "the stop timeout of {} s is above the maximum time limit of the queue: set --stop-timeout={}s or less",
+        .wanted.as_secs_f64(), .most.as_secs_f64()
+    )]
+    StopTimeout {
+        /// The grace period of the job.
+        wanted: Duration,
+        /// The maximum.
+        most: Duration,
+    },
     /// The queue does not serve the role, or the client may not see it.
     #[error(
         "the queue has no role {0} for you: leave out --role, or ask an operator to start the queue with --roles={0}"
@@ -162,6 +173,7 @@ impl Queue {
             calls.act_in(spec.role.as_ref());
             self.settle_user(spec, calls)?;
             spec.task.timeout = self.settings.timeout(spec.task.timeout)?;
+            self.settings.check_stop_timeout(spec.task.options.stop_timeout)?;
             let of_app = self.apps.get(&spec.app).into_iter().flat_map(|app| &app.files);
             let uris = spec.uris.iter().map(|file| &file.value);
             let all = spec.files.iter().chain(uris).chain(of_app);

@@ -18,6 +18,9 @@ pub struct Terms {
     pub roles: Vec<Role>,
     /// The user of its jobs in the role that it has asked about. `None`: it may name any.
     pub user: Option<String>,
+    /// True if it may not submit urgent jobs in that role.
+    #[serde(default)]
+    pub refuses_urgent: bool,
 }
 
 /// The client of a submission.
@@ -46,8 +49,12 @@ impl Submitter {
 
     /// Returns the user of the client's jobs in a role. `None`: it may name any.
     fn user(&self, role: &Role) -> Option<String> {
-        let name = self.rights.who.as_deref().unwrap_or("nobody");
-        (!self.has(Level::Manage, role)).then(|| name.replace('/', "-"))
+        (!self.has(Level::Manage, role)).then(|| self.name().unwrap_or_else(|| "nobody".to_owned()))
+    }
+
+    /// Returns the authenticated name of the client, as a user of jobs.
+    fn name(&self) -> Option<String> {
+        self.rights.who.as_ref().map(|name| name.replace('/', "-"))
     }
 
     /// Returns the role of a job that names none: the default one, or else the only one that the grants of the client allow.
@@ -77,7 +84,9 @@ impl Submitter {
         if spec.task.urgency == Priority::High && !self.is_allowed(&settings.urgent, &role) {
             return Err(Refused::Urgent(role));
         }
-        if let Some(user) = self.user(&role) {
+        // Several people can share the credentials of the cluster or a node, so these do not name a user.
+        let prefers_name = std::mem::take(&mut spec.has_default_user) && !self.rights.everything;
+        if let Some(user) = self.user(&role).or_else(|| self.name().filter(|_| prefers_name)) {
             spec.user = user;
         }
         spec.role = (!is_default).then_some(role);
@@ -90,10 +99,12 @@ impl Queue {
     pub fn terms(&self, role: Option<Role>, calls: &Calls) -> Terms {
         let (client, settings) = (Submitter::of(calls), &self.settings);
         let role = role.or_else(|| client.default_role(settings).ok());
+        let role = role.as_ref().unwrap_or(&settings.role);
         let all = std::iter::once(&settings.role).chain(settings.roles.keys());
         Terms {
             roles: all.filter(|role| calls.client_sees(Some(role))).cloned().collect(),
-            user: client.user(role.as_ref().unwrap_or(&settings.role)),
+            user: client.user(role),
+            refuses_urgent: !client.is_allowed(&settings.urgent, role),
         }
     }
 
@@ -169,6 +180,23 @@ mod tests {
         let manager = client("max", &[("physics", Level::Manage)]);
         assert_eq!(in_role(&manager, "physics").unwrap(), "physics eve");
         assert_eq!(in_role(&manager, "bio"), Err(Refused::NoSuchRole(role("bio"))));
+    }
+
+    #[test]
+    fn job_without_a_chosen_user_counts_for_the_authenticated_name() {
+        let user = |client: &Submitter| {
+            let mut spec = Spec::new(Command::Shell("true".to_owned()));
+            (spec.user, spec.has_default_user) = ("eve".to_owned(), true);
+            client.settle(&mut spec, &Settings::default()).unwrap();
+            assert!(!spec.has_default_user, "the field would be stored");
+            spec.user
+        };
+        let mut client = client("max", &[("*", Level::Manage)]);
+        assert_eq!(user(&client), "max");
+        client.rights.operator = true;
+        assert_eq!(user(&client), "max");
+        client.rights.everything = true;
+        assert_eq!(user(&client), "eve");
     }
 
     #[test]

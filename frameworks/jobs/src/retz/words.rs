@@ -93,6 +93,7 @@ pub(super) fn spec_of(job: &Value) -> Result<Spec, Refusal> {
         },
         priority: job.priority,
         tags: job.tags.unwrap_or_default(),
+        has_default_user: job.user.is_none(),
         user: job.user.unwrap_or_else(|| said.user.clone()),
         key: job.key,
         array: indices.as_ref().map(|indices| indices.array),

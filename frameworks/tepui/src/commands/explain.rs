@@ -112,6 +112,10 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
                 lost.reasons = [told.reasons.clone(), before].concat();
             }
         }
+        // The list of everything that waits has no remedies as text.
+        if args.name.is_some() || args.json {
+            Box::pin(jobs::remove_refused_remedies(&args.master, &mut found)).await;
+        }
         match args.json {
             true => output::json(&json!({"explanations": found}))?,
             false => output::line(&shown(&found, args.name.is_some()))?,

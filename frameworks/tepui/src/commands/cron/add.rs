@@ -147,7 +147,7 @@ impl Args {
         let command = script::job_command(&self.task, &self.command)?;
         let files = JobFiles::of(&self.task, &command)?;
         task.env.extend(files.variable());
-        task.timeout = self.timeout;
+        task.timeout = self.timeout.filter(|it| !it.is_zero());
         let command = files.unpacked_in_line(command)?;
         let mut arguments = command.words().to_vec();
         let command = match command {

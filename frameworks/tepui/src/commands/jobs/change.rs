@@ -31,7 +31,7 @@ pub(super) struct UpdateArgs {
     /// Priority among the jobs of the user, from -20 (first) to 19 (last)
     #[arg(long, group = "change", allow_negative_numbers = true)]
     priority: Option<i8>,
-    /// Time limit for each attempt
+    /// Time limit for each attempt. 0s is the longest that the queue allows
     #[arg(long, group = "change", value_name = "DURATION", value_parser = flags::duration)]
     timeout: Option<Duration>,
     /// CPUs for each run
@@ -67,7 +67,11 @@ pub(super) fn update(args: &UpdateArgs) -> Result<ExitCode> {
     let mut change = Change::default();
     (change.priority, change.timeout) = (args.priority, args.timeout);
     change.amounts = amounts.filter_map(|(name, it)| Some((name, it?))).collect();
-    send(&args.jobs, &change, "changed")
+    let code = send(&args.jobs, &change, "changed")?;
+    if args.cpus.is_some_and(Scalar::is_zero) {
+        output::note(super::submit::NO_CPUS);
+    }
+    Ok(code)
 }
 
 /// Changes the jobs in their order, up to the first that the queue refuses. `done`: the verb for the report.

@@ -1,9 +1,10 @@
 //! Explains a job for `tepui explain`.
 
 use anyhow::Result;
+use api::explain::Explanation;
 use jobs::ids::Target;
 use jobs::job::Outcome;
-use jobs::protocol::Show;
+use jobs::protocol::{GetTerms, Show};
 use jobs::view::{JobView, Phase};
 use types::FrameworkId;
 
@@ -12,6 +13,29 @@ use super::named::NamedJob;
 use super::show::read_failure;
 use crate::client::MasterFlag;
 use crate::commands::explain::Told;
+
+/// Code of the advice to submit tasks as urgent.
+const URGENT: &str = "URGENT";
+
+/// Removes the advice to use `--urgent` from the explanations of jobs if the queue would refuse it. The master does not know who
+/// has that right.
+pub(crate) async fn remove_refused_remedies(master: &MasterFlag, found: &mut [Explanation]) {
+    let is_advised = |it: &&mut Explanation| {
+        it.name.starts_with("job ") && it.remedies.iter().any(|remedy| remedy.code == URGENT)
+    };
+    let advised: Vec<&mut Explanation> = found.iter_mut().filter(is_advised).collect();
+    if advised.is_empty() {
+        return;
+    }
+    let Ok(client) = Client::new(&JobsFlag::of(master)).await else { return };
+    let queue = client.framework().await;
+    for explanation in advised.into_iter().filter(|it| it.framework_id == queue) {
+        let terms = client.ask(GetTerms { role: explanation.role.clone() }).await;
+        if terms.is_ok_and(|terms| terms.refuses_urgent) {
+            explanation.remedies.retain(|remedy| remedy.code != URGENT);
+        }
+    }
+}
 
 /// Returns the framework of the user's queue. `None`: it is unknown.
 pub(crate) async fn framework(master: &MasterFlag) -> Option<FrameworkId> {

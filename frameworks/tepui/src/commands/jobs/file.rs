@@ -64,6 +64,7 @@ fn job(given: Value) -> Result<Spec> {
         );
     }
     fields.values_mut().for_each(make_whole);
+    let has_default_user = !fields.contains_key("user");
     fields.entry("user").or_insert_with(|| json!(default_user()));
     let given = Value::Object(spelled_out(fields)?);
     let spec = serde_json::from_value::<Spec>(given.clone());
@@ -80,7 +81,7 @@ fn job(given: Value) -> Result<Spec> {
         fields.dedup();
         bail!("unknown field {field:?}; the fields of a job are {}", fields.join(", "));
     }
-    Ok(spec)
+    Ok(Spec { has_default_user, ..spec })
 }
 
 /// Replaces the short forms of fields, which are those of the command line, by the forms of the queue.
@@ -273,6 +274,7 @@ mod tests {
         assert_eq!(read_jobs(list).unwrap(), words);
         let of_ann = read_jobs("command: ls\nuser: ann\n").unwrap();
         assert_eq!(of_ann[0].user, "ann");
+        assert!(words[0].has_default_user && !of_ann[0].has_default_user);
     }
 
     #[test]

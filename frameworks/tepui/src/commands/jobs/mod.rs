@@ -20,7 +20,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::Subcommand;
 
-pub(crate) use explain::{explain, framework};
+pub(crate) use explain::{explain, framework, remove_refused_remedies};
 
 /// Examples at the end of the help.
 const EXAMPLES: &str = "\

@@ -117,13 +117,14 @@ async fn distinguishing_name(start: &StartFlags) -> Option<QueueName> {
 }
 
 pub(super) fn run(args: &Args) -> Result<ExitCode> {
-    if args.max_timeout.is_some() && args.default_timeout > args.max_timeout {
+    let max_timeout = args.max_timeout.filter(|it| !it.is_zero());
+    if max_timeout.is_some() && args.default_timeout > max_timeout {
         let why = "--default-timeout is above --max-timeout: choose a shorter one";
         return Err(exit::error(exit::USAGE, why));
     }
     let mut settings = Settings::default();
     (settings.name, settings.role) = (args.name.clone(), args.start.role.clone());
-    (settings.default_timeout, settings.max_timeout) = (args.default_timeout, args.max_timeout);
+    (settings.default_timeout, settings.max_timeout) = (args.default_timeout, max_timeout);
     for (role, members) in &args.roles {
         if *role == settings.role {
             let why = format!(

@@ -15,11 +15,15 @@ use types::Role;
 
 use super::client::{Client, JobsFlag};
 use super::file;
-use super::user::{default_user, user_or_default};
+use super::user::default_user;
 use crate::commands::script;
 use crate::job_files::JobFiles;
 use crate::task_flags::{TaskFlags, check_format};
 use crate::{commands, flags, output};
+
+/// Warning about a job that requests no CPUs.
+pub(super) const NO_CPUS: &str = "tepui: a job with 0 cpus has no CPU time set aside, and does not count for limits and shares of \
+    CPUs: request what it uses, such as --cpus=0.1";
 
 /// Submits a job to the queue, and prints its number.
 ///
@@ -85,7 +89,7 @@ pub(super) struct JobFlags {
     #[arg(long, short = 'A', visible_alias = "account", value_parser = flags::value::<Role>)]
     role: Option<Role>,
     /// User whose share of the role the job uses. Only operators and managers of the role can name others [default: you]
-    #[arg(long, env = "USER")]
+    #[arg(long)]
     user: Option<String>,
     /// Priority among the jobs of the user, from -20 (first) to 19 (last)
     #[arg(long, default_value = "0", allow_negative_numbers = true)]
@@ -111,7 +115,7 @@ pub(super) struct JobFlags {
     /// Pause before the first retry. It doubles with each retry
     #[arg(long, value_name = "DURATION", default_value = "1secs", value_parser = flags::duration)]
     retry_wait: Duration,
-    /// Time limit for each attempt [default: that of the queue, or none]
+    /// Time limit for each attempt. 0s is the longest that the queue allows [default: that of the queue, or none]
     #[arg(long, value_name = "DURATION", value_parser = flags::duration)]
     timeout: Option<Duration>,
     /// Do not repeat an attempt that is lost with its agent
@@ -150,6 +154,9 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
     for spec in &mut specs {
         spec.held |= args.hold;
         spec.role = spec.role.take().or_else(|| args.job.role.clone());
+        if let Some(user) = args.job.user().filter(|_| spec.has_default_user) {
+            (spec.user, spec.has_default_user) = (user.to_owned(), false);
+        }
     }
     commands::alone(async {
         let client = Client::new(&args.jobs).await?;
@@ -189,7 +196,12 @@ pub(super) async fn submit(
     }
     let tasks = jobs.iter_mut().map(|job| &mut job.task).collect();
     crate::schedulers::place_with_volumes(client, tasks).await?;
-    Ok(client.ask(Submit { jobs }).await?)
+    let has_no_cpus = jobs.iter().any(|job| job.task.need.total_cpus().is_zero());
+    let ids = client.ask(Submit { jobs }).await?;
+    if has_no_cpus {
+        output::note(NO_CPUS);
+    }
+    Ok(ids)
 }
 
 /// Gives jobs without a role that of `TEPUI_ROLE`, and checks that the queue would not ignore a role or a user.
@@ -228,6 +240,10 @@ impl JobFlags {
             Some(_) => script::command_in_shared_directory(&self.task, words)?,
             None => script::job_command(&self.task, words)?,
         })
+    }
+
+    fn user(&self) -> Option<&str> {
+        self.user.as_deref().filter(|name| !name.is_empty())
     }
 
     fn chdir(&self) -> Option<&str> {
@@ -274,7 +290,8 @@ impl JobFlags {
             key: self.key.clone(),
             name: self.name.clone().or(title),
             app: self.app.clone(),
-            user: user_or_default(self.user.as_deref()),
+            user: self.user().map_or_else(default_user, str::to_owned),
+            has_default_user: self.user().is_none(),
             role: self.role.clone(),
             task,
             priority: self.priority,
