@@ -73,6 +73,13 @@ pub fn inspect_pulled(request: &Request) -> Option<Inspected> {
     pinned.or_else(|| store.recall(&reference, from)).map(Inspected::from)
 }
 
+/// Returns the result of the last inspection of a name, without asking its source. `None`: none has succeeded.
+pub fn inspect_last(request: &Request) -> Option<Inspected> {
+    let reference: Reference = request.name.parse().ok()?;
+    let last = Store::new(&request.store).last_lookup(&reference, &request.registry)?;
+    Some(Inspected { digest: Some(last.digest), run: last.run })
+}
+
 fn look_up(
     request: &Request,
     reference: &Reference,

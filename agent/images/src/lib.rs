@@ -53,7 +53,7 @@ mod zstd;
 pub use credentials::Credentials;
 pub use digest::{Digest, Verified};
 pub use error::ImageError;
-pub use inspect::{Inspected, inspect, inspect_pulled};
+pub use inspect::{Inspected, inspect, inspect_last, inspect_pulled};
 pub use manifest::{Config, Descriptor, Kind, LAYERS_MAX, Manifest, Run};
 pub use meter::{Meter, Metered};
 pub use provision::{Request, provision, provision_built};

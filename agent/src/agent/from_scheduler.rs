@@ -37,7 +37,10 @@ impl Handler<InspectImage> for Agent {
 async fn inspect(request: Request) -> Result<ImageFacts, ImageProblem> {
     let asked = request.clone();
     let found = libproc::blocking(move || images::inspect(&asked));
-    let mut problem = match tokio::time::timeout(INSPECTION, found).await {
+    let found = tokio::time::timeout(INSPECTION, found).await;
+    // A registry that is always this slow could otherwise never be used.
+    let takes_last = found.is_err() && !request.cached;
+    let mut problem = match found {
         Ok(Ok(found)) => return Ok(facts(found)),
         Ok(Err(error)) => {
             let mut problem = ImageProblem::passing(Chain(&error).to_string());
@@ -48,7 +51,11 @@ async fn inspect(request: Request) -> Result<ImageFacts, ImageProblem> {
             ImageProblem::passing(format!("its registry did not answer within {INSPECTION:?}"))
         }
     };
-    let pulled = libproc::blocking(move || images::inspect_pulled(&request)).await;
+    let pulled = libproc::blocking(move || {
+        let last = || images::inspect_last(&request).filter(|_| takes_last);
+        images::inspect_pulled(&request).or_else(last)
+    });
+    let pulled = pulled.await;
     problem.pulled = pulled.map(|it| Box::new(facts(it)));
     Err(problem)
 }

@@ -51,6 +51,20 @@ pub fn has_away(view: &AppView) -> bool {
     view.tasks.iter().any(|it| it.state == "TASK_UNREACHABLE")
 }
 
+/// Treats the instances on agents that the master lists as away as unreachable. Their scheduler learns that only later. Returns
+/// whether there are any.
+pub fn mark_away(view: &mut AppView, agents: &BTreeSet<String>) -> bool {
+    let mut is_marked = false;
+    for task in view.tasks.iter_mut().filter(|it| it.ready && agents.contains(&it.agent_id)) {
+        (task.ready, is_marked) = (false, true);
+        "TASK_UNREACHABLE".clone_into(&mut task.state);
+        let text = format!("waits for {}, which is away", task.host);
+        view.waits.push(text.clone());
+        view.reasons.push(Wait::new(Wait::UNREACHABLE, text));
+    }
+    is_marked
+}
+
 /// Observes the apps of a change.
 #[derive(Debug, Default)]
 pub struct Observer {
@@ -176,6 +190,15 @@ mod tests {
     use crate::scheduler::Failure;
 
     const VERSION: Version = Version(1_000);
+
+    #[test]
+    fn instance_on_a_machine_that_is_away_does_not_work() {
+        for (away, expected) in [("other", Outcome::Works), ("", Outcome::Open)] {
+            let mut view = view(&["a"], None, true);
+            mark_away(&mut view, &BTreeSet::from([away.to_owned()]));
+            assert_eq!(Observer::default().look([&view], VERSION, true, STEADY), expected);
+        }
+    }
 
     fn view(tasks: &[&str], failed: Option<&str>, checked: bool) -> AppView {
         let checks = if checked { json!([{"protocol": "TCP"}]) } else { json!([]) };

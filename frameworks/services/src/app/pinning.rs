@@ -5,6 +5,17 @@ use super::App;
 /// Label with the image and its digest, `NAME:TAG@DIGEST`. It has no effect once the app has an image of another name.
 pub const PINNED: &str = "tepui.image";
 
+/// Returns the registry with the repository, the tag and the digest of an image, in the same form for all its spellings.
+fn parts(image: &str) -> (&str, &str, Option<&str>) {
+    let (name, digest) = image.split_once('@').map_or((image, None), |it| (it.0, Some(it.1)));
+    let docker = ["docker.io/", "index.docker.io/", "registry-1.docker.io/"];
+    let name = docker.iter().find_map(|it| name.strip_prefix(it)).unwrap_or(name);
+    let name = name.strip_prefix("library/").filter(|it| !it.contains('/')).unwrap_or(name);
+    let tagged = name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/'));
+    let (repository, tag) = tagged.unwrap_or((name, "latest"));
+    (repository, tag, digest)
+}
+
 impl App {
     /// Returns the digest that instances run. `None`: the name of the image alone decides.
     pub fn pinned_digest(&self) -> Option<&str> {
@@ -28,7 +39,12 @@ impl App {
     }
 
     pub(crate) fn has_image_of(&self, other: &App) -> bool {
-        self.docker().map(|it| &it.image) == other.docker().map(|it| &it.image)
+        self.docker().map(|it| parts(&it.image)) == other.docker().map(|it| parts(&it.image))
+    }
+
+    /// Returns whether the image of the app has this name, in any spelling.
+    pub(crate) fn has_image(&self, name: &str) -> bool {
+        self.docker().is_some_and(|it| parts(&it.image) == parts(name))
     }
 
     /// Returns the image for agents, and whether they ask the registry although they have it.

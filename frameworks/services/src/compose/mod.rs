@@ -50,6 +50,6 @@ pub use volumes::SecondWriter;
 /// Label of an app with the name of its service in the Compose file.
 pub const SERVICE: &str = "com.docker.compose.service";
 /// Label of an app with a JSON object: the name of each of its named volumes, by their keys.
-const VOLUMES: &str = "tepui.compose.volumes";
+pub(crate) const VOLUMES: &str = "tepui.compose.volumes";
 /// Label of an app with the name of its project.
 pub const PROJECT: &str = "com.docker.compose.project";

@@ -56,6 +56,7 @@ impl Project {
         VolumeOptions {
             retained: existing.filter(is_used).map(str::to_owned).collect(),
             connected: connected.map(Vec::from_iter).collect(),
+            declared: names.iter().cloned().collect(),
             ..VolumeOptions::default()
         }
     }

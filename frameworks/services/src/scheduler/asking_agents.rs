@@ -1,4 +1,4 @@
-//! Asks agents about the images and the tasks of a draft. An agent that does not answer never prevents a change.
+//! Asks agents about the images and the tasks of a draft.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -25,6 +25,8 @@ use crate::version::Version;
 
 /// Maximum time for all inspections of a request. Clients wait for 30 s in total.
 const INSPECTIONS: Duration = INSPECTION.saturating_add(Duration::from_secs(4));
+/// Time after which a slow registry is not asked again for an image without which a service cannot start.
+const PATIENCE: Duration = Duration::from_secs(18);
 /// Maximum time for an agent to check tasks.
 const CHECK: Duration = Duration::from_secs(2);
 /// Maximum number of agents that are asked about one image. They may have different directories or credentials.
@@ -129,10 +131,22 @@ fn planned(app: &App, agent_id: &AgentId) -> PlannedTask {
 pub(super) async fn inspect(node: &Node, queries: Vec<Query>, agents: &Agents, draft: &mut Draft) {
     let since = Instant::now();
     let answers = iter(queries).map(|query| async move {
-        let answer = inspect_one(node, &query, agents, since).await;
-        (query, answer)
+        let mut limit = INSPECTIONS;
+        loop {
+            let asked = Instant::now();
+            let (answer, may_pass) = inspect_one(node, &query, agents, (since, limit)).await;
+            let is_unknown = answer.as_ref().is_err_and(|it| it.pulled.is_none());
+            let was_slow = may_pass && asked.elapsed() >= INSPECTION;
+            if !(query.is_needed && is_unknown && was_slow) || since.elapsed() > PATIENCE {
+                break (query, answer, may_pass);
+            }
+            limit = since.elapsed() + INSPECTION + Duration::from_secs(1);
+        }
     });
-    for (query, answer) in answers.buffer_unordered(PARALLEL).collect::<Vec<_>>().await {
+    for (query, answer, may_pass) in answers.buffer_unordered(PARALLEL).collect::<Vec<_>>().await {
+        if may_pass && query.pulled_by.is_none() {
+            draft.unanswered.insert(query.name.clone());
+        }
         match query.pulled_by {
             Some(app) => drop(draft.pulled.insert(app, answer)),
             None => drop(draft.request.images.insert(query.name, answer)),
@@ -140,14 +154,21 @@ pub(super) async fn inspect(node: &Node, queries: Vec<Query>, agents: &Agents, d
     }
 }
 
-/// Asks one agent after the other. Without a result, returns the most useful problem.
-async fn inspect_one(node: &Node, query: &Query, agents: &Agents, since: Instant) -> Inspected {
+/// Asks one agent after the other, until `limit` after `since`. Without a result, returns the most useful problem, and whether
+/// a later attempt may succeed.
+async fn inspect_one(
+    node: &Node,
+    query: &Query,
+    agents: &Agents,
+    (since, limit): (Instant, Duration),
+) -> (Inspected, bool) {
     let (mut problems, mut silence) = (Vec::new(), "no agent can run it".to_owned());
-    let mut asked = 0;
+    let (mut asked, mut may_pass) = (0, false);
     for agent in query.agents.iter().filter_map(|id| agents.get(id)) {
-        let left = INSPECTIONS.saturating_sub(since.elapsed());
+        let left = limit.saturating_sub(since.elapsed());
         if left.is_zero() {
             "the agents did not answer in time".clone_into(&mut silence);
+            may_pass = true;
         }
         if left.is_zero() || asked == AGENTS_MAX {
             break;
@@ -156,13 +177,19 @@ async fn inspect_one(node: &Node, query: &Query, agents: &Agents, since: Instant
             InspectImage { name: query.name.clone(), prefers_pulled: query.pulled_by.is_some() };
         let address = agent.upid().address();
         match node.ask_within(agent, message, left).await {
-            Ok(Ok(facts)) => return Ok(facts),
-            Ok(Err(problem)) => problems.push(problem),
+            Ok(Ok(facts)) => return (Ok(facts), false),
+            Ok(Err(problem)) => {
+                may_pass |= !problem.is_final;
+                problems.push(problem);
+            }
             Err(AskError::NotAccepted | AskError::Undecodable) => {
                 silence = format!("the agent at {address} has an earlier version: upgrade it");
                 continue;
             }
-            Err(error) => silence = format!("the agent at {address} did not answer: {error}"),
+            Err(error) => {
+                silence = format!("the agent at {address} did not answer: {error}");
+                may_pass = true;
+            }
         }
         asked += 1;
         // Another agent would wait for the same slow registry.
@@ -175,7 +202,7 @@ async fn inspect_one(node: &Node, query: &Query, agents: &Agents, since: Instant
     let best = problems.into_iter().min_by_key(|it| (it.pulled.is_none(), it.is_final));
     let mut problem = best.unwrap_or_else(|| ImageProblem::passing(silence));
     problem.is_final &= is_certain;
-    Err(problem)
+    (Err(problem), may_pass)
 }
 
 /// Lets agents check the tasks of a draft: the first agent of each, and all others if that one refuses.

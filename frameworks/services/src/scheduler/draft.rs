@@ -1,6 +1,6 @@
 //! The pure steps of [`apply`](super::apply): from a request to a stored change.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api::claims::NamedVolume;
 use api::images::ImageFacts;
@@ -11,7 +11,7 @@ use super::{Change, Deployed, Preview, Refused, ServiceScheduler};
 use crate::app::App;
 use crate::group;
 use crate::path::PathId;
-use crate::project::{Pinned, Project};
+use crate::project::{Pinned, Project, data_of};
 use crate::request::{Existing, Inspected, Note, Request};
 
 /// A request that is being checked.
@@ -25,6 +25,10 @@ pub(super) struct Draft {
     pub(super) pulled: BTreeMap<PathId, Inspected>,
     /// Images that the apps will run, as far as they are known.
     pub(super) images: BTreeMap<PathId, ImageFacts>,
+    /// Names of the images about which an agent or its registry has given no answer, although a later attempt may get one.
+    pub(super) unanswered: BTreeSet<String>,
+    /// Apps whose images are unknown.
+    pub(super) uninspected: BTreeSet<PathId>,
     /// Named volumes of the apps, as the master has granted them.
     pub(super) volumes: Vec<NamedVolume>,
     pub(super) preview: Preview,
@@ -64,9 +68,20 @@ impl ServiceScheduler {
         }
         name_for_audit(&change, calls);
         calls.check_access().map_err(in_words)?;
-        let (pulled, images) = Default::default();
+        let (pulled, images, unanswered, uninspected) = Default::default();
         let (volumes, preview, notes) = Default::default();
-        Ok(Draft { request, change, group, pulled, images, volumes, preview, notes })
+        Ok(Draft {
+            request,
+            change,
+            group,
+            pulled,
+            images,
+            unanswered,
+            uninspected,
+            volumes,
+            preview,
+            notes,
+        })
     }
 
     /// Returns the group of the project of a request, if that may use it.
@@ -95,7 +110,8 @@ impl ServiceScheduler {
         }
         self.complete_volumes(draft);
         draft.preview = self.preview(&draft.change, calls).map_err(in_words)?;
-        Ok(())
+        self.check_files_in_containers(draft)?;
+        self.check_renamed_volumes(draft)
     }
 
     /// Stores the change and its project. Returns `None` if only digests were stored.
@@ -131,18 +147,38 @@ impl ServiceScheduler {
         let (group, name) = (draft.group.clone()?, draft.request.project.clone()?);
         let before = self.project(&group).filter(|it| it.name == name).cloned();
         let mut project = before.unwrap_or(Project { name, ..Project::default() });
+        let ids = draft.volumes.iter().map(|it| (it.name(), &it.id));
+        let ids: BTreeMap<&str, &String> = ids.collect();
+        let id_of = |name: &str| ids.get(name).map(|id| (*id).clone());
         for app in draft.change.apps.values().flatten() {
             match app.writes_as_submitter() {
                 _ if draft.request.only_pull => {}
                 true => drop(project.as_submitter.insert(app.id.clone())),
                 false => drop(project.as_submitter.remove(&app.id)),
             }
+            match draft.uninspected.contains(&app.id) {
+                _ if draft.request.only_pull => {}
+                true => drop(project.uninspected.insert(app.id.clone())),
+                false if draft.images.contains_key(&app.id) => {
+                    project.uninspected.remove(&app.id);
+                }
+                false => {}
+            }
             if let (Some(facts), Some(docker)) = (draft.images.get(&app.id), app.docker()) {
                 let (image, facts) = (docker.image.clone(), facts.clone());
-                // A pull names only the images of apps.
-                let had_data = project.images.get(&app.id).is_some_and(|it| it.has_data);
-                let has_data = if draft.request.only_pull { had_data } else { app.has_data() };
-                project.images.insert(app.id.clone(), Pinned { image, facts, has_data });
+                // The record of a renamed service would be outdated when it gets its name back.
+                let former = project.pinned_for(app, id_of).map(|(id, _)| id.clone());
+                let former = former.filter(|id| match draft.change.apps.get(id) {
+                    Some(changed) => changed.is_none(),
+                    None => self.service(id).is_none(),
+                });
+                project.images.retain(|id, _| Some(id) != former.as_ref());
+                let (has_data, data) = match project.images.remove(&app.id) {
+                    // A pull names only the images of apps.
+                    Some(before) if draft.request.only_pull => (before.has_data, before.data),
+                    _ => (app.has_data(), data_of(app, id_of)),
+                };
+                project.images.insert(app.id.clone(), Pinned { image, facts, has_data, data });
             }
         }
         Some((group, project))

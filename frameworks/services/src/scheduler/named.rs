@@ -145,6 +145,12 @@ impl ServiceScheduler {
         })
     }
 
+    /// Returns the ID of the volume of the role that has a name.
+    pub(super) fn volume_id(&self, name: &str) -> Option<String> {
+        let role = self.slot_role();
+        Some(self.named.all().find(|it| it.name() == name && it.role == role)?.id.clone())
+    }
+
     /// Returns the named volumes that apps mount, or that removed apps have mounted, once for each app.
     pub(super) fn named_volumes(&self) -> Vec<AppVolume> {
         let role = self.slot_role();

@@ -9,6 +9,7 @@ use types::AgentId;
 use super::draft::Draft;
 use super::{Impossibles, ServiceScheduler};
 use crate::app::App;
+use crate::compose::earlier::{keys_by_name, plain};
 use crate::path::PathId;
 use crate::request::{Existing, Inspected, Note, Pull};
 
@@ -26,6 +27,8 @@ pub(super) struct Query {
     pub(super) pulled_by: Option<PathId>,
     /// Agents to ask, one after the other.
     pub(super) agents: Vec<AgentId>,
+    /// True if a service of a project cannot start without the answer.
+    pub(super) is_needed: bool,
 }
 
 /// Everything that decides about the image of an app.
@@ -102,11 +105,12 @@ impl ServiceScheduler {
         }
     }
 
-    /// Returns the image that an app has had under its present name, and whether the app has data.
-    fn known(&self, app: &App, name: &str, draft: &Draft) -> (Option<ImageFacts>, bool) {
+    /// Returns the image that an app or its data has had under its present name, and whether the app has data.
+    fn known(&self, app: &App, draft: &Draft) -> (Option<ImageFacts>, bool) {
         let project = draft.group.as_ref().and_then(|group| self.project(group));
-        let pinned = project.and_then(|it| it.images.get(&app.id)).filter(|it| it.image == name);
         let stored = self.with_same_image(app);
+        let pinned = project.and_then(|it| it.pinned_for(app, |name| self.volume_id(name)));
+        let pinned = pinned.filter(|(id, _)| **id == app.id || stored.is_none()).map(|it| it.1);
         let had_data = stored.map_or(pinned.is_some_and(|it| it.has_data), App::has_data);
         let of_label = || {
             let mut facts = ImageFacts::default();
@@ -129,34 +133,57 @@ impl ServiceScheduler {
     /// Returns the questions about the images of a draft.
     pub(super) fn queries(&self, draft: &Draft, calls: &Calls) -> Vec<Query> {
         let (mut by_name, mut queries) = (BTreeMap::new(), Vec::new());
-        let homes = self.volumes().into_iter().filter_map(|it| Some((it.app, it.agent_id?)));
-        let homes: BTreeMap<PathId, AgentId> = homes.collect();
+        let volumes = self.volumes();
+        let homes = volumes.iter().filter_map(|it| Some((&it.app, it.agent_id.as_ref()?)));
+        let homes: BTreeMap<&PathId, &AgentId> = homes.collect();
         for app in draft.change.apps.values().flatten() {
             let Some((name, pull)) = self.policy(app, draft) else { continue };
             // Agents use their credentials only for clients that may run the app.
             if calls.claim(&mut app.user.clone()).is_err() {
                 continue;
             }
-            let (known, has_data) = self.known(app, name, draft);
+            let (known, has_data) = self.known(app, draft);
             // Data that a release without digests has left belongs to the image on its agent.
             let lacks_digest = known.as_ref().is_none_or(|it| it.digest.is_empty());
             if lacks_digest && pull != Pull::Always && has_data {
                 let service = self.service(&app.id).filter(|_| self.with_same_image(app).is_some());
                 let members = service.into_iter().flat_map(|it| &it.members);
                 let mut agents = members.filter_map(|id| Some(&self.instance(*id)?.place.agent_id));
-                if let Some(agent) = agents.next().or(homes.get(&app.id)) {
+                // A renamed service finds the volume of its predecessor by the key.
+                let by_key = || {
+                    let keys = keys_by_name(app);
+                    let mut earlier = volumes
+                        .iter()
+                        .filter(|it| !it.is_named && it.app.parent() == app.id.parent());
+                    earlier
+                        .find(|it| keys.iter().any(|(_, key)| plain(key) == it.name))?
+                        .agent_id
+                        .as_ref()
+                };
+                if let Some(agent) = agents.next().or(homes.get(&app.id).copied()).or_else(by_key) {
                     let (pulled_by, agents) = (Some(app.id.clone()), vec![agent.clone()]);
-                    queries.push(Query { name: name.clone(), pulled_by, agents });
+                    queries.push(Query { name: name.clone(), pulled_by, agents, is_needed: false });
                 }
             }
             if (known.is_none() || pull != Pull::Missing)
                 && !draft.request.images.contains_key(name)
             {
-                by_name.entry(name.clone()).or_insert_with(|| self.agents_for(app, CANDIDATES));
+                let query = by_name.entry(name).or_insert_with(|| {
+                    let agents = self.agents_for(app, CANDIDATES);
+                    Query { name: name.clone(), pulled_by: None, agents, is_needed: false }
+                });
+                query.is_needed |= known.is_none() && self.needs_facts(app, draft);
             }
         }
-        let query = |(name, agents)| Query { name, pulled_by: None, agents };
-        by_name.into_iter().map(query).chain(queries).collect()
+        by_name.into_values().chain(queries).collect()
+    }
+
+    /// Returns whether an app must wait for an answer about its image, whose volumes it would otherwise lack.
+    fn needs_facts(&self, app: &App, draft: &Draft) -> bool {
+        draft.group.is_some()
+            && draft.request.impossible == Impossibles::Refused
+            && app.image_secret().is_none()
+            && self.with_same_image(app).is_none()
     }
 
     /// Sets the digests of the apps in a draft.
@@ -177,7 +204,7 @@ impl ServiceScheduler {
             return Ok(());
         };
         let (id, name) = (app.id.clone(), name.clone());
-        let (known, has_data) = self.known(app, &name, draft);
+        let (known, has_data) = self.known(app, draft);
         let stays = pull == Pull::Missing || pull == Pull::Newer && has_data;
         let answer = draft.request.images.get(&name);
         let update = match (&draft.group, id.names().next_back()) {
@@ -187,7 +214,22 @@ impl ServiceScheduler {
             }
             _ => "--pull=always".to_owned(),
         };
-        let facts = match choose(Situation { known, stays, answer }) {
+        let choice = choose(Situation { known, stays, answer });
+        let missing = match &choice {
+            Choice::Unknown { why, .. } => Some(why),
+            Choice::Unconfirmed(facts, why) if *facts == ImageFacts::default() => Some(why),
+            _ => None,
+        };
+        if let Some(why) = missing
+            && draft.unanswered.contains(&name)
+            && self.needs_facts(app, draft)
+        {
+            return Err(format!(
+                "nothing was changed: {id} would start without the volumes of its image, because {name} could not be looked up: \
+                 {why}. Try again"
+            ));
+        }
+        let facts = match choice {
             Choice::Use(facts) => Some(facts),
             Choice::Outdated(facts) if facts.digest.is_empty() => {
                 let text = format!(
@@ -233,6 +275,9 @@ impl ServiceScheduler {
                 None
             }
         };
+        if facts.as_ref().is_none_or(|it| *it == ImageFacts::default()) {
+            draft.uninspected.insert(id.clone());
+        }
         if let Some(facts) = facts {
             app.pin(&facts.digest);
             draft.images.insert(id, facts);

@@ -1,6 +1,7 @@
 //! The steps for named volumes on the path of a request, before and after its claim.
 
 use std::collections::HashMap;
+use std::path::Path;
 use std::time::Duration;
 
 use api::claims::{NamedVolume, Wanted};
@@ -11,7 +12,8 @@ use sdk::server::FrameworkHandle;
 
 use super::{VolumeOptions, names_of};
 use crate::app::{App, External};
-use crate::compose::add_image_volumes;
+use crate::compose::{SecondWriter, add_image_volumes};
+use crate::deployment::ActionKind;
 use crate::group;
 use crate::request::{Existing, Note};
 use crate::scheduler::draft::Draft;
@@ -91,6 +93,69 @@ impl ServiceScheduler {
                 draft.notes.push(Note::warning(&app.id, text));
             }
         }
+    }
+
+    /// Checks that no volume of an image takes the place of files in a container that was started without it.
+    ///
+    /// # Errors
+    /// Fails with the first such app, unless the request allows new volumes.
+    pub(in crate::scheduler) fn check_files_in_containers(
+        &self,
+        draft: &Draft,
+    ) -> Result<(), String> {
+        let project = draft.group.as_ref().and_then(|it| self.project(it));
+        let Some(project) = project.filter(|_| !draft.request.volumes.allows_new) else {
+            return Ok(());
+        };
+        let replaced = draft.preview.apps.iter().filter(|it| it.kind == ActionKind::Restart);
+        for change in replaced.filter(|it| it.ended > 0 && project.uninspected.contains(&it.app)) {
+            let (Some(before), Some(after), Some(facts)) =
+                (&change.before, &change.after, draft.images.get(&change.app))
+            else {
+                continue;
+            };
+            let mut whole = before.clone();
+            add_image_volumes(&mut whole, &facts.volumes);
+            let is_kept = |path: &&String| {
+                after.externals().any(|(it, _)| Path::new(path).starts_with(&it.container_path))
+            };
+            let lacking = whole.volumes().iter().filter(|it| !before.volumes().contains(it));
+            if let Some(path) = lacking.map(|it| &it.container_path).find(is_kept) {
+                return Err(format!(
+                    "nothing was changed: {} was started while its image was unknown, so its files in {path} are in no volume, and \
+                     would be lost with its container: save them with `tepui compose cp`, and then run `tepui compose up \
+                     --new-volumes`",
+                    change.app
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that no new app writes to a volume with which an orphan continues to run under its former name.
+    ///
+    /// # Errors
+    /// Fails with the first such volume.
+    pub(in crate::scheduler) fn check_renamed_volumes(&self, draft: &Draft) -> Result<(), String> {
+        let orphans = draft.request.volumes.orphans.iter();
+        let orphans = orphans.filter(|it| !draft.change.apps.contains_key(*it));
+        for orphan in orphans.filter_map(|it| self.wanted(it).ok()).filter(|it| it.instances > 0) {
+            let renamed = names_of(&orphan).filter_map(|name| {
+                Some(self.named.bound_to(&name).ok()?.name()).filter(|now| *now != name)
+            });
+            for volume in renamed {
+                let mut new = draft.change.apps.values().flatten();
+                let is_writer = |app: &&App| {
+                    self.service(&app.id).is_none() && names_of(app).any(|it| it == volume)
+                };
+                if let Some(app) = new.find(is_writer) {
+                    let (orphan, service) = (orphan.id.clone(), app.id.clone());
+                    let refused = SecondWriter { orphan, service, volume: volume.to_owned() };
+                    return Err(format!("nothing was changed: {refused}"));
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Describes the machines of the volumes that the apps of a draft get for the first time.

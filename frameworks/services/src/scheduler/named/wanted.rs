@@ -23,6 +23,10 @@ pub struct VolumeOptions {
     pub retained: Vec<String>,
     /// Sets of volumes that have to be on one machine, because these other services mount them.
     pub connected: Vec<Vec<String>>,
+    /// Names of the named volumes of these other services, also of those that do not exist under that name yet.
+    pub declared: Vec<String>,
+    /// Apps of the project that its file does not contain. Their volumes count as left behind.
+    pub orphans: Vec<PathId>,
 }
 
 /// Notes where a volume is mounted: `PATH`, or `PATH:subpath=PART` as in [`types::VolumeMount`].
@@ -87,6 +91,9 @@ impl ServiceScheduler {
         for app in apps.iter_mut().filter(|app| self.runs_otherwise(app)) {
             calls.claim(&mut app.user)?;
         }
+        // Their volumes are not left behind.
+        let separate = change.apps.values().flatten().filter(|app| !app.has_named_volumes());
+        apps.extend(separate.filter(|app| app.keeps_data()).cloned());
         let changed: Vec<&PathId> = change.apps.keys().collect();
         let wanted = self.claim_of(&apps.iter().collect::<Vec<_>>(), &changed, options)?;
         self.check_adopter(&wanted, calls)?;
@@ -121,7 +128,7 @@ impl ServiceScheduler {
             let machine = self.machine_with_data(app, slot);
             mounter.constraints.extend(machine.map(Constraint::on_agent));
         }
-        self.adopt_earlier(apps, &mut wanted)?;
+        self.adopt_earlier(apps, options, &mut wanted)?;
         for names in &options.connected {
             let existing = self.named.all().filter(|it| names.iter().any(|name| name == it.name()));
             let existing: Vec<&NamedVolume> = existing.collect();
@@ -141,6 +148,8 @@ impl ServiceScheduler {
                 add_path(same, mount, external);
             }
         }
+        let stored: Vec<&App> =
+            stored.into_iter().filter(|it| !options.orphans.contains(&it.id)).collect();
         wanted.retained = options.retained.clone();
         wanted.retained.extend(stored.iter().flat_map(|app| names_of(app)));
         // Instances beyond the present number keep their volumes.

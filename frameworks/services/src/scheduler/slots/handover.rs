@@ -13,7 +13,7 @@ use super::{Fate, Home};
 use crate::app::{App, DataVolume, External};
 use crate::compose::PROJECT;
 use crate::compose::earlier::{key_of, keys_by_name, plain, recorded};
-use crate::scheduler::{Refused, ServiceScheduler};
+use crate::scheduler::{Refused, ServiceScheduler, VolumeOptions};
 
 /// A volume of a slot that has no name yet.
 struct Earlier<'a> {
@@ -98,6 +98,7 @@ impl ServiceScheduler {
     pub(in crate::scheduler) fn adopt_earlier(
         &self,
         apps: &[&App],
+        options: &VolumeOptions,
         wanted: &mut Wanted,
     ) -> Result<(), Refused> {
         let Some(first) = apps.iter().find(|app| app.labels.contains_key(PROJECT)) else {
@@ -143,7 +144,11 @@ impl ServiceScheduler {
         let project = wanted.project.clone().unwrap_or_default();
         // Services that are not changed keep their volumes.
         left.retain(|it| {
-            self.service(&it.home.app).is_none() || apps.iter().any(|app| app.id == it.home.app)
+            let name = it.name.clone().unwrap_or_else(|| format!("{project}_{}", it.volume.name));
+            let is_orphan = !options.allows_new && options.orphans.contains(&it.home.app);
+            let is_changed = apps.iter().any(|app| app.id == it.home.app);
+            !options.declared.contains(&name)
+                && (self.service(&it.home.app).is_none() || is_changed || is_orphan)
         });
         for earlier in left {
             let path = &earlier.volume.path;

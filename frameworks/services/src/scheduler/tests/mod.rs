@@ -8,6 +8,7 @@ mod failures;
 mod images;
 mod mounts;
 mod peers;
+mod projects;
 mod removals;
 mod sequences;
 mod upgrades;

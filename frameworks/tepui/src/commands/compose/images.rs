@@ -52,11 +52,10 @@ pub(super) fn set_policy(request: &mut Request, project: &Project, when: When) {
 pub(super) fn use_deployed(apps: &mut [App], state: &State) {
     for app in apps {
         let view = state.views.iter().find(|it| it.app.id == app.id);
-        let pinned = state.record.as_ref().and_then(|it| it.images.get(&app.id));
-        let has_name = |name: &str| app.docker().is_some_and(|it| it.image == name);
-        match (pinned.filter(|it| has_name(&it.image)), view) {
+        let id_of = |name: &str| Some(state.volumes.iter().find(|it| it.name == name)?.id.clone());
+        match (state.record.as_ref().and_then(|it| it.pinned_for(app, id_of)), view) {
             (_, Some(view)) => app.pin_like(&view.app),
-            (Some(pinned), None) => app.pin(&pinned.facts.digest),
+            (Some((_, pinned)), None) => app.pin(&pinned.facts.digest),
             (None, None) => {}
         }
     }

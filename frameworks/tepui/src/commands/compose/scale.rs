@@ -55,7 +55,7 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
             started.push(Deploying { group, apps, last });
         }
         for deploying in &started {
-            wait(&client, deploying, &WaitFlags::default()).await?;
+            wait((&client, &args.scheduler), deploying, &WaitFlags::default()).await?;
         }
         Ok(ExitCode::SUCCESS)
     })

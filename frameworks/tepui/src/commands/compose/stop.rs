@@ -145,8 +145,12 @@ pub(super) fn start(flags: &ProjectFlags, args: &StartArgs) -> Result<ExitCode> 
         }
         let apps = stopped.iter().map(PathId::to_string).collect();
         let last = client.ask(Resume { apps: stopped }).await?;
-        wait(&client, &Deploying { group: project.group().parse()?, apps, last }, &args.waiting)
-            .await?;
+        wait(
+            (&client, &args.scheduler),
+            &Deploying { group: project.group().parse()?, apps, last },
+            &args.waiting,
+        )
+        .await?;
         Ok(ExitCode::SUCCESS)
     })
 }

@@ -211,7 +211,7 @@ pub(super) async fn up_services(
     let args = Args { services, run_as, pull, is_indirect: true, ..Args::with(scheduler) };
     match start(client, flags, &args).await? {
         Started::Preview(_) => Ok(()),
-        Started::Deployment(started, _) => wait(client, &started, &args.waiting).await,
+        Started::Deployment(started, _) => wait((client, scheduler), &started, &args.waiting).await,
     }
 }
 
@@ -225,7 +225,7 @@ async fn up(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<ExitCo
         output::line(&format!("{group}: deployment {id}"))?;
         return Ok(ExitCode::SUCCESS);
     }
-    wait(client, &started, &args.waiting).await?;
+    wait((client, &args.scheduler), &started, &args.waiting).await?;
     let mut views = deployed::views(client, &project, &[]).await?;
     views.retain(|view| started.apps.contains(view.app.id.as_str()));
     images::warn_about_instances(client, &master, &views).await?;
@@ -298,14 +298,14 @@ async fn start(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<Sta
             users::check(app, &state, &project, default.as_deref())?;
         }
     }
-    if args.dry_run {
-        return print_preview(preview, args.json).map(Started::Preview);
-    }
     let ended = preview.apps.iter().filter(|it| it.ended > 0);
     let ended: BTreeSet<PathId> = ended.map(|it| it.app.clone()).collect();
     let is_replaced = |view: &&AppView| ended.contains(&view.app.id);
     let replaced: Vec<AppView> = state.views.iter().filter(is_replaced).cloned().collect();
     images::warn_about_losses(client, &master, &project, &replaced).await?;
+    if args.dry_run {
+        return print_preview(preview, args.json).map(Started::Preview);
+    }
     volumes::warn_if_temporary(&master, preview.apps.iter().filter_map(|it| it.after.as_ref()))
         .await?;
     volumes::make_directories(&converted)?;

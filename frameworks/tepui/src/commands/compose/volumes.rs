@@ -132,6 +132,8 @@ pub(super) async fn check(
     }
     let mut options = project.volume_options(names.into_iter());
     options.allows_new = allowed.new_volumes;
+    let orphans = present.iter().filter(|it| !project.has_app(it.id.as_str()));
+    options.orphans = orphans.map(|it| it.id.clone()).collect();
     Ok(options)
 }
 

@@ -4,20 +4,23 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
+use api::master::AgentState;
 use api::work::Wait;
 use client::earlier;
 use libproc::env::Instant;
 use serde_json::Value;
 use services::app::{HealthCheck, Variable};
 use services::compose::{CHECK_VARIABLES, IMAGE_CHECK};
-use services::outcome::{Observer, Outcome};
+use services::outcome::{Observer, Outcome, mark_away};
 use services::path::PathId;
 use services::protocol::{Deployments, List};
 use services::scheduler::Deployed;
 use services::view::AppView;
 
-use crate::commands::services::{Client, closed, url};
+use crate::client::Client as Master;
+use crate::commands::services::{Client, ServicesFlag, closed, url};
 use crate::output;
+use crate::schedulers::SchedulerFlag as _;
 
 /// Interval at which the services are checked.
 const LOOK: Duration = Duration::from_millis(200);
@@ -25,6 +28,8 @@ const LOOK: Duration = Duration::from_millis(200);
 const PATIENCE: Duration = Duration::from_secs(3);
 /// Maximum time to wait until machines listen on published ports.
 const LISTEN: Duration = Duration::from_secs(20);
+/// Maximum time for the master to list its agents.
+const LIST: Duration = Duration::from_secs(2);
 /// Advice after [`LISTEN`] for services that never open this port.
 const UNCHECKED: &str = "if the program does not use that port, add `healthcheck: {disable: true}`";
 
@@ -54,22 +59,40 @@ pub(super) fn seconds(text: &str) -> Result<Duration, String> {
     text.parse().map(Duration::from_secs).or_else(|_| crate::flags::duration(text))
 }
 
+/// Returns the IDs of the agents that are away. Empty without a master: services also run while none leads.
+async fn away_agents(flag: &ServicesFlag) -> BTreeSet<String> {
+    let listed = async { Master::new(flag.master()).await.ok()?.agents().await.ok() };
+    let agents = tokio::time::timeout(LIST, listed).await.ok().flatten().into_iter().flatten();
+    let away =
+        agents.filter(|it| matches!(it.state, AgentState::Disconnected | AgentState::Unreachable));
+    away.map(|it| it.agent_id.to_string()).collect()
+}
+
 /// Waits until all services work, and prints each one when it does.
 ///
 /// # Errors
 /// Fails if a service does not work, or is not ready in time.
-pub(super) async fn wait(client: &Client, started: &Deploying, flags: &WaitFlags) -> Result<()> {
+pub(super) async fn wait(
+    (client, scheduler): (&Client, &ServicesFlag),
+    started: &Deploying,
+    flags: &WaitFlags,
+) -> Result<()> {
     let Deploying { group, apps, last } = started;
     let (since, mut observer) = (Instant::now(), Observer::default());
     let (mut printed, mut told) = (BTreeSet::new(), BTreeSet::new());
     let names = apps.iter().map(|id| short(id, group).len());
     let width = names.max().unwrap_or(0);
+    let mut away = away_agents(scheduler).await;
     loop {
         let deployments = client.ask_patiently(Deployments {}).await?;
         let is_complete = !deployments.iter().any(|deployment| deployment.id == last.id);
         let all = List { group: group.clone() };
         let mut views = client.ask_patiently(all).await?;
         views.retain(|view| apps.contains(view.app.id.as_str()));
+        let mut is_away = false;
+        for view in &mut views {
+            is_away |= mark_away(view, &away);
+        }
         // Includes services that have not changed, but not those that others have changed since.
         let judged = views.iter().filter(|view| view.version <= last.version);
         let outcome = observer.look(judged, last.version, is_complete, since.elapsed());
@@ -120,7 +143,10 @@ pub(super) async fn wait(client: &Client, started: &Deploying, flags: &WaitFlags
                 )
             }
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(if is_away { 5 * LOOK } else { LOOK }).await;
+        if is_away {
+            away = away_agents(scheduler).await;
+        }
     }
 }
 

@@ -1,0 +1,169 @@
+//! Data of Compose projects whose images are unknown, or whose services are renamed.
+
+use api::claims::{NamedVolume, Wanted};
+use api::images::{ImageFacts, ImageProblem};
+
+use super::volumes::{run_until, stage_with_disks};
+use super::*;
+use crate::app::{App, DataVolume, DiskChoice, External};
+use crate::compose::{PROJECT, SERVICE, VOLUMES};
+use crate::request::{Inspected, Pull, Request};
+
+type Staged = Stage<ServiceScheduler>;
+
+fn service(name: &str, image: &str) -> App {
+    let container = json!({"type": "MESOS", "docker": {"image": image}});
+    let more = json!({"container": container, "labels": {PROJECT: "shop", SERVICE: name}});
+    read_app(with(app(&format!("/shop/{name}"), 1), more), &PathId::root()).unwrap()
+}
+
+fn with_data(mut app: App) -> App {
+    app.add_external(External::named("shop_data"), "/db", false);
+    app.labels.insert(VOLUMES.to_owned(), json!({"data": "shop_data"}).to_string());
+    app
+}
+
+/// Returns an image with `VOLUME /db`.
+fn image(digest: &str) -> Inspected {
+    let mut facts = ImageFacts::default();
+    (facts.digest, facts.volumes) = (digest.to_owned(), vec!["/db".to_owned()]);
+    Ok(facts)
+}
+
+fn request(apps: &[App], answer: &Inspected) -> Request {
+    let json: Value = apps.iter().map(App::to_json).collect();
+    let mut request = Request::new(json.to_string(), true, Impossibles::Refused);
+    (request.project, request.pull) = (Some("shop".to_owned()), Some(Pull::Newer));
+    request
+        .images
+        .extend(apps.iter().map(|it| (it.docker().unwrap().image.clone(), answer.clone())));
+    request
+}
+
+fn volume(name: &str, id: &str) -> NamedVolume {
+    let machine = (AgentId::new("agent-1").unwrap(), "host".to_owned());
+    NamedVolume::new(Role::new(SLOT_ROLE).unwrap(), id, machine, types::VolumeLabel::new(name))
+}
+
+/// Takes the pure steps of a request, with a master that grants all volumes. Returns the claim.
+fn up(stage: &mut Staged, request: Request) -> Result<Wanted, String> {
+    stage.visit(|it, calls| {
+        let mut draft = it.draft(request, calls)?;
+        it.resolve(&mut draft, calls)?;
+        let wanted = it.claim_of_draft(&draft, calls)?;
+        let grant = |name: &str| volume(name, it.volume_id(name).as_deref().unwrap_or(name));
+        draft.volumes = wanted.volumes.iter().map(|it| grant(&it.name)).collect();
+        it.store_draft(&mut draft, calls)?;
+        Ok(wanted)
+    })
+}
+
+fn digest(stage: &Staged, app: &str) -> String {
+    stage.framework().wanted(&path(app)).unwrap().pinned_digest().unwrap().to_owned()
+}
+
+#[test]
+fn service_does_not_start_while_its_registry_gives_no_answer() {
+    let mut stage = stage_with_disks(1);
+    let request = request(&[service("db", "pg")], &Err(ImageProblem::passing("slow")));
+    let refused = stage.visit(|it, calls| {
+        let mut draft = it.draft(request, calls)?;
+        draft.unanswered.insert("pg".to_owned());
+        it.resolve(&mut draft, calls)
+    });
+    assert!(refused.unwrap_err().ends_with("slow. Try again"));
+}
+
+#[test]
+fn volume_of_an_image_does_not_replace_files_in_a_container_unasked() {
+    for is_earlier in [false, true] {
+        let (mut stage, apps) = (stage_with_disks(1), [service("db", "pg")]);
+        let mut first = request(&apps, &Err(ImageProblem::passing("upgrade the agent")));
+        if is_earlier {
+            (first.project, first.pull) = (None, None);
+        }
+        up(&mut stage, first).unwrap();
+        run_until(&mut stage, |it| is_calm(it.framework()));
+        let mut second = request(&apps, &image("1"));
+        if !is_earlier {
+            let refused = up(&mut stage, second.clone()).unwrap_err();
+            assert!(refused.contains("its files in /db are in no volume"), "{refused}");
+            second.volumes.allows_new = true;
+        }
+        assert_eq!(up(&mut stage, second).unwrap().volumes[0].name, "shop_db.1_db");
+    }
+}
+
+#[test]
+fn image_follows_the_data_whatever_the_names_are() {
+    let mut stage = stage_with_disks(1);
+    up(&mut stage, request(&[with_data(service("db", "pg"))], &image("16"))).unwrap();
+    for (name, spelling, expected) in [
+        ("db", "pg:latest", "16"),
+        ("db", "docker.io/library/pg", "16"),
+        ("backup", "library/pg", "16"),
+        ("other", "host:5000/pg", "17"),
+        ("db", "pg:17", "17"),
+    ] {
+        up(&mut stage, request(&[with_data(service(name, spelling))], &image("17"))).unwrap();
+        assert_eq!(digest(&stage, &format!("/shop/{name}")), expected, "{spelling}");
+    }
+    up(&mut stage, request(&[service("apart", "pg")], &image("17"))).unwrap();
+    assert_eq!(digest(&stage, "/shop/apart"), "17");
+}
+
+#[test]
+fn renamed_service_leaves_the_volume_of_its_image_until_that_is_renamed() {
+    let mut stage = stage_with_disks(1);
+    up(&mut stage, request(&[service("db", "pg")], &image("16"))).unwrap();
+    let mut renamed = request(&[service("pg", "pg")], &image("17"));
+    let mut retained = |request: Request| {
+        stage.visit(|it, calls| {
+            let mut draft = it.draft(request, calls).unwrap();
+            it.resolve(&mut draft, calls).unwrap();
+            it.claim_of_draft(&draft, calls).unwrap().retained
+        })
+    };
+    assert!(retained(renamed.clone()).contains(&"shop_db.1_db".to_owned()));
+    renamed.volumes.orphans = vec![path("/shop/db")];
+    assert_eq!(retained(renamed.clone()), [""; 0]);
+
+    stage.visit(|it, calls| it.see_volumes(vec![volume("shop_pg.1_db", "shop_db.1_db")], calls));
+    assert!(up(&mut stage, renamed.clone()).unwrap_err().contains("--remove-orphans"));
+    renamed.remove = vec![path("/shop/db")];
+    up(&mut stage, renamed).unwrap();
+    assert_eq!(digest(&stage, "/shop/pg"), "16");
+}
+
+#[test]
+fn separate_volumes_of_an_earlier_release_are_only_left_if_the_file_lacks_them() {
+    let mut stage = stage_with_disks(1);
+    let rep = App { instances: 2, ..service("rep", "pg") };
+    let mut earlier = rep.clone();
+    let (name, path_inside) = ("data".to_owned(), "/db".to_owned());
+    earlier.add_data(&DataVolume {
+        name,
+        path: path_inside,
+        size_mib: 10,
+        disk: DiskChoice::default(),
+    });
+    apply(&mut stage, earlier.to_json()).unwrap();
+    run_until(&mut stage, |it| ready(it.framework(), "/shop/rep") == 2);
+    let kept = Some(LeftVolumes::Kept);
+    stage.visit(|it, calls| it.remove_with_volumes(&path("/shop"), true, kept, calls)).unwrap();
+    run_until(&mut stage, |it| is_calm(it.framework()));
+
+    let mut claim = |request: Request| {
+        stage.visit(|it, calls| {
+            let mut draft = it.draft(request, calls)?;
+            it.resolve(&mut draft, calls)?;
+            it.claim_of_draft(&draft, calls)
+        })
+    };
+    let apps = [service("other", "pg"), with_data(rep)];
+    claim(request(&apps, &image("1"))).unwrap();
+    let mut alone = request(&apps[..1], &image("1"));
+    assert!(claim(alone.clone()).unwrap_err().contains("--new-volumes"));
+    alone.volumes.declared = vec!["shop_data".to_owned()];
+    claim(alone).unwrap();
+}
