@@ -16,7 +16,8 @@ use crate::frameworks::FrameworkIndex;
 use crate::quotas::open_amounts;
 use crate::schedule::milliseconds;
 
-/// Time that tasks wait before they book agents, in milliseconds. Most room that is missing comes sooner.
+/// Time that preemptible tasks wait before they book agents, in milliseconds. Others book at once, or those behind them would
+/// take their room for hours.
 const PATIENCE_MS: i64 = 10_000;
 /// Minimum time between two searches for the same tasks, in milliseconds.
 pub(super) const SEARCH_MS: u64 = 1_000;
@@ -277,10 +278,10 @@ impl Walk<'_> {
     pub(super) fn book(&mut self, ask: usize) -> bool {
         let (memo, now_ms) = (self.changes.asks[ask].memo, self.all.now_ms);
         let (claim, wanted) = (self.claim(ask, None), self.at_once(ask));
-        let is_first = claim.rank.is_guaranteed || claim.rank.priority == Priority::High;
+        let is_firm = claim.rank.priority != Priority::Low;
         let has_waited = memo.since_ms.saturating_add(PATIENCE_MS) <= now_ms as i64;
         let is_inherited = memo.since_ms < 0;
-        let is_due = (has_waited || is_first || is_inherited) && now_ms >= memo.paused_ms;
+        let is_due = (is_firm || has_waited || is_inherited) && now_ms >= memo.paused_ms;
         // One booking keeps the quotas of a role from the requests behind it.
         let has_quota = |it: &Booking| it.seats.is_empty() && it.top == *claim.rank.top;
         if !is_due || self.changes.is_closed || self.ahead(&claim).any(has_quota) {
@@ -531,9 +532,12 @@ impl Walk<'_> {
                 }
             }
         }
-        // Reservations of the role count for its quota already.
-        for agent in booking.agents().map(|it| self.agent(it)).filter(|it| !it.is_plain) {
-            let reserved = super::outlook::reserved_for(&booking.tasks.role, agent);
+        // Reservations of the role count for its quota already. They only serve the tasks on their agent.
+        for (agent, tasks) in booking.seats.iter().filter(|it| !self.agent(it.0).is_plain) {
+            let mut reserved = open_amounts(&booking.tasks.need).times((*tasks).into());
+            let mut unreserved = reserved.clone();
+            unreserved -= &super::outlook::reserved_for(&booking.tasks.role, self.agent(*agent));
+            reserved -= &unreserved;
             claims.iter_mut().for_each(|claim| *claim -= &reserved);
         }
         claims

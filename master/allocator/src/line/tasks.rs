@@ -173,7 +173,10 @@ impl Allocator {
             offer.amounts = Amounts::of(&offer.detail.resources);
             self.add_entry(index, offer);
         }
-        let left_ms = entry.time_limit.map(|it| milliseconds(it).saturating_sub(entry.age_ms));
+        // Requests do not count the default grace period either, so a task ends when its offer said.
+        let excess = entry.grace_period.saturating_sub(GRACE);
+        let longest = entry.time_limit.map(|it| it.saturating_add(excess));
+        let left_ms = longest.map(|it| milliseconds(it).saturating_sub(entry.age_ms));
         let mut task = Task::offer(client, &entry.role, entry.resources);
         task.ends_ms = left_ms.map_or(UNKNOWN, |left_ms| now_ms.saturating_add(left_ms));
         (task.is_low, task.is_stoppable) = (is_low, is_low);

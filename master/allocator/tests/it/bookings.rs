@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use allocator::{AgentEntry, Command, FrameworkEntry, Options, RequestEntry, Weight};
+use allocator::{AgentEntry, Command, FrameworkEntry, Options, RequestEntry, TaskEntry, Weight};
 
 use crate::cluster::{Cluster, FOR_EVER, Job, job};
 use crate::helpers::*;
@@ -103,6 +103,54 @@ fn only_tasks_that_end_in_time_use_booked_room() {
     cluster.submit(job("short", "a", 2, 590).limit(590)).run(1_000);
     let starts = ["short", "gang", "long", "unlimited"].map(|name| cluster.start_of(name).unwrap());
     assert_eq!(starts, [10, 600, 660, 660]);
+}
+
+#[test]
+fn new_request_is_not_passed_by_a_later_one() {
+    for large in [job("large", "a", 4, 60).gang(2), job("large", "a", 4, 60)] {
+        for seconds in [0, 2] {
+            let mut cluster = Cluster::new(&[4, 4]);
+            cluster.submit(job("first", "a", 3, 600).limit(600).array(2));
+            cluster.submit(large.clone()).run(seconds);
+            cluster.submit(job("long", "a", 1, 36_000).limit(36_000).array(99));
+            assert_eq!(cluster.run(700).start_of("large"), Some(600), "{large:?} {seconds}");
+        }
+    }
+}
+
+#[test]
+fn reservation_does_not_raise_the_limit_for_other_agents() {
+    let mut cluster = Cluster::new(&[4, 4]);
+    crate::requests::add_with(&mut cluster.allocator, "own", "cpus(a):2", "");
+    cluster.quota("a", 0, Some(3));
+    let apart = vec!["hostname:UNIQUE".parse().unwrap()];
+    cluster.submit(job("gang", "a", 1, 60).gang(3).with(|it| it.constraints = apart));
+    assert_eq!(cluster.explain("gang").booking, None);
+}
+
+#[test]
+fn booked_time_includes_a_long_grace_period() {
+    for (grace, within) in [(0, 590), (5, 590), (305, 890)] {
+        let mut cluster = kept_for_gang(Some(600), Options::default());
+        let run = cluster.running[0].clone();
+        let entry = TaskEntry {
+            age_ms: cluster.now_ms,
+            time_limit: run.job.tasks.time_limit,
+            grace_period: Duration::from_secs(grace),
+            ..TaskEntry::new(framework("a"), run.id, role("a"), run.job.tasks.need)
+        };
+        cluster.allocator.add_task(&run.agent, entry, cluster.now_ms);
+        assert_eq!(cluster.explain("gang").booking.unwrap().within_ms, Some(within * 1_000));
+    }
+}
+
+#[test]
+fn higher_limit_is_named_for_a_new_gang_behind_others() {
+    let mut cluster = Cluster::new(&[4; 3]);
+    cluster.quota("a", 0, Some(3));
+    cluster.submit(job("large", "a", 4, 60)).submit(job("gang", "a", 2, 60).gang(2));
+    let remedies = cluster.submit(job("small", "a", 1, 60).array(3)).explain("gang").remedies;
+    assert!(matches!(remedies[..], [allocator::Remedy::RaiseLimit(..)]), "{remedies:?}");
 }
 
 #[test]
