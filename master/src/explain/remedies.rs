@@ -4,7 +4,7 @@ use allocator::{Effect, Remedy as Change};
 use api::explain::Remedy;
 use types::{AgentId, Constraint, Quota, Role};
 
-use super::request::{Closed, Facts, NAMED};
+use super::request::{Closed, Facts, NAMED, at_once};
 use super::words::{amounts, at_most, count, demand, duration, host, joined, verb};
 
 /// Returns the changes that would help, each on its own. `constraints`: those of the request, as users know them.
@@ -129,11 +129,14 @@ fn latest(facts: &Facts) -> Option<String> {
     Some(format!(" By the time limits of the running tasks, there is room within {time}{unless}."))
 }
 
-/// Describes the wait if the end of particular tasks would not be enough.
+/// Describes the wait if the end of particular tasks would not be enough. `None` also if the end of all would not be.
 fn wait_in_line(facts: &Facts) -> Option<String> {
     let (ahead, outlook) = (facts.outlook.tasks_ahead, &facts.outlook);
     let has_room = facts.agents.iter().any(|agent| agent.check.obstacles.is_empty());
-    if ahead == 0 || has_room || outlook.is_too_large || !outlook.stopping.is_empty() {
+    if outlook.is_too_large || !outlook.quotas.most.allow(&at_once(&facts.request)) {
+        return None;
+    }
+    if ahead == 0 || has_room || !outlook.stopping.is_empty() {
         return latest(facts).map(|it| format!("Waiting.{it}"));
     }
     let (tasks, are) = (count(ahead, "task"), verb(ahead, "is", "are"));

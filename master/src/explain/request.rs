@@ -395,9 +395,9 @@ fn preempting(facts: &Facts) -> String {
         more => vec![count(more as u64, "machine")],
     };
     format!(
-        "preemptible tasks on {} are being stopped, which makes room for {}",
-        joined(&hosts),
-        count(tasks, "task")
+        "preemptible tasks are being stopped, which makes room for {} on {}",
+        count(tasks, "task"),
+        joined(&hosts)
     )
 }
 

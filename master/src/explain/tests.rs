@@ -206,7 +206,7 @@ fn reasons_of_the_whole_request_come_first() {
     let last = explained.reasons.last().unwrap();
     assert_eq!(last.text, "stopping preemptible tasks would not make room either");
     gang.outlook.stopping = vec![("n2".parse().unwrap(), 4)];
-    let text = "preemptible tasks on n2 are being stopped, which makes room for 4 tasks";
+    let text = "preemptible tasks are being stopped, which makes room for 4 tasks on n2";
     assert_eq!(reasons(&explain(&gang))[0], ("PREEMPTING", 0, text));
 }
 
@@ -289,6 +289,18 @@ fn quotas_have_to_allow_all_tasks_of_a_gang() {
     (gang.outlook.quotas.most, gang.outlook.quotas.owed) = (cpu_limit(100), amounts("cpus:3"));
     let text = "other roles are guaranteed 3 cpus more than are free, and come first";
     assert_eq!(explain(&gang).summary, text);
+}
+
+#[test]
+fn waiting_is_no_remedy_for_tasks_that_exceed_the_whole_limit() {
+    let mut gang = limited(vec![agent("n1", 8, [Obstacle::Limit])]);
+    (gang.request.gang, gang.outlook.tasks_ahead) = (true, 1);
+    let wait = "Waiting: 1 task of the same queue and user is ahead in line.";
+    assert_eq!(remedies(&explain(&gang)), [("WAIT", wait)]);
+    gang.outlook.quotas.most = cpu_limit(11);
+    let explained = explain(&gang);
+    assert!(explained.remedies.is_empty(), "{explained}");
+    assert_eq!(reasons(&explained)[0].0, "QUOTA_LIMIT");
 }
 
 #[test]
