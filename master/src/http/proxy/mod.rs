@@ -57,6 +57,8 @@ const FILES: [&str; 3] = ["file", "dir", "download"];
 static TURNS: Semaphore = Semaphore::const_new(256);
 /// Time limit for connecting, and for the start of the response.
 const PATIENCE: Duration = Duration::from_secs(10);
+/// The same for a message to a scheduler, which may wait for a registry. Its client waits as long.
+const MESSAGE_PATIENCE: Duration = Duration::from_secs(30);
 /// Maximum number of parts that wait for a slow browser.
 const PIECES_MAX: usize = 4;
 
@@ -362,8 +364,11 @@ impl ProxyRequest {
             let text = format!("The {whom} at {to} does not answer: {why}.\n");
             ApiError::new(StatusCode::BAD_GATEWAY, text)
         };
-        let asked = timeout(PATIENCE, self.upstream.ask(self.request)).await;
-        let asked = asked.map_err(|_| failed("it takes longer than 10 s".to_owned()))?;
+        let is_message = self.request.uri().path().split('/').take(3).any(|it| it == MESSAGES);
+        let limit = if is_message && whom == "scheduler" { MESSAGE_PATIENCE } else { PATIENCE };
+        let asked = timeout(limit, self.upstream.ask(self.request)).await;
+        let asked =
+            asked.map_err(|_| failed(format!("it takes longer than {} s", limit.as_secs())))?;
         let (head, body) = asked.map_err(|error| failed(error.to_string()))?.into_parts();
         if head.status == StatusCode::UNAUTHORIZED {
             // The client is authenticated at the master, so asking it for other credentials would
