@@ -507,6 +507,13 @@ impl<'a> Walk<'a> {
         }
         let rooms = open.map(|(_, agent)| (self.room_or_lent(claim, *agent), *agent));
         let mut rooms: Vec<_> = rooms.filter(|((room, _), _)| *room > 0).collect();
+        // Quotas may only allow the agents that have reservations.
+        if !self.all.agents.are_plain() && !allowance.is_empty() {
+            for ((room, _), agent) in &mut rooms {
+                *room = self.fit(ask, self.view(*agent).1, &allowance, wanted.min(*room)).0;
+            }
+            rooms.retain(|((room, _), _)| *room > 0);
+        }
         rooms.sort_by_key(|((room, terms), agent)| {
             let is_own = self.booking(claim.own).is_some_and(|it| it.on(*agent) > 0);
             (*terms != Terms::Free, !is_own, std::cmp::Reverse(*room.min(&wanted)))
