@@ -214,7 +214,8 @@ fn data_is_restored_from_input_and_outlives_the_cluster_and_other_projects() {
     run(&cluster, "-p my-shop down -v", 1);
     write("db", "tests");
     assert_contains!(run(&cluster, "up", 1).stderr, "tepui volumes orders --rename=tests");
-    let other = "{name: my_shop, services: {db: {image: 'shop:1', stop_signal: SIGKILL, tmpfs: /data}}}";
+    let other =
+        "{name: my_shop, services: {db: {image: 'shop:1', stop_signal: SIGKILL, tmpfs: /data}}}";
     fs::write(folder.path().join("other.yaml"), other).unwrap();
     run(&cluster, "-f other.yaml up", 0);
     let kept = run(&cluster, "-f other.yaml down -v", 0).stderr;
@@ -232,7 +233,7 @@ fn data_is_restored_from_input_and_outlives_the_cluster_and_other_projects() {
 }
 
 #[test]
-fn up_names_the_image_that_it_waits_for() {
+fn up_starts_nothing_while_the_registry_does_not_answer() {
     if !nix::unistd::geteuid().is_root() {
         return test_rig::not_tried("this needs root");
     }
@@ -245,8 +246,8 @@ fn up_names_the_image_that_it_waits_for() {
     let registry_url = [("MESOS_DOCKER_REGISTRY", OsStr::new(&url))];
     let cluster = Cluster::up(&["--agents=1"], &registry_url);
     let up = Program::start(cluster.shell(folder.path(), "exec tepui compose up"));
-    let line = up.error_line(|line| line.contains("to start: pulling "));
-    assert!(line.contains("slow:1'"), "{line}");
+    let line = up.error_line(|line| line.contains("nothing was changed"));
+    assert!(line.contains("slow:1 could not be looked up"), "{line}");
 }
 
 #[test]
