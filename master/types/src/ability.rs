@@ -8,34 +8,23 @@ use serde::{Deserialize, Serialize};
 pub enum Ability {
     /// Mounts volumes by name.
     NamedVolumes = 0,
-    /// Answers DNS queries of containers.
-    NameServer = 1,
     /// Runs images whose layers are uploads.
-    UploadedImages = 2,
+    UploadedImages = 1,
     /// Runs containers as the user of their image, in a user namespace.
-    ImageUser = 3,
-    /// Reports the digest and the configuration of an image.
-    InspectImage = 4,
+    ImageUser = 2,
 }
 
 impl Ability {
     /// All abilities of this version.
-    pub const ALL: &[Ability] = &[
-        Ability::NamedVolumes,
-        Ability::NameServer,
-        Ability::UploadedImages,
-        Ability::ImageUser,
-        Ability::InspectImage,
-    ];
+    pub const ALL: &[Ability] =
+        &[Ability::NamedVolumes, Ability::UploadedImages, Ability::ImageUser];
 
     /// Returns the attribute that has the value `no` in the offers of an agent without the ability.
     pub const fn field(self) -> &'static str {
         match self {
             Ability::NamedVolumes => "@named-volumes",
-            Ability::NameServer => "@name-server",
             Ability::UploadedImages => "@uploaded-images",
             Ability::ImageUser => "@image-user",
-            Ability::InspectImage => "@inspect-image",
         }
     }
 
@@ -48,10 +37,8 @@ impl Ability {
     pub const fn feature(self) -> &'static str {
         match self {
             Ability::NamedVolumes => "named volumes",
-            Ability::NameServer => "a name server for containers",
             Ability::UploadedImages => "built images",
             Ability::ImageUser => "--image-user",
-            Ability::InspectImage => "the inspection of images",
         }
     }
 }

@@ -25,7 +25,9 @@ pub enum Refusal {
     #[error(transparent)]
     Invalid(#[from] InvalidMount),
     /// No volume has the name.
-    #[error("the role {role} has no volume {name}: create it with `tepui volumes {name} --create`")]
+    #[error(
+        "the role {role} has no volume {name}: create it with `tepui volumes {name} --create --role={role}`"
+    )]
     Unknown { role: Role, name: String },
     /// The volume with the id of a mount no longer has a place in its role.
     #[error(
