@@ -593,7 +593,7 @@ mod tests {
         assert_eq!(rules.revoke("shop-ci", Some(&Role::any())), 1);
         assert_eq!(rules.revoke("shop-ci", None), 1);
         for (who, role, level) in
-            [("secret", "a", Level::Run), ("a b", "a", Level::Run), ("a", "a", Level::Admin)]
+            [("secret", "a", Level::Run), ("a\tb", "a", Level::Run), ("a", "a", Level::Admin)]
         {
             assert!(grant(who, role, level, &[]).validate().is_err(), "{who}");
         }

@@ -19,8 +19,8 @@ use types::{CommandInfo, FrameworkId, TaskId};
 use super::{Tried, ask_as, things_of_root};
 use crate::users::other;
 
-/// Messages that all users may send: they create a key pair, or send files for their own tasks.
-const HARMLESS: [&str; 3] = ["GetPublicKey", "FindUploads", "SendUpload"];
+/// Messages that all users may send: they create a key pair, send files for their own tasks, or extend their own sessions.
+const HARMLESS: [&str; 4] = ["GetPublicKey", "FindUploads", "SendUpload", "RenewSessions"];
 
 fn encoded<M: Wire>(message: &M) -> (&'static str, Vec<u8>) {
     let mut body = Vec::new();
