@@ -128,14 +128,20 @@ pub fn merge_requests(list: Vec<TaskRequest>) -> Vec<TaskRequest> {
     merged
 }
 
+/// Default grace period of tasks, which the times of bookings do not include.
+const USUAL_GRACE: Duration = Duration::from_secs(5);
+
 impl TaskSpec {
     /// Returns a request for such tasks.
     pub fn request(&self, name: impl Into<String>, count: u32) -> TaskRequest {
+        // A task keeps its resources until its grace period has passed.
+        let longer = self.options.stop_timeout.unwrap_or_default().saturating_sub(USUAL_GRACE);
+        let held = |limit: Duration| limit.saturating_add(longer).min(limit.max(types::MAX_TASK_DURATION));
         TaskRequest {
             ports: self.offered_ports(),
             constraints: self.constraints().cloned().collect(),
             priority: self.urgency,
-            time_limit: self.timeout,
+            time_limit: self.timeout.map(held),
             ..TaskRequest::new(name, self.need.clone(), count)
         }
     }
@@ -170,6 +176,16 @@ mod tests {
 
     fn request(name: &str, cpus: f64, count: u32) -> TaskRequest {
         TaskRequest::new(name, Resources::new().cpus(cpus), count)
+    }
+
+    #[test]
+    fn long_grace_period_extends_the_time_of_a_request() {
+        for (grace, held) in [(None, 8), (Some(5), 8), (Some(50), 53)] {
+            let timeout = Some(Duration::from_secs(8));
+            let mut spec = TaskSpec { timeout, ..TaskSpec::default() };
+            spec.options.stop_timeout = grace.map(Duration::from_secs);
+            assert_eq!(spec.request("job 1", 1).time_limit, Some(Duration::from_secs(held)));
+        }
     }
 
     #[test]
