@@ -6,7 +6,6 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use api::secrets::SecretName;
 use clap::builder::NonEmptyStringValueParser;
-use mesos_api::ContainerOptions;
 use sdk::placement::Constraint;
 use sdk::{PublishedPort, TaskOptions, TaskSpec, Volume};
 use services::app::{DataVolume, DiskChoice};
@@ -271,7 +270,7 @@ impl TaskFlags {
         let mut options = TaskOptions::default();
         for (name, values) in [
             ("user", self.container_user.as_slice()),
-            (ContainerOptions::IMAGE_USER, switch(self.image_user)),
+            ("image-user", switch(self.image_user)),
             ("pull", self.pull.as_slice()),
             ("workdir", self.workdir.as_slice()),
             ("read-only", switch(self.read_only)),

@@ -34,7 +34,7 @@ async function sees(...texts) {
   }
 }
 /** Waits until the page has no button with this text. @param {string} text */
-const lacks = (text) => page.waitForFunction((text) => ![...document.querySelectorAll('button')].some((one) => one.textContent === text), {}, text);
+const lacks = (text) => page.waitForFunction((text) => ![...document.querySelectorAll('button, .button')].some((one) => one.textContent === text), {}, text);
 /** Clicks the last visible element with this text. Without a text, clicks the first one of its kind. */
 const press = async (text, kind = 'a, button, summary') => {
   for (;;) {
@@ -123,8 +123,13 @@ const journeys = {
     await go('service/shop/big');
     await sees('Why it waits', 'Each task needs 3.95 cpus', '0.05 more free cpus', 'What would help');
     await go('machines');
-    await press('Add a machine');
-    await sees('which other machines cannot reach');
+    if (member) {
+      await page.waitForSelector('.machines a');
+      await lacks('Add a machine');
+    } else {
+      await press('Add a machine');
+      await sees('which other machines cannot reach');
+    }
     await press('', '.machines a');
     await page.waitForFunction(() => document.activeElement?.matches('h1'));
     if (member) return lacks('Drain…');
