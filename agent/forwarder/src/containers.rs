@@ -35,7 +35,7 @@ pub struct ContainerNetwork {
     pub server: SocketServer,
     /// Addresses of services in the container.
     pub services: ServiceRange,
-    /// Its task, on which the meaning of names depends.
+    /// The task of the container, on which the meaning of names depends.
     pub viewer: Viewer,
     /// Name servers for other names. Empty: those of the machine.
     pub upstream: Vec<SocketAddr>,

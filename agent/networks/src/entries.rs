@@ -41,7 +41,7 @@ pub struct Resolver {
 pub struct OwnService {
     /// Address of the service.
     pub address: Ipv4Addr,
-    /// Its names within its group.
+    /// Names within the group.
     pub names: Vec<String>,
 }
 

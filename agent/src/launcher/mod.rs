@@ -248,7 +248,7 @@ pub enum LauncherEvent {
         pid: u32,
         /// Exit status.
         status: ExitStatus,
-        /// What its processes have used. `None`: it was not measured.
+        /// CPU time and peak memory of the processes. `None`: they were not measured.
         usage: Option<types::TaskUsage>,
     },
     /// The zygote has exited, so no launch can succeed. This is the last event, after an `Exited`

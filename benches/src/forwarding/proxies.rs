@@ -147,7 +147,8 @@ async fn publish(machines: &[Machine], server: SocketAddr) -> anyhow::Result<Soc
         instance: "web".into(),
         forwarder: far.address,
     }]));
-    let program = Program { addresses: vec![server], network: None, clients: None, own: None, proxy: false };
+    let program =
+        Program { addresses: vec![server], network: None, clients: None, own: None, proxy: false };
     far.forwarder.send(Order::SetInstances(vec![Instance {
         id: "web".into(),
         ready: true,

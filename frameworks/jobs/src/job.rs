@@ -79,7 +79,7 @@ pub struct Active {
     /// Since when its agent is unreachable, by the steady clock. `None`: it is not.
     #[serde(skip)]
     pub unseen_ms: Option<u64>,
-    /// What the attempt has used, while its end is being handled.
+    /// CPU time and peak memory of the attempt, while its end is being handled.
     #[serde(skip)]
     pub usage: Option<TaskUsage>,
 }

@@ -74,9 +74,9 @@ pub enum Turn {
     StartsByMs(u64),
     /// Room is booked, but tasks without a time limit still use it.
     Booked,
-    /// Its place in line, from 1.
+    /// Place in line, from 1.
     Place(u64),
-    /// It follows the equal runs of this job of the same user.
+    /// The run follows the equal runs of this job of the same user.
     After(JobId),
 }
 

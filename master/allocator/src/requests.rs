@@ -51,7 +51,7 @@ pub(crate) struct Request {
     pub(crate) is_plain: bool,
     /// First-level role.
     pub(crate) top: Role,
-    /// Its constraints on agents, as one text. Requests with equal ones share the results of searches.
+    /// Constraints on agents, as one text. Requests with equal ones share the results of searches.
     pub(crate) rules: Arc<str>,
     /// Identifies the request while its name and position change.
     pub(crate) serial: u64,

@@ -70,7 +70,7 @@ pub(crate) struct Client {
     accounts: BTreeMap<String, Account>,
 }
 
-/// What the tasks and offers of an account use.
+/// Resources of the tasks and offers of an account.
 #[derive(Debug, Default)]
 pub(crate) struct Account {
     pub(crate) used: Amounts,

@@ -106,7 +106,7 @@ fn amounts(resources: &Resources) -> [f64; 3] {
         .map(|it| it.as_f64())
 }
 
-/// What jobs have in common whose waits are summed.
+/// Class of jobs whose waits are summed.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub struct JobClass {

@@ -10,7 +10,7 @@ use types::{AgentId, AgentInfo, Holding, Resource, Scalar, VolumeFiles};
 
 use crate::registry::{VolumeChanges, VolumeId, VolumeRecord, VolumeRecords};
 
-/// What an agent has reported about a named volume.
+/// Report of an agent about a named volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct OnDisk {
     /// `Ready`, `Missing` or `Stale`.

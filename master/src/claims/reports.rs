@@ -23,7 +23,7 @@ const WAIT: Duration = Duration::from_secs(30);
 /// Interval at which the presence of agents with volumes is checked.
 const REVIEW: Duration = Duration::from_secs(1);
 
-/// What the master knows about named volumes besides their records.
+/// State of named volumes that is not in the registry.
 #[derive(Default)]
 pub(crate) struct VolumeReports {
     /// Volumes of the agents that have reported them since they connected.

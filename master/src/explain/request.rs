@@ -24,7 +24,7 @@ pub(super) struct Facts {
     /// Number of its tasks that run.
     pub(super) running: u64,
     pub(super) agents: Vec<AgentFacts>,
-    /// What the allocator has found, without its agents.
+    /// Result of the allocator, without its agents.
     pub(super) outlook: Outlook,
     /// Names of the first requests ahead of it that the viewer may see.
     pub(super) ahead: Vec<String>,
@@ -32,7 +32,7 @@ pub(super) struct Facts {
     pub(super) names_task: bool,
     /// Time after which unanswered offers are taken back, in milliseconds.
     pub(super) answer_ms: u64,
-    /// Its first-level role, if the tasks would exceed its limit.
+    /// First-level role of the request, if the tasks would exceed its limit.
     pub(super) limit: Option<Role>,
     /// The quotas that the viewer may see.
     pub(super) quotas: BTreeMap<Role, Quota>,

@@ -69,7 +69,7 @@ pub struct VolumeMount {
     pub subpath: Option<String>,
     /// True if an empty volume does not get the files of the image.
     pub no_copy: bool,
-    /// Directory in the sandbox whose files an empty volume gets. `None`: those of the image.
+    /// Directory in the sandbox whose files a new volume gets, once. `None`: an empty volume gets those of the image.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fill_from: Option<String>,
 }

@@ -77,7 +77,7 @@ pub struct TaskStatus {
     pub opaque: Opaque,
 }
 
-/// What the processes of a task have used, from its start to its end.
+/// Resources that the processes of a task have used, from its start to its end.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct TaskUsage {

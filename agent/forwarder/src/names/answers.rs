@@ -16,7 +16,7 @@ const ANY: u16 = 255;
 /// Domain of the names of IPv4 addresses.
 const REVERSE: &str = "in-addr.arpa";
 
-/// What the name server does with a message.
+/// Action of the name server for a message.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Decision {
     Answer(Vec<u8>),
@@ -26,7 +26,7 @@ pub(super) enum Decision {
     Ignore,
 }
 
-/// What the cluster has under a name.
+/// Result of looking up a name in the cluster.
 enum Found {
     Address(Ipv4Addr),
     /// The name of the service with an address.

@@ -27,11 +27,11 @@ const NAMES_MAX: usize = 1_000;
 pub struct NamedService {
     /// Number of the service.
     pub number: u16,
-    /// Its framework, role and group.
+    /// Framework, role and group of the service.
     pub owner: Viewer,
     /// Whether other roles need the name with the role. False for services that an earlier version has created.
     pub is_private: bool,
-    /// Its names within its group.
+    /// Names within the group.
     pub names: Vec<String>,
 }
 

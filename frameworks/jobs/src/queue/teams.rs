@@ -10,7 +10,7 @@ use super::{Queue, Refused, Settings};
 use crate::ids::JobId;
 use crate::spec::Spec;
 
-/// What a client may submit to a queue.
+/// Limits on the jobs that a client may submit to a queue.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Terms {
@@ -26,7 +26,7 @@ pub struct Terms {
 /// The client of a submission.
 pub(super) struct Submitter {
     rights: Rights,
-    /// Its names and groups.
+    /// Names and groups of the client.
     names: Vec<String>,
 }
 

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{App, Flaw};
 
-/// What an app without instances awaits of one dependency.
+/// Condition on one dependency, under which an app without instances starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct StartCondition {
@@ -20,11 +20,11 @@ pub struct StartCondition {
 #[serde(rename_all = "UPPERCASE")]
 #[non_exhaustive]
 pub enum AwaitedState {
-    /// Their programs have started.
+    /// All programs have started.
     Started,
-    /// They pass their checks.
+    /// All instances pass their checks.
     Healthy,
-    /// They have exited with 0.
+    /// All instances have exited with 0.
     Complete,
 }
 

@@ -314,7 +314,8 @@ mod tests {
             let misfits = APP.check(&mut more.clone());
             assert_eq!(misfits.first().map(|it| it.path.as_str()), Some(path), "{more}");
         };
-        let external = json!({"containerPath": "data", "external": {"name": "a", "provider": "dvdi"}});
+        let external =
+            json!({"containerPath": "data", "external": {"name": "a", "provider": "dvdi"}});
         refused(
             json!({"container": {"type": "MESOS", "volumes": [external]}}),
             "/container/volumes(0)/external/provider",

@@ -110,7 +110,7 @@ pub struct App {
     pub readiness_checks: Vec<ReadinessCheck>,
     /// Apps and groups that must run before this app.
     pub dependencies: Vec<PathId>,
-    /// What the first instances await of each dependency. Without conditions, they wait for their step of the deployment.
+    /// Condition on each dependency, under which the first instances start. Without conditions, they wait for their step of the deployment.
     /// Not part of Marathon's JSON.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub start_conditions: BTreeMap<PathId, StartCondition>,

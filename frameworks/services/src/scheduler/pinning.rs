@@ -38,7 +38,7 @@ struct Situation<'a> {
     known: Option<ImageFacts>,
     /// True if the app keeps the known image, whatever its tag refers to.
     stays: bool,
-    /// What the tag refers to now. `None`: no agent was asked.
+    /// Image that the tag refers to now. `None`: no agent was asked.
     answer: Option<&'a Inspected>,
 }
 

@@ -22,7 +22,7 @@ pub(crate) struct Scheduler {
     kind: usize,
 }
 
-/// What the masters report.
+/// State of the cluster, as the masters report it.
 #[derive(Debug, Default)]
 pub(crate) struct Cluster {
     pub(crate) grants: Vec<Grant>,

@@ -106,8 +106,7 @@ fn containers_find_names_as_in_docker_with_and_without_root() {
     // Only forwarders and daemons may pass from now on.
     root.sh("ufw allow 5049:5051/tcp; ufw allow 8080/tcp; ufw allow 5514/udp; ufw --force enable");
 
-    let inside =
-        |app: &str, line: &str| root.sh(&format!("tepui exec shop/{app} -- {line}"));
+    let inside = |app: &str, line: &str| root.sh(&format!("tepui exec shop/{app} -- {line}"));
     for (app, other) in [("db", "web"), ("web", "db")] {
         for library in ["glibc", "musl"] {
             let names =

@@ -18,7 +18,7 @@ use crate::roles::ClientIndex;
 /// Maximum number of requests that are named as being ahead.
 const NAMED: usize = 3;
 
-/// What the line has for a request.
+/// Place, booking and obstacles of a request.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Outlook {
     /// Place in line, from 1. `None`: no task waits for room.
@@ -27,11 +27,11 @@ pub struct Outlook {
     pub ahead: Vec<(FrameworkId, String)>,
     /// Number of tasks of its account that start before it, if they fit.
     pub tasks_ahead: u64,
-    /// What the next round does for it.
+    /// Steps of the next round for the request.
     pub plan: Plan,
     /// Agents on which tasks are being stopped for it, and the number of its tasks that get their room.
     pub stopping: Vec<(AgentId, u32)>,
-    /// Its earliest booking. `None`: it has none, and would get none.
+    /// Earliest booking. `None`: the request has no booking, and would not get one.
     pub booking: Option<Forecast>,
     /// All agents.
     pub agents: Vec<AgentCheck>,
@@ -41,7 +41,7 @@ pub struct Outlook {
     pub is_too_large: bool,
     /// True if it may stop preemptible tasks, but that would not make room.
     pub is_in_vain: bool,
-    /// What quotas allow.
+    /// Result of checking the request against quotas.
     pub quotas: QuotaCheck,
     /// Changes with which a walk has started the tasks, each on its own.
     pub remedies: Vec<Remedy>,

@@ -52,7 +52,7 @@ pub enum Remedy {
     AddAgents(u32, ResourceQuantities),
 }
 
-/// What a remedy achieves.
+/// Result of applying a remedy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Effect {
     /// The tasks start.

@@ -11,7 +11,7 @@ use crate::Allocator;
 use crate::agents::AgentIndex;
 use crate::quotas::cut;
 
-/// What keeps a task from an agent.
+/// Reason why a task cannot start on an agent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Obstacle {
     /// The agent is not offered: it is disconnected, deactivated or being drained.

@@ -107,7 +107,7 @@ pub(crate) struct Ask {
     others: Option<Vec<(usize, Siblings)>>,
 }
 
-/// What the line remembers of a request. Times are in milliseconds.
+/// State of a request between rounds. Times are in milliseconds.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Memo {
     /// True if the request can only have room on agents that have changed since the last round.

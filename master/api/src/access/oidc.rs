@@ -239,9 +239,8 @@ fn is_denial(claim: &Value) -> bool {
 /// Returns a claim by its name, or else by a path such as `realm_access.roles`. Names can contain dots, as URLs do.
 fn find<'a>(claims: &'a Map<String, Value>, path: &str) -> Option<&'a Value> {
     claims.get(path).or_else(|| {
-        path.match_indices('.').find_map(|(dot, _)| {
-            find(claims.get(&path[..dot])?.as_object()?, &path[dot + 1..])
-        })
+        path.match_indices('.')
+            .find_map(|(dot, _)| find(claims.get(&path[..dot])?.as_object()?, &path[dot + 1..]))
     })
 }
 
@@ -352,7 +351,9 @@ mod tests {
         let known = user(json!("acme"), true).unwrap();
         assert_eq!(known.name, "oidc:repo:a/b:environment:Prod EU");
         assert_eq!(known.groups, ["oidc:group:Platform Team"]);
-        for (owner, is_staff) in [(json!("acme2"), true), (Value::Null, true), (json!("acme"), false)] {
+        for (owner, is_staff) in
+            [(json!("acme2"), true), (Value::Null, true), (json!("acme"), false)]
+        {
             assert!(user(owner, is_staff).unwrap_err().contains("required value"));
         }
     }

@@ -53,7 +53,7 @@ impl Wanted {
 pub struct WantedVolume {
     /// Name of the volume.
     pub name: String,
-    /// What to do if no volume has the name.
+    /// Action if no volume has the name.
     pub source: VolumeSource,
     /// Maximum size of the files in MiB. An existing volume grows to it, and never shrinks. `None`: a new volume has no limit.
     pub size: Option<Scalar>,
@@ -70,7 +70,7 @@ impl WantedVolume {
     }
 }
 
-/// What a claim does if no volume has the name.
+/// Action of a claim if no volume has the name.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum VolumeSource {
@@ -138,13 +138,13 @@ pub enum VolumeChange {
 pub enum VolumeState {
     /// Tasks can start.
     Ready,
-    /// Its agent is not connected.
+    /// The agent is not connected.
     Away,
-    /// Its agent was removed from the cluster, and no other one has the volume.
+    /// The agent was removed from the cluster, and no other one has the volume.
     MachineRemoved,
-    /// Its agent does not have the files.
+    /// The agent does not have the files.
     Missing,
-    /// Its agent has an older copy: fewer tasks have started on it than the masters have recorded.
+    /// The agent has an older copy: fewer tasks have started on it than the masters have recorded.
     Stale,
     /// Another volume of the role has the same name.
     Duplicate,

@@ -12,7 +12,7 @@ use crate::compose::PROJECT;
 use crate::path::PathId;
 use crate::scheduler::{Change, Refused, ServiceScheduler};
 
-/// What a client knows about the volumes of a project besides its apps.
+/// Information of a client about the volumes of a project that the apps do not contain.
 #[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[non_exhaustive]

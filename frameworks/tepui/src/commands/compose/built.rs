@@ -27,7 +27,7 @@ const BUILT: &str = "tepui.compose.built";
 pub(super) enum Building {
     /// All that have a `build`.
     All,
-    /// Those that no registry can have, and those that the cluster runs as built images.
+    /// Images that no registry can have, and those that the cluster runs as built images.
     Usual,
     /// Only those that no registry can have.
     Unpullable,
@@ -50,7 +50,7 @@ impl Building {
     }
 }
 
-/// What later commands need to use an image without the builder.
+/// Data with which later commands use an image without the builder.
 #[derive(Debug, Clone, serde::Serialize, serde::Deserialize)]
 struct Summary {
     tag: String,

@@ -17,7 +17,7 @@ use types::UploadDigest;
 use super::uploads::{Outgoing, temporary_failed};
 use crate::{copying, output};
 
-/// What a volume was filled with.
+/// Record of the files with which a volume was filled.
 #[derive(Debug, Clone, Copy)]
 struct Filled {
     /// `None`: it was created in another way.

@@ -92,7 +92,7 @@ pub(super) async fn keep_directories(
     Ok(())
 }
 
-/// What the user allows a command to do with the volumes of a project.
+/// Changes to the volumes of a project that the user allows.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Allowed {
     /// Create a volume in place of one with data.
