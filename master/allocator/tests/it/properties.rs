@@ -31,7 +31,10 @@ fn for_seeds(count: u64, test: impl Fn(u64)) {
     let number = |name| std::env::var(name).ok().map(|it| it.parse::<u64>().unwrap());
     let seeds =
         number("TEPUI_SEED").map_or(0..number("TEPUI_SEEDS").unwrap_or(count), |it| it..it + 1);
-    seeds.inspect(|seed| println!("TEPUI_SEED={seed}")).for_each(test);
+    for seed in seeds {
+        println!("TEPUI_SEED={seed}");
+        test(seed);
+    }
 }
 
 impl Random {

@@ -52,7 +52,7 @@ fn rounds(seed: u64) -> Vec<Allocation> {
                 role(of_role),
                 Weight::from_f64(1.0 + number(3) as f64).unwrap(),
             )]),
-            12 if seed % 2 == 0 => {
+            12 if seed.is_multiple_of(2) => {
                 let guarantees = format!("cpus:{}", number(9)).parse().unwrap();
                 let limits = format!("cpus:{}", 9 + number(9)).parse().unwrap();
                 allocator.set_quotas([(role(["a", "b"][number(2)]), Quota { guarantees, limits })]);
