@@ -16,6 +16,7 @@ const MESSAGES: &[&str] = &[
     "frameworks/sdk/src/published_port.rs",
     "frameworks/sdk/src/task",
     "frameworks/services/src/app/container.rs",
+    "frameworks/services/src/app/image_user.rs",
     "frameworks/services/src/scheduler/container.rs",
     "frameworks/services/src/scheduler/task.rs",
     "frameworks/tepui/src/commands/volumes.rs",

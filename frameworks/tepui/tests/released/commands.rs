@@ -34,7 +34,9 @@ pub(crate) fn lost<'a>(
             if !takes_as_before(option, takes) {
                 lost.push(says("it takes a value where it took none, or none where it took one"));
             }
-            if variable != "-" && option.get_env().is_none_or(|today| today != variable) {
+            // The commands of jobs read USER themselves, to tell this default from a user that was chosen.
+            let is_parsed = !["-", "USER"].contains(&variable);
+            if is_parsed && option.get_env().is_none_or(|today| today != variable) {
                 lost.push(says(&format!("{variable} does not set it")));
             }
             let today = option.get_possible_values();
