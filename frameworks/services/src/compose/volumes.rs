@@ -1,4 +1,4 @@
-//! Compares the volumes of a file with the project as it is on the cluster. Pure.
+//! Compares the volumes in a Compose file with those of the deployed project. Pure.
 
 use std::collections::BTreeSet;
 

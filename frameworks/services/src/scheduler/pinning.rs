@@ -27,7 +27,7 @@ pub(super) struct Query {
     pub(super) pulled_by: Option<PathId>,
     /// Agents to ask, one after the other.
     pub(super) agents: Vec<AgentId>,
-    /// True if a service of a project cannot start without the answer.
+    /// True if a Compose service cannot start until the image has been looked up.
     pub(super) is_needed: bool,
 }
 
@@ -224,6 +224,11 @@ impl ServiceScheduler {
             && draft.unanswered.contains(&name)
             && self.needs_facts(app, draft)
         {
+            if draft.is_rehearsal {
+                let text = format!("`up` is refused until {name} can be looked up: {why}");
+                draft.notes.push(Note::warning(&id, text));
+                return Ok(());
+            }
             return Err(format!(
                 "nothing was changed: {id} would start without the volumes of its image, because {name} could not be looked up: \
                  {why}. Try again"

@@ -251,6 +251,23 @@ fn up_starts_nothing_while_the_registry_does_not_answer() {
 }
 
 #[test]
+fn dry_run_warns_about_a_registry_that_is_down() {
+    if !nix::unistd::geteuid().is_root() {
+        return test_rig::not_tried("this needs root");
+    }
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join("compose.yaml"), "services: {web: {image: 'web:1'}}").unwrap();
+    let registry = [("MESOS_DOCKER_REGISTRY", OsStr::new("http://127.0.0.1:1"))];
+    let cluster = Cluster::up(&["--agents=1"], &registry);
+    let run = |line: &str| finish(cluster.shell(folder.path(), line));
+    let tried = run("tepui compose up --dry-run");
+    assert_contains!(tried.stderr, "`up` is refused until web:1 can be looked up");
+    assert_eq!(tried.code, Some(1), "the project would change");
+    assert_eq!(run("tepui compose up --dry-run --strict").code, Some(2));
+    assert_contains!(run("tepui compose up -d").stderr, "nothing was changed");
+}
+
+#[test]
 fn project_without_services_is_removed_from_a_cluster_without_a_key_for_secrets() {
     let place = TestDir::new();
     let (_master, address) = place.daemon(&["master", "--ip=127.0.0.1", "--port=0"]);

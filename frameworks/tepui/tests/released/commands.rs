@@ -34,8 +34,8 @@ pub(crate) fn lost<'a>(
             if !takes_as_before(option, takes) {
                 lost.push(says("it takes a value where it took none, or none where it took one"));
             }
-            // The commands of jobs read USER themselves, to tell this default from a user that was chosen.
-            let is_parsed = !["-", "USER"].contains(&variable);
+            // `jobs submit` and `run` read USER themselves, to tell this default from a user that was chosen.
+            let is_parsed = variable != "-" && (name, variable) != ("--user", "USER");
             if is_parsed && option.get_env().is_none_or(|today| today != variable) {
                 lost.push(says(&format!("{variable} does not set it")));
             }

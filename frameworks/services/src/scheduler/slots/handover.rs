@@ -52,7 +52,7 @@ impl ServiceScheduler {
         is_unnamed.then_some(&home.agent_id)
     }
 
-    /// Returns the volumes without a name in the project of an app.
+    /// Returns the unnamed volumes that earlier releases have created for an app's project.
     fn earlier_volumes(&self, app: &App) -> Vec<Earlier<'_>> {
         let (Some(project), group) = (app.labels.get(PROJECT), app.id.parent()) else {
             return Vec::new();
