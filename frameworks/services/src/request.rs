@@ -36,6 +36,8 @@ pub struct Request {
     pub images: BTreeMap<String, Inspected>,
     /// Stores only the digests of the project, for its next change.
     pub only_pull: bool,
+    /// True if no deployment follows this rehearsal. A registry that does not answer then causes only a warning.
+    pub is_dry_run: bool,
     /// Rules for the named volumes of the project.
     pub volumes: VolumeOptions,
 }

@@ -1,5 +1,5 @@
 //! The path of a [`Request`]: resolve its images, check its apps with the agents, claim from the master, and only then store it. A rehearsal takes the
-//! same path without the last step, so it refuses the same requests. It only warns about a registry that does not answer.
+//! same path without the last step, so it refuses the same requests.
 
 use std::time::Duration;
 
@@ -39,7 +39,7 @@ pub(crate) async fn apply(
         Ok::<_, String>((draft, queries, agents))
     };
     let (mut draft, queries, agents) = handle.ask(begin).await??;
-    draft.is_rehearsal = mode == Mode::Rehearse;
+    draft.request.is_dry_run &= mode == Mode::Rehearse;
     asking_agents::inspect(handle.node(), queries, &agents, &mut draft).await;
     if draft.group.is_some() || draft.change.apps.values().flatten().any(App::has_named_volumes) {
         named::refresh_volumes(&handle).await?;

@@ -27,8 +27,6 @@ pub(super) struct Draft {
     pub(super) images: BTreeMap<PathId, ImageFacts>,
     /// Names of the images about which an agent or its registry has given no answer, although a later attempt may get one.
     pub(super) unanswered: BTreeSet<String>,
-    /// True if nothing will be stored. An unanswered lookup is then only a warning: the request itself is valid.
-    pub(super) is_rehearsal: bool,
     /// Apps whose images are unknown.
     pub(super) uninspected: BTreeSet<PathId>,
     /// Named volumes of the apps, as the master has granted them.
@@ -79,7 +77,6 @@ impl ServiceScheduler {
             pulled,
             images,
             unanswered,
-            is_rehearsal: false,
             uninspected,
             volumes,
             preview,

@@ -224,7 +224,7 @@ impl ServiceScheduler {
             && draft.unanswered.contains(&name)
             && self.needs_facts(app, draft)
         {
-            if draft.is_rehearsal {
+            if draft.request.is_dry_run {
                 let text = format!("`up` is refused until {name} can be looked up: {why}");
                 draft.notes.push(Note::warning(&id, text));
                 return Ok(());

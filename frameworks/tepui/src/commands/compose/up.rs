@@ -273,6 +273,7 @@ async fn start(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<Sta
     let json = for_submitter(client, json.to_string()).await;
     let mut request = Request::new(json, true, Impossibles::Refused); // the last `up` counts
     request.project = Some(project.name.clone());
+    request.is_dry_run = args.dry_run;
     request.images.extend(uploads.images.clone().into_iter().map(|(name, it)| (name, Ok(it))));
     request.remove = orphans(&project, &state.views, args);
     let allowed = volumes::Allowed { new_volumes: args.new_volumes, orphans: args.remove_orphans };
