@@ -40,6 +40,7 @@ use crate::path::PathId;
 
 pub use home::{Fate, Home};
 pub(super) use listing::is_connected;
+pub(super) use machines::AWAITED_MS;
 use machines::Machine;
 pub(super) use moves::{Occupant, is_reached, moves};
 pub use obstacle::AbsentSlot;

@@ -17,11 +17,16 @@ use crate::deployment::ActionKind;
 use crate::group;
 use crate::request::{Existing, Note};
 use crate::scheduler::draft::Draft;
+use crate::scheduler::slots::AWAITED_MS;
 use crate::scheduler::{Refused, ServiceScheduler, claiming};
 
-/// Maximum time for the master to list its volumes, and for a scheduler that has just started to get the list of agents.
+/// Maximum time for the master to list its volumes.
 const LIST: Duration = Duration::from_secs(8);
-/// Interval at which the latter is checked.
+/// Maximum time until a scheduler that has just started knows the disks of agents: it waits for missing agents, and stops
+/// waiting at its next survey.
+const STARTING: Duration =
+    Duration::from_millis(AWAITED_MS + 1_000).saturating_add(crate::scheduler::SURVEY);
+/// Interval at which that is checked.
 const LOOK: Duration = Duration::from_millis(100);
 
 /// Updates the list of volumes, which users may have changed just before a request. Has no effect without a master.
@@ -29,7 +34,7 @@ pub(in crate::scheduler) async fn refresh_volumes(
     handle: &FrameworkHandle<ServiceScheduler>,
 ) -> Result<(), String> {
     let since = Instant::now();
-    while !handle.ask(|it, _| it.slots.knows_disks).await? && since.elapsed() < LIST {
+    while !handle.ask(|it, _| it.slots.knows_disks).await? && since.elapsed() < STARTING {
         tokio::time::sleep(LOOK).await;
     }
     let Some((master, _)) = handle.master().await else {

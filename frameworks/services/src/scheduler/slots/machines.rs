@@ -15,7 +15,7 @@ use crate::scheduler::launch::as_offer;
 
 /// Maximum time for which a scheduler that has just started waits for agents that the master awaits, in milliseconds. After
 /// a restore, the master lists the volumes that they had at the time of the snapshot.
-const AWAITED_MS: u64 = 15_000;
+pub(in crate::scheduler) const AWAITED_MS: u64 = 15_000;
 
 /// The agent of a home.
 #[derive(Debug)]
