@@ -1,11 +1,13 @@
-//! Signed JSON Web Tokens: RFC 7515, with keys as in RFC 7517.
+//! Signed JSON Web Tokens: RFC 7515, with keys as in RFC 7517. The crate `jsonwebtoken` checks them.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm};
+use jsonwebtoken::dangerous::insecure_decode_claims;
+use jsonwebtoken::jwk::Jwk;
+use jsonwebtoken::{Algorithm, DecodingKey, Validation};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// Maximum length of a token in bytes. Those of OpenID Connect can contain many groups.
 const MAX_BYTES: usize = 32 << 10;
@@ -14,19 +16,15 @@ const MAX_BYTES: usize = 32 << 10;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Jws {
     header: Header,
-    /// The signed text: header and claims, encoded.
-    signed: String,
-    claims: Vec<u8>,
-    signature: Vec<u8>,
+    text: String,
 }
 
+/// The fields that select a key. `jsonwebtoken` cannot read a header with the algorithm `Ed25519` of RFC 9864.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 struct Header {
     alg: String,
-    #[serde(default)]
     kid: Option<String>,
     /// Extensions that a recipient must understand.
-    #[serde(default)]
     crit: Option<Value>,
 }
 
@@ -35,34 +33,17 @@ struct Header {
 pub struct JwsKey {
     /// Id of the key, which tokens name. `None`: it has none.
     pub id: Option<String>,
-    key: Key,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-enum Key {
-    Ed25519(Vec<u8>),
-    P256(Vec<u8>),
-    P384(Vec<u8>),
-    Rsa { n: Vec<u8>, e: Vec<u8> },
+    key: Jwk,
 }
 
 impl Jws {
     /// Parses a token. `None`: it is not a signed JSON Web Token.
     pub fn parse(token: &str) -> Option<Jws> {
-        if token.len() > MAX_BYTES {
-            return None;
-        }
-        let (signed, signature) = token.trim().rsplit_once('.')?;
-        let (header, claims) = signed.split_once('.')?;
-        let decode = |part: &str| URL_SAFE_NO_PAD.decode(part).ok();
-        let header: Header = serde_json::from_slice(&decode(header)?).ok()?;
-        let is_supported = header.crit.is_none();
-        is_supported.then_some(Jws {
-            header,
-            signed: signed.to_owned(),
-            claims: decode(claims)?,
-            signature: decode(signature)?,
-        })
+        let text = (token.len() <= MAX_BYTES).then(|| token.trim())?;
+        let parts = text.split('.').map(|part| URL_SAFE_NO_PAD.decode(part).ok());
+        let [header, _, _] = &parts.collect::<Option<Vec<_>>>()?[..] else { return None };
+        let header: Header = serde_json::from_slice(header).ok()?;
+        header.crit.is_none().then(|| Jws { header, text: text.to_owned() })
     }
 
     /// Parses the value of an `Authorization` header. `None`: it does not contain such a token.
@@ -73,8 +54,7 @@ impl Jws {
 
     /// Returns the time at which the token claims to expire, in seconds since 1970. It is not verified.
     pub fn expires(&self) -> Option<u64> {
-        let claims: Value = serde_json::from_slice(&self.claims).ok()?;
-        Some(claims.get("exp")?.as_f64()? as u64)
+        Some(self.claims()?.get("exp")?.as_f64()? as u64)
     }
 
     /// Returns the id of its key. `None`: the token does not name one.
@@ -84,68 +64,60 @@ impl Jws {
 
     /// Returns the claims if the token was signed with this key.
     pub fn verified<T: DeserializeOwned>(&self, key: &JwsKey) -> Option<T> {
-        let is_genuine = key.has_signed(&self.header.alg, self.signed.as_bytes(), &self.signature);
-        is_genuine.then(|| serde_json::from_slice(&self.claims).ok())?
+        serde_json::from_value(self.verified_claims(key)?).ok()
     }
 
     /// Returns a claim that is not verified, to find the issuer.
     pub fn unverified(&self, claim: &str) -> Option<String> {
-        let claims: Value = serde_json::from_slice(&self.claims).ok()?;
-        claims.get(claim)?.as_str().map(str::to_owned)
+        self.claims()?.get(claim)?.as_str().map(str::to_owned)
+    }
+
+    fn claims(&self) -> Option<Value> {
+        insecure_decode_claims(&self.text).ok()
+    }
+
+    fn verified_claims(&self, key: &JwsKey) -> Option<Value> {
+        super::signatures::install();
+        let key = DecodingKey::from_jwk(&key.key).ok()?;
+        if self.header.alg == "Ed25519" {
+            let (signed, signature) = self.text.rsplit_once('.')?;
+            let signed = signed.as_bytes();
+            let checked = jsonwebtoken::crypto::verify(signature, signed, &key, Algorithm::EdDSA);
+            return checked.ok()?.then(|| self.claims())?;
+        }
+        // The key decides about the algorithm: otherwise a public key could be used as a shared secret.
+        let mut validation = Validation::new_for_family(key.family());
+        // Callers check the claims, with their own clock.
+        validation.required_spec_claims.clear();
+        (validation.validate_exp, validation.validate_aud) = (false, false);
+        Some(jsonwebtoken::decode(&self.text, &key, &validation).ok()?.claims)
     }
 }
 
 impl JwsKey {
     /// Returns a key for Ed25519.
+    #[expect(clippy::missing_panics_doc, reason = "the JSON is a valid key for all bytes")]
     pub fn ed25519(public: &[u8]) -> JwsKey {
-        JwsKey { id: None, key: Key::Ed25519(public.to_vec()) }
+        let json = json!({"kty": "OKP", "crv": "Ed25519", "x": URL_SAFE_NO_PAD.encode(public)});
+        JwsKey::from_json(&json).expect("a key for Ed25519")
     }
 
     /// Reads a key of a JSON Web Key Set. `None`: it is not for signatures, or of another kind.
     pub fn from_json(json: &Value) -> Option<JwsKey> {
         let text = |name: &str| json.get(name).and_then(Value::as_str);
-        let bytes = |name: &str| URL_SAFE_NO_PAD.decode(text(name)?.trim_end_matches('=')).ok();
-        if text("use").is_some_and(|purpose| purpose != "sig") {
+        let is_supported = matches!(
+            (text("kty")?, text("crv")),
+            ("OKP", Some("Ed25519")) | ("EC", Some("P-256" | "P-384")) | ("RSA", _)
+        );
+        if !is_supported || text("use").is_some_and(|purpose| purpose != "sig") {
             return None;
         }
-        // Some issuers write a zero before a number whose highest bit is set.
-        let number = |name| Some(bytes(name)?.into_iter().skip_while(|it| *it == 0).collect());
-        let point = || Some([&[4][..], &bytes("x")?, &bytes("y")?].concat()); // not compressed
-        let key = match (text("kty")?, text("crv")) {
-            ("OKP", Some("Ed25519")) => Key::Ed25519(bytes("x")?),
-            ("EC", Some("P-256")) => Key::P256(point()?),
-            ("EC", Some("P-384")) => Key::P384(point()?),
-            ("RSA", _) => Key::Rsa { n: number("n")?, e: number("e")? },
-            _ => return None,
-        };
+        // Some issuers pad these fields.
+        let fields = ["kty", "crv", "n", "e", "x", "y"].into_iter();
+        let fields = fields.filter_map(|name| Some((name, text(name)?.trim_end_matches('='))));
+        let key = serde_json::from_value(fields.collect()).ok()?;
+        DecodingKey::from_jwk(&key).ok()?;
         Some(JwsKey { id: text("kid").map(str::to_owned), key })
-    }
-
-    /// Returns whether a text has a valid signature. The algorithm must be one for this kind of key: otherwise a public
-    /// key could be used as a shared secret.
-    fn has_signed(&self, algorithm: &str, text: &[u8], signature: &[u8]) -> bool {
-        let check = |algorithm: &'static dyn VerificationAlgorithm, key: &[u8]| {
-            UnparsedPublicKey::new(algorithm, key).verify(text, signature).is_ok()
-        };
-        match (&self.key, algorithm) {
-            (Key::Ed25519(key), "EdDSA" | "Ed25519") => check(&signature::ED25519, key),
-            (Key::P256(key), "ES256") => check(&signature::ECDSA_P256_SHA256_FIXED, key),
-            (Key::P384(key), "ES384") => check(&signature::ECDSA_P384_SHA384_FIXED, key),
-            (Key::Rsa { n, e }, algorithm) => {
-                let parameters = match algorithm {
-                    "RS256" => &signature::RSA_PKCS1_2048_8192_SHA256,
-                    "RS384" => &signature::RSA_PKCS1_2048_8192_SHA384,
-                    "RS512" => &signature::RSA_PKCS1_2048_8192_SHA512,
-                    "PS256" => &signature::RSA_PSS_2048_8192_SHA256,
-                    "PS384" => &signature::RSA_PSS_2048_8192_SHA384,
-                    "PS512" => &signature::RSA_PSS_2048_8192_SHA512,
-                    _ => return false,
-                };
-                let key = RsaPublicKeyComponents { n, e };
-                key.verify(parameters, text, signature).is_ok()
-            }
-            _ => false,
-        }
     }
 }
 
@@ -153,27 +125,38 @@ impl JwsKey {
 mod tests {
     use super::*;
 
-    /// The example of RFC 8037, appendix A.
-    const TOKEN: &str = "eyJhbGciOiJFZERTQSJ9.RXhhbXBsZSBvZiBFZDI1NTE5IHNpZ25pbmc.\
-        hgyY0il_MGCjP0JzlnLWG1PPOt7-09PGcvMg3AIbQR6dWbhijcNR4ki4iylGjg5BhVsPt9g7sVvpAr_MuM0KAg";
-    const KEY: &str =
-        r#"{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}"#;
+    /// Keys, and tokens that PyJWT has signed with them. All have the claim `"sub": "ci"`.
+    const SIGNED: &str = include_str!("signed_tokens.json");
 
-    fn key(json: &str) -> JwsKey {
-        JwsKey::from_json(&serde_json::from_str(json).unwrap()).unwrap()
+    fn subject(token: &str, key: &Value) -> Option<Value> {
+        let claims: Value = Jws::parse(token)?.verified(&JwsKey::from_json(key)?)?;
+        Some(claims["sub"].clone())
     }
 
     #[test]
-    fn signature_of_the_standard_is_valid_for_its_algorithm_only() {
-        let token = Jws::parse(TOKEN).unwrap();
-        let (text, signature) = (token.signed.as_bytes(), &token.signature);
-        assert!(key(KEY).has_signed("EdDSA", text, signature));
-        for other in ["none", "HS256", "RS256", ""] {
-            assert!(!key(KEY).has_signed(other, text, signature), "{other}");
+    fn token_is_valid_only_with_its_key_and_its_content() {
+        let signed: Vec<Value> = serde_json::from_str(SIGNED).unwrap();
+        let forged = URL_SAFE_NO_PAD.encode(r#"{"sub":"ops"}"#);
+        for (own, entry) in signed.iter().enumerate() {
+            for (algorithm, token) in entry["tokens"].as_object().unwrap() {
+                let token = token.as_str().unwrap();
+                // `HS256` uses the public key as a shared secret.
+                let is_valid = !["HS256", "none"].contains(&algorithm.as_str());
+                for (at, other) in signed.iter().enumerate() {
+                    let expected = (is_valid && at == own).then(|| json!("ci"));
+                    assert_eq!(subject(token, &other["key"]), expected, "{algorithm}, key {at}");
+                }
+                let changed = token.replace(token.split('.').nth(1).unwrap(), &forged);
+                assert_eq!(subject(&changed, &entry["key"]), None, "{algorithm}");
+            }
         }
-        let mut forged = signature.clone();
-        forged[0] ^= 1;
-        assert!(!key(KEY).has_signed("EdDSA", text, &forged));
+    }
+
+    #[test]
+    fn keys_for_encryption_and_shared_secrets_are_ignored() {
+        let key = json!({"kty": "RSA", "n": "AQAB", "e": "AQAB", "use": "enc"});
+        assert_eq!(JwsKey::from_json(&key), None);
+        assert_eq!(JwsKey::from_json(&json!({"kty": "oct", "k": "AQAB"})), None);
     }
 
     #[test]

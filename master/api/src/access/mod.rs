@@ -10,6 +10,7 @@ mod messages;
 mod oidc;
 mod permission;
 mod rules;
+mod signatures;
 mod token;
 
 pub use acls::{Acls, ENDPOINTS, InvalidAcls};
