@@ -1,6 +1,6 @@
 //! Addresses of masters and other nodes, as users write them.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -119,7 +119,7 @@ fn resolve_all(text: &str, default_port: u16) -> Result<Vec<SocketAddr>> {
     Ok(found)
 }
 
-/// Returns the address of this machine on the way to another one.
+/// Returns the address of this machine on the way to another one. Without a route, returns the unspecified address.
 pub fn ip_towards(other: SocketAddr) -> IpAddr {
     if other.ip().is_loopback() {
         return other.ip();
@@ -128,13 +128,7 @@ pub fn ip_towards(other: SocketAddr) -> IpAddr {
         SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
         SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
     };
-    // Connecting a datagram socket sends nothing. It only chooses the interface.
-    let towards = || {
-        let socket = UdpSocket::bind((any, 0)).ok()?;
-        socket.connect(other).ok()?;
-        Some(socket.local_addr().ok()?.ip())
-    };
-    towards().unwrap_or(any)
+    sdk::source_ip(other).unwrap_or(any)
 }
 
 #[cfg(test)]

@@ -234,7 +234,7 @@ async fn bind(options: &Options, master: SocketAddr, security: Security) -> Resu
                 (None, None) if options.http && options.with_token.is_none() => {
                     Ipv4Addr::LOCALHOST.into()
                 }
-                (None, _) => ip_towards(master)?,
+                (None, _) => source_ip(master)?,
             };
             let port = options.port.or(options.served_on).unwrap_or_default();
             SocketAddr::new(ip, port).to_string()
@@ -245,15 +245,18 @@ async fn bind(options: &Options, master: SocketAddr, security: Security) -> Resu
     bound.map_err(|source| Error::Bind { address, source })
 }
 
-/// Returns the local address for connections to the master.
-fn ip_towards(master: SocketAddr) -> io::Result<IpAddr> {
-    let any: IpAddr = match master {
+/// Returns the source address that the kernel chooses for connections to `other`.
+///
+/// # Errors
+/// Fails if there is no route to it.
+pub fn source_ip(other: SocketAddr) -> io::Result<IpAddr> {
+    let any: IpAddr = match other {
         SocketAddr::V4(_) => [0, 0, 0, 0].into(),
         SocketAddr::V6(_) => [0u16; 8].into(),
     };
     // Connecting a UDP socket sends nothing, but chooses the address.
     let socket = UdpSocket::bind((any, 0))?;
-    socket.connect(master)?;
+    socket.connect(other)?;
     Ok(socket.local_addr()?.ip())
 }
 
@@ -302,6 +305,6 @@ mod tests {
     #[test]
     fn local_master_is_reached_from_its_own_address() {
         let master: SocketAddr = "127.0.0.1:5050".parse().unwrap();
-        assert_eq!(ip_towards(master).unwrap(), master.ip());
+        assert_eq!(source_ip(master).unwrap(), master.ip());
     }
 }
