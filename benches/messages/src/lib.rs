@@ -9,3 +9,22 @@ pub mod measure;
 pub mod remote;
 
 pub use command::Benchmark;
+
+/// Names of the benchmarks that only the program `tepui-bench` has. `tepui` checks a name before it builds that program.
+pub const SEPARATE: [&str; 15] = [
+    "tasks",
+    "agent",
+    "containers",
+    "jobs",
+    "services",
+    "forwarding",
+    "cron",
+    "spawn",
+    "entities",
+    "deploy",
+    "allocation",
+    "state",
+    "calls",
+    "failover",
+    "schedulers",
+];

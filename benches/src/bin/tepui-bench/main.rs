@@ -247,6 +247,15 @@ mod tests {
     }
 
     #[test]
+    fn tepui_has_the_names_of_all_benchmarks() {
+        let command = Args::command();
+        let shown = command.get_subcommands().filter(|it| !it.is_hide_set());
+        let mut names: Vec<&str> = shown.map(clap::Command::get_name).collect();
+        names.retain(|name| !<Benchmark as clap::Subcommand>::has_subcommand(name));
+        assert_eq!(names, message_benches::SEPARATE);
+    }
+
+    #[test]
     fn command_lines_of_releases_are_accepted() {
         let ours = |command: &'static str| match command {
             "bench" => Some("-"),

@@ -11,7 +11,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
 use anyhow::{Context as _, Result, bail};
-use message_benches::Benchmark;
+use clap::Subcommand as _;
+use message_benches::{Benchmark, SEPARATE};
 
 use crate::{logging, output};
 
@@ -111,13 +112,22 @@ fn itself() -> io::Result<Command> {
     Ok(command)
 }
 
-/// Replaces this process by `tepui-bench`, which is not built only to print a help text.
+/// Replaces this process by `tepui-bench`, which is not built only to print a help text or to refuse a name.
 fn separately(words: Vec<OsString>) -> Result<ExitCode> {
     let is_help = words.first().is_some_and(|word| word == "help");
     let this = env::current_exe().context("could not find this program")?;
-    if (is_help || words.iter().any(is_help_option)) && find(&this).is_none() {
-        output::line(NOT_BUILT)?;
-        return Ok(ExitCode::SUCCESS);
+    if find(&this).is_none() {
+        if is_help || words.iter().any(is_help_option) {
+            output::line(NOT_BUILT)?;
+            return Ok(ExitCode::SUCCESS);
+        }
+        let name = words.first().map(|word| word.to_string_lossy()).unwrap_or_default();
+        if name != "log" && !SEPARATE.contains(&&*name) {
+            let own = Benchmark::augment_subcommands(clap::Command::new("bench"));
+            let own = own.get_subcommands().filter(|it| !it.is_hide_set());
+            let names: Vec<&str> = own.map(clap::Command::get_name).chain(SEPARATE).collect();
+            bail!("unknown benchmark {name:?}: expected one of {}", names.join(", "));
+        }
     }
     hand_over(words)
 }

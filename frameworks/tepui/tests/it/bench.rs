@@ -39,3 +39,10 @@ fn help_does_not_start_a_build() {
         assert!(output.status.success() && text.contains(expected), "{line}: {output:?}");
     }
 }
+
+#[test]
+fn mistyped_name_does_not_start_a_build() {
+    let output = bench_alone("taks --rounds=1");
+    let text = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && text.contains("expected one of actors, "), "{output:?}");
+}
