@@ -149,7 +149,7 @@ pub(crate) fn later(command: &str, has_image: bool, said: &str) -> Option<String
 pub(crate) fn waiting_for_gpus(need: &Resources, scheduler: &str) -> Option<String> {
     (!need.scalar(&ResourceName::GPUS).is_zero()).then(|| {
         format!(
-            "by default, masters offer agents with GPUs only to schedulers that ask for them: \
+            "if an operator has declared the GPUs of the agents, only schedulers that ask for them get these agents: \
              start this one with `tepui {scheduler} start --gpus`"
         )
     })

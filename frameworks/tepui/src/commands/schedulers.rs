@@ -49,7 +49,8 @@ pub(crate) struct Args {
     /// Maximum number of roles with schedulers, beside `*`
     #[arg(long, value_name = "COUNT", env = "TEPUI_SCHEDULERS_MAX_ROLES", default_value = "100")]
     max_roles: usize,
-    /// Also use agents with GPUs. By default, masters offer these only to schedulers with this option
+    /// Also use agents whose GPUs an operator has declared, as with --resources=gpus:4. Agents that have detected
+    /// their GPUs are used without this option
     #[arg(long, env = "TEPUI_SCHEDULERS_GPUS")]
     gpus: bool,
     #[command(flatten)]

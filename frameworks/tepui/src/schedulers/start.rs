@@ -23,7 +23,8 @@ pub(crate) struct StartFlags {
     /// Role whose share of the cluster the tasks use
     #[arg(long, default_value = "*", value_parser = flags::value::<Role>)]
     pub(crate) role: Role,
-    /// Also use agents with GPUs. By default, masters offer these only to schedulers with this option
+    /// Also use agents whose GPUs an operator has declared, as with --resources=gpus:4. Agents that have detected
+    /// their GPUs are used without this option
     #[arg(long)]
     gpus: bool,
     /// Mark the scheduler as one that `tepui schedulers` runs
