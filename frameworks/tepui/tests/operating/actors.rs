@@ -229,6 +229,7 @@ fn bank_keeps_every_cent_through_an_upgrade_a_lost_machine_and_a_restore() {
     cluster.on(4).sh("systemctl start tepui-agent");
     shell.sh(abandon);
     shell.eventually("tepui actors list", |text| text.contains("3 hosts, 3 replicas"));
+    shell.eventually("tepui actors list --json", |text| text.contains("\"deployed\""));
 
     let output = shell.sh(&manual::block("ACTORS.md", "tepui actors backup"));
     assert_contains!(output, "abandoned volumes still have", ready);

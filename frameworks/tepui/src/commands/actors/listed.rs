@@ -53,6 +53,11 @@ impl Listed {
         json
     }
 
+    /// Returns an entry for the list of all programs, in which `hosts` is the array of the hosts of a running program.
+    pub(super) fn json_beside_running(&self) -> Value {
+        json!({"name": self.name, "hosts": [], "deployed": self.json()})
+    }
+
     pub(super) fn line(&self) -> String {
         let name = match &self.scheduler {
             Some((role, address)) => format!("{} (role {role}, --services={address})", self.name),

@@ -27,7 +27,7 @@ const FAILED_MAX: usize = 10_000;
 /// Lists programs: the deployed ones, and the running ones with their hosts.
 #[derive(Debug, clap::Args)]
 pub(super) struct ListArgs {
-    /// Print JSON: the running programs, or with --deployed the deployed ones
+    /// Print JSON. Without --deployed, a deployed program has no `hosts`, and its details are in `deployed`
     #[arg(long)]
     json: bool,
     /// List only deployed programs
@@ -130,15 +130,6 @@ pub(super) async fn list(args: &ListArgs) -> Result<()> {
         true => Vec::new(),
         false => runs::all(&master).await?,
     };
-    if args.json && !args.deployed {
-        let (deployed, _) = listed::all(&master, &args.services).await?;
-        if !deployed.is_empty() {
-            output::note(
-                "tepui: these are the running programs: --deployed prints the deployed ones",
-            );
-        }
-        return output::json(&running);
-    }
     let (deployed, errors) = listed::all(&master, &args.services).await?;
     for error in &errors {
         output::note(&format!("tepui: deployed programs are not listed: {error:#}"));
@@ -148,7 +139,9 @@ pub(super) async fn list(args: &ListArgs) -> Result<()> {
         false => Ok(()),
     };
     if args.json {
-        output::json(&deployed.iter().map(Listed::json).collect::<Vec<_>>())?;
+        let described = if args.deployed { Listed::json } else { Listed::json_beside_running };
+        let running = running.iter().map(|it| serde_json::json!(it));
+        output::json(&running.chain(deployed.iter().map(described)).collect::<Vec<_>>())?;
         return outcome;
     }
     deployed.iter().try_for_each(|it| output::line(&it.line()))?;
