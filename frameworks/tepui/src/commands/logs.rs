@@ -142,13 +142,22 @@ pub(crate) async fn of_all(
     if reading.follow {
         return follow_all(client, framework, is_meant, reading).await;
     }
+    let mut code = ExitCode::SUCCESS;
     for found in &tasks {
         output::heading(&format!("==> {} <==", found.task.task_id))?;
         let printed = print(Follower::new(client, found), reading, emit).await;
+        if printed.as_ref().is_err_and(is_denied) {
+            code = ExitCode::FAILURE;
+        }
         // One missing file must not hide the others.
         printed.or_else(output::note_error)?;
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(code)
+}
+
+/// Returns whether the user may not read an output.
+pub(crate) fn is_denied(error: &anyhow::Error) -> bool {
+    error.downcast_ref().is_some_and(client::Error::is_denied)
 }
 
 /// Follows the output of matching tasks until Ctrl-C.
@@ -182,7 +191,10 @@ async fn follow_all(
         }
         tokio::select! {
             Some(followed) = followers.join_next() => {
-                followed.context("reading failed")?.or_else(output::note_error)?;
+                match followed.context("reading failed")? {
+                    Err(error) if is_denied(&error) && followers.is_empty() => return Err(error),
+                    followed => followed.or_else(output::note_error)?,
+                }
             }
             () = tokio::time::sleep(NEW_TASKS) => {}
         }
@@ -214,7 +226,7 @@ impl Search {
             Err(error) => error,
         };
         match self.silent_since {
-            _ if error.downcast_ref().is_some_and(client::Error::is_denied) => return Err(error),
+            _ if is_denied(&error) => return Err(error),
             None => output::note(&format!("tepui: {error:#}; trying again")),
             Some(since) if since.elapsed() > MASTER_LOST => return Err(error),
             Some(_) => {}
