@@ -113,7 +113,8 @@ pub(super) async fn wait(
             }
             let mut reasons = earlier::reasons(&view.reasons, &view.waits);
             reasons.retain(|it| !flags.quiet_pull || it.code != Wait::STARTING);
-            for note in notes(&reasons, since.elapsed()) {
+            let has_failed = view.failure.as_ref().is_some_and(|it| it.config == view.config);
+            for note in notes(&reasons, since.elapsed(), has_failed) {
                 let line = format!("{name:width$}  {note}");
                 if told.insert(line.clone()) {
                     output::note(&line);
@@ -163,11 +164,15 @@ fn unhealthy(view: &AppView) -> Option<&str> {
     Some(failed.last_failure_cause.as_deref().unwrap_or("its health check fails"))
 }
 
-/// Returns what is printed about a service that has not been ready for some time.
-fn notes(reasons: &[Wait], waited: Duration) -> Vec<&str> {
+/// Returns what is printed about a service that has not been ready for some time. `has_failed`: its program has
+/// exited, which explains a closed port.
+fn notes(reasons: &[Wait], waited: Duration, has_failed: bool) -> Vec<&str> {
     let shown = reasons.iter().filter(|it| it.code != Wait::TURN && waited > PATIENCE);
     let is_closed = waited > LISTEN && reasons.iter().any(|it| it.code == Wait::PORT);
-    shown.map(|it| it.text.as_str()).chain(is_closed.then_some(UNCHECKED)).collect()
+    shown
+        .map(|it| it.text.as_str())
+        .chain((is_closed && !has_failed).then_some(UNCHECKED))
+        .collect()
 }
 
 /// Returns the name of an app within its group.
@@ -207,9 +212,10 @@ mod tests {
         for text in ["", "/db, which is deployed first", "to accept connections"] {
             let reasons =
                 [Wait::TURN, Wait::STARTING, Wait::PORT].map(|code| Wait::new(code, text));
-            assert_eq!(notes(&reasons, PATIENCE), [""; 0]);
-            assert_eq!(notes(&reasons[..2], 2 * LISTEN), [text]);
-            assert_eq!(notes(&reasons, 2 * LISTEN), [text, text, UNCHECKED]);
+            assert_eq!(notes(&reasons, PATIENCE, false), [""; 0]);
+            assert_eq!(notes(&reasons[..2], 2 * LISTEN, false), [text]);
+            assert_eq!(notes(&reasons, 2 * LISTEN, false), [text, text, UNCHECKED]);
+            assert_eq!(notes(&reasons, 2 * LISTEN, true), [text, text]);
         }
     }
 }
