@@ -22,7 +22,11 @@ pub struct ResourceLimits {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cpus: Option<Limit>,
     /// Memory in MiB.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(
+        default,
+        deserialize_with = "super::mebibytes::read_limit",
+        skip_serializing_if = "Option::is_none"
+    )]
     pub mem: Option<Limit>,
 }
 

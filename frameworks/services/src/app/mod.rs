@@ -12,6 +12,7 @@ mod endings;
 mod external;
 mod fields;
 mod image_user;
+pub(crate) mod mebibytes;
 mod networks;
 mod pinning;
 pub(crate) mod publishing;
@@ -77,8 +78,10 @@ pub struct App {
     /// CPUs per instance.
     pub cpus: f64,
     /// Memory per instance.
+    #[serde(deserialize_with = "mebibytes::read")]
     pub mem: f64,
     /// Disk space per instance.
+    #[serde(deserialize_with = "mebibytes::read")]
     pub disk: f64,
     /// GPUs per instance.
     pub gpus: u32,

@@ -121,7 +121,7 @@ pub(super) fn mebibytes(value: &Value, at: &str) -> Result<f64, Flaw> {
     let text = text.trim();
     let bytes = text.parse().ok().or_else(|| types::parse_bytes(text).ok());
     let bytes: u64 = bytes.ok_or_else(|| Flaw::new(at, "expected a size such as 512m or 2g"))?;
-    Ok(bytes as f64 / f64::from(1 << 20))
+    Ok(crate::app::mebibytes::rounded(bytes as f64 / f64::from(1 << 20)))
 }
 
 /// Returns an object. Null counts as an empty one.
