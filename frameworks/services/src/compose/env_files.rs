@@ -1,20 +1,13 @@
 //! Files with variables, in the syntax of Compose: `.env`, `env_file` and `label_file`. It differs from that of `docker run`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use super::interpolation::{Lookup, substitute};
+use crate::app::Flaw;
 
-/// Parses the variables of a file. Those without a value get it from `outer`, if it has one.
-///
-/// # Errors
-/// Returns the first invalid line, and what is wrong with it.
-pub(super) fn parse(text: &str, outer: Lookup<'_>) -> Result<BTreeMap<String, String>, String> {
-    let mut values = BTreeMap::new();
-    parse_into(text, outer, &mut values)?;
-    Ok(values)
-}
-
-/// Adds the variables of a file to those of earlier files, which it can refer to and replace.
+/// Adds the variables of a file to those of earlier files, which it can refer to and replace. Those without a value get it
+/// from `outer`, if it has one. Returns the variables that the file refers to, but that are not set.
 ///
 /// # Errors
 /// Returns the first invalid line, and what is wrong with it.
@@ -22,23 +15,34 @@ pub(super) fn parse_into(
     text: &str,
     outer: Lookup<'_>,
     values: &mut BTreeMap<String, String>,
-) -> Result<(), String> {
+) -> Result<BTreeSet<String>, String> {
     let text = text.trim_start_matches('\u{feff}');
-    let mut rest = text;
+    let (mut rest, mut unset) = (text, BTreeSet::new());
     loop {
         rest = rest.trim_start();
         if rest.is_empty() {
-            return Ok(());
+            return Ok(unset);
         }
         let here = rest;
         rest = match here.starts_with('#') {
             true => split_line(here).1,
-            false => entry(here, outer, values).map_err(|error| {
+            false => entry(here, outer, values, &mut unset).map_err(|error| {
                 let number = text[..text.len() - here.len()].matches('\n').count() + 1;
                 format!("line {number}: {error}")
             })?,
         };
     }
+}
+
+/// Returns the warning about a variable that the file at `path` refers to, but that is not set.
+pub(super) fn unset_warning(at: &str, path: &Path, name: &str) -> Flaw {
+    let path = path.display();
+    Flaw::new(
+        at,
+        format!(
+            "{path}: the variable {name} is not set, and counts as empty. Single quotes keep a $ as it is"
+        ),
+    )
 }
 
 /// Parses a file of the format `raw`: values are taken literally.
@@ -67,6 +71,7 @@ fn entry<'a>(
     text: &'a str,
     outer: Lookup<'_>,
     values: &mut BTreeMap<String, String>,
+    unset: &mut BTreeSet<String>,
 ) -> Result<&'a str, String> {
     const BLANKS: [char; 3] = [' ', '\t', '\r'];
     let exported = text.strip_prefix("export");
@@ -93,7 +98,7 @@ fn entry<'a>(
         true => value,
         false => {
             let known = |name: &str| outer(name).or_else(|| values.get(name).cloned());
-            substitute(&value, &known, &mut BTreeSet::new())?
+            substitute(&value, &known, unset)?
         }
     };
     values.insert(name.to_owned(), value);
@@ -167,7 +172,8 @@ mod tests {
 
     fn read(text: &str) -> Result<BTreeMap<String, String>, String> {
         let outer = |name: &str| (name == "OUTER").then(|| "outer".to_owned());
-        parse(text, &outer)
+        let mut values = BTreeMap::new();
+        parse_into(text, &outer, &mut values).map(|_| values)
     }
 
     /// The table of the specification, and files of its implementation.

@@ -165,7 +165,7 @@ impl Loader<'_> {
     }
 
     /// Returns the directory and the variables of an included project. Our variables take precedence.
-    fn context_of(&self, include: &Value, ours: &Context) -> Result<Context, Flaw> {
+    fn context_of(&mut self, include: &Value, ours: &Context) -> Result<Context, Flaw> {
         let paths = paths_of(include, "path");
         let directory = include["project_directory"].as_str().map(PathBuf::from);
         let parent = || paths.first()?.parent().map(Path::to_owned);
@@ -194,7 +194,7 @@ impl Loader<'_> {
     /// # Errors
     /// Fails if a file cannot be read, or is invalid. The error names the file.
     pub(super) fn add_variables(
-        &self,
+        &mut self,
         paths: &[PathBuf],
         variables: &mut Variables,
     ) -> Result<(), String> {
@@ -203,7 +203,9 @@ impl Loader<'_> {
             let text = read_text(self.files, path)?;
             let parsed =
                 env_files::parse_into(&text, &|name| variables.get(name).cloned(), &mut found);
-            parsed.map_err(|error| format!("{}: {error}", path.display()))?;
+            let unset = parsed.map_err(|error| format!("{}: {error}", path.display()))?;
+            self.warnings
+                .extend(unset.iter().map(|name| env_files::unset_warning("/", path, name)));
         }
         found.append(variables);
         *variables = found;

@@ -77,15 +77,13 @@ impl Project {
         let directory = request.directory.as_ref().map(here);
         let first = directory.clone().or_else(|| parent(named.first()?));
         let first = first.unwrap_or_else(|| request.here.clone());
-        let add = |paths: &[PathBuf], variables: &mut Variables| {
-            let added = loader.add_variables(paths, variables);
-            added.map_err(|error| Flaw::new("/", error))
-        };
         let env_files = env_files(request)?;
-        add(env_files.as_deref().unwrap_or_default(), &mut variables)?;
-        let add_usual = |directory: &Path, variables: &mut Variables| match env_files {
-            None => add(loader.usual_env_file(directory).as_slice(), variables),
-            Some(_) => Ok(()),
+        let failed = |error| Flaw::new("/", error);
+        let added = loader.add_variables(env_files.as_deref().unwrap_or_default(), &mut variables);
+        added.map_err(failed)?;
+        let mut add_usual = |directory: &Path, variables: &mut Variables| {
+            let usual = loader.usual_env_file(directory).filter(|_| env_files.is_none());
+            loader.add_variables(usual.as_slice(), variables).map_err(failed)
         };
         add_usual(&first, &mut variables)?;
         let paths = match named.is_empty() {

@@ -66,7 +66,8 @@ impl Converter<'_> {
         let awaited = self.awaited.get(name).copied();
         let instances = service.read(&["deploy", "replicas"], whole)?;
         let instances = instances.or(service.read(&["scale"], whole)?).unwrap_or(1);
-        let mut env = self.project.environment(name, fields, self.files)?;
+        let mut env =
+            self.project.environment(name, fields, self.files, &mut self.findings.warnings)?;
         let own_network = self.has_own_network(service)?;
         let published = self.published(service, own_network)?;
         let mounts = self.mounts(service)?;
@@ -177,7 +178,12 @@ impl Converter<'_> {
         service: Service<'_>,
         own_network: bool,
     ) -> Result<BTreeMap<String, String>, Flaw> {
-        let mut labels = self.project.labels_of_files(service.name, service.fields, self.files)?;
+        let mut labels = self.project.labels_of_files(
+            service.name,
+            service.fields,
+            self.files,
+            &mut self.findings.warnings,
+        )?;
         for keys in [&["annotations"][..], &["deploy", "labels"], &["labels"]] {
             let own = service.inner(keys).and_then(Value::as_object);
             let own = own.into_iter().flatten();

@@ -1,5 +1,6 @@
 //! Variables and labels of a service, with those of its `env_file` and `label_file`.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use serde_json::Value;
@@ -21,17 +22,21 @@ impl Project {
         name: &str,
         service: &Fields,
         files: &dyn Files,
+        warnings: &mut Vec<Flaw>,
     ) -> Result<Variables, Flaw> {
         let of_project = |name: &str| self.variables.get(name).cloned();
         let own = service.get("environment").and_then(Value::as_object);
         let known = |name: &str| of_project(name).or_else(|| text_of(own?.get(name)?));
         let mut all = Variables::new();
-        each_file(name, service, "env_file", files, &mut |file, text| match file
+        each_file(name, service, "env_file", files, warnings, &mut |file, text| match file
             .get("format")
             .and_then(Value::as_str)
         {
             None | Some("" | "dotenv") => env_files::parse_into(text, &known, &mut all),
-            Some("raw") => env_files::parse_raw(text, &known).map(|found| all.extend(found)),
+            Some("raw") => env_files::parse_raw(text, &known).map(|found| {
+                all.extend(found);
+                BTreeSet::new()
+            }),
             Some(other) => Err(format!("unknown format {other}: expected raw, or none")),
         })?;
         for (name, value) in own.into_iter().flatten() {
@@ -53,31 +58,33 @@ impl Project {
         name: &str,
         service: &Fields,
         files: &dyn Files,
+        warnings: &mut Vec<Flaw>,
     ) -> Result<Variables, Flaw> {
         let mut all = Variables::new();
-        each_file(name, service, "label_file", files, &mut |_, text| {
+        each_file(name, service, "label_file", files, warnings, &mut |_, text| {
             let known = |name: &str| all.get(name).or(self.variables.get(name)).cloned();
-            let found = env_files::parse(text, &known)?;
+            let mut found = Variables::new();
+            let unset = env_files::parse_into(text, &known, &mut found)?;
             all.extend(found);
-            Ok(())
+            Ok(unset)
         })?;
         Ok(all)
     }
 
     /// Returns the project as `config` prints it: with its name, and with the content of `env_file` and `label_file` in
-    /// `environment` and `labels`.
+    /// `environment` and `labels`. Adds the warnings about these files to `warnings`.
     ///
     /// # Errors
     /// Fails if a file is missing or invalid.
-    pub fn resolved(&self, files: &dyn Files) -> Result<Value, Flaw> {
+    pub fn resolved(&self, files: &dyn Files, warnings: &mut Vec<Flaw>) -> Result<Value, Flaw> {
         let mut content = Value::Object(self.content.clone());
         content["name"] = self.name.as_str().into();
         for (name, service) in self.services() {
             let Some(mut service) = service.as_object().cloned() else {
                 continue;
             };
-            let environment = self.environment(name, &service, files)?;
-            let mut labels = self.labels_of_files(name, &service, files)?;
+            let environment = self.environment(name, &service, files, warnings)?;
+            let mut labels = self.labels_of_files(name, &service, files, warnings)?;
             labels.retain(|label, _| service.get("labels").and_then(|it| it.get(label)).is_none());
             for (key, pairs) in [("environment", environment), ("labels", labels)] {
                 for (name, value) in pairs {
@@ -99,8 +106,8 @@ impl Project {
     }
 }
 
-/// Parser of a file. It takes the file's entry in the list, and its text.
-type Parse<'a> = &'a mut dyn FnMut(&Value, &str) -> Result<(), String>;
+/// Parser of a file. It takes the file's entry in the list, and its text. It returns the variables that are used but not set.
+type Parse<'a> = &'a mut dyn FnMut(&Value, &str) -> Result<BTreeSet<String>, String>;
 
 /// Calls `parse` for each file that a service lists under `key`, except for optional files that do not exist.
 fn each_file(
@@ -108,6 +115,7 @@ fn each_file(
     service: &Fields,
     key: &str,
     files: &dyn Files,
+    warnings: &mut Vec<Flaw>,
     parse: Parse<'_>,
 ) -> Result<(), Flaw> {
     let at = format!("/services/{name}/{key}");
@@ -120,7 +128,8 @@ fn each_file(
         }
         let text = read_text(files, path).map_err(|error| Flaw::new(&at, error))?;
         let named = |error| Flaw::new(&at, format!("{}: {error}", path.display()));
-        parse(file, &text).map_err(named)?;
+        let unset = parse(file, &text).map_err(named)?;
+        warnings.extend(unset.iter().map(|name| env_files::unset_warning(&at, path, name)));
     }
     Ok(())
 }

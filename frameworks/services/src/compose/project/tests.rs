@@ -92,7 +92,7 @@ fn apps_get_the_variables_of_files_and_of_their_included_project() {
     let converted = project.convert(Target::default(), &files).unwrap();
     assert_eq!(converted.group()["apps"][0]["env"]["URL"], "shop:word@db");
     assert_eq!(converted.files[0].content, b"hidden");
-    let printed = project.resolved(&files).unwrap().to_string();
+    let printed = project.resolved(&files, &mut Vec::new()).unwrap().to_string();
     assert!(printed.contains("shop:word@db") && !printed.contains("hidden"), "{printed}");
 }
 
@@ -104,6 +104,25 @@ fn unknown_keys_of_include_and_extends_get_a_warning() {
     let project = load(&files, &[], &[]).unwrap();
     let paths: Vec<&str> = project.warnings().iter().map(|it| it.path.as_str()).collect();
     assert_eq!(paths, ["/include(0)/envfile", "/services/web/extends/fiel"]);
+}
+
+#[test]
+fn unset_variables_in_files_of_variables_get_a_warning() {
+    let files = Memory(&[
+        ("compose.yaml", "services: {web: {image: x, env_file: a.env, label_file: b.env}}"),
+        (".env", "A=pass$word\nB='$literal'\nC=${D:-default}"),
+        ("a.env", "URL=$A$HOST"),
+        ("b.env", "team=$TEAM"),
+    ]);
+    let project = load(&files, &[], &[]).unwrap();
+    let mut warnings = project.warnings().to_vec();
+    project.resolved(&files, &mut warnings).unwrap();
+    let expected =
+        ["/.env: the variable word ", "a.env: the variable HOST ", "b.env: the variable TEAM "];
+    assert_eq!(warnings.len(), expected.len(), "{warnings:?}");
+    for (warning, part) in warnings.iter().zip(expected) {
+        assert!(warning.error.contains(part), "{warning:?}");
+    }
 }
 
 #[test]

@@ -91,7 +91,9 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
         let volumes = project.content.get("volumes").and_then(Value::as_object);
         return lines(volumes.into_iter().flat_map(|it| it.keys().cloned()).collect());
     }
-    let content = project.resolved(&Disk).map_err(failed)?;
+    let mut resolved = Converted::default();
+    let content = project.resolved(&Disk, &mut resolved.warnings).map_err(failed)?;
+    warn(&resolved, false)?;
     match args.json || args.format.as_deref() == Some("json") {
         true => output::json(&content)?,
         false => output::line(yaml(&content, 0).trim())?,
