@@ -265,7 +265,7 @@ fn default_epsilon() -> Duration {
     Duration::from_secs(60)
 }
 
-fn default_retries() -> Retries {
+pub(crate) fn default_retries() -> Retries {
     Retries { most: 2, first: Duration::from_secs(60), longest: Duration::from_secs(60) }
 }
 

@@ -16,6 +16,7 @@
 //!
 //! Successful changes are answered with 204 and no body, rejected ones with 400 and the reason.
 
+mod extension;
 mod stats;
 #[cfg(test)]
 mod tests;
@@ -31,6 +32,7 @@ use crate::server::no_such;
 use crate::spec::{Spec, When};
 use crate::timetable::{Existing, Refused, Timetable};
 use crate::view::JobView;
+use extension::Extension;
 use words::{json_of_job, spec_of};
 
 /// Default number of search results.
@@ -208,7 +210,10 @@ async fn summary(handle: &FrameworkHandle<Timetable>) -> Page {
 }
 
 async fn add(handle: &FrameworkHandle<Timetable>, asked: &Asked, by_clock: bool) -> Page {
-    let mut spec = spec_of(asked.json()?).map_err(Refusal::bad)?;
+    let body: Value = asked.json()?;
+    // Clients of Chronos that change a job send only the fields that their types have.
+    let keeps_extension = body[extension::FIELD].is_null();
+    let mut spec = spec_of(body).map_err(Refusal::bad)?;
     if by_clock != matches!(spec.when, When::Schedule { .. }) {
         return Err(Refusal::bad(
             "jobs with a schedule go to /scheduler/iso8601, with parents to /scheduler/dependency",
@@ -216,7 +221,11 @@ async fn add(handle: &FrameworkHandle<Timetable>, asked: &Asked, by_clock: bool)
     }
     let add = move |timetable: &mut Timetable, calls: &mut Calls| {
         renew(&mut spec, calls.now_ms());
-        timetable.add(spec, Existing::Changes, calls)
+        let earlier = timetable.show(&spec.name).filter(|_| keeps_extension);
+        if let Some(extension) = earlier.and_then(|job| Extension::of(&job.spec)) {
+            extension.apply(&mut spec).map_err(Refusal::bad)?;
+        }
+        timetable.add(spec, Existing::Changes, calls).map_err(Refusal::from)
     };
     handle.ask(add).await??;
     Ok(no_content())

@@ -1,6 +1,6 @@
 //! Jobs as JSON of Chronos, which is parsed as tolerantly as Chronos does.
 //!
-//! Two fields are added to those of Chronos: `missed` and `atMostOnce`.
+//! Three fields are added to those of Chronos: `missed`, `atMostOnce` and [`tepui`](Extension).
 
 use std::time::Duration;
 
@@ -10,6 +10,7 @@ use sdk::{BRIDGE, Volume};
 use serde_json::{Map, Value, json};
 use types::{Resource, ResourceName, Resources, Scalar, Uri};
 
+use super::extension::{self, Extension};
 use crate::schedule::{duration, timestamp, written};
 use crate::spec::{About, Spec, When};
 use crate::view::JobView;
@@ -91,6 +92,7 @@ const JOB: Form = Form::Object(&[
     ("dataProcessingJobType", Form::Any),
     ("missed", Form::Any),
     ("atMostOnce", Form::Any),
+    (extension::FIELD, Form::Any),
     ("executor", Form::Void("jobs run commands, and no executors of their own")),
     ("executorFlags", Form::Void("jobs run commands, and no executors of their own")),
     ("taskInfoData", Form::Void("jobs run commands, which get no data")),
@@ -104,6 +106,7 @@ const JOB: Form = Form::Object(&[
     ("lastSuccess", Form::Told),
     ("lastError", Form::Told),
     ("missedCount", Form::Told),
+    ("lastLine", Form::Told),
 ]);
 
 /// Parses a job. Absent fields have Chronos's defaults.
@@ -151,6 +154,10 @@ pub(super) fn spec_of(mut body: Value) -> Result<Spec, String> {
     spec.at_most_once = fields.flag("atMostOnce")?.unwrap_or_default();
     spec.disabled = fields.flag("disabled")?.unwrap_or_default();
     fields.container(&mut spec)?;
+    if let Some(value) = fields.get(extension::FIELD) {
+        let read = serde_json::from_value::<Extension>(value.clone());
+        read.map_err(|error| format!("{}: {error}", extension::FIELD))?.apply(&mut spec)?;
+    }
     if let Some(missed) = fields.get("missed") {
         let missed = serde_json::from_value(missed.clone());
         spec.missed = missed.map_err(|_| "missed: expected skip, last or all")?;
@@ -216,6 +223,12 @@ pub(super) fn json_of_job(job: &JobView) -> Value {
         "atMostOnce": spec.at_most_once,
         "missedCount": progress.missed,
     });
+    if !spec.task.need.total_gpus().is_zero() {
+        told["gpus"] = amount(ResourceName::GPUS);
+    }
+    if let Some(settings) = Extension::of(spec) {
+        told[extension::FIELD] = json!(settings);
+    }
     let output = job.last_failure().and_then(|past| past.stderr.as_deref());
     if let Some(line) = output.and_then(sdk::last_line) {
         told["lastLine"] = line.into();
@@ -512,6 +525,26 @@ mod tests {
             assert_eq!(told["network"], network);
             assert_eq!(told["networkName"].as_str(), name);
         }
+    }
+
+    #[test]
+    fn settings_that_chronos_lacks_survive_a_round_trip() {
+        let mut spec =
+            Spec::new("a", When::Schedule { repeating: "0 3 * * *".into(), zone: None }, "true");
+        spec.retries.first = Duration::from_secs(5);
+        let task = &mut spec.task;
+        task.need = "cpus:1;mem:64;gpus:1;licences:2".parse().unwrap();
+        (task.image, task.ports) = (Some("busybox".into()), 1);
+        task.publish = vec!["8000:80".parse().unwrap()];
+        task.secrets.insert("PASSWORD".into(), "db".into());
+        task.options.stop_timeout = Some(Duration::from_secs(90));
+        task.options.pull_secret = Some("registry".into());
+        task.options.set_container("shm-size", "1g");
+        let mut timetable = crate::timetable::Timetable::default();
+        let existing = crate::timetable::Existing::Stays;
+        timetable.add(spec.clone(), existing, &mut sdk::Calls::default()).unwrap();
+        let again = spec_of(json_of_job(&timetable.show("a").unwrap())).unwrap();
+        assert_eq!((again.task, again.retries), (spec.task, spec.retries));
     }
 
     #[test]
