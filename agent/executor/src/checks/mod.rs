@@ -8,6 +8,7 @@ pub(crate) mod of_image;
 mod probe;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::services::{TARGET, has_proxy_header};
@@ -244,6 +245,11 @@ fn health_of(
     let v6 = |protocol| protocol == NetworkProtocol::Ipv6;
     let probe = match check.kind {
         Some(HealthCheckType::Command) if of_image::is_needless(&check) => Probe::Success,
+        Some(HealthCheckType::Command) if interval_at_start.is_some() => Probe::OfImage {
+            command: Box::new(check.command?.try_into().ok()?),
+            beside: Box::new(beside.clone()),
+            has_failed: Arc::default(),
+        },
         Some(HealthCheckType::Command) => command(check.command?.try_into().ok()?, beside),
         Some(HealthCheckType::Http) => {
             let http = check.http?;

@@ -2,8 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::fs::File;
 use std::io::{self, Read as _, Write as _};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
@@ -18,7 +21,7 @@ use ureq::unversioned::transport::{
     Buffers, ConnectionDetails, Connector, LazyBuffers, NextTimeout, RustlsConnector, Transport,
 };
 
-use crate::task_command::TaskCommand;
+use crate::task_command::{TaskCommand, TaskOutput};
 use crate::task_process::TaskProcess;
 
 /// Method of a check.
@@ -26,6 +29,13 @@ use crate::task_process::TaskProcess;
 pub(super) enum Probe {
     /// Runs a command in the container of the task.
     Command { command: Box<CommandInfo>, beside: Box<CheckEnvironment> },
+    /// Runs the health check of an image. As in Docker, its output does not fill that of the task: it is only kept if the
+    /// previous run has failed.
+    OfImage {
+        command: Box<CommandInfo>,
+        beside: Box<CheckEnvironment>,
+        has_failed: Arc<AtomicBool>,
+    },
     /// Always succeeds.
     Success,
     /// Sends an HTTP request in the network of the task. Follows redirections and accepts any
@@ -97,7 +107,14 @@ impl Probe {
         let late = |_| format!("no result within {longest:?}");
         match self {
             Probe::Command { command, beside } => {
-                timeout(longest, run(*command, *beside)).await.map_err(late)?
+                timeout(longest, run(*command, *beside, None)).await.map_err(late)?
+            }
+            Probe::OfImage { command, beside, has_failed } => {
+                let is_quiet = !has_failed.load(Ordering::Relaxed);
+                let output = is_quiet.then(discarded).and_then(Result::ok);
+                let result = timeout(longest, run(*command, *beside, output)).await;
+                has_failed.store(result != Ok(Ok(CheckResult::Exit(0))), Ordering::Relaxed);
+                result.map_err(late)?
             }
             Probe::Success => Ok(CheckResult::Exit(0)),
             Probe::Tcp { ip, port, has_header, place } => {
@@ -114,8 +131,18 @@ impl Probe {
     }
 }
 
+/// Returns files that discard the output of a command.
+fn discarded() -> io::Result<TaskOutput> {
+    let stdout = File::options().write(true).open("/dev/null")?;
+    Ok(TaskOutput { stderr: stdout.try_clone()?, stdout })
+}
+
 /// Runs a command. If the future is dropped, the command is killed with its process group.
-async fn run(command: CommandInfo, beside: CheckEnvironment) -> Result<CheckResult, String> {
+async fn run(
+    command: CommandInfo,
+    beside: CheckEnvironment,
+    output: Option<TaskOutput>,
+) -> Result<CheckResult, String> {
     let mut environment = beside.environment;
     environment.extend(command.environment.0);
     let command = TaskCommand {
@@ -124,7 +151,7 @@ async fn run(command: CommandInfo, beside: CheckEnvironment) -> Result<CheckResu
         arguments: command.arguments,
         environment,
         directory: None,
-        output: None,
+        output,
     };
     let process = TaskProcess::start_in(&command, &beside.place);
     let mut process = process.map_err(|error| error.to_string())?;
