@@ -290,7 +290,7 @@ fn problems_with_the_largest_impact_come_first() {
         "! service /bad fails while it is being deployed: 0 of 3",
         "- service /new is being deployed: 1 of 3",
         "n1:5050 does not answer: 1 of 3 masters vote, but 2 are required",
-        "agent lost has not answered for 3m:",
+        "agent lost has not answered for more than 3m:",
         "full has a clock that is 5m behind the master's",
         "- agent drained has been draining for 2h, as requested by alice.",
     ] {
