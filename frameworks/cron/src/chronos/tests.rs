@@ -107,6 +107,21 @@ fn run(requests: &[(&str, &str, Value, u16)], then: impl FnOnce(Vec<Value>)) {
 }
 
 #[test]
+fn change_keeps_the_settings_that_it_does_not_name() {
+    let job = |settings: Value| {
+        let job =
+            json!({"name": "a", "command": "true", "schedule": "0 3 * * *", "tepui": settings});
+        ("POST", "/scheduler/iso8601", job, 204)
+    };
+    let get = ("GET", "/scheduler/job/a", Value::Null, 200);
+    let settings = json!({"secrets": {"PASSWORD": "db"}});
+    let requests = [job(settings.clone()), job(Value::Null), get.clone(), job(json!({})), get];
+    run(&requests, |bodies| {
+        assert_eq!([&bodies[2]["tepui"], &bodies[4]["tepui"]], [&settings, &Value::Null])
+    });
+}
+
+#[test]
 fn requests_of_go_chronos_succeed_and_jobs_have_its_types() {
     let none = Value::Null;
     let container = json!({"type": "Docker", "image": "libmesos/ubuntu"});
