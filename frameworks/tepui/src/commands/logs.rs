@@ -146,7 +146,7 @@ pub(crate) async fn of_all(
     for found in &tasks {
         output::heading(&format!("==> {} <==", found.task.task_id))?;
         let printed = print(Follower::new(client, found), reading, emit).await;
-        if printed.as_ref().is_err_and(is_denied) {
+        if printed.as_ref().is_err_and(is_inaccessible) {
             code = ExitCode::FAILURE;
         }
         // One missing file must not hide the others.
@@ -155,9 +155,12 @@ pub(crate) async fn of_all(
     Ok(code)
 }
 
-/// Returns whether the user may not read an output.
-pub(crate) fn is_denied(error: &anyhow::Error) -> bool {
-    error.downcast_ref().is_some_and(client::Error::is_denied)
+/// Returns whether an output exists but cannot be read. Agents report a refusal like an error of the operating system.
+pub(crate) fn is_inaccessible(error: &anyhow::Error) -> bool {
+    error.downcast_ref::<client::Error>().is_some_and(|it| {
+        it.is_denied()
+            || matches!(it.kind(), client::ErrorKind::File(api::agent::FileError::Failed(_)))
+    })
 }
 
 /// Follows the output of matching tasks until Ctrl-C.
@@ -192,7 +195,7 @@ async fn follow_all(
         tokio::select! {
             Some(followed) = followers.join_next() => {
                 match followed.context("reading failed")? {
-                    Err(error) if is_denied(&error) && followers.is_empty() => return Err(error),
+                    Err(error) if is_inaccessible(&error) && followers.is_empty() => return Err(error),
                     followed => followed.or_else(output::note_error)?,
                 }
             }
@@ -226,7 +229,7 @@ impl Search {
             Err(error) => error,
         };
         match self.silent_since {
-            _ if is_denied(&error) => return Err(error),
+            _ if error.downcast_ref().is_some_and(client::Error::is_denied) => return Err(error),
             None => output::note(&format!("tepui: {error:#}; trying again")),
             Some(since) if since.elapsed() > MASTER_LOST => return Err(error),
             Some(_) => {}

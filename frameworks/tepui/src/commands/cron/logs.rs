@@ -65,7 +65,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
             };
             match printed {
                 // The files of one run may be missing while others have theirs.
-                Err(error) if args.all && !commands::logs::is_denied(&error) => {
+                Err(error) if args.all && !commands::logs::is_inaccessible(&error) => {
                     output::note_error(error)?
                 }
                 printed => printed?,

@@ -112,7 +112,7 @@ pub(super) fn logs(args: &LogsArgs) -> Result<ExitCode> {
                 for (path, stream) in streams {
                     // One missing file must not hide the others.
                     let copied = copy(&client, run.id, path, |bytes| emit(*stream, bytes)).await;
-                    copied.or_else(output::note_error)?;
+                    copied.or_else(note_missing)?;
                 }
             }
             let has_more = |job: &JobView| job.run.len() > printed;
@@ -343,7 +343,7 @@ pub(super) async fn follow_array(
                 News::Repeated | News::End => write(&marked.finish()),
             };
             let printed = followed.catch_up(client, run, path, lines).await;
-            printed.or_else(output::note_error)?;
+            printed.or_else(note_missing)?;
         }
         if job.open == 0 && runs.values().all(|(followed, _)| followed.is_done) {
             return Ok(());
@@ -380,6 +380,14 @@ pub(super) async fn follow(
             return Ok(());
         }
         tokio::time::sleep(LOOK).await;
+    }
+}
+
+/// Prints an error about the output of one run, unless the user may not read it: that holds for all runs of the job.
+fn note_missing(error: anyhow::Error) -> Result<()> {
+    match crate::commands::logs::is_inaccessible(&error) {
+        true => Err(error),
+        false => output::note_error(error),
     }
 }
 
