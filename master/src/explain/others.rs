@@ -81,7 +81,8 @@ impl Snapshot {
 
     fn explain_task(&self, task: &Task) -> Explanation {
         let framework = self.cluster.framework(&task.framework_id);
-        let agent = self.cluster.agent(&task.agent_id);
+        let lost = || self.cluster.unreachable_agent(&task.agent_id).map(|lost| &lost.agent);
+        let agent = self.cluster.agent(&task.agent_id).or_else(lost);
         let host = agent.map_or_else(|| task.agent_id.to_string(), |it| it.info.hostname.clone());
         let last = task.statuses.last();
         let time = last.map(|last| duration(unix_ms().saturating_sub(last.timestamp_ms)));
