@@ -99,8 +99,11 @@ impl MasterProcess {
         let Some(framework) = self.cluster.framework(framework_id) else {
             return;
         };
-        let update = UpdateOperation { status: status.clone() };
-        self.send_to(framework, update, ctx);
+        if framework.is_active() {
+            self.send_to(framework, UpdateOperation { status: status.clone() }, ctx);
+        } else {
+            self.operations.postpone(framework_id.clone(), status.clone());
+        }
         self.operations.remember(framework_id.clone(), status);
     }
 

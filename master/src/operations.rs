@@ -20,6 +20,8 @@ pub(crate) struct Operations {
     pending: BTreeMap<u64, PendingOperation>,
     /// Final statuses of the latest operations with ids, oldest first.
     statuses: VecDeque<(FrameworkId, OperationStatus)>,
+    /// Final statuses that were not sent because their schedulers were disconnected, oldest first.
+    unsent: VecDeque<(FrameworkId, OperationStatus)>,
 }
 
 /// An operation that was sent to its agent.
@@ -119,6 +121,22 @@ impl Operations {
         self.statuses.push_back((framework_id, status));
     }
 
+    /// Keeps a final status until the scheduler of its framework subscribes again.
+    pub(crate) fn postpone(&mut self, framework_id: FrameworkId, status: OperationStatus) {
+        if self.unsent.len() >= STATUSES_MAX {
+            self.unsent.pop_front();
+        }
+        self.unsent.push_back((framework_id, status));
+    }
+
+    /// Removes the postponed statuses of a framework, in order.
+    pub(crate) fn take_postponed(&mut self, framework_id: &FrameworkId) -> Vec<OperationStatus> {
+        let all = std::mem::take(&mut self.unsent).into_iter();
+        let (own, others): (VecDeque<_>, _) = all.partition(|(of, _)| of == framework_id);
+        self.unsent = others;
+        own.into_iter().map(|(_, status)| status).collect()
+    }
+
     /// Remembers the outcomes that an agent reports, as far as this master does not know them.
     pub(crate) fn recall(&mut self, agent_id: &AgentId, outcomes: Vec<ConversionOutcome>) {
         for outcome in outcomes {
@@ -175,6 +193,7 @@ impl Operations {
     /// Forgets the operations of a framework that has ended.
     pub(crate) fn forget_framework(&mut self, framework_id: &FrameworkId) {
         self.statuses.retain(|(of, _)| of != framework_id);
+        self.unsent.retain(|(of, _)| of != framework_id);
     }
 }
 
@@ -192,6 +211,21 @@ mod tests {
             conversion: Conversion { consumed: Resources::new(), converted: resources },
             done: None,
         }
+    }
+
+    #[test]
+    fn postponed_statuses_are_taken_once_by_their_framework() {
+        let [own, other] = ["f", "g"].map(|id| id.parse::<FrameworkId>().unwrap());
+        let mut operations = Operations::new(1);
+        for (framework, id) in [(&own, "one"), (&other, "two"), (&own, "three")] {
+            let finished = pending("a", framework, id).status(OperationState::Finished, None);
+            operations.postpone(framework.clone(), finished.unwrap().1);
+        }
+        let taken = operations.take_postponed(&own).into_iter();
+        let ids: Vec<String> = taken.map(|status| status.operation_id.to_string()).collect();
+        assert_eq!(ids, ["one", "three"]);
+        assert_eq!(operations.take_postponed(&own), []);
+        assert_eq!(operations.take_postponed(&other).len(), 1);
     }
 
     #[test]
