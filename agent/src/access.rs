@@ -26,9 +26,9 @@ const ROOT: &str = "root";
 
 impl Handler<SetAccess> for Agent {
     type Result = ();
-    fn handle(&mut self, SetAccess { rules }: SetAccess, ctx: &mut Context<Self>) {
+    fn handle(&mut self, SetAccess { rules, changes }: SetAccess, ctx: &mut Context<Self>) {
         if self.obeys(ctx) {
-            self.options.grants.set_rules(rules);
+            self.options.grants.update_rules(rules, changes);
         }
     }
 }

@@ -41,7 +41,7 @@ impl Handler<Register> for MasterProcess {
                 // The agent has not received the answer.
                 let registered = self.registered(agent.id);
                 ctx.tell(&message.agent, registered);
-                self.tell_rules(&message.agent, &message.info, ctx);
+                self.tell_rules(&message.agent, &message.info, None, ctx);
             }
             Some(agent) => {
                 let why = "another agent registered at its address";
@@ -91,7 +91,7 @@ impl MasterProcess {
             let registered = this.registered(id.clone());
             ctx.tell(&pid, registered);
             if let Some(agent) = this.cluster.agent(&id) {
-                this.tell_rules(&pid, &agent.info, ctx);
+                this.tell_rules(&pid, &agent.info, None, ctx);
             }
             this.watch_agent(&id, ctx);
             this.end_on_down_machine(&id, ctx);

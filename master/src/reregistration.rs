@@ -300,7 +300,7 @@ impl MasterProcess {
         };
         ctx.tell(&pid, reregistered);
         if let Some(agent) = self.cluster.agent(&agent_id) {
-            self.tell_rules(&pid, &agent.info, ctx);
+            self.tell_rules(&pid, &agent.info, None, ctx);
         }
         for framework_id in shut_down {
             ctx.tell(&pid, ShutdownFramework { framework_id });

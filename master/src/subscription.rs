@@ -400,7 +400,10 @@ impl MasterProcess {
         let subscribed =
             scheduler::Subscribed { framework_id: id.clone(), master: self.info.clone() };
         self.send_to(framework, subscribed, ctx);
-        self.tell_rules_to(framework, ctx);
+        self.tell_rules_to(framework, None, ctx);
+        for status in self.operations.take_postponed(id) {
+            self.send_to(framework, scheduler::UpdateOperation { status }, ctx);
+        }
         let roles = framework.info.roles.iter().cloned();
         let mut entry = allocator::FrameworkEntry::new(id.clone(), roles);
         entry.suppressed =

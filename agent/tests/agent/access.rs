@@ -48,7 +48,7 @@ fn grant(who: &str, role: &str) -> Grant {
 async fn shared(rules: Rules) -> Rig {
     let mut rig = Rig::registered_with(knowing_both).await;
     let rules = Rules { mode: Mode::Enforce, ..rules };
-    rig.node.tell(&rig.agent, SetAccess { rules });
+    rig.node.tell(&rig.agent, SetAccess { rules, changes: None });
     for name in ["shop", HIDDEN] {
         let role: Role = name.parse().unwrap();
         let run = RunTask {

@@ -10,7 +10,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::access::Rules;
+use api::access::{GrantChanges, Rules};
 use api::audit::{Action, Entry};
 use api::authority::Requester;
 use api::claims::Wanted;
@@ -120,8 +120,8 @@ impl Calls {
         }
     }
 
-    pub(crate) fn set_rules(&mut self, rules: Rules) {
-        self.rules = Arc::new(rules);
+    pub(crate) fn update_rules(&mut self, rules: Rules, changes: Option<GrantChanges>) {
+        Arc::make_mut(&mut self.rules).update(rules, changes);
     }
 
     pub(crate) fn set_roles(&mut self, roles: &[Role]) {

@@ -13,7 +13,7 @@ use types::{
     TaskInfo, TaskStatus, UpdateId,
 };
 
-use crate::access::Rules;
+use crate::access::{GrantChanges, Rules};
 use crate::executor::Executing;
 use crate::images::{ImageFacts, ImageProblem, PlannedTask, Verdict};
 use crate::services::{Backend, Scopes, Service, Terms};
@@ -93,7 +93,12 @@ protocol! {
         /// immediately.
         message TellAgain { framework_id: FrameworkId };
         /// Replaces the rules for what each client may do. Only sent to agents that apply them.
-        message SetAccess { rules: Rules };
+        /// `changes`: see [`Rules::update`]. Only for agents with the [ability](types::Ability::GrantChanges).
+        message SetAccess {
+            rules: Rules,
+            #[serde(default)]
+            changes: Option<GrantChanges>,
+        };
         /// Replaces the services whose ports the agent publishes, and the tasks that serve them, except as `terms` say.
         message SetRoutes {
             services: Vec<Service>,

@@ -314,7 +314,7 @@ protocol! {
         message RemoveProgram { role: Role, name: String } -> Result<(), ProgramRefusal>;
         /// Returns the rules for what each client may do, as far as the sender may see them.
         message GetAccess {} -> AccessSummary;
-        /// Changes the rules. Returns them. The error explains why this is not possible.
+        /// Changes the rules. Returns them with only the grants of the client that the change names. The error explains why this is not possible.
         message ChangeAccess { change: AccessChange } -> Result<AccessSummary, String>;
         /// Returns whether a client may do something, with the rule. The outer error says that the question is invalid.
         message CheckAccess { question: AccessQuestion } -> Result<Result<String, String>, String>;

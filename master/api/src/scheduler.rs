@@ -7,7 +7,7 @@ use types::{
     TaskStatus,
 };
 
-use crate::access::Rules;
+use crate::access::{GrantChanges, Rules};
 use crate::executor::Exit;
 
 /// Reason for rejecting a framework that was torn down, or did not reconnect in time. Same text as
@@ -20,7 +20,12 @@ protocol! {
         /// The framework is subscribed. Always the first message.
         message Subscribed { framework_id: FrameworkId, master: MasterInfo };
         /// Replaces the rules for what each client may do. Only sent to schedulers that apply them to their clients.
-        message SetAccess { rules: Rules };
+        /// `changes`: see [`Rules::update`]. Only for schedulers with the [label](crate::authority::APPLIES_GRANT_CHANGES).
+        message SetAccess {
+            rules: Rules,
+            #[serde(default)]
+            changes: Option<GrantChanges>,
+        };
         /// Offers to be accepted or declined.
         message Offers { offers: Vec<Offer> };
         /// The offer is no longer valid.

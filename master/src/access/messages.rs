@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use api::access::{
-    AccessChange, AccessQuestion, AccessSummary, EVERYONE, GROUP, Level, Permission, check_client,
+    AccessChange, AccessQuestion, AccessSummary, EVERYONE, GROUP, Grant, Level, Permission,
+    check_client,
 };
 use api::authority::Requester;
 use api::master::{ChangeAccess, CheckAccess, GetAccess, IssueToken};
@@ -25,7 +26,7 @@ const LIFETIME_MAX: Duration = Duration::from_secs(366 * 86_400);
 impl Handler<GetAccess> for MasterProcess {
     type Result = Reply<AccessSummary>;
     fn handle(&mut self, _: GetAccess, ctx: &mut Context<Self>) -> Self::Result {
-        Reply(self.access_seen_by(&self.requester(ctx)))
+        Reply(self.access_seen_by(&self.requester(ctx), |_| true))
     }
 }
 
@@ -35,9 +36,15 @@ impl Handler<ChangeAccess> for MasterProcess {
         let (answer, later) = Later::new();
         let client = self.requester(ctx);
         let permitted = self.permit_access(&client, &message.change);
+        let named = match &message.change {
+            AccessChange::Grant(Grant { who, .. })
+            | AccessChange::Revoke { who, .. }
+            | AccessChange::RevokeTokens { who } => Some(who.clone()),
+            AccessChange::Enforce(_) => None,
+        };
         let changed =
             permitted.and_then(|change| Ok((change, self.changed_access(message.change, ctx)?)));
-        let (change, record) = match changed {
+        let (change, operation) = match changed {
             Ok(changed) => changed,
             Err(error) => {
                 answer.send(Err(error));
@@ -48,10 +55,11 @@ impl Handler<ChangeAccess> for MasterProcess {
         let done = change.logged(move |outcome| {
             let outcome = outcome.map_err(|error| error.to_string());
             local.run(move |master: &mut MasterProcess, _| {
-                answer.send(outcome.map(|()| master.access_seen_by(&client)));
+                let is_named = |grant: &Grant| named.as_ref() == Some(&grant.who);
+                answer.send(outcome.map(|()| master.access_seen_by(&client, is_named)));
             });
         });
-        self.store_access(record, ctx, done);
+        self.store_access(operation, ctx, done);
         later
     }
 }
@@ -100,7 +108,7 @@ impl Handler<IssueToken> for MasterProcess {
         let done = change.logged(move |outcome| {
             answer.send(outcome.map_err(|error| error.to_string()).and(token));
         });
-        self.store_access(record, ctx, done);
+        self.store_access(Operation::SetAccess(record), ctx, done);
         later
     }
 }
@@ -138,31 +146,40 @@ impl MasterProcess {
         })
     }
 
-    /// Returns the rules as far as a client may see them: its own, and those of the roles that it manages.
-    fn access_seen_by(&self, client: &Requester) -> AccessSummary {
+    /// Returns the rules with the wanted grants that a client may see: its own, and those of the roles that it manages.
+    fn access_seen_by(
+        &self,
+        client: &Requester,
+        is_wanted: impl Fn(&Grant) -> bool,
+    ) -> AccessSummary {
         let rules = self.options.grants.rules();
         let may_see = |role: &Role| {
             let need = Need::within(Permission::GrantAccess, Some(role.clone()));
             let checked = client.check_permission(need.permission, &need.object(), |_| Ok(()));
             checked.is_ok()
         };
+        // Each check reads all grants, so only the roles of the client are checked.
+        let rights = client.rights();
+        let own = rights.grants.iter().map(|grant| grant.role.clone());
+        let managed: Vec<Role> = own.chain([Role::any()]).filter(may_see).collect();
+        let is_managed = |role: &Role| managed.iter().any(|it| it.is_any() || role.is_within(it));
         let names = client.known_names();
         let is_own = |who: &String| who == EVERYONE || names.contains(who);
-        let grants = rules.grants.iter().filter(|it| is_own(&it.who) || may_see(&it.role));
+        let grants = rules.grants.iter().filter(|it| is_wanted(it));
         AccessSummary {
             mode: rules.mode,
             has_acls: rules.acls.is_some(),
-            grants: grants.cloned().collect(),
-            client: Some(client.rights()),
+            grants: grants.filter(|it| is_own(&it.who) || is_managed(&it.role)).cloned().collect(),
+            client: Some(rights),
         }
     }
 
-    /// Returns the rules after a change.
+    /// Checks a change, and returns the operation that stores it.
     fn changed_access(
         &self,
         change: AccessChange,
         ctx: &Context<Self>,
-    ) -> Result<AccessRecord, String> {
+    ) -> Result<Operation, String> {
         if self.options.acls.is_some() && !matches!(change, AccessChange::RevokeTokens { .. }) {
             return Err(
                 "the masters have --acls, which replace grants: change that file".to_owned()
@@ -172,15 +189,17 @@ impl MasterProcess {
         match change {
             AccessChange::Grant(grant) => {
                 grant.validate().map_err(|error| error.to_string())?;
-                record.change_rules(|rules| rules.grant(grant));
+                return Ok(Operation::Grant(grant));
             }
             AccessChange::Revoke { who, role } => {
-                let removed = record.change_rules(|rules| rules.revoke(&who, role.as_ref()));
-                if removed == 0 {
+                let is_meant =
+                    |it: &Grant| it.who == who && role.as_ref().is_none_or(|role| *role == it.role);
+                if !self.registrar.registry().grants().any(is_meant) {
                     let role =
                         role.map_or_else(String::new, |role| format!(" for the role {role}"));
                     return Err(format!("{who} has no grant{role}: see `tepui admin access list`"));
                 }
+                return Ok(Operation::Revoke { who, role });
             }
             AccessChange::RevokeTokens { who } => {
                 check_client(&who).map_err(|error| error.to_string())?;
@@ -210,17 +229,17 @@ impl MasterProcess {
             }
             AccessChange::Enforce(false) => record.is_enforced = false,
         }
-        Ok(record)
+        Ok(Operation::SetAccess(record))
     }
 
     /// Stores the rules, and then applies them.
     fn store_access(
         &mut self,
-        record: AccessRecord,
+        operation: Operation,
         ctx: &mut Context<Self>,
         done: crate::audit::Done,
     ) {
-        self.store(Operation::SetAccess(record), done, ctx, |this, ctx| {
+        self.store(operation, done, ctx, |this, ctx| {
             this.apply_rules(ctx);
             Ok(())
         });

@@ -6,13 +6,13 @@ mod needs;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use api::access::{EVERYONE, Grant, Level, Mode, Permission, Rules};
+use api::access::{EVERYONE, Grant, GrantChanges, Level, Mode, Permission, Rules};
 use api::agent;
-use api::authority::{APPLIES_RULES, CHECKS_CLIENTS, Requester};
+use api::authority::{APPLIES_GRANT_CHANGES, APPLIES_RULES, CHECKS_CLIENTS, Requester};
 use api::scheduler;
 use libproc::env::unix_ms;
 use libproc::prelude::*;
-use types::{AgentInfo, FrameworkId, Role, TaskId};
+use types::{Ability, AgentInfo, FrameworkId, Role, TaskId};
 
 use crate::cluster::Framework;
 use crate::need::Need;
@@ -60,33 +60,50 @@ impl MasterProcess {
 
     /// Returns the rules that the registry and the options describe.
     fn rules(&self) -> Rules {
-        let stored = self.registrar.registry().access();
-        let stored = stored.cloned().unwrap_or_default();
+        let (registry, default) = (self.registrar.registry(), AccessRecord::default());
+        let stored = registry.access().unwrap_or(&default);
         let acls = self.options.acls.clone();
         let is_enforced = stored.is_enforced || acls.is_some();
         let mode = if is_enforced { Mode::Enforce } else { Mode::Off };
+        let mut grants: Vec<Grant> = registry.grants().cloned().collect();
+        grants.sort_by(|a, b| a.key().cmp(&b.key())); // merges two sorted runs
         Rules {
             mode: self.options.access.unwrap_or(mode),
-            tokens: stored.token_keys().with_revoked(stored.revoked),
-            grants: stored.grants,
+            tokens: stored.token_keys().with_revoked(stored.revoked.clone()),
+            grants,
             acls,
         }
     }
 
-    /// Applies the present rules, and sends them to all agents and schedulers if they have changed.
+    /// Applies the present rules, and sends the changes to all agents and schedulers.
     fn apply_rules(&mut self, ctx: &mut Context<Self>) {
         let (before, rules) = (self.options.grants.rules(), self.rules());
         if *before == rules {
             return;
         }
+        let changes = GrantChanges::between(&before.grants, &rules.grants);
+        // Changes are only sufficient for receivers that have the earlier rules. Empty rules may not have been sent, and
+        // schedulers receive rules only while they are operators.
+        let is_of_operator = |grant: &Grant| grant.level == Level::Admin;
+        let are_sufficient = !before.grants.is_empty()
+            && before.mode == rules.mode
+            && !changes.added.iter().any(is_of_operator);
+        let changes = are_sufficient.then_some(&changes);
         self.options.grants.set_rules(rules);
         self.end_access(&before, ctx);
         for agent in self.cluster.agents().filter(|agent| agent.connected) {
-            self.tell_rules(&agent.pid, &agent.info, ctx);
+            self.tell_rules(&agent.pid, &agent.info, changes, ctx);
         }
         for framework in self.cluster.frameworks().filter(|it| it.is_active()) {
-            self.tell_rules_to(framework, ctx);
+            self.tell_rules_to(framework, changes, ctx);
         }
+    }
+
+    /// Returns the rules for a message: without the grants, if it contains their changes.
+    fn rules_beside(&self, changes: Option<&GrantChanges>) -> Rules {
+        let rules = self.options.grants.rules();
+        let grants = if changes.is_some() { Vec::new() } else { rules.grants.clone() };
+        Rules { mode: rules.mode, grants, acls: rules.acls.clone(), tokens: rules.tokens.clone() }
     }
 
     /// Ends event streams and subscriptions whose clients have lost their access since the rules were `before`. Agents do the
@@ -127,31 +144,40 @@ impl MasterProcess {
         ctx.after(TOKENS_EVERY, Self::watch_tokens);
     }
 
-    /// Sends the rules to an agent, if it applies them.
+    /// Sends the rules to an agent, if it applies them. `changes`: those since the last message. `None`: it needs all grants.
     pub(crate) fn tell_rules(
         &self,
         agent: &Pid<agent::Agenting>,
         info: &AgentInfo,
+        changes: Option<&GrantChanges>,
         ctx: &Context<Self>,
     ) {
         let rules = self.options.grants.rules();
         let has_rules = *rules != Rules::default() || self.registrar.registry().access().is_some();
         if info.applies_rules && has_rules {
-            let rules = (*rules).clone();
-            ctx.tell(agent, agent::SetAccess { rules });
+            let changes = changes.filter(|_| info.abilities.has(Ability::GrantChanges));
+            let rules = self.rules_beside(changes);
+            ctx.tell(agent, agent::SetAccess { rules, changes: changes.cloned() });
         }
     }
 
     /// Sends the rules to a scheduler that applies them to its clients. Schedulers of other users could read them.
-    pub(crate) fn tell_rules_to(&self, framework: &Framework, ctx: &Context<Self>) {
-        let applies = framework.info.labels.get(APPLIES_RULES).is_some();
+    pub(crate) fn tell_rules_to(
+        &self,
+        framework: &Framework,
+        changes: Option<&GrantChanges>,
+        ctx: &Context<Self>,
+    ) {
+        let has = |label| framework.info.labels.get(label).is_some();
+        let applies = has(APPLIES_RULES);
         let scheduler = framework.pid.as_ref();
         let scheduler = scheduler.filter(|_| applies && framework.stream_id.is_none());
         if let Some(scheduler) = scheduler
             && framework.requester.check_operator().is_ok()
         {
-            let rules = (*self.options.grants.rules()).clone();
-            ctx.tell(scheduler, scheduler::SetAccess { rules });
+            let changes = changes.filter(|_| has(APPLIES_GRANT_CHANGES));
+            let rules = self.rules_beside(changes);
+            ctx.tell(scheduler, scheduler::SetAccess { rules, changes: changes.cloned() });
         }
     }
 

@@ -3,6 +3,7 @@
 //! Pure.
 
 mod changes;
+mod grants;
 mod machines;
 mod programs;
 mod record;
@@ -12,6 +13,7 @@ mod volumes;
 
 use std::collections::{BTreeMap, VecDeque};
 
+use api::access::Grant;
 use api::audit::Entry;
 use api::master::OperatorChange;
 use api::secrets::SecretName;
@@ -22,6 +24,7 @@ use types::{AgentId, AgentInfo, DrainConfig, FrameworkId, Quota, Role};
 use crate::cluster::{Deactivation, Drain, ServiceChanges, ServiceRecord};
 
 pub(crate) use changes::Changes;
+pub(crate) use grants::GRANTS;
 pub(crate) use machines::{MachineFault, Machines, Maintenance, Window};
 pub(crate) use programs::{ProgramRecord, Programs};
 pub(crate) use record::{ACCESS, AccessRecord, Encrypted, SECRETS, SERVICES, SecretRecord};
@@ -117,6 +120,14 @@ pub(crate) enum Operation {
     AddChanges(Vec<Entry>),
     /// Sets the rules for what each client may do.
     SetAccess(AccessRecord),
+    /// Adds a grant, in place of an earlier one for the same client and role.
+    Grant(Grant),
+    /// Removes the grants of a client.
+    Revoke {
+        who: String,
+        /// `None`: for all roles.
+        role: Option<Role>,
+    },
 }
 
 /// A change to store: a new record, or its removal.
@@ -212,6 +223,7 @@ pub(crate) struct Registry {
     changes: Changes,
     /// `None`: the rules were never changed.
     access: Option<AccessRecord>,
+    grants: grants::SeparateGrants,
     limits: RegistryLimits,
 }
 
@@ -265,6 +277,7 @@ impl Registry {
                 Record::Volume(record) => registry.volumes.insert(record),
                 Record::Change(change) => registry.changes.restore(change),
                 Record::Access(access) => registry.access = Some(access),
+                Record::Grant(grant) => registry.grants.insert(grant),
             }
         }
         unreachable.sort_unstable();
@@ -470,11 +483,9 @@ impl Registry {
             Operation::ChangeUploads(change) => self.uploads.apply(change, &mut edits),
             Operation::SetVolumes(changes) => self.volumes.apply(changes, &mut edits),
             Operation::AddChanges(entries) => self.changes.add(entries, &mut edits),
-            Operation::SetAccess(access) => {
-                fits(&access)?;
-                edits.push(record::access(&access));
-                self.access = Some(access);
-            }
+            Operation::SetAccess(access) => self.set_access(access, &mut edits)?,
+            Operation::Grant(grant) => self.grant(grant, &mut edits)?,
+            Operation::Revoke { who, role } => self.revoke(&who, role.as_ref(), &mut edits),
         }
         Ok(edits)
     }

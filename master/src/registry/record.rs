@@ -13,7 +13,7 @@ use types::{AgentId, AgentInfo, FrameworkId, FrameworkInfo, Quota, Role};
 use super::changes::ChangeRecord;
 use super::programs::{PROGRAMS, ProgramRecord};
 use super::uploads::{CatalogRecord, UPLOADS};
-use super::{Edit, Machines, VOLUMES, VolumeRecord};
+use super::{Edit, GRANTS, Machines, VOLUMES, VolumeRecord};
 use crate::cluster::{self, Deactivation, ServiceRecord};
 
 /// Names of the records that exist once.
@@ -32,7 +32,7 @@ pub(crate) const SERVICES: &str = "services/";
 pub(super) const CHANGES: &str = "changes/";
 
 /// Prefixes of the names of all records.
-pub(crate) const PREFIXES: [&str; 12] = [
+pub(crate) const PREFIXES: [&str; 13] = [
     "agents/",
     "frameworks/",
     WEIGHTS,
@@ -45,6 +45,7 @@ pub(crate) const PREFIXES: [&str; 12] = [
     CHANGES,
     ACCESS,
     VOLUMES,
+    GRANTS,
 ];
 
 /// A record of the registry.
@@ -72,6 +73,8 @@ pub(crate) enum Record {
     Access(AccessRecord),
     /// A named volume.
     Volume(VolumeRecord),
+    /// A grant that is not part of [`Record::Access`].
+    Grant(Grant),
 }
 
 /// Rules for what each client may do, and the key that signs access tokens.
@@ -79,6 +82,7 @@ pub(crate) enum Record {
 pub(crate) struct AccessRecord {
     /// Whether the rules are applied.
     pub(crate) is_enforced: bool,
+    /// The first grants. [`Registry::grants`](super::Registry::grants) returns all.
     pub(crate) grants: Vec<Grant>,
     /// `None`: no token was issued yet.
     #[serde(default)]

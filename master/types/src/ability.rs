@@ -12,12 +12,18 @@ pub enum Ability {
     UploadedImages = 1,
     /// Runs containers as the user of their image, in a user namespace.
     ImageUser = 2,
+    /// Applies changes of grants, and so does not need all of them again.
+    GrantChanges = 3,
 }
 
 impl Ability {
     /// All abilities of this version.
-    pub const ALL: &[Ability] =
-        &[Ability::NamedVolumes, Ability::UploadedImages, Ability::ImageUser];
+    pub const ALL: &[Ability] = &[
+        Ability::NamedVolumes,
+        Ability::UploadedImages,
+        Ability::ImageUser,
+        Ability::GrantChanges,
+    ];
 
     /// Returns the attribute that has the value `no` in the offers of an agent without the ability.
     pub const fn field(self) -> &'static str {
@@ -25,6 +31,7 @@ impl Ability {
             Ability::NamedVolumes => "@named-volumes",
             Ability::UploadedImages => "@uploaded-images",
             Ability::ImageUser => "@image-user",
+            Ability::GrantChanges => "@grant-changes",
         }
     }
 
@@ -39,6 +46,7 @@ impl Ability {
             Ability::NamedVolumes => "named volumes",
             Ability::UploadedImages => "built images",
             Ability::ImageUser => "--image-user",
+            Ability::GrantChanges => "changes of single grants",
         }
     }
 }

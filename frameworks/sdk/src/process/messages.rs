@@ -54,9 +54,9 @@ impl<F: Framework + ?Sized> Handler<Subscribed> for SchedulerProcess<F> {
 
 impl<F: Framework + ?Sized> Handler<SetAccess> for SchedulerProcess<F> {
     type Result = ();
-    fn handle(&mut self, SetAccess { rules }: SetAccess, ctx: &mut Context<Self>) {
+    fn handle(&mut self, SetAccess { rules, changes }: SetAccess, ctx: &mut Context<Self>) {
         if self.line.may_say(ctx.sender()) {
-            self.calls.set_rules(rules);
+            self.calls.update_rules(rules, changes);
         }
     }
 }

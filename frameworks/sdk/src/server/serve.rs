@@ -1,6 +1,6 @@
 //! Runs frameworks that have an API.
 
-use api::authority::{APPLIES_RULES, CHECKS_CLIENTS};
+use api::authority::{APPLIES_GRANT_CHANGES, APPLIES_RULES, CHECKS_CLIENTS};
 use libproc::Node;
 use types::FrameworkInfo;
 
@@ -45,7 +45,7 @@ pub async fn serve<F: Served>(
     let mut labels = info.labels.with(LABEL, F::ID);
     if F::CHECKS_USERS {
         labels = labels.with(CHECKS_CLIENTS, "yes");
-        labels = labels.with(APPLIES_RULES, "yes");
+        labels = labels.with(APPLIES_RULES, "yes").with(APPLIES_GRANT_CHANGES, "yes");
     }
     if F::KEEPS_UPLOADS {
         labels = labels.with(KEEPS_UPLOADS, "yes");

@@ -5,6 +5,7 @@
 //! a [`Requester`](crate::authority::Requester) applies the rules to a connection.
 
 mod acls;
+mod changes;
 mod jws;
 mod messages;
 mod oidc;
@@ -14,6 +15,7 @@ mod signatures;
 mod token;
 
 pub use acls::{Acls, ENDPOINTS, InvalidAcls};
+pub use changes::GrantChanges;
 pub use jws::{Jws, JwsKey};
 pub use messages::{AccessChange, AccessQuestion, AccessSummary};
 pub use oidc::{OidcIssuer, OidcRefusal, OidcSettings, OidcUser};

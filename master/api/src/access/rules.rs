@@ -342,7 +342,7 @@ impl Rules {
     /// Adds a grant, in place of an earlier one for the same client and role.
     pub fn grant(&mut self, grant: Grant) {
         self.revoke(&grant.who, Some(&grant.role));
-        let is_before = |it: &Grant| (&it.who, &it.role) < (&grant.who, &grant.role);
+        let is_before = |it: &Grant| it.key() < grant.key();
         self.grants.insert(self.grants.partition_point(is_before), grant);
     }
 

@@ -14,7 +14,9 @@ use crate::scheduler::Scheduling;
 use crate::session::{Attending, Sessioning};
 
 pub use requester::{NotAllowed, Requester, Rights, owner_of};
-pub use users::{APPLIES_RULES, CHECKS_CLIENTS, CLIENT, Grants, InvalidGrants};
+pub use users::{
+    APPLIES_GRANT_CHANGES, APPLIES_RULES, CHECKS_CLIENTS, CLIENT, Grants, InvalidGrants,
+};
 
 /// The right required to send a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

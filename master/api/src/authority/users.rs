@@ -7,7 +7,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use types::Role;
 
-use crate::access::{Grant, Level, Object, Permission, Refusal, Rules, check_grants};
+use crate::access::{Grant, GrantChanges, Level, Object, Permission, Refusal, Rules, check_grants};
 
 /// Stands for all callers, or for all users.
 pub(super) const ANY: &str = "*";
@@ -24,6 +24,9 @@ pub const CHECKS_CLIENTS: &str = "tepui.checks-clients";
 
 /// Label of frameworks that also apply the rules for what each client may do.
 pub const APPLIES_RULES: &str = "tepui.applies-rules";
+
+/// Label of frameworks that apply changes of grants, and so do not need all of them again.
+pub const APPLIES_GRANT_CHANGES: &str = "tepui.applies-grant-changes";
 
 /// Header with which a master names the client that it forwards a request for.
 pub const CLIENT: &str = "tepui-client";
@@ -113,6 +116,12 @@ impl Grants {
     /// Replaces the rules of the cluster.
     pub fn set_rules(&self, rules: impl Into<Arc<Rules>>) {
         *self.rules.write().unwrap_or_else(PoisonError::into_inner) = rules.into();
+    }
+
+    /// [Updates](Rules::update) the rules of the cluster.
+    pub fn update_rules(&self, rules: Rules, changes: Option<GrantChanges>) {
+        let mut own = self.rules.write().unwrap_or_else(PoisonError::into_inner);
+        Arc::make_mut(&mut own).update(rules, changes);
     }
 
     /// Returns whether there are no permissions to act as other users.
