@@ -84,6 +84,7 @@ mod roles;
 mod routing;
 mod secrets;
 mod snapshot;
+pub mod snapshot_file;
 mod status;
 mod subscription;
 mod summaries;

@@ -124,6 +124,8 @@ pub(crate) struct MasterProcess {
     pub(crate) volumes: VolumeReports,
     /// Transfers of uploads, and the files of all masters.
     pub(crate) uploading: Uploading,
+    /// Limits the snapshots that clients download at once.
+    pub(crate) snapshot_downloads: http::SnapshotDownloads,
     /// Number of agent registrations so far.
     pub(crate) sessions: u64,
     /// Number of reports of returning agents.
@@ -194,6 +196,7 @@ impl MasterProcess {
             routing: Routing::default(),
             volumes: VolumeReports::default(),
             uploading: Uploading::new(Files::open(None), Masters::Listed(1), None),
+            snapshot_downloads: http::SnapshotDownloads::default(),
             sessions: 0,
             reports: 0,
             http_client: None,

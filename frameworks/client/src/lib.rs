@@ -42,6 +42,7 @@
 
 pub mod addresses;
 mod cluster;
+mod download;
 pub mod earlier;
 mod error;
 pub mod http;
@@ -58,6 +59,7 @@ mod scheduler;
 mod sessions;
 
 pub use cluster::{ClusterClient, MASTER_LOST};
+pub use download::Download;
 pub use error::{Error, ErrorKind, Result};
 pub use operator::Operator;
 pub use options::Options;

@@ -67,6 +67,8 @@ pub(crate) enum Action {
     RemoveUpload(Role, types::UploadDigest),
     /// Reads the content of an upload.
     ReadUpload(types::UploadDigest),
+    /// Downloads an encrypted snapshot.
+    SaveSnapshot,
     /// Changes the log level of the master.
     SetLogLevel(u32),
     /// Reads the log of the master.
@@ -120,6 +122,7 @@ impl MasterProcess {
             | Action::ReadLog
             | Action::RemoveUpload(..)
             | Action::ReadUpload(_)
+            | Action::SaveSnapshot
             | Action::MuteAlert { .. }
             | Action::ChangeAccess(_)
             | Action::IssueToken(_) => client.check_operator_user(),
@@ -207,6 +210,7 @@ impl MasterProcess {
                 .with(types::format_bytes(upload.size)),
             Action::RemoveUpload(_, digest) => audit::Action::change("remove_upload", digest),
             Action::ReadUpload(digest) => audit::Action::access("read_upload", digest),
+            Action::SaveSnapshot => audit::Action::work("save_snapshot", "registry"),
             Action::SetLogLevel(level) => audit::Action::change("set_log_level", level),
             Action::ReadLog => audit::Action::access("read_log", "master"),
             Action::MuteAlert { alert, name, minutes } => match minutes {

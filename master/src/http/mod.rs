@@ -23,6 +23,7 @@
 //! | [`passing`] | proxy to agents and schedulers |
 //! | [`cluster_metrics`] | metrics of the cluster for Prometheus |
 //! | [`secrets`] | secrets |
+//! | [`snapshot`] | encrypted snapshots, for backups |
 //! | [`targets`] | processes that have metrics |
 //! | [`terminal`] | shells in the containers of tasks |
 //! | [`web_socket`] | WebSockets in general, and their limit |
@@ -54,6 +55,7 @@ mod rights;
 mod scheduler;
 mod secrets;
 mod sink;
+mod snapshot;
 mod stream;
 mod targets;
 mod terminal;
@@ -69,6 +71,7 @@ pub(crate) use console::Pages;
 pub(crate) use console::usage_history::UsageHistory;
 pub use openapi::openapi;
 pub(crate) use page::PageWriter;
+pub(crate) use snapshot::SnapshotDownloads;
 pub(crate) use stream::Streams;
 pub(crate) use watching::Watchers;
 
@@ -122,6 +125,16 @@ fn extensions(api: &mut Endpoints<'_>) {
         "Numbers of agents, frameworks, offers and tasks, and counters",
     )
     .json("Counters");
+    api.get(
+        "/snapshot",
+        snapshot::serve,
+        "A snapshot of the cluster, encrypted under the key for secrets, for `tepui snapshot save`",
+    )
+    .text("uploads", "`false`: leaves out the content of uploads")
+    .returns(snapshot::MEDIA_TYPE)
+    .error(400, "`uploads` has another value")
+    .error(409, "The master has no key for secrets, or does not store its registry")
+    .error(503, "The master is busy: try again");
     api.tag("Secrets");
     secrets::endpoints(api);
     api.tag("Node");

@@ -72,6 +72,11 @@ impl Registrar {
         self.writer.is_some()
     }
 
+    /// Returns the storage of the registry, which also has the states of schedulers. `None`: it is in memory only.
+    pub(crate) fn state(&self) -> Option<&state::State> {
+        self.writer.as_ref().map(|writer| &writer.state)
+    }
+
     /// Starts storing changes, and records the duration of each write. Calls `failed` if one fails.
     pub(crate) fn begin(&mut self, took: Timer, failed: impl FnOnce() + Send + 'static) {
         if let Some(writer) = &mut self.writer {

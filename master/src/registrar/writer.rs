@@ -69,6 +69,7 @@ struct Done(oneshot::Sender<StoreResult>, Arc<()>);
 /// Stores changes of the registry.
 #[derive(Debug)]
 pub(crate) struct Writer {
+    pub(super) state: State,
     /// The number of operations is limited by the agents that register at once.
     requests: mpsc::UnboundedSender<WriteRequest>,
     /// Shared by all queued operations, to count them.
@@ -102,9 +103,16 @@ impl Writer {
         let (sender, requests) = mpsc::unbounded_channel();
         let bytes = handles.values().map(|stored| stored.bytes).sum::<usize>();
         let bytes = Arc::new(AtomicUsize::new(bytes));
-        let write_loop =
-            WriteLoop { state, fence, handles, requests, patience, bytes: Arc::clone(&bytes) };
+        let write_loop = WriteLoop {
+            state: state.clone(),
+            fence,
+            handles,
+            requests,
+            patience,
+            bytes: Arc::clone(&bytes),
+        };
         Self {
+            state,
             requests: sender,
             under_way: Arc::default(),
             bytes,

@@ -64,7 +64,7 @@ impl Keys {
         Keys::parse(&text, file)
     }
 
-    fn parse(text: &str, file: &Path) -> Result<Keys, KeyFileError> {
+    pub(crate) fn parse(text: &str, file: &Path) -> Result<Keys, KeyFileError> {
         let lines = text.lines().map(str::trim).enumerate();
         let lines = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
         let keys = lines.map(|(number, line)| {
@@ -79,13 +79,18 @@ impl Keys {
 
     /// Encrypts a value under the first key. `None`: the system provides no random numbers.
     pub(crate) fn encrypt(&self, name: &SecretName, value: &SecretValue) -> Option<Encrypted> {
+        // The name is authenticated, so that records cannot be exchanged.
+        self.seal(name.as_str().as_bytes(), value.as_bytes())
+    }
+
+    /// Encrypts bytes under the first key, and authenticates their `context`. `None`: the system provides no random numbers.
+    pub(crate) fn seal(&self, context: &[u8], bytes: &[u8]) -> Option<Encrypted> {
         let mut nonce = [0; NONCE_LEN];
         SystemRandom::new().fill(&mut nonce).ok()?;
-        let mut data = value.as_bytes().to_vec();
+        let mut data = bytes.to_vec();
         let cipher = &self.first.cipher;
         let unique = Nonce::assume_unique_for_key(nonce);
-        // The name is authenticated, so that records cannot be exchanged.
-        let tag = cipher.seal_in_place_separate_tag(unique, Aad::from(name.as_str()), &mut data);
+        let tag = cipher.seal_in_place_separate_tag(unique, Aad::from(context), &mut data);
         let tag = tag.ok()?;
         Some(Encrypted {
             key: self.first.id.clone(),
@@ -95,15 +100,25 @@ impl Keys {
 
     /// Decrypts a value. `None`: its key is not in the file, or the record is damaged.
     pub(crate) fn decrypt(&self, name: &SecretName, value: &Encrypted) -> Option<SecretValue> {
+        self.open(name.as_str().as_bytes(), value).map(SecretValue::new)
+    }
+
+    /// Decrypts bytes. `None`: their key is not in the file, or they or their `context` have changed.
+    pub(crate) fn open(&self, context: &[u8], value: &Encrypted) -> Option<Vec<u8>> {
         let mut all = std::iter::once(&self.first).chain(&self.others);
         let key = all.find(|key| key.id == value.key)?;
         let (nonce, data) = value.data.split_first_chunk::<NONCE_LEN>()?;
         let nonce = Nonce::assume_unique_for_key(*nonce);
         let mut data = data.to_vec();
-        let opened = key.cipher.open_in_place(nonce, Aad::from(name.as_str()), &mut data);
+        let opened = key.cipher.open_in_place(nonce, Aad::from(context), &mut data);
         let length = opened.ok()?.len();
         data.truncate(length);
-        Some(SecretValue::new(data))
+        Some(data)
+    }
+
+    /// Returns the id of the first key.
+    pub(crate) fn current(&self) -> &str {
+        &self.first.id
     }
 
     /// Returns whether the file contains the key of a value.

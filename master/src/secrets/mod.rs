@@ -23,7 +23,7 @@ use crate::programs::key_for_task;
 use crate::registry::{Operation, Registry, SecretRecord};
 
 pub use keys::KeyFileError;
-use keys::Keys;
+pub(crate) use keys::Keys;
 pub(crate) use messages::Recipients;
 
 /// Whether a master stores secrets.
@@ -51,7 +51,7 @@ impl SecretStorage {
     }
 
     /// Reads the keys. They are not kept in memory, so that a new file takes effect at once.
-    fn keys(&self) -> Result<Keys, SecretError> {
+    pub(crate) fn keys(&self) -> Result<Keys, SecretError> {
         match self {
             SecretStorage::NoKey => Err(SecretError::NoKey),
             SecretStorage::Exposed => Err(SecretError::Exposed),

@@ -236,7 +236,11 @@ impl MasterProcess {
     }
 
     /// Returns where the upload that a task of a role may name can be read.
-    fn locate(&mut self, digest: UploadDigest, role: Role) -> Result<Location, UploadRefusal> {
+    pub(crate) fn locate(
+        &mut self,
+        digest: UploadDigest,
+        role: Role,
+    ) -> Result<Location, UploadRefusal> {
         let record = self.catalog().for_task(digest, &role);
         let size = record.map(|record| record.upload.size);
         let size = size.ok_or(UploadRefusal::Unknown { role, digest })?;

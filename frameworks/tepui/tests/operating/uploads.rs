@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 use test_rig::Identity;
 
+use crate::manual;
 use crate::teams::Teams;
 
 /// Creates a program of several pieces, which prints its user and then waits if it has an argument.
@@ -79,4 +80,18 @@ fn upload_is_for_its_role_and_survives_the_leader() {
     operator.sh(&format!(
         "tepui snapshot restore backup.tepui --work-dir=copy; sha256sum < copy/uploads/{digest} | grep {digest}"
     ));
+
+    // A client that may only see the cluster saves it in encrypted form.
+    operator.sh("tepui admin weights shop=3");
+    operator.sh(&manual::block("OPERATING.md", "snapshot save --token-file="));
+    let unread =
+        operator.try_sh("env -u TEPUI_SECRETS_KEY_FILE tepui snapshot inspect nightly.tepui");
+    assert!(unread.stderr.contains("it is encrypted"), "{unread:?}");
+    let restore = "tepui snapshot restore nightly.tepui --secrets-key-file=/etc/tepui/secrets.key";
+    operator.sh(&format!(
+        "{restore} --work-dir=other; sha256sum < other/uploads/{digest} | grep {digest}"
+    ));
+    operator.sh(&format!("tepui admin weights shop=1; {restore} --replace"));
+    let weights = "tepui admin weights --token-file=backup.token | grep shop";
+    operator.eventually(weights, |line| line.contains('3'));
 }

@@ -23,6 +23,8 @@ const REQUESTS: &[(&str, u16)] = &[
     ("GET /metrics/targets", 200),
     ("GET /metrics/targets?through=master", 200),
     ("GET /metrics/targets?through=x", 400),
+    ("GET /snapshot?uploads=false", 409),
+    ("GET /snapshot?uploads=x", 400),
     ("GET /masters/other/metrics", 404),
     ("GET /master/metrics", 200),
     ("PUT /secrets/shop%2FSECRET", 200),

@@ -5,12 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use state::{Encoded, Entry, Variable};
-use types::FrameworkId;
 
 /// Variable that every used state of a scheduler has.
 const LIFE: &str = "life";
-/// Variable in which a scheduler stores the id of its framework.
-const FRAMEWORK_ID: &str = "framework-id";
 /// Prefix of the variables that schedulers store with the masters, followed by the name of the state.
 const OF_SCHEDULERS: &str = "kept/";
 /// Prefix of the values of a scheduler, within its state.
@@ -73,15 +70,6 @@ pub(super) fn scheduler_value(variable: &str, of_scheduler: bool) -> Option<&str
 pub(super) fn decoded<T: DeserializeOwned>(entry: &Entry) -> Option<T> {
     let variable: Variable<Encoded> = entry.clone().into();
     variable.value()?.decode(&entry.name).ok()
-}
-
-/// Returns the frameworks whose schedulers store their state among these entries of a cluster.
-pub(super) fn frameworks_with_state(entries: &[Entry]) -> Vec<FrameworkId> {
-    let is_id = |entry: &&Entry| {
-        let own = entry.name.strip_prefix(OF_SCHEDULERS);
-        own.and_then(|it| it.split_once('/')).is_some_and(|(_, name)| name == FRAMEWORK_ID)
-    };
-    entries.iter().filter(is_id).filter_map(decoded).collect()
 }
 
 /// Returns whether the entries are the state of a single scheduler, and not those of a cluster.

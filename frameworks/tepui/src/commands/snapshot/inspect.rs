@@ -11,7 +11,7 @@ use state::{Snapshot, SnapshotInfo};
 
 use super::apps::definitions;
 use super::content::{Content, counted};
-use super::file::read;
+use super::source::{KeyFlag, read};
 use crate::{flags, format, output, table};
 
 /// Verifies a snapshot, and shows what it contains.
@@ -32,6 +32,8 @@ pub(super) struct Args {
     /// Print the definition of this app, or those of all apps in this group, for `tepui services apply`
     #[arg(long, value_name = "PATH", value_parser = flags::value::<PathId>)]
     app: Option<PathId>,
+    #[command(flatten)]
+    key: KeyFlag,
 }
 
 /// Prints the content.
@@ -39,7 +41,7 @@ pub(super) struct Args {
 /// # Errors
 /// Fails if the file is not a complete and intact snapshot, or lacks the app.
 pub(super) fn run(args: &Args) -> Result<ExitCode> {
-    let (Snapshot { info, entries }, uploads) = read(&args.file)?;
+    let (Snapshot { info, entries }, uploads) = read(&args.file, &args.key)?;
     if let Some(path) = &args.app {
         let found = definitions(&entries, path);
         let found = found.with_context(|| {

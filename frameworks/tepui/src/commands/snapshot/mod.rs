@@ -2,7 +2,6 @@
 
 mod apps;
 mod content;
-mod file;
 mod homes;
 mod inspect;
 mod moving;
@@ -10,6 +9,7 @@ mod place;
 mod restore;
 mod save;
 mod schedules;
+mod source;
 mod uploads;
 mod work_dir;
 

@@ -8,14 +8,15 @@ use std::process::ExitCode;
 use anyhow::{Context as _, Result, anyhow, bail};
 use api::audit::{self, Action, Identity, Purpose, proof};
 use libproc::env::unix_ms;
+use master::snapshot_file::SavedUploads;
 use master::with_history;
 use sdk::KeptIn;
 use state::Entry;
 
 use super::content::{Content, counted, is_of_scheduler};
-use super::file::{SavedUploads, read};
 use super::homes::keep_present;
 use super::place::{PlaceFlags, open_state, registry_of};
+use super::source::{KeyFlag, read};
 use super::work_dir::WorkDir;
 use super::{schedules, uploads};
 use crate::client::Client;
@@ -49,6 +50,8 @@ pub(super) struct Args {
     #[arg(long, value_name = "STATE")]
     cron: Option<CronJobs>,
     #[command(flatten)]
+    key: KeyFlag,
+    #[command(flatten)]
     place: PlaceFlags,
 }
 
@@ -67,7 +70,7 @@ enum CronJobs {
 /// Fails if the file is damaged, or the place has a state and --replace is missing.
 pub(super) fn run(args: &Args) -> Result<ExitCode> {
     super::super::alone(async {
-        let (snapshot, mut saved) = read(&args.file)?;
+        let (snapshot, mut saved) = read(&args.file, &args.key)?;
         let content = Content { uploads: saved.digests().len(), ..Content::of(&snapshot.entries) };
         let of_scheduler = is_of_scheduler(&snapshot.entries);
         if of_scheduler != args.place.state.is_some() {

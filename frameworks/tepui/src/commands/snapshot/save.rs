@@ -1,5 +1,6 @@
 //! `tepui snapshot save`: saves a snapshot.
 
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -8,10 +9,12 @@ use api::master::FrameworkState;
 use api::uploads::UploadInfo;
 use archives::{Access, OutputFile, Shown};
 use libproc::env::unix_ms;
+use master::snapshot_file::{self, Received, frameworks_with_state, needed_uploads};
+use serde_json::json;
 use state::{Entry, Snapshot, SnapshotInfo};
+use types::FrameworkId;
 
-use super::content::{Content, frameworks_with_state};
-use super::file;
+use super::content::Content;
 use super::inspect::as_json;
 use super::place::{PlaceFlags, open_state, registry_of};
 use super::uploads::{self, Origin};
@@ -24,6 +27,9 @@ use crate::output::{self, Existing};
 /// Contains what the masters store, as of one moment, with the uploads that schedulers need. The file is readable by its
 /// owner only, because definitions of apps and jobs can contain secrets. An existing file is replaced.
 ///
+/// With an access token, which needs only "view" in all roles, the master encrypts the snapshot under its key for
+/// secrets. `inspect` and `restore` then need --secrets-key-file.
+///
 /// Schedulers that store their state in files of their own are not included: they are listed, and can be
 /// saved with --state on their machine, while they are stopped.
 #[derive(Debug, clap::Args)]
@@ -31,6 +37,7 @@ use crate::output::{self, Existing};
 Examples:
   tepui snapshot save backup.tepui
   tepui snapshot save - | ssh backup 'cat > cluster.tepui'
+  tepui snapshot save --token-file=backup.token backup.tepui            # encrypted
   tepui snapshot save --work-dir=/var/lib/tepui/master backup.tepui     # of a stopped master
   tepui snapshot save --state=/var/lib/tepui/services/state apps.tepui  # of a stopped scheduler
 ")]
@@ -38,7 +45,7 @@ pub(super) struct Args {
     /// File to write, or - for standard output
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Print JSON, as `inspect` does
+    /// Print JSON, as `inspect` does. With an access token: only the time and the size
     #[arg(long)]
     json: bool,
     /// Leave out the content of uploads. Apps and jobs that need them then only start in a cluster that has them
@@ -70,6 +77,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
                 let source = format!("scheduler with its state in {state}");
                 (snapshot(entries, source, String::new()), Vec::new(), None)
             }
+            (None, None) if place.master.token.file().is_some() => return encrypted(args).await,
             (None, None) => of_cluster(args).await?,
         };
         if snapshot.entries.is_empty() {
@@ -77,7 +85,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
         }
         let (file, origin) = (&args.file, origin.filter(|_| !args.no_uploads));
         let needed = match origin {
-            Some(_) => uploads::needed(&snapshot.entries)?,
+            Some(_) => needed_uploads(&snapshot.entries)?,
             None => Vec::new(),
         };
         let (printed, lost) = match origin.filter(|_| !needed.is_empty()) {
@@ -95,17 +103,54 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
             true => output::json(&as_json(&snapshot.info, &content))?,
             false => output::line(&format!("saved {} to {}", content.text(), Shown(file)))?,
         }
-        for name in missing {
-            output::note(&format!(
-                "tepui: not included: {name}, which does not store its state with the masters. Stop it, and \
-                 save its state on its machine with --state"
-            ));
-        }
-        if !lost.is_empty() {
-            bail!("the snapshot is saved, but without {}", lost.join("; and without "));
-        }
-        Ok(ExitCode::SUCCESS)
+        report_gaps(&missing, &lost)
     })
+}
+
+/// Names the schedulers that a saved snapshot does not include. Fails if it lacks uploads.
+fn report_gaps(missing: &[String], lost: &[String]) -> Result<ExitCode> {
+    for name in missing {
+        output::note(&format!(
+            "tepui: not included: {name}, which does not store its state with the masters. Stop it, and \
+                 save its state on its machine with --state"
+        ));
+    }
+    if !lost.is_empty() {
+        bail!("the snapshot is saved, but without {}", lost.join("; and without "));
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Saves the encrypted snapshot that the master sends to a client with an access token.
+async fn encrypted(args: &Args) -> Result<ExitCode> {
+    let (client, path) = (Client::new(&args.place.master).await?, &args.file);
+    let failed = |error: std::io::Error| output::not_written(path, &error);
+    let mut to = OutputFile::create(path, Access::Private).map_err(failed)?;
+    let query = if args.no_uploads { "/snapshot?uploads=false" } else { "/snapshot" };
+    let download = client.download(query).await;
+    let mut download = download.context("could not get an encrypted snapshot")?;
+    let (mut received, mut bytes) = (Received::default(), 0);
+    while let Some(piece) = download.piece().await? {
+        // A text, so that a closed pipe is not taken for a success.
+        let written = to.write_all(&piece);
+        written.map_err(|error| anyhow!("could not write {}: {error}", Shown(path)))?;
+        received.push(&piece);
+        bytes += piece.len();
+    }
+    let description = received.finish().context(
+        "the master did not send the whole snapshot: see its log, and try again, or add --no-uploads",
+    )?;
+    let printed = to.is_stdout();
+    to.finish().map_err(failed)?;
+    let saved = format!("saved an encrypted snapshot of {bytes} bytes");
+    match args.json {
+        _ if printed => output::note(&format!("tepui: {saved}")),
+        true => output::json(
+            &json!({"encrypted": true, "taken_ms": description.taken_ms, "bytes": bytes}),
+        )?,
+        false => output::line(&format!("{saved} to {}", Shown(path)))?,
+    }
+    report_gaps(&not_included(&client, &description.with_state).await?, &description.lost)
 }
 
 /// Writes a snapshot with uploads. Returns whether the file is standard output, and the uploads that are not available.
@@ -117,7 +162,7 @@ async fn write_with_uploads(
 ) -> Result<(bool, Vec<String>)> {
     let failed = |error: std::io::Error| output::not_written(path, &error);
     let mut to = OutputFile::create(path, Access::Private).map_err(failed)?;
-    file::write_start(&mut to, snapshot).map_err(failed)?;
+    snapshot_file::write_start(&mut to, snapshot).map_err(failed)?;
     let mut lost = Vec::new();
     for upload in needed {
         let saved = uploads::save(upload, origin, &mut to).await;
@@ -128,7 +173,7 @@ async fn write_with_uploads(
         lost.extend(saved.err().map(|why| format!("the upload {name}: {why}")));
     }
     let printed = to.is_stdout();
-    file::write_end(&mut to).map_err(failed)?;
+    snapshot_file::write_end(&mut to).map_err(failed)?;
     to.finish().map_err(failed)?;
     Ok((printed, lost))
 }
@@ -147,7 +192,6 @@ fn snapshot(entries: Vec<Entry>, source: String, cluster: String) -> Snapshot {
 
 /// Returns a snapshot of the running cluster, the schedulers that it does not include, and where its uploads are.
 async fn of_cluster(args: &Args) -> Result<(Snapshot, Vec<String>, Option<Origin<'static>>)> {
-    args.place.master.token.check_absent("tepui snapshot save")?;
     let client = Client::new(&args.place.master).await?;
     let address = client.leader();
     let registry = registry_of(&client);
@@ -158,6 +202,14 @@ async fn of_cluster(args: &Args) -> Result<(Snapshot, Vec<String>, Option<Origin
         ))
     })?;
     let included = frameworks_with_state(&entries);
+    let missing = not_included(&client, &included).await?;
+    let source = format!("master {address}");
+    let origin = Some(Origin::Cluster(client));
+    Ok((snapshot(entries, source, cluster), missing, origin))
+}
+
+/// Returns the running schedulers other than the `included` ones.
+async fn not_included(client: &Client, included: &[FrameworkId]) -> Result<Vec<String>> {
     let frameworks = client.frameworks().await?;
     let others = frameworks.iter().filter_map(|framework| {
         let server = framework.info.labels.get(sdk::server::LABEL)?;
@@ -166,8 +218,5 @@ async fn of_cluster(args: &Args) -> Result<(Snapshot, Vec<String>, Option<Origin
         let place = framework.pid.as_ref()?.upid().address();
         is_missing.then(|| format!("{server} at {place}"))
     });
-    let missing = others.collect();
-    let source = format!("master {address}");
-    let origin = Some(Origin::Cluster(client));
-    Ok((snapshot(entries, source, cluster), missing, origin))
+    Ok(others.collect())
 }

@@ -9,10 +9,10 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow};
 use api::master::LocateUpload;
 use api::uploads::{Download, DownloadError, Hasher, UploadInfo, UploadRefusal};
+use master::snapshot_file::{SavedUploads, needed_uploads, write_upload};
 use sdk::uploads::{Content, Uploads};
 use state::Entry;
 
-use super::file::{SavedUploads, write_upload};
 use crate::client::Client;
 use crate::commands::master::UPLOADS;
 
@@ -25,14 +25,6 @@ pub(super) enum Origin<'a> {
     Cluster(Client),
     /// The work directory of a stopped master.
     WorkDir(&'a Path),
-}
-
-/// Returns one upload for each digest that a scheduler needs.
-pub(super) fn needed(entries: &[Entry]) -> Result<Vec<UploadInfo>> {
-    let all = master::uploads_in(entries)?.into_iter();
-    let mut needed: Vec<UploadInfo> = all.filter_map(|(it, is)| is.then_some(it)).collect();
-    needed.dedup_by_key(|upload| upload.digest);
-    Ok(needed)
 }
 
 /// Appends an upload to a snapshot. The inner error says why it is not available, and then nothing was written.
@@ -87,7 +79,7 @@ pub(super) async fn restore_into_cluster(
     client: &Client,
 ) -> Result<()> {
     let (uploads, digests) = (Uploads::new(&client.sdk()), saved.digests());
-    for upload in needed(entries)? {
+    for upload in needed_uploads(entries)? {
         if digests.contains(&upload.digest) {
             let mut bytes = Vec::new();
             saved.copy(upload.digest, &mut bytes)?;

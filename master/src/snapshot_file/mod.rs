@@ -9,23 +9,77 @@
 //! | 8, … | length, and the snapshot of version 1 |
 //! | 1, 32, 8, … | for each upload: 1, its SHA-256, its size, its content |
 //! | 1 | 0 |
+//!
+//! Version 3 is a file of version 2 that a master has encrypted: see [`Description`].
+
+mod encrypted;
 
 use std::fs::File;
 use std::io::{self, Cursor, Read, Seek, SeekFrom, Write};
 use std::path::Path;
 
-use anyhow::{Context as _, Result};
-use api::uploads::Hasher;
-use state::{Snapshot, SnapshotError};
-use types::UploadDigest;
+use api::uploads::{Hasher, UploadInfo};
+use state::{Encoded, Entry, Snapshot, SnapshotError, Variable};
+use types::{FrameworkId, UploadDigest};
+
+use crate::secrets::{KeyFileError, Keys};
+
+pub(crate) use encrypted::Encrypter;
+pub use encrypted::{Description, Received};
 
 /// Start of a file of version 2.
 const HEADER: &[u8; 12] = b"TEPUISNP\x02\0\0\0";
 const UPLOAD: u8 = 1;
 const END: u8 = 0;
+/// Variable in which a scheduler stores the id of its framework.
+const FRAMEWORK_ID: &str = "framework-id";
+
+/// The reason why a file cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum FileError {
+    /// The file is not a complete and intact snapshot.
+    #[error(transparent)]
+    Invalid(#[from] SnapshotError),
+    /// The file is encrypted, and no key file is named.
+    #[error("it is encrypted: name the key file of the masters with --secrets-key-file")]
+    Encrypted,
+    /// The key file cannot be used.
+    #[error(transparent)]
+    KeyFile(#[from] KeyFileError),
+    /// The key file lacks the key.
+    #[error(
+        "it is encrypted under a key that --secrets-key-file does not contain: use the file that the masters had when it was saved"
+    )]
+    OtherKey,
+}
+
+/// Returns one upload for each digest that a scheduler needs.
+///
+/// # Errors
+/// Fails if a record cannot be decoded.
+pub fn needed_uploads(entries: &[Entry]) -> Result<Vec<UploadInfo>, state::Error> {
+    let all = crate::uploads_in(entries)?.into_iter();
+    let mut needed: Vec<UploadInfo> = all.filter_map(|(it, is)| is.then_some(it)).collect();
+    needed.dedup_by_key(|upload| upload.digest);
+    Ok(needed)
+}
+
+/// Returns the frameworks whose schedulers store their state among these entries of a cluster.
+pub fn frameworks_with_state(entries: &[Entry]) -> Vec<FrameworkId> {
+    let id = |entry: &Entry| {
+        let (_, name) = entry.name.strip_prefix(crate::KEPT)?.split_once('/')?;
+        let variable: Variable<Encoded> = (name == FRAMEWORK_ID).then(|| entry.clone())?.into();
+        variable.value()?.decode(&entry.name).ok()
+    };
+    entries.iter().filter_map(id).collect()
+}
 
 /// Writes the start of a file with uploads.
-pub(super) fn write_start(to: &mut dyn Write, snapshot: &Snapshot) -> io::Result<()> {
+///
+/// # Errors
+/// Fails if it cannot be written.
+pub fn write_start(to: &mut dyn Write, snapshot: &Snapshot) -> io::Result<()> {
     let encoded = snapshot.encode();
     to.write_all(HEADER)?;
     to.write_all(&(encoded.len() as u64).to_le_bytes())?;
@@ -33,14 +87,20 @@ pub(super) fn write_start(to: &mut dyn Write, snapshot: &Snapshot) -> io::Result
 }
 
 /// Writes the start of an upload. Its content has to follow.
-pub(super) fn write_upload(to: &mut dyn Write, digest: UploadDigest, size: u64) -> io::Result<()> {
+///
+/// # Errors
+/// Fails if it cannot be written.
+pub fn write_upload(to: &mut dyn Write, digest: UploadDigest, size: u64) -> io::Result<()> {
     to.write_all(&[UPLOAD])?;
     to.write_all(digest.as_bytes())?;
     to.write_all(&size.to_le_bytes())
 }
 
 /// Writes the end of a file with uploads.
-pub(super) fn write_end(to: &mut dyn Write) -> io::Result<()> {
+///
+/// # Errors
+/// Fails if it cannot be written.
+pub fn write_end(to: &mut dyn Write) -> io::Result<()> {
     to.write_all(&[END])
 }
 
@@ -49,20 +109,29 @@ trait Source: Read + Seek {}
 impl<T: Read + Seek> Source for T {}
 
 /// The uploads in a file, whose digests were verified.
-pub(super) struct SavedUploads {
+pub struct SavedUploads {
     source: Box<dyn Source>,
     /// Digest, offset and size of each.
     index: Vec<(UploadDigest, u64, u64)>,
 }
 
+impl std::fmt::Debug for SavedUploads {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("SavedUploads").field(&self.index).finish()
+    }
+}
+
 impl SavedUploads {
     /// Returns the digests.
-    pub(super) fn digests(&self) -> Vec<UploadDigest> {
+    pub fn digests(&self) -> Vec<UploadDigest> {
         self.index.iter().map(|(digest, ..)| *digest).collect()
     }
 
     /// Copies the content of an upload.
-    pub(super) fn copy(&mut self, digest: UploadDigest, to: &mut dyn Write) -> io::Result<()> {
+    ///
+    /// # Errors
+    /// Fails if the file lacks it, or it cannot be read or written.
+    pub fn copy(&mut self, digest: UploadDigest, to: &mut dyn Write) -> io::Result<()> {
         let found = self.index.iter().find(|(saved, ..)| *saved == digest);
         let (_, offset, size) = *found.ok_or(io::ErrorKind::NotFound)?;
         self.source.seek(SeekFrom::Start(offset))?;
@@ -70,13 +139,19 @@ impl SavedUploads {
     }
 }
 
-/// Reads and verifies a snapshot.
+/// Reads and verifies a snapshot. An encrypted one needs `key_file`, and is decrypted into memory.
 ///
 /// # Errors
-/// Fails if the file is not a complete and intact snapshot.
-pub(super) fn read(file: &Path) -> Result<(Snapshot, SavedUploads)> {
-    let read = open(file).map_err(SnapshotError::Io).and_then(decode);
-    read.with_context(|| format!("could not use {}", file.display()))
+/// Fails if the file is not a complete and intact snapshot, or cannot be decrypted.
+pub fn read(file: &Path, key_file: Option<&Path>) -> Result<(Snapshot, SavedUploads), FileError> {
+    let mut source = open(file).map_err(SnapshotError::Io)?;
+    if encrypted::is_encrypted(&mut source).map_err(SnapshotError::Io)? {
+        let keys = Keys::read(key_file.ok_or(FileError::Encrypted)?)?;
+        source = Box::new(Cursor::new(encrypted::decrypt(&mut source, &keys)?));
+    } else {
+        source.rewind().map_err(SnapshotError::Io)?;
+    }
+    Ok(decode(source)?)
 }
 
 /// Opens a file. A pipe is read into memory, because nothing is restored before all of it is verified.
