@@ -65,10 +65,10 @@ fn configurations_in_the_manual_are_valid() {
     if !has_prometheus() {
         return;
     }
-    let [secret, tasks, certificates]: [String; 3] = configurations().try_into().unwrap();
+    let [secret, tasks, forwarded, certificates]: [String; 4] = configurations().try_into().unwrap();
     let place = TestDir::new();
     let file = place.path().join("prometheus.yml");
-    for text in [secret + &tasks, certificates] {
+    for text in [secret + &tasks, forwarded, certificates] {
         std::fs::write(&file, text).unwrap();
         let mut command = Command::new("promtool");
         command.args(["check", "config", "--syntax-only"]).arg(&file);
