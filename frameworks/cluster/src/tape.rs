@@ -258,6 +258,11 @@ impl<F: Framework> Framework for Taped<F> {
         self.note_calls(calls);
     }
 
+    fn on_access_changed(&mut self, calls: &mut Calls) {
+        self.framework.on_access_changed(calls);
+        self.note_calls(calls);
+    }
+
     fn on_agents(&mut self, agents: Vec<AgentSummary>, calls: &mut Calls) {
         self.framework.on_agents(agents, calls);
         self.note_calls(calls);

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use sdk::Author;
 use sdk::attempt::{Attempts, Launched, Verdict};
 use serde::{Deserialize, Serialize};
 use types::{AgentId, Resources, TaskUsage};
@@ -25,6 +26,8 @@ pub struct Job<O = Submitted> {
     pub runs: Vec<Run>,
     /// Number of dependencies that have not ended.
     pub(crate) blocked: u32,
+    /// Why its submitter may no longer run it. Not stored. `None`: it may.
+    pub(crate) refusal: Option<Arc<str>>,
     /// Number of runs that have not ended.
     pub(crate) open: u32,
     /// Number of runs that ended without success.
@@ -242,15 +245,16 @@ impl<O> Job<O> {
             submitted_ms,
             runs: vec![Run::default(); count as usize],
             blocked: 0,
+            refusal: None,
             open: count,
             failed: 0,
             active: 0,
         }
     }
 
-    /// Returns whether the job neither waits for other jobs nor is held.
+    /// Returns whether the job waits for no other job, is not held, and is still allowed.
     pub(crate) fn may_start(&self) -> bool {
-        self.blocked == 0 && !self.spec.held
+        self.blocked == 0 && !self.spec.held && self.refusal.is_none()
     }
 
     /// Returns the runs that wait, and are not in the pause before a retry.
@@ -280,6 +284,9 @@ pub(crate) struct JobRecord {
     /// Name that the ids of its tasks begin with. `None`: they begin with `job`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) queue: Option<QueueName>,
+    /// The client that has submitted it. `None`: it needed no grant, or an earlier release has stored the job.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) author: Option<Arc<Author>>,
     /// How all runs have ended whose own records do not say that they were launched or have ended. Launched ones are
     /// being killed. `None`: they wait.
     #[serde(default, skip_serializing_if = "Option::is_none")]

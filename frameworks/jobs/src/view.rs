@@ -1,8 +1,5 @@
 //! Jobs as clients see them.
 
-use std::collections::BTreeMap;
-
-use api::explain::Explanation;
 use sdk::server::FrameworkHandle;
 use sdk::{Calls, merge_requests};
 use serde::{Deserialize, Serialize};
@@ -60,7 +57,8 @@ pub struct JobView {
     /// The outcome that all runs have, or else [`Outcome::Failed`]. `None`: the job has not ended.
     #[serde(default)]
     pub outcome: Option<Outcome>,
-    /// When its next run starts. Only in lists. `None`: no run waits for resources, or the master has not said.
+    /// When its next run starts. Places and bookings are only in lists. `None`: no run waits for resources, or the master has not
+    /// said.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub turn: Option<Turn>,
 }
@@ -78,6 +76,8 @@ pub enum Turn {
     Place(u64),
     /// The run follows the equal runs of this job of the same user.
     After(JobId),
+    /// The job has no turn, because its submitter has lost the grant for it.
+    Revoked,
 }
 
 /// A run of a job.
@@ -294,32 +294,13 @@ pub(crate) async fn explain(handle: &FrameworkHandle<Queue>, job: &mut JobView) 
     if job.run.iter().all(|run| run.request.is_none()) {
         return;
     }
-    let sees_all = |_: &mut Queue, calls: &mut Calls| calls.client_sees(Some(&types::Role::any()));
-    let sees_all = handle.ask(sees_all).await.unwrap_or(false);
-    let explained = handle.explanations().await.into_iter();
-    let explained: BTreeMap<String, String> =
-        explained.map(|it| (it.name.clone(), summary(it, sees_all))).collect();
+    let explained = handle.explain_requests().await;
     for run in &mut job.run {
         let why = run.request.as_ref().and_then(|request| explained.get(request));
         if let (Some(reason), Some(why)) = (&mut run.reason, why) {
             *reason = format!("{reason}: {why}");
         }
     }
-}
-
-/// Returns the summary of an explanation for a client. The master has written it for the queue, which sees all roles, so it can
-/// name the work of other teams.
-fn summary(explanation: Explanation, sees_all: bool) -> String {
-    let reasons = explanation.reasons.iter().filter(|_| !sees_all);
-    reasons.fold(explanation.summary.clone(), |summary, reason| {
-        let are = if reason.agents == 1 { "is" } else { "are" };
-        let neutral = match reason.code.as_str() {
-            "HELD" => format!("{are} kept for other tasks, which are ahead in line"),
-            _ if !reason.frameworks.is_empty() => format!("{are} reserved for another offer"),
-            _ => return summary,
-        };
-        summary.replace(&reason.text, &neutral)
-    })
 }
 
 /// Returns a page of jobs, with the turns that the master has given to those that wait.
@@ -358,7 +339,7 @@ fn view(job: &Job) -> JobView {
         failed: job.failed,
         run: Vec::new(),
         outcome: outcome(job),
-        turn: None,
+        turn: (job.refusal.is_some() && job.open > job.active).then_some(Turn::Revoked),
     }
 }
 
@@ -418,29 +399,6 @@ mod tests {
         let reason = shown.run[0].reason.as_deref();
         assert_eq!(reason, Some("waits for resources"));
         assert_eq!(queue.show(Target { index: Some(0), ..whole }), None, "the job is not an array");
-    }
-
-    #[test]
-    fn summary_names_other_work_only_to_clients_that_see_all_roles() {
-        let reason = |code: &str, agents, text: &str, frameworks| api::explain::Reason {
-            code: code.to_owned(),
-            agents,
-            text: text.to_owned(),
-            frameworks,
-            ..Default::default()
-        };
-        let whole = "2 agents are kept for job 7 of phys, 1 is offered to spark, 1 is full";
-        let reasons = vec![
-            reason("HELD", 2, "are kept for job 7 of phys", vec![]),
-            reason("OFFERED", 1, "is offered to spark", vec!["spark".to_owned()]),
-            reason("FULL", 1, "is full", vec![]),
-        ];
-        let explanation = Explanation { summary: whole.to_owned(), reasons, ..Default::default() };
-        assert_eq!(summary(explanation.clone(), true), whole);
-        assert_eq!(
-            summary(explanation, false),
-            "2 agents are kept for other tasks, which are ahead in line, 1 is reserved for another offer, 1 is full"
-        );
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Calls of a framework: its methods collect them, and the SDK executes them in order.
 
+mod author;
 mod call;
 mod client;
 mod offers;
@@ -25,6 +26,7 @@ use crate::error::ExitCode;
 use crate::executors::Executors;
 use crate::sandbox::{NoSandbox, Sandbox};
 
+pub use author::Author;
 pub(crate) use call::launched;
 pub use call::{Call, Stop};
 pub(crate) use client::is_service;

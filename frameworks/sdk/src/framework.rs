@@ -131,6 +131,10 @@ pub trait Framework: Send + Unpin + 'static {
     /// disconnections and changes of the master.
     fn on_operation(&mut self, _status: OperationStatus, _calls: &mut Calls) {}
 
+    /// The master has sent the rules for what each client may do: after subscribing and before the first offer, and after each
+    /// change. Only for frameworks that serve clients: see [`Calls::check_author`].
+    fn on_access_changed(&mut self, _calls: &mut Calls) {}
+
     /// Returns the interval of [`on_agents`](Framework::on_agents). `None`: it is not called.
     fn watches_agents(&self) -> Option<Duration> {
         None

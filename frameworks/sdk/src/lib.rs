@@ -147,7 +147,7 @@ pub mod work;
 pub use api::authority::NotAllowed;
 pub use api::work as status;
 pub use arguments::arguments;
-pub use calls::{Call, Calls, Stop};
+pub use calls::{Author, Call, Calls, Stop};
 pub use error::{Error, ExitCode, Result};
 pub use framework::{ExecutorMessage, Exit, Failure, Framework, Interrupt, Subscribed, TaskUpdate};
 pub use http::HttpMaster;

@@ -75,6 +75,9 @@ impl Queue {
         if waiting == 0 {
             return Err(Refused::NothingWaits(id));
         }
+        if let (Some(false), Some(refusal)) = (change.held, &job.refusal) {
+            return Err(Refused::Revoked(id, refusal.to_string()));
+        }
         let mut spec = Spec::clone(&job.spec);
         change.apply(&mut spec)?;
         if change.timeout.is_some() {

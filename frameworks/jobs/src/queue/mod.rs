@@ -25,6 +25,7 @@ mod pending;
 mod ranges;
 mod recover;
 mod requests;
+mod revoked;
 mod settings;
 mod share;
 mod sizes;
@@ -378,6 +379,10 @@ impl Framework for Queue {
     fn on_subscribed(&mut self, subscribed: Subscribed, calls: &mut Calls) {
         self.master = Some(subscribed.master.address.clone());
         self.subscribed(subscribed, calls);
+    }
+
+    fn on_access_changed(&mut self, calls: &mut Calls) {
+        self.check_authors(calls);
     }
 
     fn requests(&self, _: &Calls) -> Option<Vec<TaskRequest>> {

@@ -4,7 +4,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use sdk::Calls;
+use sdk::{Author, Calls};
 use types::{Offer, TaskId};
 
 use super::{job_name, run_name};
@@ -62,6 +62,8 @@ pub struct Launch<'a> {
 pub struct Submitted {
     /// Name that the queue had at the submission. `None`: it had none.
     pub(super) queue: Option<QueueName>,
+    /// The client that has submitted the job. `None`: it needed no grant.
+    pub(super) author: Option<Arc<Author>>,
 }
 
 impl Job {
@@ -71,6 +73,7 @@ impl Job {
             spec: self.spec.clone(),
             submitted_ms: self.submitted_ms,
             queue: self.origin.queue.clone(),
+            author: self.origin.author.clone(),
             rest,
         };
         calls.store_in_format(job_name(self.id), record.format(), &record);

@@ -28,7 +28,7 @@ impl Queue {
             let Some(id) = number(&name).map(JobId) else {
                 continue;
             };
-            let origin = Submitted { queue: record.queue };
+            let origin = Submitted { queue: record.queue, author: record.author };
             let job = Job::new(id, record.spec, origin, record.submitted_ms);
             jobs.insert(id, (job, record.rest));
         }

@@ -133,6 +133,11 @@ pub enum Refused {
         "no run of job {0} waits, and launched runs cannot be changed: kill the job, and submit it again"
     )]
     NothingWaits(JobId),
+    /// The submitter of the job to release may no longer run it.
+    #[error(
+        "job {0} cannot start, because {1}. Restore the grant, or kill the job and submit it again"
+    )]
+    Revoked(JobId, String),
 }
 
 /// Returns what to do about a dependency that does not exist. Its name may end with an invalid result, such as `17:ok`.
@@ -196,6 +201,8 @@ impl Queue {
 
         let mut specs: Vec<_> = specs.into_iter().map(Some).collect();
         let mut ids = vec![JobId(0); specs.len()];
+        let author = calls.author().map(Arc::new);
+        let origin = Submitted { queue: self.settings.name.clone(), author };
         for place in order {
             let Some(spec) = specs[place].take() else {
                 continue;
@@ -205,7 +212,7 @@ impl Queue {
                 Dependency::Beside(other) => ids[*other],
             });
             let before: BTreeSet<JobId> = before.collect();
-            ids[place] = self.take_in(spec, &before, calls);
+            ids[place] = self.take_in(spec, origin.clone(), &before, calls);
         }
         let first = Action::work("submit_job", ids[0]).labelled(name);
         calls.audit([match count {
@@ -215,13 +222,12 @@ impl Queue {
         Ok(ids)
     }
 
-    /// Decides which user runs a job, if neither the job nor its application names one.
+    /// Decides which user runs a job that names none. The job keeps the user that was checked, even if its application is changed
+    /// or removed.
     fn settle_user(&self, spec: &mut Spec, calls: &Calls) -> Result<(), Refused> {
-        let app = self.apps().get(&spec.app);
-        match app.and_then(|app| app.run_as.as_deref()) {
-            Some(user) if spec.task.run_as.is_none() => Ok(calls.check_user(Some(user))?),
-            _ => Ok(calls.claim(&mut spec.task.run_as)?),
-        }
+        let of_app = || self.apps().get(&spec.app)?.run_as.clone();
+        spec.task.run_as = spec.task.run_as.take().or_else(of_app);
+        Ok(calls.claim(&mut spec.task.run_as)?)
     }
 
     /// Checks that a job is valid, and that the cluster could run it.
@@ -291,11 +297,16 @@ impl Queue {
         Ok(Dependency::There(id))
     }
 
-    fn take_in(&mut self, spec: Spec, before: &BTreeSet<JobId>, calls: &mut Calls) -> JobId {
+    fn take_in(
+        &mut self,
+        spec: Spec,
+        origin: Submitted,
+        before: &BTreeSet<JobId>,
+        calls: &mut Calls,
+    ) -> JobId {
         self.next += 1;
         let id = JobId(self.next);
         self.uploads.add(spec.file_uris());
-        let origin = Submitted { queue: self.settings.name.clone() };
         let job = Job::new(id, Arc::new(spec), origin, calls.now_ms());
         job.store_record(None, calls);
         calls.store("next", &self.next);

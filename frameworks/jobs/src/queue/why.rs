@@ -18,6 +18,8 @@ const BEFORE_MAX: usize = 10_000;
 pub enum Why {
     /// A user has held its job, which has this id.
     Held(JobId),
+    /// The client that has submitted its job may no longer run it, for this reason.
+    Revoked(String),
     /// The queue was restarted without the role of its job.
     Role(Role),
     /// These jobs have to end first.
@@ -43,6 +45,7 @@ impl fmt::Display for Why {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Why::Held(job) => write!(f, "is held until `tepui jobs release {job}`"),
+            Why::Revoked(refusal) => write!(f, "is held until its grant is restored: {refusal}"),
             Why::Role(role) => {
                 write!(f, "waits until the queue is started with --roles={role} again")
             }
@@ -80,6 +83,9 @@ impl<O: Origin> Queue<O> {
         let job = self.jobs.get(&id.job)?;
         match &job.runs.get(id.place as usize)?.state {
             RunState::Active(_) | RunState::Over(_) => return None,
+            _ if job.refusal.is_some() => {
+                return job.refusal.as_deref().map(|it| Why::Revoked(it.to_owned()));
+            }
             _ if job.spec.held => return Some(Why::Held(job.id)),
             _ if !self.settings.serves(&job.spec) => return job.spec.role.clone().map(Why::Role),
             RunState::Retrying(until_ms) => {

@@ -57,6 +57,7 @@ impl<F: Framework + ?Sized> Handler<SetAccess> for SchedulerProcess<F> {
     fn handle(&mut self, SetAccess { rules, changes }: SetAccess, ctx: &mut Context<Self>) {
         if self.line.may_say(ctx.sender()) {
             self.calls.update_rules(rules, changes);
+            self.visit(|framework, calls| framework.on_access_changed(calls), ctx);
         }
     }
 }

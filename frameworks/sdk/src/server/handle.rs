@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use api::audit::Action;
 use api::authority::Requester;
-use api::explain::ExplainQuery;
+use api::explain::{ExplainQuery, Explanation};
 use api::master::{Explain, Mastering};
 use bytes::Bytes;
 use libproc::http::{Body, Respond as _, Response, StatusCode};
 use libproc::{Local, Node, Pid};
 use state::StorageError;
 use tokio::sync::mpsc;
-use types::FrameworkId;
+use types::{FrameworkId, Role};
 
 use super::audited::Audited;
 use super::{ApiServer, Served};
@@ -189,20 +189,26 @@ impl<F: Served> FrameworkHandle<F> {
     }
 
     /// Asks the master why the [requests](crate::Framework::requests) of the framework wait. Returns a line for each name.
-    /// Empty if the master does not answer in time, or has an earlier version.
+    /// Empty if the master does not answer in time, or has an earlier version. The lines name other work only if the client may
+    /// see all roles.
     pub async fn explain_requests(&self) -> BTreeMap<String, String> {
         let explained = self.explanations().await.into_iter();
         explained.map(|it| (it.name, it.summary)).collect()
     }
 
     /// Like [`explain_requests`](FrameworkHandle::explain_requests), with the place in line and the booked start of each request.
-    pub async fn explanations(&self) -> Vec<api::explain::Explanation> {
+    /// The other texts of the explanations are empty unless the client may see all roles.
+    pub async fn explanations(&self) -> Vec<Explanation> {
         let Some((master, id)) = self.master().await else {
             return Vec::new();
         };
         let query = ExplainQuery { framework_id: Some(id), ..ExplainQuery::default() };
         let asked = self.node.ask_within(&master, Explain { query }, EXPLAIN).await;
-        asked.ok().and_then(Result::ok).unwrap_or_default()
+        let all = asked.ok().and_then(Result::ok).unwrap_or_default();
+        match self.ask(|_, calls| calls.client_sees(Some(&Role::any()))).await {
+            Ok(true) => all,
+            Ok(false) | Err(_) => all.into_iter().map(without_names).collect(),
+        }
     }
 
     /// Returns the master and the id of the framework. `None`: it is not subscribed, or the master has an earlier version.
@@ -235,5 +241,55 @@ impl<F: Served> FrameworkHandle<F> {
         let mut response = Response::with(StatusCode::OK, content_type, Bytes::new());
         *response.body_mut() = Body::Stream(stream);
         response
+    }
+}
+
+/// Removes the names of other work from an explanation. The master has written it for the framework, which sees all roles.
+fn without_names(explanation: Explanation) -> Explanation {
+    let summary =
+        explanation.reasons.iter().fold(explanation.summary.clone(), |summary, reason| {
+            let are = if reason.agents == 1 { "is" } else { "are" };
+            let neutral = match reason.code.as_str() {
+                "HELD" => format!("{are} kept for other tasks, which are ahead in line"),
+                _ if !reason.frameworks.is_empty() => format!("{are} reserved for another offer"),
+                _ => return summary,
+            };
+            summary.replace(&reason.text, &neutral)
+        });
+    let (state, reasons, remedies) = Default::default();
+    Explanation { summary, state, introduction: String::new(), reasons, remedies, ..explanation }
+}
+
+#[cfg(test)]
+mod tests {
+    use api::explain::Reason;
+
+    use super::*;
+
+    #[test]
+    fn explanation_for_a_member_names_no_other_work() {
+        let reason = |code: &str, agents, text: &str, frameworks| Reason {
+            code: code.to_owned(),
+            agents,
+            text: text.to_owned(),
+            frameworks,
+            ..Reason::default()
+        };
+        let seen = without_names(Explanation {
+            summary: "2 agents are kept for job 7 of phys, 1 is offered to spark, 1 is full".into(),
+            state: "Place 2 in line, behind job 7 of phys.".to_owned(),
+            reasons: vec![
+                reason("HELD", 2, "are kept for job 7 of phys", vec![]),
+                reason("OFFERED", 1, "is offered to spark", vec!["spark".to_owned()]),
+                reason("FULL", 1, "is full", vec![]),
+            ],
+            ..Explanation::default()
+        });
+        assert_eq!(
+            seen.summary,
+            "2 agents are kept for other tasks, which are ahead in line, 1 is reserved for another offer, 1 is full"
+        );
+        let all = format!("{seen:?}");
+        assert!(!all.contains("phys") && !all.contains("spark"), "{all}");
     }
 }

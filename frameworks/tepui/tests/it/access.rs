@@ -41,6 +41,27 @@ with_both_tokens!(
 );
 
 #[test]
+fn waiting_job_is_held_while_its_grant_is_revoked() {
+    let (cluster, folder) = (Cluster::up(&["--agents=1"], &[]), tempfile::tempdir().unwrap());
+    let shell = |line: &str| finish(cluster.shell(folder.path(), line));
+    let must = |line: &str| {
+        let done = shell(line);
+        assert_eq!(done.code, Some(0), "{line}: {}", done.stderr);
+        done.text()
+    };
+    let grant = "tepui admin access grant ann --may=run --as=$(id -un)";
+    must(&format!("{grant} && tepui admin token ann > token && tepui jobs submit --hold true"));
+    must("TEPUI_TOKEN_FILE=token tepui jobs submit --after=1 true");
+    must("tepui admin access revoke ann");
+    eventually("the job is held", || must("tepui jobs list --state=held").contains("no grant"));
+    // A later job starts after the revoked one would have.
+    must("tepui jobs release 1 && tepui jobs wait 1 && tepui jobs run true");
+    assert_contains!(must("tepui jobs show 2"), "is held until its grant is restored: ann may not");
+    assert_contains!(shell("tepui jobs release 2").stderr, "Restore the grant");
+    must(&format!("{grant} && tepui jobs wait 2"));
+}
+
+#[test]
 fn command_and_shell_outlive_a_token_that_is_renewed() {
     let (cluster, folder) = (Cluster::start(&["--agents=1"]), tempfile::tempdir().unwrap());
     let grant = ["admin", "access", "grant", "ci", "--role=shop", "--may=run", "--as=nobody"];

@@ -7,7 +7,7 @@ use sdk::{Call, Framework as _, Kept};
 use types::{AgentId, Attributes, ResourceName};
 
 use super::*;
-use crate::job::JobRecord;
+use crate::job::{App, JobRecord};
 use crate::queue::{Change, Settings, Why};
 
 const JOB: JobId = JobId(1);
@@ -51,6 +51,16 @@ fn held_runs_wait_through_retries_and_restarts() {
     assert!(stage.until(HOUR, |queue| queue.open() == 0));
     let late = stage.visit(|queue, calls| queue.update(JOB, &held(true), calls));
     assert_eq!(late, Err(Refused::NothingWaits(JOB)));
+}
+
+#[test]
+fn job_keeps_the_user_of_a_removed_application() {
+    let (mut queue, mut calls) = (Queue::new(Limits::default()), Calls::default());
+    let app = App { id: "a".to_owned(), run_as: Some("ann".to_owned()), ..App::default() };
+    queue.put_app(app, &mut calls).unwrap();
+    queue.submit(vec![Spec { app: "a".to_owned(), ..shell("true") }], &mut calls).unwrap();
+    queue.remove_app("a", &mut calls);
+    assert_eq!(queue.user_of(JOB), Some("ann"));
 }
 
 #[test]

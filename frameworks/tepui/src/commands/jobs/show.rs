@@ -23,7 +23,7 @@ const LOOKS: (Duration, Duration) = (Duration::from_millis(20), Duration::from_m
 /// Lists jobs, the newest first.
 #[derive(Debug, clap::Args)]
 pub(super) struct ListArgs {
-    /// Show only jobs in this state: queued, starting, started, finished, failed or killed, which includes skipped,
+    /// Show only jobs in this state: queued, held, starting, started, finished, failed or killed, which includes skipped,
     /// lost and timed out ones. Repeatable
     #[arg(long = "state", value_name = "STATE", value_parser = State::read)]
     states: Vec<State>,
@@ -99,7 +99,7 @@ pub(super) fn list(args: &ListArgs) -> Result<ExitCode> {
             role: args.role.clone(),
             before: args.before.map(JobId),
             limit: None,
-            states: args.states.iter().filter_map(|state| state.phase()).collect(),
+            states: args.states.iter().flat_map(|state| state.phases()).collect(),
             tag: args.tag.clone(),
             user: args.user.clone(),
             app: args.app.clone(),
@@ -325,6 +325,7 @@ fn start(turn: Option<&Turn>, now_ms: u64) -> String {
             minutes @ ..60 => format!("within {minutes}m"),
             minutes => format!("within {}h{:02}m", minutes / 60, minutes % 60),
         },
+        Some(Turn::Revoked) => "no grant".to_owned(),
         Some(Turn::Booked) => "booked".to_owned(),
         Some(Turn::Place(place)) => format!("place {place}"),
         Some(Turn::After(job)) => format!("after job {job}"),
@@ -433,6 +434,8 @@ enum State {
     In(Phase),
     /// The job has ended, and some of its runs have failed.
     Failed,
+    /// Runs of the job wait for `jobs release`, or for a grant.
+    Held,
 }
 
 impl State {
@@ -444,18 +447,20 @@ impl State {
             "finished" => Phase::Finished,
             "killed" => Phase::Killed,
             "failed" => return Ok(State::Failed),
+            "held" => return Ok(State::Held),
             _ => {
-                let all = "expected queued, starting, started, finished, failed or killed";
+                let all = "expected queued, held, starting, started, finished, failed or killed";
                 return Err(all.to_owned());
             }
         }))
     }
 
-    /// Returns the state for the filter of the queue.
-    fn phase(self) -> Option<Phase> {
+    /// Returns the states for the filter of the queue.
+    fn phases(self) -> Vec<Phase> {
         match self {
-            State::In(phase) => Some(phase),
-            State::Failed => None,
+            State::In(phase) => vec![phase],
+            State::Failed => Vec::new(),
+            State::Held => vec![Phase::Queued, Phase::Started], // other runs of an array may be launched
         }
     }
 
@@ -469,6 +474,7 @@ impl State {
             }
             State::In(phase) => phase == job.state,
             State::Failed => job.open == 0 && job.failed > 0,
+            State::Held => job.open > 0 && job.spec.held || job.turn == Some(Turn::Revoked),
         }
     }
 }
@@ -481,7 +487,7 @@ fn tries(run: &RunView) -> u32 {
 /// Returns the word for the state of a job.
 fn job_word(job: &JobView) -> String {
     match job.state {
-        Phase::Queued if job.spec.held => "held".to_owned(),
+        Phase::Queued if State::Held.has(job) => "held".to_owned(),
         state => word(state, job.failed, job.outcome),
     }
 }
