@@ -32,7 +32,7 @@ impl<O: Origin> Queue<O> {
         let files: Vec<_> = files.chain(spec.all_files()).collect();
         let in_app = app.map(|app| task_in_app(&spec.task, app));
         let described = in_app.as_ref().unwrap_or(&spec.task);
-        let redirected = spec.redirected(&spec.command, id, attempt);
+        let redirected = spec.redirected(&spec.command, id, attempt, job.submitted_ms);
         let task = described.task(redirected.as_ref().unwrap_or(&spec.command), &files, used);
         let task = task.id(task_id).name(spec.title()).labels(labels(job, attempt, now_ms));
         let names_master = MASTER_VARIABLES.iter().any(|name| described.env.contains_key(*name));

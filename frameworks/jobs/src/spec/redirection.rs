@@ -11,6 +11,14 @@ const PATH_MAX: usize = 4_096;
 
 /// Changes to the directory `$1`.
 const CHDIR: &str = r#"cd "$1" || { echo "tepui: could not change to the directory $1: --chdir needs one that the agents have" >&2; exit 125; }; shift; "#;
+/// Empties the file `$1` in the first run that gets here, for the job that `JOB` stands for. That run creates a hidden marker beside the
+/// file, in place of those of earlier jobs. The others wait until the marker has content, for ten seconds at most. Clocks and locks would
+/// not do: file servers have their own time, and images may lack `flock`.
+const EMPTY_ONCE: &str = r#"(all="${1%/*}/.${1##*/}.job-"; own=${all}JOB; set -C
+if [ -e "$1" ] && [ ! -f "$1" ]; then :
+elif true >"$own"; then true >|"$1"; echo "This job has emptied $1." >>"$own"; for it in "$all"*; do [ "$it" = "$own" ] || rm -f "$it"; done
+else for it in 0 1 2 3 4 5 6 7 8 9; do [ -e "$own" ] && [ ! -s "$own" ] && sleep 1; done
+fi) 2>/dev/null; "#;
 /// Exits if the preceding command could not open the file `$1`, and else sends all output there.
 const REDIRECT: &str = r#" || { echo "tepui: could not write to $1: --output needs a directory that the agents have" >&2; exit 125; }; echo "tepui: the output is in $1" >&2; exec >>"$1" 2>&1; shift; "#;
 
@@ -47,15 +55,25 @@ impl Spec {
         })
     }
 
-    /// Returns a command that runs `command` in the directory of the job, with the output of an attempt. `None`: the job sets
-    /// neither.
-    pub fn redirected(&self, command: &Command, run: RunId, attempt: u32) -> Option<Command> {
+    /// Returns a command that runs `command` in the directory of the job, with the output of an attempt. `submitted_ms` tells the job
+    /// from those of other queues with the same number. `None`: the job sets neither.
+    pub fn redirected(
+        &self,
+        command: &Command,
+        run: RunId,
+        attempt: u32,
+        submitted_ms: u64,
+    ) -> Option<Command> {
         let output = self.output_of(run);
         self.chdir.as_ref().or(output.as_ref())?;
         let mut script = self.chdir.as_ref().map_or("", |_| CHDIR).to_owned();
         if let Some(pattern) = &self.output {
-            // A run must not empty a file that other runs write to.
-            let is_shared = self.runs() > 1 && expanded(pattern, 0, 0) == expanded(pattern, 0, 1);
+            let is_same = |job, index| expanded(pattern, 0, 0) == expanded(pattern, job, index);
+            let is_shared = self.runs() > 1 && is_same(0, 1);
+            // A file with the number of the job is new, and its marker would never be replaced.
+            if is_shared && is_same(1, 0) {
+                script.push_str(&EMPTY_ONCE.replace("JOB", &format!("{}-{submitted_ms}", run.job)));
+            }
             script.push_str(match attempt == 0 && !is_shared {
                 true => r#"true >"$1""#,
                 false => r#"true >>"$1""#,
@@ -109,8 +127,12 @@ mod tests {
 
     /// Runs an attempt of job 7, and returns its exit code and its standard error.
     fn run(spec: &Spec, place: u32, attempt: u32) -> (Option<i32>, String) {
+        run_of(spec, place, attempt, 1)
+    }
+
+    fn run_of(spec: &Spec, place: u32, attempt: u32, submitted_ms: u64) -> (Option<i32>, String) {
         let job = JobId(7);
-        let command = spec.redirected(&spec.command, RunId { job, place }, attempt);
+        let command = spec.redirected(&spec.command, RunId { job, place }, attempt, submitted_ms);
         let words = command.as_ref().unwrap().words();
         let mut program = std::process::Command::new(&words[0]);
         let done = program.args(&words[1..]).output().unwrap();
@@ -128,10 +150,26 @@ mod tests {
             assert_eq!(run(&spec, 1, attempt).0, Some(3));
             assert_eq!(read("$x 7_5%"), once.repeat(times));
         }
-        spec.output = Some("all".to_owned());
-        run(&spec, 0, 0);
-        run(&spec, 1, 0);
-        assert_eq!(read("all").lines().filter(|line| *line == "e").count(), 2);
+    }
+
+    #[test]
+    fn each_job_empties_a_shared_file_once() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("a* $b");
+        let mut spec = job(directory.path().to_str(), file.to_str());
+        (spec.command, spec.array) = (Command::Shell("echo x".to_owned()), "0-7".parse().ok());
+        fs::write(&file, "earlier\n").unwrap();
+        for submitted_ms in [1, 2] {
+            let spec = &spec;
+            std::thread::scope(|scope| {
+                for place in 0..8 {
+                    scope.spawn(move || run_of(spec, place, 0, submitted_ms));
+                }
+            });
+            run_of(spec, 0, 1, submitted_ms);
+            assert_eq!(fs::read_to_string(&file).unwrap(), "x\n".repeat(9));
+            assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 2, "file and marker");
+        }
     }
 
     #[test]

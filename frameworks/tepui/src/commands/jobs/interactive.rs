@@ -116,7 +116,8 @@ impl Session {
         let _ = has_pipe.await; // if the task has ended, the next step fails
         let (writer, _printed) = beside(&sandbox, shell(WRITE_CODE), None).await?;
         let (id, place) = (job.id, 0);
-        let redirected = job.spec.redirected(&self.command, RunId { job: id, place }, 0);
+        let redirected =
+            job.spec.redirected(&self.command, RunId { job: id, place }, 0, job.submitted_ms);
         let command = redirected.as_ref().unwrap_or(&self.command);
         let attachments =
             Attachments { files: Vec::new(), input: true, terminal: self.has_terminal };
