@@ -54,6 +54,7 @@ impl FailedTask {
 /// Returns the last line of an output that is not empty, up to 200 characters. If the output ends with the panic of a Rust
 /// program, returns its location and message instead of the advice that follows them.
 pub fn last_line(output: &str) -> Option<String> {
+    let output = &without_sequences(output);
     let lines = output.lines().map(str::trim);
     let line = lines.rev().find(|line| !line.is_empty())?;
     let is_advice = line.starts_with("note: ") && line.contains("RUST_BACKTRACE");
@@ -61,6 +62,25 @@ pub fn last_line(output: &str) -> Option<String> {
     let line = panic.as_deref().unwrap_or(line);
     let plain = line.chars().filter(|c| !c.is_control());
     Some(plain.take(LINE_MAX).collect())
+}
+
+/// Removes the sequences with which programs colour their output, move the cursor, or set titles and links.
+fn without_sequences(output: &str) -> String {
+    let mut parts = output.split('\x1b');
+    let first = parts.next().unwrap_or_default();
+    let rests = parts.map(|part| {
+        let mut rest = part.chars();
+        match rest.next() {
+            Some('[') => rest.find(|c| !(' '..='?').contains(c)),
+            // Without a bell, the text ends at the next sequence.
+            Some(']') => rest.find(|c| matches!(c, '\x07' | '\n')),
+            Some('(' | ')') => rest.next(),
+            Some('\\') => None,
+            _ => return part,
+        };
+        rest.as_str()
+    });
+    std::iter::once(first).chain(rests).collect()
 }
 
 /// Returns the reason of a failure, followed by the [last line](last_line) of its output.
@@ -204,6 +224,13 @@ mod tests {
     use types::{Source, TaskId};
 
     use super::*;
+
+    #[test]
+    fn last_line_has_no_remains_of_colours() {
+        let link = "\x1b]8;;file:///a\x1b\\a.rs\x1b]8;;\x07";
+        let output = format!("\x1b[1;31merror\x1b(B\x1b[m in {link}\n\x1b[0m\n");
+        assert_eq!(last_line(&output).as_deref(), Some("error in a.rs"));
+    }
 
     #[test]
     fn last_line_skips_blank_lines() {

@@ -73,12 +73,12 @@ impl Cli {
             let words = arguments.iter().map(|word| word.to_string_lossy().into_owned());
             habits::advise(&mut error, &words.collect::<Vec<_>>());
             replace_usage(&mut error, &mut command, arguments);
-            with_expected_number(with_source(error)).exit()
+            exit_with(&with_expected_number(with_source(error)), arguments)
         });
         match misplaced::check(&command, &matches, arguments) {
             Ok(Some(note)) => output::note(&format!("tepui: {note}")),
             Ok(None) => {}
-            Err(error) => error.exit(),
+            Err(error) => exit_with(&error, arguments),
         }
         if let Some(defaults) = MachineDefaults::find(&command, &matches) {
             matches =
@@ -87,6 +87,19 @@ impl Cli {
         let cli = Cli::from_arg_matches_mut(&mut matches);
         cli.unwrap_or_else(|error| error.format(&mut command).exit())
     }
+}
+
+/// Prints an error of clap, or the help, and exits. Clap quotes arguments as they are, so control characters are escaped here.
+fn exit_with(error: &clap::Error, arguments: &[OsString]) -> ! {
+    let has_controls = |word: &OsString| {
+        let word = word.to_string_lossy();
+        crate::escaping::lines(&word, false) != word
+    };
+    if !error.use_stderr() || !arguments.iter().any(has_controls) {
+        error.exit()
+    }
+    output::note(error.render().to_string().trim_end());
+    std::process::exit(error.exit_code())
 }
 
 /// Replaces the usage in an error by that of the help. Clap lists options as required if their variables are set.

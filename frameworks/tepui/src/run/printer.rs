@@ -235,6 +235,7 @@ fn mark(name: &str, instance: usize, colours: bool) -> String {
 }
 
 fn coloured(mark: &str, number: usize, colours: bool) -> String {
+    let mark = crate::escaping::one_line(mark);
     match colours {
         false => format!("{mark} "),
         true => format!("\x1b[{}m{mark}\x1b[0m ", COLOURS[number % COLOURS.len()]),
@@ -298,6 +299,11 @@ mod tests {
         assert_eq!(lines.write(b"one\ntw"), b"a-1| one\n");
         assert_eq!(lines.finish(), b"a-1| tw\n");
         assert_eq!(lines.finish(), b"");
+    }
+
+    #[test]
+    fn name_in_a_prefix_cannot_control_the_terminal() {
+        assert_eq!(mark("a\x1b[2J", 0, false), r"a\u001b[2J-1| ");
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use unicode_width::{UnicodeWidthChar as _, UnicodeWidthStr as _};
 
 use super::view::{NodeView, ProcessView, Sort, View};
+use crate::escaping::one_line;
 use crate::format::{CUT, NOTHING};
 
 /// Units of amounts. Each is 1000 times the one before.
@@ -29,8 +30,9 @@ pub(super) struct Line {
 }
 
 impl Line {
+    /// Escapes the text: programs choose the ids of their processes.
     pub(super) fn new(style: Style, text: impl Into<String>) -> Line {
-        let text = text.into();
+        let text = one_line(&text.into()).into_owned();
         Line { style, text }
     }
 }
@@ -116,8 +118,8 @@ pub(super) fn table(processes: &[ProcessView], sort: Sort, width: usize) -> Vec<
 fn cells(process: &ProcessView) -> [String; 10] {
     let kind = process.kind.rsplit("::").next().unwrap_or(&process.kind);
     [
-        process.id.clone(),
-        kind.to_owned(),
+        one_line(&process.id).into_owned(), // before its width is measured
+        one_line(kind).into_owned(),
         process.state.clone(),
         percent(process.busy_ratio),
         rate(process.handled_per_s),
@@ -197,6 +199,13 @@ mod tests {
     fn view(sort: Sort) -> View {
         let [before, now] = states();
         measured(&before, &now, sort)
+    }
+
+    #[test]
+    fn ids_cannot_control_the_terminal() {
+        let mut processes = view(Sort::Handled).processes;
+        processes[0].id = "a\x1b[2J".to_owned();
+        assert!(table(&processes, Sort::Handled, 200)[1].text.starts_with(r"a\u001b[2J "));
     }
 
     #[test]
