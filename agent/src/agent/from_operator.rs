@@ -66,6 +66,10 @@ impl Agent {
         if self.hides_sandbox(&self.requester(ctx), sandbox.directory()) {
             return Err(FileError::UnknownTask);
         }
+        // A deleted sandbox has no owner, so the check would report a missing permission.
+        if found.1 && !sandbox.directory().exists() {
+            return Err(FileError::NotFound);
+        }
         let access = (Permission::AccessSandboxes, file_access(name, of, path));
         let permitted = self.permit_files(sandbox, access, ctx);
         permitted.map_err(|refused| FileError::Failed(refused.to_string()))?.accessed();

@@ -212,6 +212,8 @@ impl Agent {
         };
         let found = self.attached().filter_map(below).last();
         let found = found.or_else(|| self.on_disk(asked));
+        // A deleted sandbox has no owner, so the check would report a missing permission.
+        let found = found.filter(|it| it.sandbox.directory().exists());
         let client = self.client(request);
         let found = found.filter(|it| !self.hides_sandbox(&client, it.sandbox.directory()));
         let found = found.ok_or_else(|| missing(path))?;
