@@ -419,10 +419,11 @@ fn limit_text(facts: &Facts, role: &Role, only: u64) -> String {
     let needed = number(name, needed.get(name));
     match only {
         _ if facts.request.gang => format!("{reached}, and the tasks need {needed} together"),
-        _ if is_larger => format!("{reached}, and a task needs {needed}"),
-        0 => reached,
-        1 => format!("{reached}; without it, 1 agent would have room"),
-        _ => format!("{reached}; without it, {only} agents would have room"),
+        _ if is_larger || only == 0 => format!("{reached}, and a task needs {needed}"),
+        _ => format!(
+            "{reached}, and a task needs {needed}; without the limit, {} would have room",
+            count(only, "agent")
+        ),
     }
 }
 

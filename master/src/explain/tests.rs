@@ -245,8 +245,7 @@ fn reached_limit_names_the_command_that_raises_it() {
     facts.outlook.remedies =
         vec![Remedy::RaiseLimit(shop(), raised, Effect::Starts), Remedy::Wait(vec![task; 2])];
     let explained = explain(&facts);
-    let text =
-        "the role shop uses 198 of its limit of 200 cpus; without it, 1 agent would have room";
+    let text = "the role shop uses 198 of its limit of 200 cpus, and a task needs 4; without the limit, 1 agent would have room";
     assert_eq!(reasons(&explained)[0], ("QUOTA_LIMIT", 0, text));
     assert_eq!(explained.summary, text);
     let raise = "A higher limit: tepui admin quota shop --limit='cpus:202'";
@@ -269,7 +268,7 @@ fn reached_limit_of_memory_has_units() {
     facts.quotas.insert(shop(), Quota { limits: limit(4_096), ..Quota::default() });
     (facts.outlook.quotas.consumed, facts.outlook.quotas.within_limit) =
         (amounts("mem:3840"), limit(256));
-    let text = "the role shop uses 3840 MB of its limit of 4 GB of memory; without it, 1 agent would have room";
+    let text = "the role shop uses 3840 MB of its limit of 4 GB of memory, and a task needs 512 MB; without the limit, 1 agent would have room";
     assert_eq!(explain(&facts).summary, text);
 }
 

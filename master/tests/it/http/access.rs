@@ -225,7 +225,7 @@ fn limit_of_a_role_is_explained_to_clients_that_see_a_part_of_it() {
         web.said().await;
         for (who, reason) in [
             ("guest:secret", "the role shop has reached its limit"),
-            ("other:secret", "the role shop uses 1 of its limit of 1 cpu;"),
+            ("other:secret", "the role shop uses 1 of its limit of 1 cpu, and a task needs"),
         ] {
             let answer = ask(address, "GET /explain?name=7", Some(who), &Value::Null).await;
             assert!(answer.text().contains(reason), "{}", answer.text());
