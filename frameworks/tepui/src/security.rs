@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use api::authority::Grants;
 use clap::{Args, ValueEnum};
+use client::TOKEN_FILE;
 use libproc::Security;
 use libproc::security::HttpAccess;
 use sdk::SecurityFiles;
@@ -118,6 +119,15 @@ impl SecurityFlags {
             certificate: self.tls_cert.clone(),
             key: self.tls_key.clone(),
             authorities: self.tls_ca.clone(),
+        }
+    }
+
+    /// Adds to the error of a command that only uses these flags that it has not used the access token, if only that is set.
+    pub(crate) fn without_token(&self, command: &str, error: anyhow::Error) -> anyhow::Error {
+        let has_token = std::env::var_os(TOKEN_FILE).is_some_and(|file| !file.is_empty());
+        match has_token && self.secret_file.is_empty() && self.tls_cert.is_none() {
+            true => error.context(format!("{command} cannot use the access token in {TOKEN_FILE}")),
+            false => error,
         }
     }
 

@@ -6,12 +6,13 @@ use api::access::{
     AccessChange, AccessQuestion, AccessSummary, EVERYONE, GROUP, Grant, Level, Permission,
     check_client,
 };
-use api::authority::Requester;
+use api::authority::{CHECKS_CLIENTS, Requester};
 use api::master::{ChangeAccess, CheckAccess, GetAccess, IssueToken};
 use libproc::env::unix_ms;
 use libproc::prelude::*;
 use types::Role;
 
+use super::needs::of_roles;
 use crate::audit::{Action, Change};
 use crate::need::Need;
 use crate::process::MasterProcess;
@@ -266,6 +267,17 @@ impl MasterProcess {
             others.map(String::as_str).collect()
         };
         let (grants, mut found) = (&self.options.grants, String::new());
+        let is_use = permission == Permission::UseSchedulers;
+        // A grant in one role of a queue is sufficient to use it.
+        if is_use && needs.iter().all(|need| need.permission == Permission::RegisterFrameworks) {
+            let rules = grants.rules();
+            let is_met = |need: &&Need| {
+                grants.decide(&rules, &names, need.permission, &need.object()).is_ok()
+            };
+            if let Some(met) = needs.iter().find(is_met) {
+                needs = vec![met.clone()];
+            }
+        }
         for need in &mut needs {
             if !is_own {
                 let granting = Need::within(Permission::GrantAccess, need.role.clone());
@@ -278,7 +290,7 @@ impl MasterProcess {
                     })?;
             }
             need.user = user.clone().or(need.user.take());
-            match grants.decide(&grants.rules(), &names, permission, &need.object()) {
+            match grants.decide(&grants.rules(), &names, need.permission, &need.object()) {
                 Ok(rule) => found = rule,
                 Err(refusal) => return Ok(Err(refusal.why.unwrap_or(refusal.what))),
             }
@@ -303,6 +315,12 @@ impl MasterProcess {
         let mut frameworks = self.cluster.frameworks();
         let named = frameworks.find(|it| it.id.as_str() == name || it.info.name == name);
         if let Some(framework) = named {
+            // These schedulers check each request themselves, and admit all clients that may run work in their role.
+            if permission == Permission::UseSchedulers
+                && framework.info.labels.get(CHECKS_CLIENTS).is_some()
+            {
+                return Ok(of_roles(Permission::RegisterFrameworks, &framework.info.roles));
+            }
             return Ok(self.of_framework(permission, &framework.id));
         }
         let task = name.parse().ok().and_then(|id| {

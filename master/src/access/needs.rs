@@ -180,7 +180,10 @@ impl MasterProcess {
     }
 }
 
-fn of_roles<'r>(permission: Permission, roles: impl IntoIterator<Item = &'r Role>) -> Vec<Need> {
+pub(super) fn of_roles<'r>(
+    permission: Permission,
+    roles: impl IntoIterator<Item = &'r Role>,
+) -> Vec<Need> {
     let roles = roles.into_iter().cloned();
     roles.map(|role| Need::within(permission, Some(role))).collect()
 }

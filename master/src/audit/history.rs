@@ -7,6 +7,7 @@ use api::master::{GetChanges, HistoryEntry, ReportChanges};
 use libproc::prelude::*;
 use types::Role;
 
+use super::MachineEvent;
 use crate::process::MasterProcess;
 use crate::registry::Operation;
 
@@ -109,8 +110,8 @@ impl Handler<GetChanges> for MasterProcess {
 }
 
 impl MasterProcess {
-    /// Returns the changes with higher numbers than this one, oldest first: those that a client has made, and those in
-    /// roles that it may see.
+    /// Returns the changes with higher numbers than this one, oldest first: those that a client has made, those in
+    /// roles that it may see, and what has happened to machines, which all roles share.
     pub(crate) fn changes_after(&self, number: u64, viewer: &Requester) -> Vec<HistoryEntry> {
         let sees_all = viewer.sees_all();
         let sees_role = |role: &Role| viewer.sees(Permission::ViewRoles, &Object::of(role));
@@ -120,7 +121,10 @@ impl MasterProcess {
         };
         let changes = self.registrar.registry().changes().after(number);
         let changes = changes.filter(|(_, entry)| {
-            sees_all || is_own(entry) || entry.role.as_ref().is_some_and(sees_role)
+            sees_all
+                || is_own(entry)
+                || MachineEvent::is(entry)
+                || entry.role.as_ref().is_some_and(sees_role)
         });
         let changes = changes.map(|(number, entry)| HistoryEntry { number, entry: entry.clone() });
         changes.collect()

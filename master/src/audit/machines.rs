@@ -31,6 +31,12 @@ pub(crate) enum MachineEvent {
 }
 
 impl MachineEvent {
+    /// Returns whether an entry of the history is one of these events.
+    pub(super) fn is(entry: &Entry) -> bool {
+        let all = [Self::Joined, Self::Returned, Self::Lost, Self::Left];
+        all.iter().any(|event| entry.action == event.name())
+    }
+
     fn name(self) -> &'static str {
         match self {
             MachineEvent::Joined => "agent_joined",

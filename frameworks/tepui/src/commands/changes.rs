@@ -4,7 +4,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Result;
-use api::audit::Entry;
+use api::audit::{Entry, proof};
 use api::master::{GetChanges, HistoryEntry};
 use libproc::env::unix_ms;
 use serde_json::{Value, json};
@@ -170,9 +170,10 @@ fn line(entry: &Entry) -> String {
 
 /// Returns the client, the change, its object and its details.
 fn words(entry: &Entry) -> [String; 4] {
-    let who = match entry.by.name.is_none() && entry.by.ip.is_none() {
-        true => format::NOTHING.to_owned(),
-        false => entry.by.to_string(),
+    let who = match (&entry.by.name, entry.by.ip) {
+        (None, None) => format::NOTHING.to_owned(),
+        (None, Some(_)) if entry.by.proof == proof::SECRET => format!("the secret at {}", entry.by),
+        _ => entry.by.to_string(),
     };
     [
         who,
@@ -234,5 +235,8 @@ mod tests {
         assert_eq!(line(&changes[0].entry), "1970-01-01T00:00:00.000Z  alice  drain agent  n2");
         assert_eq!(json_of(&changes[0])["number"], 7);
         assert_eq!(json_of(&changes[0])["on"], "1b9d-S3");
+        let ip = "10.0.0.7".parse().ok();
+        let by = Identity { proof: proof::SECRET.into(), ip, ..Identity::default() };
+        assert_eq!(words(&Entry { by, ..change("", 0).entry })[0], "the secret at 10.0.0.7");
     }
 }

@@ -67,7 +67,7 @@ pub(crate) fn run(args: Args) -> Result<ExitCode> {
         let tepui = executable().to_string_lossy().into_owned();
         vec![tepui, "example".to_owned(), name.to_owned()]
     };
-    match args.example {
+    let result = match args.example {
         Example::Balloon(mut args) => {
             args.security = security;
             args.program = program("balloon");
@@ -108,5 +108,6 @@ pub(crate) fn run(args: Args) -> Result<ExitCode> {
             args.program = program("wordcount");
             examples::wordcount::main(args)
         }
-    }
+    };
+    result.map_err(|error| args.security.without_token("tepui example", error))
 }

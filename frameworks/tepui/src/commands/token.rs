@@ -60,6 +60,11 @@ pub(super) async fn run(args: Args, client: &Client) -> Result<()> {
             output::note(&format!(
                 "tepui: {who} gets a valid token by logging in again, until you disable the account at the provider"
             ));
+        } else if !access.has_acls && !access.grants.iter().any(|grant| grant.who == who) {
+            // The masters keep no list of tokens, so grants are the only names that they know.
+            output::note(&format!(
+                "tepui: no grant names {who}: if that is unexpected, check the name with `tepui admin access list`"
+            ));
         }
         return output::line(&said);
     }

@@ -9,8 +9,8 @@ use std::path::Path;
 
 use nix::sys::signal::Signal;
 use serde_json::{Value as Json, json};
-use test_rig::assert_contains;
 use test_rig::http::{Connection, wait};
+use test_rig::{Identity, assert_contains};
 
 use crate::daemons::{master, stop};
 use crate::support::{Cluster, Done, Program, TestDir, eventually, finish, http};
@@ -59,6 +59,42 @@ fn waiting_job_is_held_while_its_grant_is_revoked() {
     assert_contains!(must("tepui jobs show 2"), "is held until its grant is restored: ann may not");
     assert_contains!(shell("tepui jobs release 2").stderr, "Restore the grant");
     must(&format!("{grant} && tepui jobs wait 2"));
+}
+
+#[test]
+fn teams_with_equal_names_are_told_apart() {
+    let cluster = Cluster::typed_by(Identity::Token, &["--agents=1"], &[]);
+    let _theirs = ["jobs", "cron"].map(|kind| {
+        let program = cluster.start_program(&[kind, "start", "--port=0", "--role=data"]);
+        program.address(kind);
+        program
+    });
+    let operator = |line: &str| cluster.run(&line.split(' ').collect::<Vec<_>>());
+    let member = |line: &str| {
+        let mut command = cluster.command(&line.split(' ').collect::<Vec<_>>());
+        command.env("TEPUI_TOKEN_FILE", cluster.team.as_ref().unwrap().token());
+        finish(command)
+    };
+    member("cron add --schedule=@yearly backup echo shop");
+    member("cron run backup");
+    eventually("both schedulers are connected", || {
+        operator("cron list --role=data").code == Some(0)
+            && operator("jobs list --role=data").code == Some(0)
+    });
+    operator("cron add --role=data --schedule=@yearly backup echo data");
+    operator("cron run --role=data backup");
+    for role in ["data", "shop"] {
+        let logs = operator(&format!("cron logs -f --role={role} backup"));
+        assert_eq!(logs.text(), format!("{role}\n"), "{}", logs.stderr);
+    }
+    assert_contains!(operator("cron logs backup").stderr, "more than one");
+
+    let check = |action: &str| operator(&format!("admin access check shop-dev {action}")).code;
+    operator("admin access grant shop-dev --role=shop --may=run --as=nobody");
+    assert_eq!(check("use_schedulers shop-services"), Some(0));
+    assert_eq!(check("use_schedulers data-services"), Some(1));
+    assert_contains!(member("changes").text(), "agent joined");
+    assert_contains!(operator("admin token shop-deb --revoke").stderr, "no grant names shop-deb");
 }
 
 #[test]

@@ -447,6 +447,7 @@ fn refusal(
         }
         Some((Lack::Level, grant)) => {
             let maker = object.principal.filter(|_| permission.is_for_owners());
+            let maker = maker.map(|it| if it == "secret" { "an operator" } else { it });
             let maker = maker.map(|it| format!("{it} created this {}, and ", permission.thing()));
             let place = match scope {
                 Some(role) if grant.role.is_any() => format!(" in {role}"),

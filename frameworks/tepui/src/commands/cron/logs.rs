@@ -1,21 +1,23 @@
 //! `tepui cron logs`: prints the output of jobs.
 
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use ::client::Follower;
 use anyhow::{Result, anyhow, bail};
-use api::master::TaskSummary;
+use api::master::{FrameworkState, TaskSummary};
 use cron::protocol::{Outputs, Show};
 use cron::view::{Output, RunView};
 use libproc::env::Instant;
-use types::TaskId;
+use types::{FrameworkId, TaskId};
 
 use super::client::{self, CronFlag};
-use crate::client::{Client, MASTER_LOST, MasterFlag};
+use crate::client::{Client, MASTER_LOST};
 use crate::commands::kill::find_all;
 use crate::commands::logs::{LOOK, Reading, of_all, print};
 use crate::run::printer::emit;
+use crate::schedulers::SchedulerFlag as _;
 use crate::{commands, output};
 
 /// An attempt at a run, and its output.
@@ -35,16 +37,33 @@ pub(super) struct Args {
     #[command(flatten)]
     reading: Reading,
     #[command(flatten)]
-    master: MasterFlag,
+    cron: CronFlag,
+}
+
+impl Args {
+    /// Returns whether a task is a run of the job. `foreign`: see [`foreign_frameworks`].
+    fn is_run(
+        &self,
+        TaskSummary { task, .. }: &TaskSummary,
+        foreign: &BTreeSet<FrameworkId>,
+    ) -> bool {
+        cron::ids::job_of(&task.task_id) == Some(&self.job)
+            && self.cron.role().is_none_or(|role| *role == task.role)
+            && !foreign.contains(&task.framework_id)
+    }
 }
 
 pub(super) fn run(args: &Args) -> Result<ExitCode> {
-    let is_run = |one: &TaskSummary| cron::ids::job_of(&one.task.task_id) == Some(&args.job);
     let called = format!("the job {}", args.job);
     commands::alone(async {
-        let client = Client::new(&args.master).await?;
+        let client = Client::new(args.cron.master()).await?;
         match (args.reading.follows(), args.all) {
-            (true, true) => return of_all(&client, None, &called, is_run, &args.reading).await,
+            (true, true) => {
+                let cron = client::Client::new(&args.cron).await.ok();
+                let foreign = foreign_frameworks(&client, cron.as_ref()).await?;
+                let is_run = |one: &TaskSummary| args.is_run(one, &foreign);
+                return of_all(&client, None, &called, is_run, &args.reading).await;
+            }
             (true, false) => return follow(&client, args).await,
             (false, _) => {}
         }
@@ -78,8 +97,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
 /// Follows the output of the current run. Without one, prints the output of the last run. Waits for a
 /// run that is due, and for the first run of the job.
 async fn follow(client: &Client, args: &Args) -> Result<ExitCode> {
-    let flag = CronFlag::of(&args.master);
-    let cron = client::Client::new(&flag).await.ok();
+    let cron = client::Client::new(&args.cron).await.ok();
     let (mut said, mut missing_since) = (None, None);
     let mut search = Search::default();
     loop {
@@ -151,30 +169,44 @@ async fn due(cron: Option<&client::Client>, job: &str) -> Option<RunView> {
 /// restarts, so those that the scheduler remembers are added.
 async fn runs(client: &Client, args: &Args) -> Result<Vec<Run>> {
     let mut tasks = find_all(client, None, true).await?;
-    tasks.retain(|one| cron::ids::job_of(&one.task.task_id) == Some(&args.job));
+    let cron = client::Client::new(&args.cron).await;
+    let foreign = foreign_frameworks(client, cron.as_ref().ok()).await?;
+    tasks.retain(|one| args.is_run(one, &foreign));
+    let is_ambiguous = tasks.iter().any(|one| one.task.role != tasks[0].task.role);
+    let remembered = async { cron?.ask(Outputs { name: args.job.clone() }).await };
     let known = tasks.iter();
     let mut runs: Vec<_> =
         known.map(|one| (one.task.task_id.clone(), Ok(Follower::new(client, one)))).collect();
-    match remembered(args).await {
+    match remembered.await {
         Ok(outputs) => {
             let is_new =
                 |output: &Output| tasks.iter().all(|one| one.task.task_id != output.task_id);
             let others = outputs.into_iter().filter(is_new);
             runs.extend(others.map(|output| (output.task_id.clone(), place(client, output))));
         }
+        Err(error) if runs.is_empty() || is_ambiguous => return Err(error.into()),
         // What the master knows is enough.
-        Err(error) if runs.is_empty() => return Err(error),
         Err(_) => {}
     }
     runs.sort_by_key(|(task_id, _)| cron::ids::order_of(task_id));
     Ok(runs)
 }
 
-async fn remembered(args: &Args) -> Result<Vec<Output>> {
-    let flag = CronFlag::of(&args.master);
-    let cron = client::Client::new(&flag).await?;
-    let name = args.job.clone();
-    Ok(cron.ask(Outputs { name }).await?)
+/// Returns the frameworks whose jobs only share their names with those of a scheduler: all others, except for ended ones of its
+/// role, which may be its predecessors. Empty if the scheduler is unknown.
+async fn foreign_frameworks(
+    client: &Client,
+    cron: Option<&client::Client>,
+) -> Result<BTreeSet<FrameworkId>> {
+    let Some(cron) = cron else { return Ok(BTreeSet::new()) };
+    let (id, all) = (cron.framework().await, client.frameworks().await?);
+    let Some(own) = all.iter().find(|one| one.info.id == id) else { return Ok(BTreeSet::new()) };
+    let foreign = all.iter().filter(|one| {
+        let is_predecessor =
+            one.state == FrameworkState::Completed && one.info.roles == own.info.roles;
+        one.info.id != id && !is_predecessor
+    });
+    Ok(foreign.filter_map(|one| one.info.id.clone()).collect())
 }
 
 fn place(client: &Client, output: Output) -> Result<Follower> {

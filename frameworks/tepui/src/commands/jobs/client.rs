@@ -2,6 +2,7 @@
 
 use client::{SchedulerClient, SchedulerOptions};
 use jobs::queue::Queue;
+use types::Role;
 
 use crate::client::MasterFlag;
 use crate::schedulers::{self, SchedulerFlag};
@@ -21,6 +22,13 @@ impl JobsFlag {
     /// Returns the scheduler that the environment names, or the one that belongs to the master.
     pub(super) fn of(master: &MasterFlag) -> JobsFlag {
         JobsFlag { jobs: std::env::var("TEPUI_JOBS").ok(), master: master.clone() }
+    }
+
+    /// Returns the options for the client. Among several queues, it chooses the one that serves `role`.
+    pub(super) fn serving(&self, role: Option<&Role>) -> SchedulerOptions {
+        let mut options = SchedulerOptions::from(self);
+        options.cluster.role = role.map(Role::to_string).or(options.cluster.role.take());
+        options
     }
 }
 

@@ -45,7 +45,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
     };
     let single = spec.array.is_none();
     commands::alone(async {
-        let client = Client::new(&args.jobs).await?;
+        let client = Client::new(args.jobs.serving(spec.role.as_ref())).await?;
         let ids = submit(&client, vec![spec], upload).await?;
         let Some(job) = ids.first().copied() else {
             bail!("the queue did not accept the job");

@@ -90,7 +90,7 @@ pub(super) struct WaitArgs {
 
 pub(super) fn list(args: &ListArgs) -> Result<ExitCode> {
     commands::alone(async {
-        let client = Client::new(&args.jobs).await?;
+        let client = Client::new(args.jobs.serving(args.role.as_ref())).await?;
         if args.role.is_some() {
             // An earlier queue would ignore the filter.
             client.ask(GetTerms { role: None }).await.context("could not use --role")?;

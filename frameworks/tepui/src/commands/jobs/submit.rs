@@ -159,7 +159,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
         }
     }
     commands::alone(async {
-        let client = Client::new(&args.jobs).await?;
+        let client = Client::new(args.jobs.serving(args.job.role.as_ref())).await?;
         let ids = submit(&client, specs, upload).await?;
         match args.json {
             true => output::json(&ids)?,

@@ -68,6 +68,9 @@ impl Client {
                     let node = node.clone();
                     return Ok(Client { node, log, status, address });
                 }
+                Err(error @ LogError::Ask(AskError::Denied(_))) => {
+                    errors.push(flag.security.without_token("tepui log", explain(name, error)));
+                }
                 Err(error) => errors.push(explain(name, error)),
             }
         }
