@@ -45,7 +45,7 @@ export function actors([where = '', id = ''], redraw) {
   }, () => (last = []));
   const name = where === 'agent' ? machineName(id) : where === 'scheduler' ? frameworks.get(id)?.name ?? id : facts?.master.address;
   const [now, before] = [last.at(-1), last.length > 1 ? last[0] : undefined];
-  const head = [h('p.path', {}, where === 'agent' ? h('a', { href: path('machine', id) }, name) : where ? h('a', { href: path('framework', id) }, name) : h('a', { href: path('masters') }, 'Masters'), ' /'),
+  const head = [h('p.path', {}, where === 'agent' ? h('a', { href: path('machine', id) }, name) : where ? h('a', { href: path('framework', id) }, name) : h('a', { href: path('masters') }, 'Cluster'), ' /'),
     heading(['Actors of ', name]), problem ? h('p.problem', {}, problem) : null];
   if (!now) return [head, problem ? null : h('p.quiet', {}, 'Asking the node…')];
   const seconds = before ? (now.at - before.at) / 1000 : 0;

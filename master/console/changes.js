@@ -29,7 +29,7 @@ export function changes(_, redraw, query) {
   const text = query.get('text') ?? '';
   const since = Date.parse(query.get('since') ?? '') || 0;
   const sought = text.toLowerCase();
-  const all = allChanges(redraw).filter(({ entry }) => entry.at_ms >= since && (!sought || `${objectOf(entry)} ${entry.on} ${authorOf(entry)}`.toLowerCase().includes(sought))).toReversed();
+  const all = allChanges(redraw).filter(({ entry }) => entry.at_ms >= since && (!sought || `${objectOf(entry)} ${entry.on} ${authorOf(entry)} ${entry.role ?? ''}`.toLowerCase().includes(sought))).toReversed();
   const shown = all.slice(0, LISTED);
   const fresh = shown.filter(({ entry }) => entry.at_ms > before).length;
   // The line is between new and known changes.
@@ -40,7 +40,7 @@ export function changes(_, redraw, query) {
   };
   return [
     heading('Changes'),
-    h('div.tools', {}, h('input', { type: 'search', placeholder: 'Filter by name or user', 'aria-label': 'Filter by name or user', value: text, oninput: (/** @type {any} */ event) => set({ text: event.target.value }) }),
+    h('div.tools', {}, h('input', { type: 'search', placeholder: 'Filter by name, user or role', 'aria-label': 'Filter by name, user or role', value: text, oninput: (/** @type {any} */ event) => set({ text: event.target.value }) }),
       since ? h('button', { onclick: () => set({ since: '' }) }, `Since ${dayOf(since)} ✕`) : null),
     [...groupBy(shown, ({ entry }) => dayOf(entry.at_ms))].map(([day, some]) => h('section', { 'data-key': day }, h('h2', {}, day),
       h('ul.changes', {}, some.map((change) => [change.number === seen ? h('li.seen', { 'data-key': 'seen' }, 'Since your last visit ↑') : null, changeLine(change)])))),

@@ -51,7 +51,8 @@ export const link = { up: false, since: Date.now(), why: '', known: false };
 
 /**
  * @typedef {{total: Amounts, used: Amounts, byAgent: Map<string, {used: Amounts, tasks: Task[]}>,
- *   byFramework: Map<string, {used: Amounts, tasks: Task[]}>, byRole: Map<string, Amounts>, hosts: Map<string, number>}} Tally
+ *   byFramework: Map<string, {used: Amounts, tasks: Task[]}>, byRole: Map<string, Amounts>, hosts: Map<string, number>, roles: Set<string>}} Tally
+ *   `roles`: those of all frameworks that the user sees.
  */
 
 /** State that only this module uses. */
@@ -123,6 +124,12 @@ const readStatus = (status) => ({
 /** @param {string} framework @param {string} id */
 const keyOf = (framework, id) => `${framework}/${id}`;
 
+/** Returns the name of a task. Instances have that of their service: `shop/db` for the id `shop_db.3`. @param {ApiTask} raw */
+function taskName({ name, task_id: { value: id }, framework_id }) {
+  const app = frameworks.get(framework_id.value)?.apiId === 'services' && /^(.*)\.\d+$/.exec(id)?.[1];
+  return app ? app.replaceAll('_', '/') : name || id;
+}
+
 /** @param {ApiTask} raw @returns {Task} */
 function readTask(raw) {
   const statuses = (raw.statuses ?? []).map(readStatus);
@@ -130,11 +137,11 @@ function readTask(raw) {
   const id = raw.task_id.value;
   const role = raw.resources?.find((one) => one.allocation_info)?.allocation_info?.role;
   return {
-    id, key: keyOf(framework, id), name: raw.name || id, framework, agent: raw.agent_id.value,
+    id, key: keyOf(framework, id), name: taskName(raw), framework, agent: raw.agent_id.value,
     executor: raw.executor_id?.value || id, role: role ?? '*', state: raw.state, statuses,
     resources: sum(raw.resources), ports: ports(raw.resources), healthy: statuses.at(-1)?.healthy,
     since: sinceOf(raw.state, statuses), user: raw.user ?? '',
-    labels: (raw.labels?.labels ?? []).map((one) => `${one.key}=${one.value ?? ''}`).join(', '),
+    labels: (raw.labels?.labels ?? []).filter(({ key }) => !key.startsWith('tepui.')).map((one) => `${one.key}=${one.value ?? ''}`).join(', '),
   };
 }
 
@@ -248,13 +255,13 @@ const isOutdated = ({ key, statuses }) => (tasks.get(key)?.statuses.at(-1)?.at ?
 /** Adds the state of the cluster, or the known part of it. @param {Overview} overview @param {(task: Task) => boolean} [isIgnored] */
 function learn({ get_state: { get_tasks, get_frameworks, get_agents }, totals: sums = undefined }, isIgnored = () => false) {
   totals = sums ?? null;
-  // Ended tasks first, so that they never replace running ones.
-  for (const list of [get_tasks.completed_tasks, get_tasks.unreachable_tasks, get_tasks.tasks]) {
-    for (const task of (list ?? []).map(readTask)) if (!isIgnored(task)) remember(task);
-  }
   for (const raw of [...(get_frameworks.completed_frameworks ?? []), ...(get_frameworks.frameworks ?? [])]) {
     const framework = readFramework(raw);
     frameworks.set(framework.id, framework);
+  }
+  // Ended tasks first, so that they never replace running ones.
+  for (const list of [get_tasks.completed_tasks, get_tasks.unreachable_tasks, get_tasks.tasks]) {
+    for (const task of (list ?? []).map(readTask)) if (!isIgnored(task)) remember(task);
   }
   for (const raw of get_agents.agents ?? []) agents.set(raw.agent_info.id.value, readAgent(raw));
 }
@@ -353,13 +360,16 @@ function remember(task) {
 export function tally() {
   if (internal.tally) return internal.tally;
   /** @type {Tally} */
-  const all = { total: {}, used: {}, byAgent: new Map(), byFramework: new Map(), byRole: new Map(), hosts: new Map() };
+  const all = { total: {}, used: {}, byAgent: new Map(), byFramework: new Map(), byRole: new Map(), hosts: new Map(), roles: new Set() };
   for (const agent of agents.values()) {
     if (!totals) add(all.total, agent.total);
     all.byAgent.set(agent.id, { used: totals ? agent.used : {}, tasks: [] });
     all.hosts.set(agent.hostname, (all.hosts.get(agent.hostname) ?? 0) + 1);
   }
-  for (const id of frameworks.keys()) all.byFramework.set(id, { used: totals?.frameworks[id]?.used ?? {}, tasks: [] });
+  for (const { id, roles } of frameworks.values()) {
+    all.byFramework.set(id, { used: totals?.frameworks[id]?.used ?? {}, tasks: [] });
+    for (const role of roles) all.roles.add(role);
+  }
   if (totals) {
     all.total = totals.resources;
     all.byRole = new Map(Object.entries(totals.roles));
@@ -386,6 +396,9 @@ export function tally() {
   internal.tally = all;
   return all;
 }
+
+/** Returns a role if it tells things apart, because the user sees several. Otherwise empty. @param {string | null | undefined} role */
+export const shownRole = (role) => (role && role !== '*' && tally().roles.size > 1 ? role : '');
 
 /** @param {string} id */
 export const agentName = (id) => agents.get(id)?.hostname ?? facts?.missing_agents.find((agent) => agent.id === id)?.hostname ?? id;

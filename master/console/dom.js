@@ -1,7 +1,7 @@
 // @ts-check
 /**
  * @file Creates and updates elements. A view is created anew for each change and compared with the page, and only differences are
- * applied. Data becomes text nodes and attributes, never HTML.
+ * applied. Data becomes text nodes and attributes, never HTML, and control characters in text are escaped.
  */
 import { ago, exact, lasting, visible } from './words.js';
 
@@ -35,7 +35,7 @@ export function h(name, attributes = {}, ...children) {
     } else if (key === 'class') element.classList.add(...String(value).split(' ').filter(Boolean));
     else element.setAttribute(key, value === true ? '' : String(value));
   }
-  element.append(...nodes(children));
+  element.append(...(tag === 'textarea' ? children.map(String) : nodes(children))); // its text is edited or copied, so it is not escaped
   return element;
 }
 
@@ -44,7 +44,7 @@ function nodes(children) {
   const some = /** @type {Child[]} */ (children.flat(Infinity));
   return some
     .filter((child) => child !== null && child !== undefined && child !== false && child !== '')
-    .map((child) => (child instanceof Node ? child : document.createTextNode(String(child))));
+    .map((child) => (child instanceof Node ? child : document.createTextNode(visible(String(child)))));
 }
 
 /** Marks an element that updates its own content. It must be a direct child of the view: when it is moved, it loses its scroll position and selection. @template {Element} E @param {E} element */
@@ -210,7 +210,7 @@ export function save(blob, name) {
 }
 
 /** Shows a name. Characters that change the direction of text have no effect outside of it. @param {string} text */
-export const bdi = (text) => h('bdi', {}, visible(text));
+export const bdi = (text) => h('bdi', {}, text);
 
 /**
  * Asks before something is done, and shows why it was refused.

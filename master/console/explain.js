@@ -3,6 +3,7 @@
 import { json } from './api.js';
 import { facts } from './cluster.js';
 import { bdi, h } from './dom.js';
+import { inOwnTerms } from './words.js';
 
 /**
  * @typedef {{framework_id: string, name: string, state: string, summary: string, introduction: string, agents_with_room: number,
@@ -34,7 +35,7 @@ export function requestsOf(framework) {
   const requests = facts?.waiting.find(({ framework_id }) => framework_id === framework)?.requests ?? [];
   return requests.map(({ name, waits_for }) => {
     const known = explained.all.get(`${framework} ${name}`);
-    const why = waits_for ? `waits for ${waits_for}` : known?.summary || 'waits for offers';
+    const why = waits_for ? `waits for ${waits_for}` : inOwnTerms(known?.summary ?? '') || 'waits for offers';
     return { id: name.slice(name.indexOf(' ') + 1), name, why };
   });
 }
@@ -45,7 +46,7 @@ export function reasonsOf(framework, name) {
   if (!known || !facts?.waiting.some(({ framework_id, requests = [] }) => framework_id === framework && requests.some((one) => one.name === name))) return null;
   const { state, introduction, reasons, remedies } = known;
   return h('section.reasons', { 'data-key': `reasons/${name}` },
-    h('h2', {}, 'Why it waits'), h('p', {}, bdi(state), ' ', bdi(introduction)),
-    h('table', {}, h('tbody', {}, reasons.map(({ agents, text }) => h('tr', { 'data-key': text }, h('td.number', {}, agents || ''), h('td', {}, bdi(text)))))),
-    remedies.length ? [h('h3', {}, 'What would help'), h('ul', {}, remedies.map(({ text }) => h('li', { 'data-key': text }, bdi(text))))] : null);
+    h('h2', {}, 'Why it waits'), h('p', {}, bdi(inOwnTerms(`${state} ${introduction}`))),
+    h('table', {}, h('tbody', {}, reasons.map(({ agents, text }) => h('tr', { 'data-key': text }, h('td.number', {}, agents || ''), h('td', {}, bdi(inOwnTerms(text))))))),
+    remedies.length ? [h('h3', {}, 'What would help'), h('ul', {}, remedies.map(({ text }) => h('li', { 'data-key': text }, bdi(inOwnTerms(text)))))] : null);
 }

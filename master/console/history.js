@@ -1,12 +1,13 @@
 // @ts-check
 /** @file The history of the cluster: who has changed what. */
 import { json } from './api.js';
-import { facts } from './cluster.js';
+import { facts, shownRole } from './cluster.js';
 import { bdi, h } from './dom.js';
+import { roleTag } from './links.js';
 import { brief, exact, path } from './words.js';
 
 /**
- * @typedef {{at_ms: number, by: {name: string | null, ip: string | null}, program: string, action: string, on: string, label: string | null, detail: string | null}} Entry
+ * @typedef {{at_ms: number, by: {name: string | null, ip: string | null, proof?: string}, role?: string | null, program: string, action: string, on: string, label: string | null, detail: string | null}} Entry
  * @typedef {{number: number, entry: Entry}} Change
  */
 
@@ -45,8 +46,8 @@ export function mutedAlerts(redraw) {
   return muted;
 }
 
-/** Returns the last change of an object with one of these actions. @param {string} on @param {string[]} actions @param {() => void} redraw */
-export const lastOf = (on, actions, redraw) => allChanges(redraw).findLast(({ entry }) => entry.on === on && actions.includes(entry.action))?.entry;
+/** Returns the changes of a service or a scheduled job, oldest first. Other roles can have the same name. @param {import('./items.js').Item} item @param {() => void} redraw */
+export const changesOf = ({ id, role }, redraw) => allChanges(redraw).filter(({ entry }) => entry.on === id && (entry.role ?? role) === role);
 
 /** Actions in words. Others are written as the master names them. @type {Record<string, string>} */
 const VERBS = {
@@ -62,12 +63,13 @@ const VERBS = {
 const EVENTS = { agent_joined: 'joined', agent_returned: 'returned', agent_lost: 'stopped answering', agent_left: 'left', master_elected: 'became the leader' };
 
 /** Returns the page of the object of a change. `null`: it has none. @param {Entry} entry */
-function pageOf({ action, on, label }) {
+function pageOf({ action, on, label, role }) {
+  const scope = shownRole(role) && `?${new URLSearchParams({ role: role ?? '' })}`;
   if (EVENTS[action]) return !label ? null : action === 'master_elected' ? path('masters') : path('machine', on);
-  if (/_app$|_instance$/.test(action)) return path('service', ...on.split('/').filter(Boolean));
+  if (/_app$|_instance$/.test(action)) return path('service', ...on.split('/').filter(Boolean)) + scope;
   if (/_agent$|_agent_gone$/.test(action)) return path('machine', on);
-  if (/_schedule$/.test(action)) return path('cron', on);
-  if (/_job$/.test(action)) return path('job', on);
+  if (/_schedule$/.test(action)) return path('cron', on) + scope;
+  if (/_job$/.test(action)) return path('job', on) + scope;
   if (action === 'end_framework') return path('framework', on);
   return /quota$|weights$/.test(action) ? path('shares') : null;
 }
@@ -76,7 +78,7 @@ function pageOf({ action, on, label }) {
 export const objectOf = ({ on, label }) => label ?? on.replace(/^\/(?=.)/, '');
 
 /** Returns who has made a change. @param {Entry} entry */
-export const authorOf = ({ by, program }) => by.name ?? by.ip ?? program;
+export const authorOf = ({ by, program }) => by.name ?? (by.ip && by.proof === 'secret' ? `the secret at ${by.ip}` : by.ip) ?? program;
 
 /** Shows a change in one line. @param {Change} change */
 export function changeLine({ number, entry }) {
@@ -86,5 +88,5 @@ export function changeLine({ number, entry }) {
   if (EVENTS[action]) return h('li', { 'data-key': number }, time, h('span', {}, page ? h('a', { href: page }, name) : name, ` ${EVENTS[action]}`, detail ? h('span.quiet', {}, ': ', detail) : null));
   return h('li', { 'data-key': number }, time,
     h('span', {}, h('b', { title: `${by.ip ? `from ${by.ip}, ` : ''}through ${program}` }, bdi(authorOf(entry))), ` ${VERBS[action] ?? action.replaceAll('_', ' ')} `,
-      page ? h('a', { href: page }, name) : name, detail && !/^version /.test(detail) ? h('span.quiet', {}, ' ', bdi(detail)) : null));
+      page ? h('a', { href: page }, name) : name, entry.role === entry.on ? null : roleTag(entry.role), detail && !/^version /.test(detail) ? h('span.quiet', {}, ' ', bdi(detail)) : null));
 }

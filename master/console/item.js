@@ -5,9 +5,10 @@ import { add, agents, machineName, requestTasks } from './cluster.js';
 import { Looks, bdi, confirm, h, heading, since, when } from './dom.js';
 import { age, changedFields, frameworkLink, machineLink, pill, publishedLinks, results, say, taskPath } from './links.js';
 import { reasonsOf } from './explain.js';
-import { allChanges, authorOf, lastOf } from './history.js';
+import { authorOf, changesOf } from './history.js';
 import { beganWith, itemKey, pillLook, runsOf } from './items.js';
 import { Log, outputOf } from './logs.js';
+import { requestName } from './problems.js';
 import { nameOf, projectOf, volumesOf } from './reach.js';
 import { VERSIONS, actionsOf, allItems, appPage, mayChangeItem, outdate, restore, schedule, versionsOf } from './schedulers.js';
 import { hasExited, hasFailed, isLive, isThere, isUnhealthy, why } from './states.js';
@@ -95,9 +96,6 @@ function lastRuns({ tasks }) {
   return ended.length > 1 ? h('p', {}, results(ended.map((task) => ({ bad: hasFailed(task), href: taskPath(task), title: `${runName(task.id)}: ${hasFailed(task) ? why(task) || 'failed' : 'ended'}, ran for ${ranFor(task)}` })))) : null;
 }
 
-/** Returns the name under which a scheduler requests resources for an item. @param {Item} item */
-const requestName = ({ kind, id }) => `${kind === 'service' ? 'app' : kind} ${id}`;
-
 /** @param {Item} item @param {() => void} redraw */
 function instances(item, redraw) {
   const { tasks, kind, standing } = item;
@@ -154,7 +152,7 @@ function logs({ id, tasks, standing }, redraw, query) {
 
 /** Describes a health check of Marathon. @param {any} check */
 function checkWords(check) {
-  const what = check.command?.value ?? `${check.protocol.replace('MESOS_', '')} ${check.path ?? ''} ${check.port ? `on port ${check.port}` : `on port ${check.portIndex ?? 0} of the instance`}`;
+  const what = check.command?.value ?? `${check.protocol.replace('MESOS_', '')} ${check.path ?? ''} ${check.port ? `on port ${check.port}` : check.portIndex ? `on the port with the index ${check.portIndex}` : 'on the first port'}`;
   return [h('code', {}, what), `, every ${check.intervalSeconds} s, unhealthy after ${count(check.maxConsecutiveFailures || 1, 'failure')}`];
 }
 
@@ -180,7 +178,7 @@ function definitionRows({ kind, told }) {
     ['Ports', told.portDefinitions?.length ? told.portDefinitions.map((/** @type {any} */ port) => h('div', {}, `${port.name ?? 'port'}: ${port.port} for load balancers, ${port.protocol}`)) : null],
     ['Constraints', constraints.length ? constraints : null], ['Starts after', told.dependencies?.length ? told.dependencies.join(', ') : null],
     ['Upgrades', strategy ? `at least ${Math.round(100 * strategy.minimumHealthCapacity)} % of the instances stay up, at most ${Math.round(100 * strategy.maximumOverCapacity)} % are added` : null],
-    ['User', told.user], ['Environment', env(told.env)], ['Labels', env(told.labels)],
+    ['User', told.user], ['Environment', env(told.env)], ['Labels', env(Object.fromEntries(Object.entries(told.labels ?? {}).filter(([key]) => !/^(tepui|com\.docker\.compose)\./.test(key))))],
   ];
 }
 
@@ -215,7 +213,7 @@ function causes(item, began, redraw) {
   const [last, previous] = versions ?? [];
   const at = Date.parse(item.told.version);
   // The scheduler gives the version the time of the change.
-  const change = allChanges(redraw).findLast(({ entry }) => entry.on === item.id && entry.program === 'services' && Math.abs(entry.at_ms - at) < 5000);
+  const change = changesOf(item, redraw).findLast(({ entry }) => Math.abs(entry.at_ms - at) < 5000);
   return h('div.two.causes', { 'data-key': 'causes' },
     h('section', {}, h('h2', {}, 'Last output'), lines === '' ? h('p.quiet', {}, 'It has written nothing.') : h('pre.lines', {}, lines ?? 'Reading the last output…')),
     h('section', {}, h('h2', {}, 'What changed before'), began ? h('p', {}, h('b', {}, 'It began with this version.')) : null,
@@ -237,8 +235,8 @@ function history(item, redraw) {
 }
 
 /** Says who has paused a schedule. @param {Item} item @param {() => void} redraw */
-function pausedBy({ id }, redraw) {
-  const entry = lastOf(id, ['disable_schedule', 'enable_schedule', 'set_schedule'], redraw);
+function pausedBy(item, redraw) {
+  const entry = changesOf(item, redraw).findLast(({ entry }) => ['disable_schedule', 'enable_schedule', 'set_schedule'].includes(entry.action))?.entry;
   return h('p.reason', {}, 'No run starts by itself until the schedule is resumed.', entry?.action === 'disable_schedule' ? [' Paused by ', h('b', {}, bdi(authorOf(entry))), ' ', when(entry.at_ms), '.'] : null);
 }
 
@@ -246,7 +244,7 @@ function pausedBy({ id }, redraw) {
 const TABS = { '': ['Instances', instances], logs: ['Logs', logs], definition: ['Definition', definition], versions: ['Versions', history] };
 
 /** Shows how a service is reached, and where its data is. @param {Item} item */
-function reach({ id, told, tasks }) {
+function reach({ id, role, told, tasks }) {
   const volumes = volumesOf(told);
   const [latest] = urgent(tasks);
   const machines = [...new Set((tasks.some(isLive) ? tasks.filter(isLive) : latest ? [latest] : []).map((task) => task.agent))];
@@ -256,13 +254,13 @@ function reach({ id, told, tasks }) {
   const all = [
     ['Address', told.published?.length && publishedLinks(told)],
     ['Name in the cluster', hasName && h('code', {}, nameOf(id))],
-    ['Project', projectOf(told) && h('a', { href: `${path('work')}?${new URLSearchParams({ text: `${id.split('/')[1]}/` })}` }, bdi(projectOf(told)))],
+    ['Project', projectOf(told) && h('a', { href: `${path('work')}?${new URLSearchParams({ text: `${id.split('/')[1]}/`, ...(role !== '*' && { role }) })}` }, bdi(projectOf(told)))],
     ['Volumes', volumes.length && volumes.map(({ name, path }) => h('div', {}, name ? [bdi(name), ' at '] : '', h('code', {}, path)))],
     ['Data on', volumes.length && machines.length && machines.map((agent, i) => [i ? ', ' : '', machineLink(agent)])],
   ];
   return [
     h('dl.facts', { 'data-key': 'reach' }, all.filter(([, value]) => value).map(([name, value]) => h('div', { 'data-key': name }, h('dt', {}, name), h('dd', {}, value)))),
-    isAway ? h('p.quiet', { 'data-key': 'away' }, 'Its data is on a machine that does not answer, so it waits. If that machine is lost for good, ', h('code', {}, 'tepui services abandon'), ' starts it elsewhere with empty volumes.') : null,
+    isAway ? h('p.quiet', { 'data-key': 'away' }, 'If the machine with its data is lost for good, ', h('code', {}, 'tepui services abandon'), ' starts it elsewhere with empty volumes.') : null,
   ];
 }
 
@@ -273,7 +271,7 @@ const NOUNS = { service: 'service', job: 'job', cron: 'scheduled job' };
 function view(kind, ids, redraw, query) {
   const id = kind === 'service' ? `/${ids.join('/')}` : ids.join('/');
   const { items, complete, silent } = allItems(redraw);
-  const item = items.find((one) => one.kind === kind && one.id === id && (query.get('in') ?? one.framework) === one.framework);
+  const item = items.find((one) => one.kind === kind && one.id === id && (query.get('in') ?? one.framework) === one.framework && (query.get('role') ?? one.role) === one.role);
   const back = h('p.path', {}, h('a', { href: path('work') }, 'Work'), ' /');
   if (!item) {
     return [back, heading(bdi(id.replace(/^\//, ''))), h('p', {}, !complete ? 'Asking the scheduler…' : silent.size ? [...silent.values()].join(' ') : `There is no ${NOUNS[kind]} of this name. It may have been removed. `, complete ? h('a', { href: path('work') }, 'View all work') : null)];
@@ -287,23 +285,24 @@ function view(kind, ids, redraw, query) {
   }, leave);
   document.title = `${isolated(name)} ${standing.word}`;
   requestTasks('framework', item.framework, kind === 'job' ? `job-${id}-` : itemKey(id));
-  const began = kind === 'service' && Boolean(standing.group) && beganWith(tasks.filter(hasFailed).map((task) => task.since), Date.parse(told.version));
+  const began = kind === 'service' && Boolean(standing.group) && beganWith(tasks.filter(hasFailed).map((task) => task.since), Date.parse(told.version)) && Boolean(versionsOf(item, redraw)?.[1]);
   const live = tasks.filter(isThere);
   const wanted = live.reduce((sum, task) => add(sum, task.resources), /** @type {Record<string, number>} */ ({}));
   const now = usage.sum(live);
   const changed = kind === 'service' ? Date.parse(told.version) : kind === 'job' ? Date.parse(told.scheduled) : 0;
   /** @type {[string, any][]} */
   const known = [
-    kind === 'service' ? ['Ready', `${standing.ready} of ${standing.wanted}`] : told.array ? ['Runs ended', `${runsOf(told.array) - told.open} of ${runsOf(told.array)}`] : ['Running', count(live.length, 'run')],
-    ...(live.length || kind === 'service' ? /** @type {[string, any][]} */ ([['CPU', used('cpus', now?.cpus, wanted.cpus ?? 0)], ['Memory', used('mem', now?.mem, wanted.mem ?? 0)]]) : []),
+    kind === 'service' ? ['Ready', `${standing.ready} of ${standing.wanted}`] : told.array ? ['Runs ended', `${runsOf(told.array) - told.open} of ${runsOf(told.array)}`] : ['Running', live.length && count(live.length, 'run')],
+    ...(live.length ? /** @type {[string, any][]} */ ([['CPU', used('cpus', now?.cpus, wanted.cpus ?? 0)], ['Memory', used('mem', now?.mem, wanted.mem ?? 0)]]) : []),
     kind === 'cron' ? ['Schedule', schedule(told)] : [kind === 'service' ? 'Changed' : 'Submitted', when(changed)],
-    kind === 'cron' ? ['Runs', `${told.successCount} succeeded, ${told.errorCount} failed`] : [standing.word.charAt(0).toUpperCase() + standing.word.slice(1), !standing.at ? '–' : standing.look === 'done' || kind === 'job' && !told.open ? when(standing.at) : ['for ', since(standing.at)]],
+    kind === 'cron' ? ['Runs', `${told.successCount} succeeded, ${told.errorCount} failed`] : [standing.word.charAt(0).toUpperCase() + standing.word.slice(1), !standing.at ? null : standing.look === 'done' || kind === 'job' && !told.open ? when(standing.at) : ['for ', since(standing.at)]],
     ['Role', item.role],
+    ['User', kind === 'job' && told.user],
     ['Scheduler', frameworkLink(item.framework)],
   ];
   const tab = TABS[query.get('tab') ?? ''] ? query.get('tab') ?? '' : '';
   const here = path(kind, ...ids);
-  const scope = query.get('in') ? `in=${encodeURIComponent(query.get('in') ?? '')}` : '';
+  const scope = item.alone ? '' : `in=${encodeURIComponent(item.framework)}`;
   return [
     back,
     heading(bdi(name), h('span.pill', { class: pillLook(standing) }, standing.word, standing.wanted === undefined ? '' : `, ${standing.ready} of ${standing.wanted}`), h('span.push'),
@@ -311,7 +310,7 @@ function view(kind, ids, redraw, query) {
     standing.word === 'paused' ? pausedBy(item, redraw) : null,
     standing.why ? h('p.reason', { class: standing.look === 'bad' ? 'bad' : '' }, bdi(standing.why)) : null,
     kind === 'service' ? causes(item, began, redraw) : kind === 'cron' ? lastRuns(item) : null,
-    h('dl.facts', {}, known.map(([name, value]) => h('div', { 'data-key': name }, h('dt', {}, name), h('dd', {}, value)))),
+    h('dl.facts', {}, known.filter(([, value]) => value).map(([name, value]) => h('div', { 'data-key': name }, h('dt', {}, name), h('dd', {}, value)))),
     kind === 'service' ? reach(item) : null,
     h('nav.tabs', { 'aria-label': 'Parts of this page' }, Object.entries(TABS).filter(([one]) => one !== 'versions' || kind === 'service').map(([one, [word]]) => h('a', {
       'data-key': one, 'aria-current': one === tab ? 'page' : null, 'data-shortcut': one === 'logs' ? 'l' : null, href: `${here}${one || scope ? '?' : ''}${[one && `tab=${one}`, scope].filter(Boolean).join('&')}`,

@@ -1,7 +1,7 @@
 // @ts-check
 /** @file Services, jobs and scheduled jobs: the words and colors for what their schedulers report. Pure. */
 import { hasExited, hasFailed, isLive, isThere, isUnhealthy, why } from './states.js';
-import { capital, lasting } from './words.js';
+import { capital, lasting, withoutCommand } from './words.js';
 
 /** @typedef {import('./cluster.js').Task} Task */
 /** @typedef {'service' | 'job' | 'cron'} Kind */
@@ -111,7 +111,7 @@ export function describeCron(job, tasks, { now, wait, problem }) {
   const running = tasks.filter(isThere);
   const [failed] = tasks.filter(hasFailed).sort((a, b) => b.since - a.since);
   const [error, success] = [parsed(job.lastError), parsed(job.lastSuccess)];
-  if (problem) return { word: 'failing', look: 'bad', at: problem.since_ms, task: failed, why: capital(problem.text), cause: problem.text };
+  if (problem) return { word: 'failing', look: 'bad', at: problem.since_ms, task: failed, why: capital(withoutCommand(problem.text).replace(/^.*? has failed: /, '')), cause: problem.text };
   const past = error && now - error < HOUR_MS && success > error ? `failed, and succeeded ${lasting(success - error)} later` : undefined;
   if (running.length) return { word: 'running', look: 'good', why: '', at: running[0].since, task: running[0], past };
   if (wait) return { word: 'waiting', look: 'busy', why: sentence([wait]), at: 0, past };

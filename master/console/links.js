@@ -1,10 +1,10 @@
 // @ts-check
 /** @file Links within the page, and small elements that several views share. */
-import { frameworks, machineName } from './cluster.js';
+import { frameworks, machineName, shownRole } from './cluster.js';
 import { bdi, h, since, when } from './dom.js';
 import { publishedOf } from './reach.js';
 import { hasFailed, isLive, isUnhealthy, stateLook, stateWord } from './states.js';
-import { differences, path, whole } from './words.js';
+import { differences, hue, path, whole } from './words.js';
 
 /** @typedef {import('./cluster.js').Task} Task */
 
@@ -30,6 +30,21 @@ export const frameworkLink = (id) => h('a', { href: path('framework', id) }, bdi
 
 /** @param {string} id */
 export const machineLink = (id) => h('a', { href: path('machine', id) }, bdi(machineName(id)));
+
+/** Shows the role of something after its name, if the user sees several. @param {string | null | undefined} role */
+export const roleTag = (role) => (shownRole(role) ? [' ', h('small.role', { title: 'Role' }, role)] : null);
+
+/** Name in bars for the resources of tasks that the user may not see. */
+export const OTHERS = 'other roles';
+
+/** Returns the color of a part of a bar. @param {string} name */
+export const hueOf = (name) => (name === OTHERS ? 'hue-others' : hue(name));
+
+/** Maximum number of names in a legend. */
+const LEGEND_MAX = 12;
+
+/** Explains the colors of bars. @param {string[]} names */
+export const legend = (names) => h('p.legend', {}, names.slice(0, LEGEND_MAX).map((name) => h('span', { 'data-key': name }, h('i', { class: hueOf(name) }), name === '*' ? 'default role' : name)));
 
 /** Returns the state of a task as a label. @param {Task} task */
 export const pill = (task) =>

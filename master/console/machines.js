@@ -4,10 +4,10 @@ import { adding, leaveAdding } from './adding.js';
 import { act, call, json } from './api.js';
 import { agents, facts, frameworks, machineName, requestMachines, requestTasks, tally, tasks, totals } from './cluster.js';
 import { Looks, bdi, choice, confirm, h, heading, kept, since, when } from './dom.js';
-import { machineLink, say, stateBar } from './links.js';
+import { OTHERS, hueOf, legend, machineLink, say, stateBar } from './links.js';
 import { isOperator, mayOperate } from './rights.js';
 import { isLive } from './states.js';
-import { amount, byName, capital, clock, count, exact, groupBy, hue, isolated, lasting, named, partOf, path } from './words.js';
+import { amount, byName, capital, clock, count, exact, groupBy, isolated, lasting, named, partOf, path } from './words.js';
 import { Usage } from './usage.js';
 import { taskTable } from './work.js';
 
@@ -48,18 +48,31 @@ function standing(agent) {
   return found || agent.deactivated ? 'deactivated' : '';
 }
 
-/** Shows the resources of a machine by framework as a bar. @param {Agent} agent @param {string} name */
-function filled(agent, name) {
+/** Returns the used amounts of a resource of a machine by the name of the framework, the largest first. @param {Agent} agent @param {string} name */
+function partsOf(agent, name) {
   /** @type {Map<string, number>} */
   const by = new Map();
   const { used = {}, tasks: there = [] } = tally().byAgent.get(agent.id) ?? {};
   if (totals && there.length < agent.tasks) by.set('used', used[name] ?? 0);
-  else for (const task of there) by.set(task.framework, (by.get(task.framework) ?? 0) + (task.resources[name] ?? 0));
-  const total = agent.total[name] || 1;
-  const parts = [...by].filter(([, value]) => value > 0).sort((a, b) => b[1] - a[1]);
-  const label = (/** @type {[string, number]} */ [id, value]) => `${frameworks.get(id)?.name ?? id}: ${amount(name, value)}`;
+  else {
+    for (const task of there) {
+      const who = frameworks.get(task.framework)?.name ?? task.framework;
+      by.set(who, (by.get(who) ?? 0) + (task.resources[name] ?? 0));
+    }
+    if (facts?.used) by.set(OTHERS, [...by.values()].reduce((rest, value) => rest - value, used[name] ?? 0));
+  }
+  return [...by].filter(([, value]) => value >= 0.001).sort((a, b) => b[1] - a[1]);
+}
+
+/** Explains the colors in the bars of machines. @param {Agent[]} some */
+const legendOf = (some) => legend([...new Set(some.flatMap((agent) => [...partsOf(agent, 'cpus'), ...partsOf(agent, 'mem')].map(([who]) => who)))].sort(byName));
+
+/** Shows the resources of a machine by framework as a bar. @param {Agent} agent @param {string} name */
+function filled(agent, name) {
+  const [parts, total] = [partsOf(agent, name), agent.total[name] || 1];
+  const label = (/** @type {[string, number]} */ [who, value]) => `${who}: ${amount(name, value)}`;
   return h('div.bar', { role: 'img', 'aria-label': `${named(name)}: ${parts.map(label).join(', ') || 'free'}` }, parts.map((part) =>
-    h('i', { 'data-key': part[0], class: hue(frameworks.get(part[0])?.name ?? part[0]), title: label(part), style: { width: `${(100 * part[1]) / total}%` } })));
+    h('i', { 'data-key': part[0], class: hueOf(part[0]), title: label(part), style: { width: `${(100 * part[1]) / total}%` } })));
 }
 
 /** @param {Agent} agent */
@@ -69,7 +82,7 @@ function card(agent) {
   const look = missing ? 'bad' : state ? 'warn' : '';
   const line = (/** @type {string} */ name) => [h('span', {}, named(name)), filled(agent, name), h('span', {}, partOf(name, used[name] ?? 0, agent.total[name] ?? 0))];
   return h('li.card', { 'data-key': agent.id, class: look },
-    h('h2', {}, machineLink(agent.id), state ? h('span.pill', { class: look }, state) : null, h('span.quiet', {}, there.length ? ` ${count(there.length, 'task')}` : missing ? '' : ' idle', missing?.since_ms ? [there.length ? ', ' : ' ', 'last contact ', when(missing.since_ms)] : '')),
+    h('h2', {}, machineLink(agent.id), state ? h('span.pill', { class: look }, state) : null, h('span.quiet', {}, there.length ? ` ${count(there.length, 'task')}` : missing || used.cpus || used.mem ? '' : ' idle', missing?.since_ms ? [there.length ? ', ' : ' ', 'last contact ', when(missing.since_ms)] : '')),
     h('div.fill', {}, line('cpus'), line('mem')));
 }
 
@@ -194,14 +207,15 @@ export function machines(_, redraw, query) {
   return [
     heading('Machines', h('span.push'), query.has('add') || !isOperator() ? null : h('a.button', { href: `${path('machines')}?add=1` }, 'Add a machine')),
     h('p.quiet', {}, [count(totals?.machines ?? all.length, 'machine'), ...['cpus', 'mem', 'gpus'].filter((name) => total[name] > 0).map((name) => partOf(name, used[name] ?? 0, total[name]) + (name === 'mem' ? ' memory' : ''))].join(' · ')),
-    query.has('add') ? adding() : null,
-    missing.length ? h('ul.problems', {}, missing.slice(0, 20).map((agent) => h('li.card.bad', { 'data-key': agent.id },
+    query.has('add') && isOperator() ? adding() : null,
+    missing.length ? h('ul.missing', {}, missing.slice(0, 20).map((agent) => h('li.card.bad', { 'data-key': agent.id },
       h('h2', {}, h('a', { href: path('machine', agent.id) }, machineName(agent.id)), h('span.pill.bad', {}, agent.why), agent.since_ms ? h('span.quiet', {}, ' last contact ', when(agent.since_ms)) : '')))) : null,
     totals ? someMachines(redraw, query) : all.length ? h('div.tools', {},
       many ? choice([['CPUs', resource === 'cpus', set({ by: '' })], ['memory', resource === 'mem', set({ by: 'mem' })]]) : null,
       choice([['by name', order === 'name', set({ order: '' })], ['most used first', order === 'fullest', set({ order: 'fullest' })]]))
       : query.has('add') ? null : h('p.quiet', {}, 'There is no machine yet.'),
     totals ? null : many ? picture?.element : all.length > CARDS ? table(all) : h('ul.machines', {}, all.map(card)),
+    totals || many ? null : legendOf(all),
   ];
 }
 
@@ -255,7 +269,8 @@ const remove = (id, there) => confirm(`Remove ${machineName(id)}?`, [
 }, true);
 
 /** Says what to do about a machine that does not answer. */
-const advice = () => h('p.reason', {}, 'Start its agent again. If the machine will not return, remove it: its tasks are then replaced at once.');
+const advice = () => h('p', {}, isOperator() ? 'Start its agent again. If the machine will not return, remove it' : 'If the machine will not return, an operator can remove it',
+  ': its tasks are then replaced at once, and the data in its volumes is lost.');
 
 /** @param {Agent} agent */
 const reactivate = (agent) => confirm(`Reactivate ${machineName(agent.id)}?`, h('p', {}, 'It gets new tasks again.'), 'Reactivate', async () => {
@@ -340,6 +355,7 @@ export function machine([id], redraw) {
     draining && !draining.drained ? h('p.reason', {}, `Draining for ${lasting(Date.now() - draining.since_ms)}: ${count(there.length, 'task')} left${draining.deadline_ms ? `, to be ended at ${clock(draining.deadline_ms)}` : ''}.`) : null,
     h('div.fill.wide', {}, ['cpus', 'mem', 'disk', 'gpus'].filter((name) => agent.total[name] > 0).map((name) =>
       [h('span', {}, named(name)), filled(agent, name), h('span', {}, `${partOf(name, used[name] ?? 0, agent.total[name])} allocated${inUse(name)}${agent.reserved[name] ? `, ${amount(name, agent.reserved[name])} reserved` : ''}`)])),
+    legendOf([agent]),
     h('h2', {}, 'Running tasks'),
     there.length ? [stateBar(there), taskTable(there.toSorted((a, b) => byName(a.name, b.name)), { machine: false, framework: true, usage })] : h('p.quiet', {}, 'No task is running.'),
     ended.length ? h('details', { 'data-key': 'ended' }, h('summary', {}, `${count(ended.length, 'ended task')}`), taskTable(ended, { machine: false, framework: true })) : null,

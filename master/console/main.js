@@ -100,7 +100,7 @@ function status() {
   const out = isSignedIn() ? h('button.plain', { onclick: () => (signOut(), location.reload()) }, 'Sign out') : null;
   const only = facts?.read_only ? h('span.pill', { title: 'The master was started with --console-read-only' }, 'read-only') : null;
   const user = signedIn();
-  const who = user && h('b.who', { title: `Signed in as ${user.who}: ${user.grants || 'no grants'}` }, bdi(user.who));
+  const who = user && h('b.who', { title: `Signed in as ${user.who}: ${user.grants || 'no grants'}` }, bdi(user.who), user.roles ? [' ', h('small.role', {}, user.roles)] : null);
   return [only, link.up ? h('span.state', { title: 'Changes are shown as they happen' }, 'live') : h('span.state', { title: link.why }, link.known ? `offline for ${lasting(Date.now() - link.since)}` : 'connecting'), who, out];
 }
 

@@ -67,8 +67,8 @@ export function masters(_, redraw, query) {
     all.length ? [
       h('p', { class: there > quorum || there === all.length ? 'quiet' : 'reason bad' }, `${there} of ${all.length} up, quorum is ${quorum}${there < all.length && there === quorum ? ': if one more fails, there is no leader' : ''}`),
       h('table', {}, h('thead', {}, h('tr', {}, ['Master', 'State', 'Replicated log', 'Problem'].map((word) => h('th', {}, word)))), h('tbody', {}, all.map((one) => row(one, furthest)))),
-    ] : h('p.quiet', {}, 'This is the only master, or the masters use ZooKeeper. ', h('code', {}, 'tepui master --masters=host1,host2,host3'), ' starts one of several masters with a common log.'),
-    h('h2', {}, 'Log file of the leader'),
-    log ? log.element : h('p.quiet', {}, 'To show the log file here, start the master with ', h('code', {}, '--external-log-file'), '.'),
+    ] : isOperator() && h('p.quiet', {}, 'This is the only master, or the masters use ZooKeeper. ', h('code', {}, 'tepui master --masters=host1,host2,host3'), ' starts one of several masters with a common log.'),
+    (log || isOperator()) && h('h2', {}, 'Log file of the leader'),
+    log ? log.element : isOperator() && h('p.quiet', {}, 'To show the log file here, start the master with ', h('code', {}, '--external-log-file'), '.'),
   ];
 }

@@ -3,9 +3,9 @@
 import { commands } from './adding.js';
 import { agents, course, facts, frameworks, link, liveTasks, machineName, requestTasks, runningTasks, tally, tasks, totals } from './cluster.js';
 import { attempt, bdi, choice, command, confirm, h, since } from './dom.js';
-import { allChanges, changeLine, mutedAlerts } from './history.js';
+import { allChanges, changeLine, changesOf, mutedAlerts } from './history.js';
 import { requestsOf } from './explain.js';
-import { changedFields, machineLink, say, taskLink } from './links.js';
+import { OTHERS, changedFields, hueOf, legend, machineLink, roleTag, say, taskLink } from './links.js';
 import { beganWith, itemKey } from './items.js';
 import { SECTIONS, findProblems, itemPath, sectionOf, summary } from './problems.js';
 import { mayOperate } from './rights.js';
@@ -119,7 +119,7 @@ function causeText({ why, cause, task }, redraw) {
 /** Returns the last change of a service before it failed, and whether the failures began with it. @param {Problem} problem @param {() => void} redraw */
 function changeBefore({ item }, redraw) {
   if (item?.kind !== 'service') return null;
-  const mine = allChanges(redraw).filter(({ entry }) => entry.on === item.id && entry.program === 'services');
+  const mine = changesOf(item, redraw);
   const failures = item.tasks.filter(hasFailed).map(({ since }) => since);
   const last = mine.at(-1);
   return last ? { last, began: beganWith(failures, last.entry.at_ms) } : null;
@@ -127,7 +127,7 @@ function changeBefore({ item }, redraw) {
 
 /** Shows a problem in one line, which opens to the whole reason, the last output, and what to do. @param {Problem} problem @param {() => void} redraw */
 function line(problem, redraw) {
-  const { key, name, href, state, look, at, task, item, alike } = problem;
+  const { key, name, role, href, state, look, at, task, item, alike } = problem;
   const open = opened === key;
   const lines = open && task ? lastLines(task, redraw) : '';
   const toggle = (/** @type {Event} */ { target }) => {
@@ -140,15 +140,16 @@ function line(problem, redraw) {
   if (open && item?.kind === 'service') requestTasks('framework', item.framework, itemKey(item.id));
   const before = open ? changeBefore(problem, redraw) : null;
   const versions = before?.began && item ? versionsOf(item, redraw) : null;
-  const wanted = { service: before?.began ? 'Roll back…' : 'Restart…', cron: 'Run now…', job: '' }[item?.kind ?? 'job'];
+  const canRollBack = Boolean(versions?.[1]);
+  const wanted = { service: canRollBack ? 'Roll back…' : 'Restart…', cron: 'Run now…', job: '' }[item?.kind ?? 'job'];
   const action = open && item && wanted ? actionsOf(item, redraw).find(([word]) => word === wanted) : undefined;
   return h('details', { 'data-key': key, name: 'problem', open, ontoggle: toggle },
-    h('summary', {}, h('a', { href }, bdi(name)), h('span.pill', { class: sectionOf(problem) === 'failed' ? 'failed' : look }, state), h('span.why', {}, bdi(causeText(problem, redraw))), at ? h('time.when', { title: exact(at) }, brief(at)) : h('span.when')),
+    h('summary', {}, h('span', {}, h('a', { href }, bdi(name)), roleTag(role)), h('span.pill', { class: sectionOf(problem) === 'failed' ? 'failed' : look }, state), h('span.why', {}, bdi(causeText(problem, redraw))), at ? h('time.when', { title: exact(at) }, brief(at)) : h('span.when')),
     h('div.more', {}, lines === '' ? null : h('pre.lines', {}, lines ?? 'Reading the last output…'),
       before ? h('ul.changes', {}, changeLine(before.last)) : null,
       before?.began && item && versions?.[1] ? changedFields(versions[1], versions[0]) : null,
       alike ? h('p', {}, alike.slice(0, LISTED).map(({ name, href }, i) => [i ? ', ' : '', h('a', { href }, bdi(name))]), alike.length > LISTED ? ` and ${alike.length - LISTED} more` : '') : null,
-      h('p.links', {}, action ? [h('button', { class: before?.began ? 'main' : '', onclick: action[1] }, action[0]), ' '] : null, at ? ['for ', since(at), ' · '] : null,
+      h('p.links', {}, action ? [h('button', { class: canRollBack ? 'main' : '', onclick: action[1] }, action[0]), ' '] : null, at ? ['for ', since(at), ' · '] : null,
         task ? [taskLink(task, isLive(task) ? 'View task' : 'View latest failure'), ' on ', machineLink(task.agent)] : h('a', { href }, 'View details'),
         problem.dismissable ? [' · ', h('button.plain', { onclick: () => (dismiss(problem), redraw()) }, 'Dismiss')] : mayOperate() ? [' · ', h('button.plain', { onclick: () => mute(problem) }, 'Mute…')] : null)));
 }
@@ -169,11 +170,11 @@ const BESIDE = { changes: 5, memory: 3 };
 function largest(items) {
   if (!memory.tasks.length) return null;
   const owners = new Map(items.flatMap((item) => item.tasks.map((task) => [task.key, item])));
-  const used = [...groupBy(memory.tasks.filter(({ task }) => isThere(task)), ({ task }) => owners.get(task.key) ?? task.name)].map(([owner, some]) => ({
-    name: typeof owner === 'string' ? owner : owner.name, href: typeof owner === 'string' ? path('task', some[0].task.framework, some[0].task.id) : itemPath(owner),
+  const used = [...groupBy(memory.tasks.filter(({ task }) => isThere(task)), ({ task }) => owners.get(task.key) ?? `${task.role} ${task.name}`)].map(([owner, some]) => ({
+    name: typeof owner === 'string' ? some[0].task.name : owner.name, role: some[0].task.role, href: typeof owner === 'string' ? path('task', some[0].task.framework, some[0].task.id) : itemPath(owner),
     mem: some.reduce((sum, { mem }) => sum + mem, 0), wanted: some.reduce((sum, { task }) => sum + (task.resources.mem ?? 0), 0),
   })).sort((a, b) => b.mem - a.mem);
-  return used.length ? [h('h2', {}, 'Most memory'), h('ul.side', {}, used.slice(0, BESIDE.memory).map(({ name, href, mem, wanted }) => h('li', { 'data-key': href }, h('a', { href }, bdi(name)), h('span.quiet', {}, partOf('mem', mem, wanted)))))] : null;
+  return used.length ? [h('h2', {}, 'Most memory'), h('ul.side', {}, used.slice(0, BESIDE.memory).map(({ name, role, href, mem, wanted }) => h('li', { 'data-key': href }, h('a', { href }, bdi(name)), roleTag(role), h('span.quiet', {}, partOf('mem', mem, wanted)))))] : null;
 }
 
 /** Selected grouping and period of the chart. @type {'framework' | 'role'} */
@@ -184,6 +185,10 @@ let hours = 24;
 function capacity(redraw) {
   const { total, used } = tally();
   const shares = Object.entries(course.at(-1)?.[by] ?? {});
+  if (facts?.used) {
+    const rest = Object.entries(used).map(([name, all]) => /** @type {const} */ ([name, all - shares.reduce((sum, [, part]) => sum + (part[name] ?? 0), 0)])).filter(([, value]) => value >= 0.001);
+    if (rest.length) shares.push([OTHERS, Object.fromEntries(rest)]);
+  }
   const rows = ['cpus', 'mem', 'disk', 'gpus'].filter((name) => total[name] > 0).map((name) => {
     const parts = shares.filter(([, amounts]) => amounts[name] > 0).sort((a, b) => b[1][name] - a[1][name]);
     return h('section.resource', { 'data-key': name },
@@ -191,7 +196,7 @@ function capacity(redraw) {
         h('b', {}, `${Math.round((100 * (used[name] ?? 0)) / total[name])} %`)),
       h('div.bar', { role: 'img', 'aria-label': parts.map(([who, amounts]) => `${who} ${amount(name, amounts[name])}`).join(', ') || 'free' },
         parts.map(([who, amounts]) => h('i', {
-          'data-key': who, class: hue(who), title: `${who}: ${amount(name, amounts[name])}`, style: { width: `${(100 * amounts[name]) / total[name]}%` },
+          'data-key': who, class: hueOf(who), title: `${who}: ${amount(name, amounts[name])}`, style: { width: `${(100 * amounts[name]) / total[name]}%` },
         }))),
       chart(name));
   });
@@ -201,9 +206,9 @@ function capacity(redraw) {
   };
   return [
     h('h2', {}, 'Capacity', choice([['by framework', by === 'framework', set({ by: '' })], ['by role', by === 'role', set({ by: 'role' })]]),
-      choice([['hour', hours === 1, set({ hours: '1' })], ['day', hours === 24, set({ hours: '' })]])),
+      choice([['hour', hours === 1, set({ hours: '1' })], ['day', hours === 24, set({ hours: '' })]]), h('a.small', { href: path('shares') }, 'Quotas')),
     h('div.capacity', {}, rows, failures()),
-    h('p.legend', {}, shares.slice(0, 12).map(([who]) => h('span', { 'data-key': who }, h('i', { class: hue(who) }), who === '*' ? 'default role' : who))),
+    legend(shares.map(([who]) => who)),
   ];
 }
 
@@ -281,7 +286,7 @@ function beginning() {
   const at = facts?.master.address ?? location.host;
   if (totals) return h('p.quiet', {}, 'The cluster is large: this page only has sums, and the tasks that need attention. Search for the others by name.');
   if (!agents.size) {
-    return h('section.card.empty', {}, h('h2', {}, 'No agent has registered yet'),
+    return h('section.card.empty', {}, h('h2', {}, 'There is no machine yet'),
       h('p', {}, 'Start an agent on each machine:'), command(commands([at], facts?.security)[1]), h('p', {}, h('a', { href: `${path('machines')}?add=1` }, 'With the package')));
   }
   if (!tasks.size) {
@@ -315,13 +320,13 @@ export function now(_, redraw, query) {
       some.length > LISTED ? h('p.quiet', {}, `and ${some.length - LISTED} more`) : null) : null;
   });
   const muted = recovered.filter((one) => one.muted).length;
-  const folded = recovered.length ? h('details.folded', { 'data-key': 'recovered' }, h('summary', {}, [muted ? `${muted} muted` : '', recovered.length > muted ? `${recovered.length - muted} recovered or dismissed` : ''].filter(Boolean).join(', ')),
-      h('ul.waits', {}, recovered.slice(0, LISTED).map(({ key, name, href, past, muted }) => h('li', { 'data-key': key }, h('a', { href }, bdi(name)),
+  const folded = recovered.length ? h('details.folded', { 'data-key': 'recovered' }, h('summary', {}, [muted ? `${muted} muted` : '', recovered.length > muted ? `${recovered.length - muted} ended, recovered or dismissed` : ''].filter(Boolean).join(', ')),
+      h('ul.waits', {}, recovered.slice(0, LISTED).map(({ key, name, role, href, past, muted }) => h('li', { 'data-key': key }, h('span', {}, h('a', { href }, bdi(name)), roleTag(role)),
         h('span.quiet', {}, bdi(past), muted && mayOperate() ? [' · ', h('button.plain', { onclick: () => attempt('Unmute', muteAlert(key, name, '0')) }, 'Unmute')] : null))))) : null;
   const changes = allChanges(redraw).slice(-BESIDE.changes).reverse();
   const beside = [
     changes.length ? [h('h2', {}, 'Last changes'), h('ul.changes', {}, changes.map(changeLine))] : null,
-    waiting.length ? [h('h2', {}, 'Waiting'), h('ul.waits.side', {}, waiting.slice(0, LISTED).map(({ key, name, href, why }) => h('li', { 'data-key': key }, h('a', { href }, bdi(name)), h('span', {}, bdi(why)))))] : null,
+    waiting.length ? [h('h2', {}, 'Waiting'), h('ul.waits.side', {}, waiting.slice(0, LISTED).map(({ key, name, role, href, why }) => h('li', { 'data-key': key }, h('a', { href }, bdi(name)), roleTag(role), h('span', {}, bdi(why)))))] : null,
     largest(items),
   ];
   document.title = `${latest.count ? `(${latest.count}) ` : ''}${facts?.cluster ?? 'tepui'}`;

@@ -1,7 +1,7 @@
 // @ts-check
 /** @file Arranges the problems that the master reports, and adds single tasks that fail or use too much memory. Pure. */
 import { hasExited, hasFailed, isLive, isThere, isUnhealthy, why } from './states.js';
-import { amount, byName, capital, count, groupBy, lasting, path, soon } from './words.js';
+import { amount, byName, capital, count, groupBy, lasting, path, soon, withoutCommand } from './words.js';
 
 /** @typedef {import('./cluster.js').Task} Task */
 /** @typedef {import('./cluster.js').Framework} Framework */
@@ -9,10 +9,10 @@ import { amount, byName, capital, count, groupBy, lasting, path, soon } from './
 /**
  * @typedef {{code: string, severity: string, subject: string, text: string, kind: string, name: string, framework_id: string | null, since_ms: number, group: string, key: string, omitted: number}} Reported
  *   A problem as the master reports it: see `api::problems::Problem`.
- * @typedef {{key: string, group: string, name: string, href: string, state: string, look: 'bad' | 'warn' | 'busy', why: string, cause?: string, at: number, task?: Task, item?: Item, dismissable?: boolean, joined?: string[], alike?: {name: string, href: string}[], omitted?: number}} Problem
+ * @typedef {{key: string, group: string, name: string, role?: string, href: string, state: string, look: 'bad' | 'warn' | 'busy', why: string, cause?: string, at: number, task?: Task, item?: Item, dismissable?: boolean, joined?: string[], alike?: {name: string, href: string}[], omitted?: number}} Problem
  *   `cause`: what equal failures have in common. `joined`: keys of the failures that share this row. `alike`: what has failed for the same reason.
- * @typedef {{key: string, name: string, href: string, why: string}} Waiting
- * @typedef {{key: string, name: string, href: string, past: string, muted?: boolean}} Recovered
+ * @typedef {{key: string, name: string, role?: string, href: string, why: string}} Waiting
+ * @typedef {{key: string, name: string, role?: string, href: string, past: string, muted?: boolean}} Recovered
  * @typedef {{now: number, facts: import('./cluster.js').Facts | null, frameworks: Iterable<Framework>, tasksOf: (framework: string) => Task[], loose: (framework: string) => Task[],
  *   items: Item[], machine: (id: string) => string, room: () => string, requestsOf: (framework: string) => import('./explain.js').Wait[], measured: {task: Task, mem: number}[], dismissed: Record<string, number>, muted: import('./history.js').Muted, liveTasks?: (framework: string) => number}} World
  *   `loose`: the tasks of a framework that belong to no item. `room`: the most that is free on one machine. `requestsOf`: what waits for resources, with the reasons. `measured`: used memory in MiB. `dismissed`: time of the last dismissed failure, by key. `liveTasks`: the number of tasks of a framework in a large cluster, of which only some tasks are known.
@@ -65,16 +65,20 @@ const MACHINES_MAX = 5;
 /** Returns the key of the problem of an item. @param {{kind: string, framework: string, id: string}} item */
 export const problemKey = ({ kind, framework, id }) => `${kind}/${framework}/${id}`;
 
+/** Returns the name under which a scheduler requests resources for an item. @param {Item} item */
+export const requestName = ({ kind, id }) => `${kind === 'service' ? 'app' : kind} ${id}`;
+
 /** Returns a row for each problem that the master reports. @param {World} world @returns {Problem[]} */
 function reportedProblems({ facts, items }) {
   const known = new Map(items.map((item) => [problemKey(item), item]));
+  const requests = new Map(items.map((item) => [`${item.framework} ${requestName(item)}`, item]));
   /** @param {Reported} problem @returns {Problem} */
   const row = ({ code, severity, subject, text, kind, name, framework_id, since_ms, group, key, omitted }) => {
-    const item = known.get(key);
+    const item = known.get(key) ?? (code === 'work-waiting' ? requests.get(`${framework_id} ${subject}`) : undefined);
     const { word, ready, wanted, why, cause, task } = item?.standing ?? {};
     const page = kind === 'machine' ? path(kind, subject) : kind === 'master' ? path('masters') : framework_id ? path('framework', framework_id) : path('work');
     return {
-      key, group: group in GROUPS ? group : 'other', name: item?.name ?? name, href: item ? itemPath(item) : page, at: since_ms, why: why || capital(text), cause, task, item, omitted, dismissable: kind === 'job',
+      key, group: group in GROUPS ? group : 'other', name: item?.name ?? name, role: item?.role, href: item ? itemPath(item) : page, at: since_ms, why: why || capital(withoutCommand(text).replace(`agent ${name} `, '')), cause, task, item, omitted, dismissable: kind === 'job',
       state: item && code === 'service-below-instances' ? `${word}, ${ready} of ${wanted}` : code.split('-').slice(1).join(' '),
       look: ['starting', 'draining', NOTE].includes(group) ? 'busy' : severity === 'problem' || kind === 'job' || kind === 'cron' ? 'bad' : 'warn',
     };
@@ -93,14 +97,14 @@ function taskProblems({ now, frameworks, loose, machine }, recovered) {
   /** @type {Problem[]} */
   const found = [];
   // A command that is run again is another framework of the same name.
-  const named = groupBy(frameworks, ({ name }) => name);
+  const named = groupBy(frameworks, ({ name, roles }) => `${roles}/${name}`);
   for (const [framework, alike] of named) {
     const all = alike.flatMap(({ id }) => loose(id));
     if (!all.some((task) => isUnhealthy(task) || hasFailed(task) || task.state !== 'TASK_RUNNING')) continue;
     for (const [name, some] of groupBy(all, (task) => task.name)) {
       const key = `${framework}/${name}`;
       const latest = (/** @type {Task[]} */ of) => of.toSorted((a, b) => b.since - a.since)[0];
-      const entry = (/** @type {Task} */ task) => ({ name, href: path('task', task.framework, task.id), at: task.since, task });
+      const entry = (/** @type {Task} */ task) => ({ name, role: task.role, href: path('task', task.framework, task.id), at: task.since, task });
       const on = (/** @type {Task} */ task) => `on ${machine(task.agent)}`;
       const sick = some.filter(isUnhealthy);
       if (sick.length) {
@@ -110,7 +114,9 @@ function taskProblems({ now, frameworks, loose, machine }, recovered) {
       if (failed.length) {
         const last = latest(failed);
         const after = some.filter((task) => task.since >= last.since && !hasFailed(task) && (task.state === 'TASK_FINISHED' || (task.state === 'TASK_RUNNING' && !isUnhealthy(task) && now - task.since > SLOW_MS / 6)));
-        if (after.length) recovered.push({ ...entry(last), key: `failed/${key}`, past: `failed ${lasting(now - last.since)} ago: ${why(last)}` });
+        // A command such as `tepui run` has shown its failure to its user.
+        const isOver = hasExited(last) && alike.some(({ id, ended }) => ended && id === last.framework);
+        if (after.length || isOver) recovered.push({ ...entry(last), key: `failed/${key}`, past: `failed ${lasting(now - last.since)} ago: ${why(last)}` });
         else {
           found.push({
             ...entry(last), key: `failed/${key}`, group: 'task', state: failed.length > 1 ? `failed ${failed.length} times` : 'failed', look: 'bad', dismissable: true,
@@ -147,7 +153,7 @@ function memoryProblems({ measured, machine, items }) {
     const item = typeof owner === 'string' ? undefined : owner;
     return {
       key: `memory/${item ? problemKey(item) : owner}`, group: 'memory', state: 'over its memory', look: /** @type {const} */ ('warn'), at: 0, task, item, why: most,
-      name: item?.name ?? task.name, href: item ? itemPath(item) : path('task', task.framework, task.id),
+      name: item?.name ?? task.name, role: task.role, href: item ? itemPath(item) : path('task', task.framework, task.id),
     };
   });
 }
@@ -175,10 +181,13 @@ function waitingItems({ now, facts, frameworks, tasksOf, items, room, requestsOf
     const framework = known.get(framework_id);
     const apiId = framework?.apiId ?? '';
     if (apiId === 'services') return []; // its services say so themselves
-    const itemName = (/** @type {string} */ id) => items.find((item) => item.framework === framework_id && item.id === id)?.name;
+    const itemOfId = (/** @type {string} */ id) => items.find((item) => item.framework === framework_id && item.id === id);
     const href = (/** @type {string} */ id) => (id && KIND_OF[apiId] ? path(KIND_OF[apiId], id) : path('framework', framework_id));
     return [
-      ...requestsOf(framework_id).map(({ id, name, why }) => ({ key: `${framework_id}/${name}`, name: itemName(id) ?? name, why, href: href(id) })),
+      ...requestsOf(framework_id).map(({ id, name, why }) => {
+        const item = itemOfId(id);
+        return { key: `${framework_id}/${name}`, name: item?.name ?? name, role: item?.role, why, href: item ? itemPath(item) : href(id) };
+      }),
       ...reasons.map((why, i) => ({ key: `${framework_id}/${i}`, name: framework?.name ?? framework_id, why, href: href('') })),
     ];
   });
@@ -188,14 +197,14 @@ function waitingItems({ now, facts, frameworks, tasksOf, items, room, requestsOf
 /** Number of failures with the same cause from which on they share a row. */
 const ALIKE = 3;
 
-/** Joins failures of the same name, and those with the same cause. @param {Problem[]} failures @returns {Problem[]} */
+/** Joins failures of a role that have the same name, or the same cause. @param {Problem[]} failures @returns {Problem[]} */
 function joinFailures(failures) {
   const latest = (/** @type {Problem[]} */ some) => some.reduce((last, one) => (one.at > last.at ? one : last));
-  const named = [...groupBy(failures, ({ name, group }) => `${group}/${name}`)].map(([key, some]) => (some.length > 1 ? { ...latest(some), key, joined: some.map((one) => one.key), state: `failed ${some.length} times` } : some[0]));
-  return [...groupBy(named, ({ key, cause }) => cause || key)].flatMap(([cause, some]) => {
+  const named = [...groupBy(failures, ({ name, group, role }) => `${group}/${role}/${name}`)].map(([key, some]) => (some.length > 1 ? { ...latest(some), key, joined: some.map((one) => one.key), state: `failed ${some.length} times` } : some[0]));
+  return [...groupBy(named, ({ key, cause, role }) => (cause ? `${role}/${cause}` : key))].flatMap(([key, some]) => {
     if (some.length < ALIKE) return some;
     const alike = some.map(({ name, href }) => ({ name, href })).sort((a, b) => byName(a.name, b.name));
-    return [{ ...latest(some), key: `alike/${cause}`, name: `${alike[0].name} and ${some.length - 1} more`, href: `${path('work')}?which=bad`, state: `${some.length} failed`, why: cause, item: undefined, joined: some.flatMap((one) => one.joined ?? one.key), alike }];
+    return [{ ...latest(some), key: `alike/${key}`, name: `${alike[0].name} and ${some.length - 1} more`, href: `${path('work')}?which=bad`, state: `${some.length} failed`, why: some[0].cause ?? '', item: undefined, joined: some.flatMap((one) => one.joined ?? one.key), alike }];
   });
 }
 
@@ -212,16 +221,16 @@ export function findProblems(world) {
   /** @type {Recovered[]} */
   const recovered = [];
   const problems = [...reportedProblems(world), ...taskProblems(world, recovered), ...memoryProblems(world)];
-  for (const item of items) if (item.standing.past && !item.standing.group) recovered.push({ key: problemKey(item), name: item.name, href: itemPath(item), past: item.standing.past });
+  for (const item of items) if (item.standing.past && !item.standing.group) recovered.push({ key: problemKey(item), name: item.name, role: item.role, href: itemPath(item), past: item.standing.past });
   // A service has one row.
   const broken = new Set(problems.filter(({ group }) => group !== 'memory' && group !== NOTE).map(({ item }) => item));
   const single = problems.filter(({ group, item }) => group !== 'memory' || !item || !broken.has(item));
   // Before failures are joined: a new one must not bring back those that were dismissed.
   const shown = single.filter((problem) => {
-    const { key, at, name, href, dismissable } = problem;
+    const { key, at, name, role, href, dismissable } = problem;
     const muted = muteOf(problem, world);
     const past = dismissable && at <= (dismissed[key] ?? -1) ? 'dismissed' : muted;
-    if (past) recovered.push({ key, name, href, past, muted: past === muted });
+    if (past) recovered.push({ key, name, role, href, past, muted: past === muted });
     return !past;
   });
   const open = [...shown.filter(({ dismissable }) => !dismissable), ...joinFailures(shown.filter(({ dismissable }) => dismissable))];

@@ -9,7 +9,7 @@ export function publishedOf(app) {
   const targets = (app.container?.portMappings ?? []).map((/** @type {any} */ port) => port.containerPort);
   const isWeb = !targets.length || targets.some((/** @type {number} */ port) => !WITHOUT_HTTP.has(port));
   return (app.published ?? []).map((/** @type {any} */ { port, machines }) => {
-    const host = machines.find((/** @type {any} */ { state }) => state === 'Open')?.hostname;
+    const host = machines.find((/** @type {any} */ { state }) => state === 'Open' || state === 'Beside')?.hostname;
     const isTcp = port.protocol.toLowerCase() === 'tcp';
     const number = `${port.number}${isTcp ? '' : '/udp'}`;
     if (!host) return { text: `${number}, closed` };

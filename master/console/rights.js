@@ -53,10 +53,11 @@ export const mayChange = (framework, user, role) => isGranted(framework, role, (
 /** Returns whether the user may open a terminal in a task. Managers, too, only act as the users of their grant. @param {string} framework @param {string} user @param {string} role */
 export const mayEnter = (framework, user, role) => isGranted(framework, role, (grant, owner) => grantsUser(grant, user || owner));
 
-/** Returns the name of the user, and the grants as a text. `null`: unknown, or the user has no name. */
+/** Returns the name of the user, the grants as a text, and their roles unless one is for all. `null`: unknown, or the user has no name. */
 export function signedIn() {
   const { who, grants = [] } = access.rights ?? {};
-  return who ? { who, grants: grants.map(({ level, role }) => `${level} in ${role === '*' ? 'all roles' : role}`).join(', ') } : null;
+  const roles = grants.some(({ role }) => role === '*') ? [] : grants.map(({ role }) => role);
+  return who ? { who, roles: roles.join(', '), grants: grants.map(({ level, role }) => `${level} in ${role === '*' ? 'all roles' : role}`).join(', ') } : null;
 }
 
 /** Returns whether the user may see the internals of masters and agents, and could add a machine. */

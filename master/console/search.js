@@ -1,6 +1,6 @@
 // @ts-check
 /** @file The search field for services, jobs, frameworks, machines and tasks, by any part of a name or id. */
-import { agentName, agents, facts, frameworks, requestTasks, tasks, totals } from './cluster.js';
+import { agentName, agents, facts, frameworks, requestTasks, shownRole, tasks, totals } from './cluster.js';
 import { bdi, h, show } from './dom.js';
 import { taskPath } from './links.js';
 import { itemPath } from './problems.js';
@@ -11,15 +11,18 @@ import { path, ranked } from './words.js';
 
 /** @typedef {import('./words.js').Hit & {run?: () => void}} Hit `run`: a command, in place of a page. */
 
+/** Returns the words for a role after those of a result, if the user sees several. @param {string} role */
+const inRole = (role) => (shownRole(role) ? `, role ${role}` : '');
+
 /** Returns commands such as `restart checkout` and `drain n2`. @param {string} text @param {() => void} again @returns {(Hit & {run: () => void})[]} */
 function commandsFor(text, again) {
   const [, verb, name] = /^([a-z]{3,}) +(\S.*)$/.exec(text.trim().toLowerCase()) ?? [];
   if (!verb) return [];
-  const hit = (/** @type {string} */ word, /** @type {string} */ on, /** @type {() => void} */ run) => ({ order: 0, name: `${word.replace('…', '')} ${on}`, id: '', what: 'command', href: location.hash || '#/', run });
+  const hit = (/** @type {string} */ word, /** @type {string} */ on, /** @type {() => void} */ run, role = '') => ({ order: 0, name: `${word.replace('…', '')} ${on}`, id: '', what: `command${inRole(role)}`, href: location.hash || '#/', run });
   const items = allItems(again).items.filter((item) => item.name.toLowerCase().includes(name)).slice(0, HITS_MAX);
   const machines = verb === 'drain' && mayOperate() ? [...agents.values()].filter(({ hostname }) => hostname.toLowerCase().includes(name)).slice(0, HITS_MAX) : [];
   return [
-    ...items.flatMap((item) => actionsOf(item, again).filter(([word]) => word.toLowerCase().startsWith(verb)).map(([word, run]) => hit(word, item.name, run))),
+    ...items.flatMap((item) => actionsOf(item, again).filter(([word]) => word.toLowerCase().startsWith(verb)).map(([word, run]) => hit(word, item.name, run, item.role))),
     ...machines.map((agent) => hit('Drain', agentName(agent.id), () => import('./machines.js').then(({ drain }) => drain(agent)))),
   ];
 }
@@ -46,11 +49,11 @@ function isFound(text, known) {
 function find(text, again) {
   if (!text.trim()) return [];
   /** @type {Hit[]} */
-  const all = allItems(again).items.map((item) => ({ order: 0, name: item.name, id: item.id, what: `${ITEMS[item.kind]}, ${item.standing.word}`, href: itemPath(item) }));
-  for (const one of frameworks.values()) all.push({ order: one.ended ? 4 : 1, name: one.name, id: one.id, what: one.ended ? 'ended framework' : 'framework', href: path('framework', one.id) });
+  const all = allItems(again).items.map((item) => ({ order: 0, name: item.name, id: item.id, what: `${ITEMS[item.kind]}, ${item.standing.word}${inRole(item.role)}`, href: itemPath(item) }));
+  for (const one of frameworks.values()) all.push({ order: one.ended ? 4 : 1, name: one.name, id: one.id, what: `${one.ended ? 'ended ' : ''}framework${inRole(one.roles.join(', '))}`, href: path('framework', one.id) });
   for (const one of agents.values()) all.push({ order: 1, name: one.hostname, id: `${one.id} ${one.address}`, what: 'machine', href: path('machine', one.id) });
   for (const one of facts?.missing_agents ?? []) if (!agents.has(one.id)) all.push({ order: 1, name: one.hostname, id: one.id, what: 'missing machine', href: path('machine', one.id) });
-  for (const one of tasks.values()) all.push({ order: isLive(one) ? 2 : 3, name: one.name, id: one.id, what: `${stateWord(one.state)} on ${agentName(one.agent)}`, href: taskPath(one) });
+  for (const one of tasks.values()) all.push({ order: isLive(one) ? 2 : 3, name: one.name, id: one.id, what: `${stateWord(one.state)} on ${agentName(one.agent)}${inRole(one.role)}`, href: taskPath(one) });
   const found = [...commandsFor(text, again), ...ranked(text, all)];
   if (!isFound(text.trim(), found.length)) setTimeout(again, totals ? TYPED_MS : 1000);
   return found;

@@ -4,7 +4,7 @@ import { json } from './api.js';
 import { facts, frameworks } from './cluster.js';
 import { Looks, h, heading } from './dom.js';
 import { frameworkLink, machineLink } from './links.js';
-import { amount, amounts, byName, count, groupBy, named, number } from './words.js';
+import { amount, amounts, byName, count, groupBy, named, number, path } from './words.js';
 
 /** @typedef {Record<string, number>} Amounts */
 /** @typedef {{name: string, weight: number, frameworks: string[], allocated: Amounts, offered: Amounts, reserved: Amounts, quota: {guarantee: Amounts, limit: Amounts, consumed: Amounts}}} Role */
@@ -21,7 +21,7 @@ export const leave = () => looks.end();
 function quota(role) {
   const { guarantee, limit, consumed } = role.quota;
   const names = [...new Set([...Object.keys(guarantee), ...Object.keys(limit)])].filter((name) => guarantee[name] > 0 || limit[name] !== undefined);
-  if (!names.length) return h('span.quiet', {}, 'none');
+  if (!names.length) return h('span.quiet', {}, 'no quota');
   return names.map((name) => {
     const most = limit[name];
     const least = guarantee[name] ?? 0;
@@ -48,13 +48,14 @@ export function shares(_, redraw) {
   const plain = roles.every((role) => role.name === '*');
   const held = groupBy(facts?.offers ?? [], (offer) => offer.framework_id);
   return [
+    h('p.path', {}, h('a', { href: path('masters') }, 'Cluster'), ' /'),
     heading('Quotas'),
     problem ? h('p.problem', {}, problem) : null,
     h('h2', {}, 'Roles'),
     h('table', {}, h('thead', {}, h('tr', {}, ['Role', 'Weight', 'Resources', 'Quota', 'Frameworks'].map((word) => h('th', {}, word)))),
       h('tbody', {}, roles.map((role) => h('tr', { 'data-key': role.name },
         h('td', {}, role.name === '*' ? ['* ', h('small.quiet', {}, 'default')] : h('b', {}, role.name)), h('td', { 'data-name': 'weight' }, number(role.weight)), h('td', {}, amounts(role.allocated)),
-        h('td', { 'data-name': 'quota' }, quota(role)), h('td', {}, role.frameworks.filter((id) => frameworks.has(id)).slice(0, 8).map((id, i) => [i ? ', ' : '', frameworkLink(id)])))))),
+        h('td.quotas', {}, quota(role)), h('td', {}, role.frameworks.filter((id) => frameworks.has(id)).slice(0, 8).map((id, i) => [i ? ', ' : '', frameworkLink(id)])))))),
     plain ? h('p.quiet', {}, 'All frameworks have equal shares. Roles, such as ', h('code', {}, 'tepui run --role=batch'), ', can have weights and quotas.') : null,
     h('h2', {}, 'Outstanding offers'),
     held.size ? h('ul.waits', {}, [...held].map(([id, offers]) => h('li', { 'data-key': id }, frameworkLink(id), ` holds ${count(offers.length, 'offer')}: `,

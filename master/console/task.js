@@ -31,8 +31,6 @@ let directory = '';
 let usage = new Usage();
 /** Key of the shown task. */
 let shown = '';
-/** Whether the output comes first: that of a task that had ended when it was opened. It does not move while it is read. */
-let outputFirst = false;
 
 /** Cancels the requests for the previous task. */
 export function leave() {
@@ -146,10 +144,7 @@ export function task([framework, id], redraw, query) {
     await Promise.allSettled([usage.measure([now]), browse.then((found) => (files = found), () => (files ??= []))]);
     redraw();
   }, () => {
-    if (shown !== task.key) {
-      leave();
-      outputFirst = !isLive(task);
-    }
+    if (shown !== task.key) leave();
     [shown, files, directory] = [task.key, null, wanted];
   });
   const failed = hasFailed(task);
@@ -165,8 +160,9 @@ export function task([framework, id], redraw, query) {
   return [
     h('p.path', {}, h('a', { href: path('work') }, 'Work'), ' / ', item ? h('a', { href: itemPath(item) }, bdi(item.name)) : frameworkLink(framework), ' /'),
     heading(bdi(task.name), pill(task), h('span.push'), sits ? h('button.ends', { onclick: () => kill(task) }, 'Kill…') : null),
-    h('p', { class: trouble ? 'reason bad' : 'reason' }, said && (trouble || !isThere(task)) ? [bdi(said), ' '] : '', h('span.quiet', {}, `${isUnhealthy(task) ? 'unhealthy' : stateWord(task.state)} `, isLive(task) ? 'for ' : '', age(task))),
-    outputFirst ? [output, about] : [about, output],
+    h('p', { class: trouble ? 'reason bad' : 'reason' }, said && (trouble || !isThere(task)) ? [bdi(said), h('span.quiet', {}, ' · ')] : '', h('span.quiet', {}, `${isUnhealthy(task) ? 'unhealthy' : stateWord(task.state)} `, isLive(task) ? 'for ' : '', age(task), ' on ', machineLink(task.agent))),
+    output,
+    about,
     others.length ? h('details', { 'data-key': 'others' }, h('summary', {}, `${count(others.length, 'other task')} of this name`),
       h('ul.waits', {}, others.slice(0, 50).map((one) => h('li', { 'data-key': one.id }, taskLink(one, one.id), h('span', {}, pill(one), ' ', when(one.since), hasFailed(one) ? ` ${why(one)}` : ''))))) : null,
   ];

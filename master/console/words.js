@@ -201,8 +201,8 @@ const BIDIRECTIONAL = /[\u0590-\u08ff\u200e\u200f\u202a-\u202e\u2066-\u2069\ufb1
 /** Returns a name for the use in a sentence. Characters that change the direction of text have no effect after it. @param {string} name */
 export const isolated = (name) => (BIDIRECTIONAL.test(name) ? `\u2068${name}\u2069` : name);
 
-/** Returns a name with visible control characters, which could make it look like another one. @param {string} name */
-export const visible = (name) => name.replace(/[\x00-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e]/g, (letter) => `‹U+${letter.charCodeAt(0).toString(16).toUpperCase().padStart(4, '0')}›`);
+/** Escapes control characters as the commands do. They could make a name look like another one. @param {string} text */
+export const visible = (text) => text.replace(/[\x00-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e]/g, (letter) => `\\u${letter.charCodeAt(0).toString(16).padStart(4, '0')}`);
 
 /** Returns an ISO 8601 duration as text, such as `1 day` or `1 h 30 min`. Years and months are returned unchanged. @param {string} period */
 export function periodWords(period) {
@@ -221,5 +221,12 @@ const DAY = 86_400 * SECOND;
 /** Returns the time of day, and the date if it is not within a day. @param {number} at @param {number} [now] */
 export const soon = (at, now = Date.now()) => (Math.abs(at - now) < DAY ? clock(at) : exact(at));
 
-/** Returns a text with a capital first letter. @param {string} text */
-export const capital = (text) => text.charAt(0).toUpperCase() + text.slice(1);
+/** Returns a text with a capital first letter, unless it begins with a name such as `shop_db.1`. @param {string} text */
+export const capital = (text) => text.replace(/^[a-z](?=[a-z]*(?:[:,;]? |$))/, (letter) => letter.toUpperCase());
+
+/** Returns the text of a problem without its end for terminals: the command that shows the details, and the role. @param {string} text */
+export const withoutCommand = (text) => text.replace(/ \(role \S+\)$/, '').replace(/\. `tepui [^`]*` (?:says|shows|has|lists) [a-z ]*$/, '');
+
+/** Returns an explanation of the master with the units and terms of the console. Commands in it stay the same. @param {string} text */
+export const inOwnTerms = (text) => text.replace(/(\d|free) cpu(s?)\b(?!:)/g, '$1 CPU$2').replace(/(\d) ([MG])B\b/g, '$1 $2iB')
+  .replace(/\b([Aa])n agent\b/g, '$1 machine').replace(/(?<!tepui |[-_@=])\bagent(s?)\b/g, 'machine$1');

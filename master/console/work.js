@@ -5,7 +5,7 @@ import { countsOf, frameworks, isPartial, liveTasks, requestTasks, tally } from 
 import { bdi, choice, confirm, h, heading, since, when } from './dom.js';
 import { reasonsOf, requestsOf } from './explain.js';
 import { pillLook } from './items.js';
-import { age, frameworkLink, machineLink, pill, publishedLinks, results, say, stateBar, taskLink } from './links.js';
+import { age, frameworkLink, machineLink, pill, publishedLinks, results, roleTag, say, stateBar, taskLink } from './links.js';
 import { KIND_OF, itemPath } from './problems.js';
 import { projectOf } from './reach.js';
 import { isOperator, mayChange } from './rights.js';
@@ -47,8 +47,8 @@ const LISTS = [
     [['ready', `${standing.ready} of ${standing.wanted}`], ['', publishedLinks(told)], ['changed', when(Date.parse(told.version))], ['', held(tasks)]]],
   ['cron', 'Scheduled jobs', ['Job', 'State', 'Schedule', 'Last success', 'Failures', 'Reason'], ({ told }) =>
     [['', schedule(told)], ['success', told.lastSuccess ? when(Date.parse(told.lastSuccess)) : '–'], ['failures', String(told.errorCount)]]],
-  ['job', 'Jobs', ['Job', 'State', 'Number', 'Submitted', 'Resources', 'Reason'], ({ told, id, tasks }) =>
-    [['number', id], ['submitted', when(Date.parse(told.scheduled))], ['', held(tasks)]]],
+  ['job', 'Jobs', ['Job', 'State', 'Number', 'User', 'Submitted', 'Resources', 'Reason'], ({ told, id, tasks }) =>
+    [['number', id], ['user', told.user], ['submitted', when(Date.parse(told.scheduled))], ['', held(tasks)]]],
 ];
 
 /** Returns the resources that tasks hold. @param {Task[]} some */
@@ -56,7 +56,7 @@ function held(some) {
   /** @type {Record<string, number>} */
   const sum = {};
   for (const task of some) if (isThere(task)) for (const [name, value] of Object.entries(task.resources)) sum[name] = (sum[name] ?? 0) + value;
-  return Object.values(sum).some(Boolean) ? amounts(sum) : '–';
+  return Object.values(sum).some(Boolean) ? amounts(sum) : '';
 }
 
 /** Number of ended jobs of the same name whose results are shown. */
@@ -87,10 +87,12 @@ function lists(items) {
     all.sort((a, b) => (kind === 'job' ? Number(b.id) - Number(a.id) : byName(projectOf(a.told), projectOf(b.told)) || byName(a.role, b.role) || byName(a.name, b.name)));
     const some = all.slice(0, ROWS);
     const hasReasons = some.some(({ standing }) => standing.why);
-    const words = [first, ...(hasRoles ? ['Role'] : []), ...columns.filter((word) => hasReasons || word !== 'Reason')];
+    const hasAddresses = some.some(({ told }) => told.published?.length);
+    const isShown = (/** @type {string} */ word) => ({ Reason: hasReasons, Address: hasAddresses })[word] ?? true;
+    const words = [first, ...(hasRoles ? ['Role'] : []), ...columns.filter(isShown)];
     const row = (/** @type {Item} */ item) => h('tr', { 'data-key': `${item.framework}/${item.id}`, class: projectOf(item.told) ? 'member' : '' },
       h('td', {}, h('a', { href: itemPath(item) }, bdi(item.name))), hasRoles ? h('td', { 'data-name': 'role' }, item.role) : null, h('td', {}, h('span.pill', { class: pillLook(item.standing) }, item.standing.word)),
-      cells(item).map(([name, value]) => (name === 'number' && past(item)) || h('td', { 'data-name': name || null }, value)),
+      cells(item).filter((_, i) => isShown(columns[i + 1])).map(([name, value]) => (name === 'number' && past(item)) || h('td', { 'data-name': name || null }, value)),
       hasReasons ? h('td.reason-cell', { title: item.standing.why }, h('span', {}, bdi(item.standing.why))) : null);
     const rows = [...groupBy(some, ({ told, framework }) => projectOf(told) && `${framework} ${projectOf(told)}`)].map(([key, group]) => {
       const ready = group.filter(({ standing }) => ['good', 'done'].includes(standing.look)).length;
@@ -115,7 +117,7 @@ export function work(_, redraw, query) {
     const { tasks = [], used = {} } = byFramework.get(framework.id) ?? {};
     const state = framework.ended ? ['ended', 'done'] : !framework.connected ? ['disconnected', 'warn'] : tasks.some(isUnhealthy) ? ['unhealthy tasks', 'bad'] : ['connected', 'good'];
     return h('tr', { 'data-key': framework.id }, h('td', {}, frameworkLink(framework.id)), h('td', { 'data-name': 'role' }, framework.roles.join(', ')), h('td', {}, h('span.pill', { class: state[1] }, state[0])),
-      h('td', {}, stateBar(framework.ended ? tasks : tasks.filter(isLive), countsOf(framework.id))), h('td', {}, framework.ended ? when(framework.ended) : since(framework.since)), h('td', {}, liveTasks(framework.id) ? amounts(used) : '–'), h('td', {}, framework.user));
+      h('td', {}, stateBar(framework.ended ? tasks : tasks.filter(isLive), countsOf(framework.id))), h('td', {}, framework.ended ? when(framework.ended) : since(framework.since)), h('td', {}, liveTasks(framework.id) ? amounts(used) : ''), h('td', {}, framework.user));
   };
   const columns = ['Framework', 'Role', 'State', 'Tasks', 'For', 'Resources', 'User'];
   const all = [...frameworks.values()].filter((one) => isInRole(...one.roles)).sort((a, b) => byName(a.name, b.name) || b.since - a.since);
@@ -154,16 +156,18 @@ export function taskTable(some, { machine = true, framework = false, usage } = {
     const over = last && last.mem > OVER * (task.resources.mem ?? 0);
     return h('td', { class: over ? 'over' : '', 'data-name': 'in use' }, last ? amounts({ cpus: last.cpus ?? 0, mem: last.mem }) : '–');
   };
+  const reason = (/** @type {Task} */ task) => (hasFailed(task) || isUnhealthy(task) ? why(task) : '');
+  const hasReasons = some.slice(0, ROWS).some(reason);
   const row = (/** @type {Task} */ task) => h('tr', { 'data-key': task.key },
-    h('td', {}, taskLink(task), task.id === task.name ? null : h('small.id', {}, bdi(task.id))),
+    h('td', {}, taskLink(task), roleTag(task.role), task.id === task.name ? null : h('small.id', {}, bdi(task.id))),
     h('td', {}, pill(task)),
     framework ? h('td', {}, frameworkLink(task.framework)) : null,
     machine ? h('td', {}, machineLink(task.agent)) : null,
     h('td', {}, age(task)),
     h('td', {}, amounts(task.resources)),
     usage ? used(task) : null,
-    h('td.why', {}, hasFailed(task) || isUnhealthy(task) ? bdi(why(task)) : ''));
-  return table(['Task', 'State', framework ? 'Framework' : '', machine ? 'Machine' : '', 'For', 'Resources', usage ? 'In use' : '', 'Reason'].filter(Boolean), some.slice(0, ROWS).map(row));
+    hasReasons ? h('td.why', {}, reason(task) && bdi(reason(task))) : null);
+  return table(['Task', 'State', framework ? 'Framework' : '', machine ? 'Machine' : '', 'For', 'Resources', usage ? 'In use' : '', hasReasons ? 'Reason' : ''].filter(Boolean), some.slice(0, ROWS).map(row));
 }
 
 /** @type {[string, string, (task: Task) => boolean][]} */

@@ -70,7 +70,7 @@ const journeys = {
   /** Finds the reason for a failure, opens a terminal next to another task, and drains a machine. */
   async night() {
     await go();
-    await sees('down', 'shop/checkout', 'Needs 3.95 cpus');
+    await sees('down', 'shop/checkout', 'Needs 3.95 CPUs');
     const row = await page.waitForFunction(() => [...document.querySelectorAll('.problems summary')].find((one) => one.innerText.includes('shop/checkout')));
     await row.evaluate((summary) => summary.parentElement.open || summary.click()); // the first row opens by itself
     await sees('no <b>room</b> left');
@@ -99,7 +99,7 @@ const journeys = {
     await type('Search the whole log', 'tick 3');
     await page.waitForFunction(() => document.querySelector('.log mark')?.textContent === 'tick 3' && location.hash.includes('find=tick+3'));
     await press('Terminal');
-    await sees('A shell next to front.shop');
+    await sees('A shell next to shop/front');
     await page.keyboard.type('stty size; echo $((6 * 7))-there');
     await page.keyboard.press('Enter');
     await sees('42-there');
@@ -121,7 +121,7 @@ const journeys = {
     }
     await page.setViewport(WIDE);
     await go('service/shop/big');
-    await sees('Why it waits', 'Each task needs 3.95 cpus', '0.05 more free cpus', 'What would help');
+    await sees('Why it waits', 'Each task needs 3.95 CPUs', '0.05 more free CPUs', 'What would help');
     await go('machines');
     if (member) {
       await page.waitForSelector('.machines a');
@@ -153,7 +153,7 @@ const journeys = {
     await press('Scale', 'dialog button');
     await sees('running, 3 of 3');
     await press('Changes');
-    await sees('Today', `${member ?? 'root'} scaled shop/front 2 → 3 instances`, ...(member ? [] : ['joined']));
+    await sees('Today', `${member ?? 'root'} scaled shop/front 2 → 3 instances`, 'joined');
     await press('shop/front');
     await press('Definition');
     await sees('echo tick', 'Health checks');
@@ -199,7 +199,7 @@ const journeys = {
     await page.keyboard.press('l'); // the logs of the service
     await sees('3 running tasks');
     await page.keyboard.press('/');
-    await page.keyboard.type('front.shop');
+    await page.keyboard.type('shop_front.');
     await sees('running on');
     await page.keyboard.press('Enter');
     await sees('Details');

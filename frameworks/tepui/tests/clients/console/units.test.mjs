@@ -10,7 +10,7 @@ import { findProblems, summary } from './scripts/problems.js';
 import { nameOf, publishedOf, volumesOf } from './scripts/reach.js';
 import { hasExited } from './scripts/states.js';
 import { Screen, runs } from './scripts/screen.js';
-import { ago, amounts, brief, bytes, dayOf, differences, hue, isolated, lasting, partOf, periodWords, plain, ranked, visible } from './scripts/words.js';
+import { ago, amounts, brief, bytes, capital, dayOf, differences, hue, inOwnTerms, isolated, lasting, partOf, periodWords, plain, ranked, visible, withoutCommand } from './scripts/words.js';
 
 /** A screen of ten columns and four rows that was written to, as text. */
 function shown(text, then = () => {}) {
@@ -109,8 +109,15 @@ test('commands for a new machine name the masters and the files with secrets', (
 });
 
 test('control characters in names are visible', () => {
-  assert.equal(visible('report-\u202egnp.exe\x07'), 'report-‹U+202E›gnp.exe‹U+0007›');
+  assert.equal(visible('report-\u202egnp.exe\x07'), 'report-\\u202egnp.exe\\u0007');
   assert.equal(visible('ייצוא לילי'), 'ייצוא לילי');
+});
+
+test('texts of the master get the terms of the console, but their commands and names stay', () => {
+  assert.equal(withoutCommand('service /a: 0 of 1 instances are ready. `tepui services show /a` says why (role shop)'), 'service /a: 0 of 1 instances are ready');
+  assert.equal(withoutCommand('Start it, or remove it with `tepui admin gone S1`'), 'Start it, or remove it with `tepui admin gone S1`');
+  assert.equal(inOwnTerms("An agent with 2 cpus and 32 MB, or 2 agents: tepui agent --limit='cpus:2'"), "A machine with 2 CPUs and 32 MiB, or 2 machines: tepui agent --limit='cpus:2'");
+  assert.deepEqual(['exited with 1', 'shop_db.1 waits', 'n2 is full'].map(capital), ['Exited with 1', 'shop_db.1 waits', 'n2 is full']);
 });
 
 const MIN = 60_000;
@@ -240,6 +247,8 @@ test('equal failures are one row', () => {
   const failed = (items, more) => findProblems(world({ items, facts: withProblems(...items.map(({ id, standing }) => reported('job-failed', 'job', 'job', id, { since_ms: standing.at }))), ...more }));
   const rows = (items) => failed(items).problems.map(({ name, state, why, at }) => [name, state, why, NOW - at]);
   assert.deepEqual(rows([job('1', 'import', 'no space'), job('2', 'import', 'timeout', 0)]), [['import', 'failed 2 times', 'timeout', 0]]);
+  const ofTeams = ['data', 'shop'].map((role, i) => ({ ...job(String(i), 'import', 'timeout'), role }));
+  assert.deepEqual(failed(ofTeams).problems.map(({ role, state }) => [role, state]), [['data', 'failed'], ['shop', 'failed']]);
   const many = ['c', 'a', 'b', 'd'].map((name, i) => job(String(i), name, 'no space'));
   assert.deepEqual(rows([...many, job('9', 'z', 'killed')]), [['a and 3 more', '4 failed', 'no space', MIN], ['z', 'failed', 'killed', MIN]]);
   assert.equal(rows(['c', 'a', 'b'].map((name, i) => job(String(i), name, 'Exited with 1', MIN, ''))).length, 3, 'an exit code is no cause');
@@ -267,6 +276,7 @@ test('failed task of a framework is a problem until the same task succeeds', () 
   const failed = task('t', 'TASK_FAILED', 10 * MIN);
   assert.deepEqual(overview({ loose: () => [failed] }), ['1 task failed', 'web failed']);
   assert.deepEqual(overview({ loose: () => [failed, task('u', 'TASK_FINISHED', MIN)] }), ['All is well']);
+  assert.deepEqual(overview({ loose: () => [failed], frameworks: [{ id: 'f', name: 'run', ended: NOW }] }), ['All is well'], 'its command has ended');
 });
 
 test('task that uses much more memory than it has requested is a problem', () => {
