@@ -167,9 +167,16 @@ fn parameters(asked: &[Parameter], setting: &Setting<'_>) -> Result<(), FieldErr
     if !asked.is_empty() && setting.whose == ContainerOwner::Member {
         return refuse("tasks of a group share these settings of their executor: set them there");
     }
-    match DockerOptions::read(asked) {
-        Ok(options) => options.info.check(setting),
-        Err(error) => refuse(error),
+    let options = DockerOptions::read(asked).or_else(refuse)?;
+    let Err(FieldError { why, .. }) = options.info.check(setting) else { return Ok(()) };
+    // The error names a field that the task does not have, so this names the option that stands for it.
+    let is_cause = |one: &&Parameter| {
+        let alone = DockerOptions::read(std::slice::from_ref(*one));
+        alone.is_ok_and(|it| it.info.check(setting).is_err_and(|error| error.why == why))
+    };
+    match asked.iter().find(is_cause) {
+        Some(Parameter { key, value }) => refuse(format!("{key}={value}: {why}")),
+        None => refuse(why),
     }
 }
 

@@ -170,5 +170,6 @@ pub(crate) fn options_of_docker_run_change_the_container() {
         let end = cluster.end_of(with_options("added", "true", &forbidden)).await;
         let message = end.message.unwrap_or_default();
         assert!(message.contains("--bounding_capabilities"), "{message}");
+        assert!(message.contains("docker.parameters: cap-add=SYS_ADMIN: "), "{message}");
     });
 }

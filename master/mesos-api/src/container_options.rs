@@ -176,10 +176,7 @@ impl ContainerOptions {
                 let (name, value) = pair.ok_or_else(|| wrong("NAME=VALUE"))?;
                 self.sysctls.push((name.to_owned(), value.to_owned()));
             }
-            "tmpfs" => {
-                let mount = tmpfs(value).ok_or_else(|| wrong("PATH or PATH:OPTIONS"))?;
-                self.tmpfs.push(mount);
-            }
+            "tmpfs" => self.tmpfs.push(tmpfs(value).map_err(invalid)?),
             "ulimit" => {
                 let limit = limit(value);
                 let limit = limit.ok_or_else(|| wrong("a limit such as nofile=1024:4096"))?;
@@ -265,19 +262,36 @@ fn bytes(value: &str) -> Option<u64> {
 }
 
 /// Parses `PATH:OPTIONS`, with the options `size`, `mode`, `exec` and others of mount(8).
-fn tmpfs(value: &str) -> Option<TmpfsOption> {
+fn tmpfs(value: &str) -> Result<TmpfsOption, String> {
     let (target, options) = value.split_once(':').unwrap_or((value, ""));
+    if !is_directory_within(target) {
+        return Err("expected the absolute path of a directory, such as /run".to_owned());
+    }
     let mut mount = TmpfsOption { target: target.into(), ..TmpfsOption::default() };
     for option in options.split(',').filter(|option| !option.is_empty()) {
         match option.split_once('=') {
-            Some(("size", size)) => mount.bytes = Some(bytes(size)?),
-            Some(("mode", mode)) => mount.mode = Some(u32::from_str_radix(mode, 8).ok()?),
+            Some(("size", size)) => {
+                mount.bytes = Some(bytes(size).ok_or("expected a size such as size=64m")?);
+            }
+            Some(("mode", mode)) => {
+                let mode = u32::from_str_radix(mode, 8).ok();
+                mount.mode = Some(mode.ok_or("expected an octal mode such as mode=1777")?);
+            }
+            Some((owner @ ("uid" | "gid"), _)) => {
+                return Err(format!(
+                    "the option {owner} is not supported: use mode=1777, which lets every user write"
+                ));
+            }
             None if option == "exec" => mount.executable = true,
             None if TMPFS_USUAL.contains(&option) => {}
-            Some(_) | None => return None,
+            Some(_) | None => {
+                return Err(format!(
+                    "the option {option} is not supported: use size=SIZE, mode=MODE or exec"
+                ));
+            }
         }
     }
-    is_directory_within(target).then_some(mount)
+    Ok(mount)
 }
 
 /// Parses `NAME=SOFT:HARD` or `NAME=VALUE`. -1 is unlimited.
@@ -310,6 +324,20 @@ mod tests {
         let options = read(&[("user", ""), ("shm-size", "0")]).unwrap();
         assert_eq!(options.user, None);
         assert_eq!(options.info.linux_info.unwrap().shm_size, None);
+    }
+
+    #[test]
+    fn error_of_a_tmpfs_names_the_invalid_part() {
+        for (value, expected) in [
+            ("/x:uid=3", "the option uid is not supported: use mode=1777"),
+            ("/x:exec,ro", "the option ro is not supported"),
+            ("/x:size=big", "size=64m"),
+            ("/x:mode=9", "octal"),
+            ("x:size=1m", "absolute path"),
+        ] {
+            let error = read(&[("tmpfs", value)]).unwrap_err();
+            assert!(error.contains(expected), "{error}");
+        }
     }
 
     #[test]
