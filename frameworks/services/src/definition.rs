@@ -51,6 +51,20 @@ mod tests {
     }
 
     #[test]
+    fn delay_of_a_check_is_only_exported_if_it_was_named() {
+        let read = |json: Value| read_app(json, &PathId::root()).unwrap();
+        let with = |check: Value| read(json!({"id": "/a", "cmd": "x", "healthChecks": [check]}));
+        let (unnamed, named) = (with(json!({})), with(json!({"delaySeconds": 15})));
+        for app in [&unnamed, &named] {
+            let [before, after] = [app.clone(), read(definition(app))].map(|it| it.health_checks);
+            assert_eq!(after[0].default_delay, before[0].default_delay);
+        }
+        let found = crate::difference::differences(&unnamed, &named);
+        let found: Vec<&str> = found.iter().map(|it| it.field.as_str()).collect();
+        assert_eq!(found, ["healthChecks(0)/delaySeconds"]);
+    }
+
+    #[test]
     fn saved_apps_run_alike_with_and_without_ports() {
         let read = |json: Value| read_app(json, &PathId::root()).unwrap();
         let mapped = json!([{"containerPort": 80, "hostPort": 0, "servicePort": 10_000}]);

@@ -26,6 +26,11 @@ pub fn differences(before: &App, after: &App) -> Vec<Difference> {
 /// Returns the definition of an app, with whole numbers and without missing fields.
 pub(crate) fn fields(app: &App) -> Value {
     let mut json = serde_json::to_value(app.spelled_out()).unwrap_or_default();
+    // Checks without `delaySeconds` start at once, unlike those that name Marathon's default.
+    let checks = json["healthChecks"].as_array_mut().into_iter().flatten();
+    for (check, _) in checks.zip(&app.health_checks).filter(|(_, it)| it.default_delay) {
+        check["delaySeconds"] = Value::Null;
+    }
     simplify(&mut json, false);
     json
 }
