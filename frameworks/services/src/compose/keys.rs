@@ -155,10 +155,7 @@ const SERVICE: &[Key] = &[
     ("userns_mode", NOT_SUPPORTED),
     ("uts", NOT_SUPPORTED),
     ("volumes", Each(&Decision::Fields(MOUNT))),
-    (
-        "volumes_from",
-        Refused("the services may run on different machines: share files through a server"),
-    ),
+    ("volumes_from", Refused("mount the same named volume in both services")),
     ("working_dir", Used),
 ];
 

@@ -73,8 +73,7 @@ pub(crate) struct Args {
     /// Use a new temporary directory, and keep it
     #[arg(long)]
     keep: bool,
-    /// Delete the services and volumes that the last cluster on this port has left. Volumes that several Compose services
-    /// share are kept
+    /// Delete the services and volumes that the last cluster on this port has left, including named volumes
     #[arg(long, conflicts_with_all = ["work_dir", "keep", "command"])]
     fresh: bool,
     /// Run the schedulers `jobs`, `cron` and `services` on their usual ports, also with a command

@@ -32,9 +32,10 @@ use crate::{command_words, flags, hints};
     )
 }))]
 #[command(mut_arg("volumes", |arg| {
-    arg.value_name("PATH:PATH[:ro]|NAME:PATH:SIZE").help(
+    arg.value_name("PATH:PATH[:ro]|NAME:PATH[:ro]|NAME:PATH:SIZE").help(
         "Directory or file of the agent to mount in the container, as for `docker run`: /srv/data:/data[:ro]. Or a \
-         persistent volume, which keeps its data on one machine: data:/var/lib/mysql:10GB. Repeatable",
+         volume of `tepui volumes`, on whose machine the instances then run: data:/data[:ro]. Or, with a size, a \
+         persistent volume for each instance: data:/var/lib/mysql:10GB. Repeatable",
     )
 }))]
 #[command(after_help = "\
