@@ -195,7 +195,8 @@ fn state(view: &AppView, works: bool, is_late: bool) -> Option<String> {
         _ if view.complete >= instances => "complete".to_owned(),
         // Its program may still exit.
         _ if !is_checked && !works => return None,
-        Some(url) => format!("ready at {url}"),
+        Some(url) if is_checked => format!("ready at {url}"),
+        Some(url) => format!("running at {url}"),
         None if view.published.is_empty() => "ready".to_owned(),
         None if !is_late => return None,
         None => "ready, but no machine listens on its port".to_owned(),

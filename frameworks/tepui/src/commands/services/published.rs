@@ -141,8 +141,11 @@ fn address(view: &AppView) -> Option<String> {
         others => format!(", and port {number} of {others} other machines"),
     };
     let id = view.app.id.as_str().trim_start_matches('/');
+    // Without a check, the program may not listen yet, or never.
+    let is_checked = !view.app.health_checks.is_empty() || !view.app.readiness_checks.is_empty();
+    let state = if is_checked { "ready" } else { "running, without a health check" };
     if port.port.protocol == Protocol::Udp {
-        return Some(format!("{id} is ready: {url}{others}"));
+        return Some(format!("{id} is {state}: {url}{others}"));
     }
     let behind = port_of_instances(view, number)?;
     let behind_name = match behind {
@@ -156,7 +159,7 @@ fn address(view: &AppView) -> Option<String> {
         name if name.contains('.') => format!("{name}.tepui"),
         name => name,
     };
-    Some(format!("{id} is ready: {url}{others}; in tasks {scheme}{name}{behind_name}{end}"))
+    Some(format!("{id} is {state}: {url}{others}; in tasks {scheme}{name}{behind_name}{end}"))
 }
 
 /// Waits until a machine listens for each app of a change, and prints the addresses.
