@@ -14,6 +14,13 @@ pub enum ImageError {
     /// The image name is invalid.
     #[error("'{0}' is not a valid image name: expected [registry/]repository[:tag][@digest]")]
     Name(String),
+    /// A later release has written the store in this directory, in this format.
+    #[error(
+        "the images in {} have format {}, which this release does not support: start the later release that has \
+         stored them, or delete the directory after all containers have ended",
+        .0.display(), .1
+    )]
+    LaterFormat(PathBuf, u32),
     /// The digest is invalid.
     #[error(
         "'{0}' is not a valid digest: expected sha256: and 64 hexadecimal digits, or sha512: and 128"

@@ -1,6 +1,7 @@
 //! The image store: unpacked layers, known images, and files of containers.
 //!
 //! ```text
+//! format                    number of the format of the whole store; missing in format 1
 //! lock                      shared while an image is pulled, exclusive while images are removed
 //! layers/DIGITS/            an unpacked layer
 //! staging/DIGITS            a layer that is being unpacked
@@ -33,6 +34,9 @@ const UNSYNCED: &str = "unsynced";
 
 /// Directory with the results of inspections.
 const LOOKUPS: &str = "lookups";
+
+/// Latest format of the store that this release can use.
+const FORMAT: u32 = 1;
 
 /// Polling interval for locks.
 const LOOK: Duration = Duration::from_millis(20);
@@ -85,16 +89,27 @@ impl Store {
         Ok(directory)
     }
 
+    /// Opens the file of the lock, unless the store has a later format.
+    fn lock_file(&self) -> Result<File, ImageError> {
+        let format = fs::read_to_string(self.directory.join("format")).unwrap_or_default();
+        if let Ok(format) = format.trim().parse()
+            && format > FORMAT
+        {
+            return Err(ImageError::LaterFormat(self.directory.clone(), format));
+        }
+        File::create(self.make("")?.join("lock")).map_err(ImageError::Write)
+    }
+
     /// Locks the store against the removal of images. Waits while images are being removed.
     pub(crate) fn use_it(&self, meter: &Meter) -> Result<StoreLock, ImageError> {
-        let file = File::create(self.make("")?.join("lock")).map_err(ImageError::Write)?;
+        let file = self.lock_file()?;
         lock(&file, FlockOperation::NonBlockingLockShared, meter)?;
         Ok(StoreLock(file))
     }
 
     /// Locks the store for the removal of images. `None`: an image is being pulled.
     pub(crate) fn change_it(&self) -> Result<Option<StoreLock>, ImageError> {
-        let file = File::create(self.make("")?.join("lock")).map_err(ImageError::Write)?;
+        let file = self.lock_file()?;
         match flock(&file, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => Ok(Some(StoreLock(file))),
             Err(rustix::io::Errno::WOULDBLOCK) => Ok(None),

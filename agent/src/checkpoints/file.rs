@@ -207,6 +207,11 @@ fn guarded<T>(path: &Path, read: impl FnOnce() -> Result<T, redb::Error>) -> Res
         Ok(Err(redb::Error::Io(error))) if !is_damage(error.kind()) => {
             Err(StoreError::Io(path, error))
         }
+        Ok(Err(redb::Error::UpgradeRequired(_))) => Err(StoreError::OtherFormat(path)),
+        // redb reports a later format as corruption.
+        Ok(Err(redb::Error::Corrupted(why))) if why.contains("file format version") => {
+            Err(StoreError::OtherFormat(path))
+        }
         Ok(Err(error)) => Err(StoreError::Damaged(path, error.into())),
         Err(_) => Err(StoreError::Damaged(path, "its pages are inconsistent".into())),
     }
@@ -281,6 +286,20 @@ mod tests {
                 assert_eq!(records.len() as u64, last + 2);
             }
             before = after;
+        }
+    }
+
+    #[test]
+    fn other_database_format_is_not_reported_as_damage() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("store");
+        drop(FileStore::open(&path).unwrap());
+        let mut bytes = fs::read(&path).unwrap();
+        for format in [2, 4] {
+            (bytes[64], bytes[192]) = (format, format); // the two commit slots
+            fs::write(&path, &bytes).unwrap();
+            let error = FileStore::open(&path).unwrap_err();
+            assert!(matches!(error, StoreError::OtherFormat(_)), "{error}");
         }
     }
 

@@ -70,6 +70,13 @@ pub enum StoreError {
         .0.display()
     )]
     Damaged(PathBuf, #[source] Box<dyn std::error::Error + Send + Sync>),
+    /// The file has the format of another version of redb.
+    #[error(
+        "could not read the checkpoints in {}: this release does not support their database format. Start the \
+         release that has written them, or delete the file after all tasks have ended",
+        .0.display()
+    )]
+    OtherFormat(PathBuf),
     /// The file cannot be read or written.
     #[error("could not use the checkpoints in {}", .0.display())]
     Io(PathBuf, #[source] io::Error),

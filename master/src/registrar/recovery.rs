@@ -26,7 +26,8 @@ pub(crate) struct Epoch {
     number: u64,
     /// Id of the leading master.
     master: String,
-    /// Features of the format that a master must support to continue.
+    /// Features of the format that a master must support to continue. A format after the first is listed as `format-N`,
+    /// which makes all earlier releases refuse it.
     #[serde(default)]
     needs: Vec<String>,
 }
@@ -128,4 +129,20 @@ pub(crate) async fn recover(
         });
     }
     Err(RecoveryError::Contended)
+}
+
+#[cfg(test)]
+mod tests {
+    use state::{MemoryStorage, Variable};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn registry_of_a_later_format_is_refused() {
+        let state = State::new(MemoryStorage::default());
+        let epoch = Epoch { needs: vec!["format-2".to_owned()], ..Epoch::default() };
+        state.store(Variable::absent(EPOCH).mutate(epoch)).await.unwrap();
+        let error = recover(&state, &Options::default(), "m").await.unwrap_err();
+        assert!(matches!(&error, RecoveryError::TooNew(need) if need == "format-2"), "{error}");
+    }
 }

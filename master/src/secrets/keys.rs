@@ -14,6 +14,8 @@ use crate::registry::Encrypted;
 const KEY_BYTES: usize = 32;
 /// Maximum size of a key file in bytes.
 const FILE_BYTES_MAX: u64 = 64 << 10;
+/// Latest format of a key file that this release reads. Formats after the first have a line `format N`.
+const FORMAT: u32 = 1;
 
 /// The reason why a key file cannot be used. Never contains a key.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -28,6 +30,11 @@ pub enum KeyFileError {
     /// The file contains no key.
     #[error("{0} contains no key: create one with `tepui secrets keygen`")]
     Empty(PathBuf),
+    /// The file has this format, which a later release has written.
+    #[error(
+        "{0} has format {1}, and this release reads up to {FORMAT}: start the later release that has written it"
+    )]
+    LaterFormat(PathBuf, u32),
 }
 
 /// The keys of a key file.
@@ -65,7 +72,12 @@ impl Keys {
     }
 
     pub(crate) fn parse(text: &str, file: &Path) -> Result<Keys, KeyFileError> {
+        let format_in = |line: &str| line.trim().strip_prefix("format ")?.parse::<u32>().ok();
+        if let Some(format) = text.lines().find_map(format_in).filter(|it| *it > FORMAT) {
+            return Err(KeyFileError::LaterFormat(file.to_owned(), format));
+        }
         let lines = text.lines().map(str::trim).enumerate();
+        let lines = lines.filter(|(_, line)| format_in(line).is_none());
         let lines = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
         let keys = lines.map(|(number, line)| {
             Key::parse(line).ok_or_else(|| KeyFileError::Line(file.to_owned(), number + 1))
@@ -196,6 +208,8 @@ mod tests {
         let wrong = parse(&format!("{}\n{}", "a".repeat(64), "secretkey"));
         assert!(wrong.to_string().starts_with("line 2 of keys"), "{wrong}");
         assert!(!wrong.to_string().contains("secretkey"));
+        assert_eq!(parse("format 1\n"), KeyFileError::Empty("keys".into()));
+        assert_eq!(parse("format 2\nx"), KeyFileError::LaterFormat("keys".into(), 2));
         assert_eq!(parse("# none\n"), KeyFileError::Empty("keys".into()));
         assert!(matches!(parse(&"g".repeat(64)), KeyFileError::Line(_, 1)));
         assert!(matches!(parse(&"é".repeat(32)), KeyFileError::Line(_, 1)));

@@ -90,6 +90,17 @@ fn unpacked_layers_are_reused_and_kept_while_in_use() {
 }
 
 #[test]
+fn store_of_a_later_format_is_neither_used_nor_pruned() {
+    let (rig, made) = (Rig::new(), Made::of(&[BASE]));
+    rig.bring(&made).unwrap();
+    fs::write(rig.directory.path().join("store/format"), "2\n").unwrap();
+    let errors = [rig.bring(&made).unwrap_err(), prune(&rig.store(), &[]).unwrap_err()];
+    for error in errors {
+        assert!(error.to_string().contains("have format 2"), "{error}");
+    }
+}
+
+#[test]
 fn layer_that_was_lost_with_the_power_is_unpacked_again() {
     let (rig, made) = (Rig::new(), Made::of(&[BASE]));
     rig.bring(&made).unwrap();

@@ -26,6 +26,8 @@ use crate::PublishedPort;
 const NETWORK: &str = "network.json";
 const RESULT: &str = "result.json";
 const NAMESPACE: &str = "namespace";
+/// Latest format of these files that this release reads. The first item in [`NETWORK`] has it as `format`, except in format 1.
+const FORMAT: u64 = 1;
 
 /// Connection of a container to a network of plugins.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -182,12 +184,20 @@ fn is_namespace(file: &Path) -> bool {
 /// No effect if it has none. If a plugin fails, the files are kept: the next call repeats all plugins.
 ///
 /// # Errors
-/// A plugin has failed, or the files cannot be removed. The text contains the reason.
+/// A plugin has failed, or the files have a later format or cannot be removed. The text contains the reason.
 pub fn disconnect(directory: &Path) -> Result<(), String> {
     let namespace = directory.join(NAMESPACE);
     let removed = match fs::read(directory.join(NETWORK)) {
         Ok(text) => {
             // The file was written before the first plugin was called. If it is incomplete, none was.
+            let json: Value = serde_json::from_slice(&text).unwrap_or_default();
+            if let Some(format) = json[0]["format"].as_u64().filter(|it| *it > FORMAT) {
+                return Err(format!(
+                    "the files in {} have format {format}, and this release reads up to {FORMAT}: start the later \
+                     release that has written them",
+                    directory.display()
+                ));
+            }
             let written: Option<(PluginNetwork, Vec<PublishedPort>)> =
                 serde_json::from_slice(&text).ok();
             let result = fs::read(directory.join(RESULT)).ok();
@@ -204,5 +214,19 @@ pub fn disconnect(directory: &Path) -> Result<(), String> {
             Err(format!("could not remove {}: {error}", directory.display()))
         }
         Ok(()) | Err(_) => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn connection_of_a_later_format_is_kept() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join(NETWORK);
+        fs::write(&file, r#"[{"format": 2}]"#).unwrap();
+        let error = disconnect(directory.path()).unwrap_err();
+        assert!(error.contains("format 2") && file.exists(), "{error}");
     }
 }

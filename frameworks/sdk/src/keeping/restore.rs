@@ -13,6 +13,10 @@ use super::{FRAMEWORK_ID, LIFE, OF_AUTHOR};
 const TRIES: u32 = 10;
 /// Pause before the next attempt.
 const PAUSE: Duration = Duration::from_millis(100);
+/// Variable with the format of the whole state. Missing in format 1.
+const FORMAT: &str = "format";
+/// Latest format that this release reads.
+const LATEST_FORMAT: u32 = 1;
 
 /// The reason why a state cannot be restored.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -24,6 +28,12 @@ pub enum RestoreError {
     /// Other instances keep starting.
     #[error("other instances of the framework are starting at the same time")]
     Contended,
+    /// A later release has stored the state, in this format.
+    #[error(
+        "the stored state has format {0}, and this release reads up to {LATEST_FORMAT}: start the later release that has \
+         stored it"
+    )]
+    LaterFormat(u32),
 }
 
 /// Values that the framework has stored before a restart.
@@ -123,6 +133,12 @@ pub(crate) async fn restore(state: State) -> Result<Restored, RestoreError> {
 
 async fn begin(state: &State) -> Result<Variable<u64>, RestoreError> {
     for _ in 0..TRIES {
+        // Checked first: an instance that cannot continue must not stop the running one.
+        if let Some(format) = state.fetch::<u32>(FORMAT).await?.into_value()
+            && format > LATEST_FORMAT
+        {
+            return Err(RestoreError::LaterFormat(format));
+        }
         if let Some(life) = state.take_over(LIFE).await? {
             return Ok(life);
         }
@@ -150,6 +166,15 @@ mod tests {
         assert!(kept.take::<String>("joker").is_err());
         assert_eq!(kept.take_all::<u32>("").unwrap().len(), 1);
         assert!(kept.is_empty());
+    }
+
+    #[tokio::test]
+    async fn state_of_a_later_format_is_refused_and_left_unchanged() {
+        let state = State::new(MemoryStorage::default());
+        state.store(Variable::absent(FORMAT).mutate(2_u32)).await.unwrap();
+        let refused = restore(state.clone()).await.err();
+        assert!(matches!(refused, Some(RestoreError::LaterFormat(2))), "{refused:?}");
+        assert_eq!(state.names().await.unwrap(), [FORMAT]);
     }
 
     #[tokio::test]

@@ -106,6 +106,13 @@ fn error_of(path: &Path, doing: &str, error: redb::Error) -> StorageError {
             format!("{doing} {}: it is in use by another process", path.display()),
             error,
         ),
+        error if opening::is_other_format(&error) => StorageError::failed(
+            format!(
+                "{doing} {}: this release does not support its database format. Start the release that has written it",
+                path.display()
+            ),
+            error,
+        ),
         error if opening::is_damage(&error) => {
             StorageError::DamagedFile { file: path.to_owned(), source: Arc::new(error) }
         }

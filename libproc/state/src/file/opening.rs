@@ -130,11 +130,15 @@ pub(super) fn is_damage(error: &redb::Error) -> bool {
         redb::Error::Io(error) => {
             matches!(error.kind(), InvalidData | InvalidInput | UnexpectedEof)
         }
-        redb::Error::Corrupted(_)
-        | redb::Error::UpgradeRequired(_)
-        | redb::Error::TableTypeMismatch { .. } => true,
+        redb::Error::Corrupted(_) | redb::Error::TableTypeMismatch { .. } => true,
         _ => false,
     }
+}
+
+/// Returns true if the file has the format of another version of redb, which reports a later format as corruption.
+pub(super) fn is_other_format(error: &redb::Error) -> bool {
+    matches!(error, redb::Error::UpgradeRequired(_))
+        || matches!(error, redb::Error::Corrupted(why) if why.contains("file format version"))
 }
 
 thread_local! {

@@ -59,7 +59,8 @@ async fn damaged_file_is_rejected_or_keeps_its_variables() {
     }
     drop(state);
     let (whole, before) = (std::fs::read(&path).unwrap(), read(&path).await.unwrap());
-    let used: Vec<usize> = (0..whole.len()).filter(|at| whole[*at] != 0).collect();
+    let is_used = |at: &usize| whole[*at] != 0 && !FORMAT_BYTES.contains(at);
+    let used: Vec<usize> = (0..whole.len()).filter(is_used).collect();
     let flipped = used.iter().step_by(used.len() / 150).map(|at| {
         let mut bytes = whole.clone();
         bytes[*at] ^= 1 << (at % 8);
@@ -81,6 +82,24 @@ async fn damaged_file_is_rejected_or_keeps_its_variables() {
         }
     }
     assert!(refused > 10, "only {refused} were found out");
+}
+
+/// Offsets of the format number in the two commit slots of a redb file.
+const FORMAT_BYTES: [usize; 2] = [64, 192];
+
+#[test]
+fn other_database_format_is_not_reported_as_damage() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("state");
+    drop(FileStorage::open(&path).unwrap());
+    let mut bytes = std::fs::read(&path).unwrap();
+    assert_eq!(FORMAT_BYTES.map(|at| bytes[at]), [3; 2], "update the table in UPGRADING.md");
+    for format in [2, 4] {
+        FORMAT_BYTES.into_iter().for_each(|at| bytes[at] = format);
+        std::fs::write(&path, &bytes).unwrap();
+        let error = FileStorage::open(&path).err().unwrap().to_string();
+        assert!(error.contains("its database format"), "{error}");
+    }
 }
 
 #[test]
