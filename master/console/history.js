@@ -85,8 +85,9 @@ export function changeLine({ number, entry }) {
   const { at_ms: at, by, program, action, detail } = entry;
   const [page, name] = [pageOf(entry), bdi(objectOf(entry))];
   const time = h('time', { title: exact(at), datetime: new Date(at).toISOString() }, brief(at));
+  const isGrant = action === 'grant_access'; // its details are a sentence with the role
   if (EVENTS[action]) return h('li', { 'data-key': number }, time, h('span', {}, page ? h('a', { href: page }, name) : name, ` ${EVENTS[action]}`, detail ? h('span.quiet', {}, ': ', detail) : null));
   return h('li', { 'data-key': number }, time,
     h('span', {}, h('b', { title: `${by.ip ? `from ${by.ip}, ` : ''}through ${program}` }, bdi(authorOf(entry))), ` ${VERBS[action] ?? action.replaceAll('_', ' ')} `,
-      page ? h('a', { href: page }, name) : name, entry.role === entry.on ? null : roleTag(entry.role), detail && !/^version /.test(detail) ? h('span.quiet', {}, ' ', bdi(detail)) : null));
+      page ? h('a', { href: page }, name) : name, entry.role === entry.on || isGrant ? null : roleTag(entry.role), detail && !/^version /.test(detail) ? h('span.quiet', {}, isGrant ? ': ' : ' ', bdi(detail)) : null));
 }

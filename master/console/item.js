@@ -12,7 +12,7 @@ import { requestName } from './problems.js';
 import { nameOf, projectOf, volumesOf } from './reach.js';
 import { VERSIONS, actionsOf, allItems, appPage, mayChangeItem, outdate, restore, schedule, versionsOf } from './schedulers.js';
 import { hasExited, hasFailed, isLive, isThere, isUnhealthy, why } from './states.js';
-import { lastLines } from './tail.js';
+import { lastLines, whyUnread } from './tail.js';
 import { OVER, Usage } from './usage.js';
 import { amount, amounts, brief, byName, count, exact, isolated, groupBy, lasting, partOf, path } from './words.js';
 
@@ -215,7 +215,7 @@ function causes(item, began, redraw) {
   // The scheduler gives the version the time of the change.
   const change = changesOf(item, redraw).findLast(({ entry }) => Math.abs(entry.at_ms - at) < 5000);
   return h('div.two.causes', { 'data-key': 'causes' },
-    h('section', {}, h('h2', {}, 'Last output'), lines === '' ? h('p.quiet', {}, 'It has written nothing.') : h('pre.lines', {}, lines ?? 'Reading the last output…')),
+    h('section', {}, h('h2', {}, 'Last output'), lines === '' ? h('p.quiet', {}, whyUnread(task) ?? 'It has written nothing.') : h('pre.lines', {}, lines ?? 'Reading the last output…')),
     h('section', {}, h('h2', {}, 'What changed before'), began ? h('p', {}, h('b', {}, 'It began with this version.')) : null,
       h('p', {}, `Version of ${brief(at)}`, change ? [', by ', h('b', {}, bdi(authorOf(change.entry)))] : null),
       last && previous ? changedFields(previous, last) : null,

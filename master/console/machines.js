@@ -270,7 +270,7 @@ const remove = (id, there) => confirm(`Remove ${machineName(id)}?`, [
 
 /** Says what to do about a machine that does not answer. */
 const advice = () => h('p', {}, isOperator() ? 'Start its agent again. If the machine will not return, remove it' : 'If the machine will not return, an operator can remove it',
-  ': its tasks are then replaced at once, and the data in its volumes is lost.');
+  ': its tasks are then replaced at once, except those with volumes on it.');
 
 /** @param {Agent} agent */
 const reactivate = (agent) => confirm(`Reactivate ${machineName(agent.id)}?`, h('p', {}, 'It gets new tasks again.'), 'Reactivate', async () => {

@@ -50,7 +50,7 @@ function draw() {
   const { view, ids, query } = place();
   const under = UNDER[view] ?? view;
   show(byId('cluster'), facts?.cluster ?? 'tepui');
-  show(byId('link'), status());
+  show(byId('link'), signing ? null : status());
   byId('link').className = link.up ? 'up' : 'down';
   // A tab that was hidden reconnects at once.
   const lost = link.known && !link.up && !link.why.startsWith('Paused');
@@ -152,6 +152,7 @@ function signIn({ how, wrong, why }) {
       h('p.quiet.small', {}, 'The token of the secret allows everything. Operators print it with ', h('code', {}, 'tepui keygen --http-token cluster.key'), '.')] : []), field('token', 'Token', 'password')],
   h('button.main', { type: 'submit' }, 'Sign in'), h('p.quiet.small', {}, 'You stay signed in until this tab is closed.')));
   signOut();
+  show(byId('link'));
   show(main, form);
   form.querySelector('input').focus();
 }

@@ -26,7 +26,7 @@ export async function readPart(place, path, from, to) {
 const ENDS_MS = 5000;
 /** Number of characters at the end of a file that contain the last lines. */
 const END_SIZE = 3000;
-/** Last lines of each task. @type {Map<string, {at: number, text: string | null}>} */
+/** Last lines of each task. @type {Map<string, {at: number, text: string | null, problem?: string}>} */
 const ends = new Map();
 
 /** @param {import('./cluster.js').Task} task */
@@ -51,15 +51,18 @@ export function lastLines(task, then) {
   const key = `${task.key}@${task.state}`;
   const known = ends.get(key);
   if (known && (!isLive(task) || Date.now() - known.at < ENDS_MS)) return known.text;
-  const entry = { at: Date.now(), text: known?.text ?? null };
+  const entry = { at: Date.now(), text: known?.text ?? null, problem: known?.problem };
   ends.set(key, entry);
-  readEnd(task).catch(() => entry.text ?? '').then((text) => {
+  readEnd(task).then((text) => ((entry.problem = undefined), text), (error) => ((entry.problem = error.message), entry.text ?? '')).then((text) => {
     const news = text !== entry.text;
     entry.text = text;
     if (news) then();
   });
   return entry.text;
 }
+
+/** Returns why the last lines of a task could not be read. @param {import('./cluster.js').Task} task */
+export const whyUnread = (task) => ends.get(`${task.key}@${task.state}`)?.problem;
 
 /** Replaces repeated lines by one with their number. @param {string[]} lines */
 function once(lines) {

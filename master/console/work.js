@@ -203,7 +203,7 @@ export function framework([id], redraw, query) {
     heading(bdi(framework.name), framework.connected || framework.ended ? null : h('span.pill.warn', {}, 'disconnected'), h('span.push'),
       framework.connected && isOperator() ? h('a.button', { href: path('actors', 'scheduler', id) }, 'Actors') : null,
       framework.ended || !mayChange(id) ? null : h('button.ends', { onclick: () => end(framework, liveTasks(id)) }, 'Tear down…')),
-    h('p.quiet', {}, about(framework), ` · ${amounts(used)}`, page(framework) ? [' · ', page(framework)] : '', ' · ', h('code.id', {}, id)),
+    h('p.quiet', {}, about(framework), ` · ${amounts(used)}`, page(framework) && (!framework.apiId || isOperator()) ? [' · ', page(framework)] : '', ' · ', h('code.id', {}, id)),
     lists(mine),
     mine.length ? null : requestsOf(id).map(({ name }) => reasonsOf(id, name)),
     mine.length ? h('h2', {}, 'Tasks') : null,
