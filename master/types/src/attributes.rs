@@ -120,11 +120,11 @@ impl fmt::Display for Attributes {
 impl FromStr for Attributes {
     type Err = ParseError;
 
-    /// Parses a text such as `rack:abc;level:10;ports:[1-2]`. Sets are not supported.
+    /// Parses a text such as `rack:abc;level:10;ports:[1-2]`. Line ends separate attributes too. Sets are not supported.
     fn from_str(text: &str) -> Result<Self, ParseError> {
         ParseError::limit(text, MAX_TEXT_BYTES)?;
         let mut attributes = Vec::new();
-        for part in text.split(';').map(str::trim).filter(|part| !part.is_empty()) {
+        for part in text.split([';', '\n']).map(str::trim).filter(|part| !part.is_empty()) {
             let wrong = || ParseError::expected("name:value", part);
             let (name, value) = part.split_once(':').ok_or_else(wrong)?;
             let (name, value) = (name.trim(), value.trim());
@@ -164,6 +164,9 @@ mod tests {
         assert_eq!(attributes.get("level"), Some(&AttributeValue::Scalar(Scalar::from_units(10))));
         assert_eq!(attributes.get("version"), Some(&AttributeValue::Text("1.2.3".into())));
         assert_eq!(attributes.get("row"), None);
+        for end in ["\n", "\r\n", ";\n\n"] {
+            assert_eq!((text.replace(';', end) + end).parse().as_ref(), Ok(&attributes));
+        }
     }
 
     #[test]
