@@ -70,7 +70,8 @@ impl TryFrom<FrameworkInfo> for types::FrameworkInfo {
             }
             vec![message.role.map_or_else(|| Ok(Role::any()), Role::new).at("role")?]
         };
-        let seconds = message.failover_timeout;
+        // For Apache Mesos, a negative timeout has passed at once.
+        let seconds = if message.failover_timeout < 0.0 { 0.0 } else { message.failover_timeout };
         let no_time = |_| {
             FieldError::new(
                 "failover_timeout",

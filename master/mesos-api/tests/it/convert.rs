@@ -216,9 +216,11 @@ fn conversion_errors_contain_the_field() {
          its slashes"
     );
     assert_eq!(
-        subscribe(r#"{"user":"u","name":"n","failover_timeout":-1}"#),
-        "'subscribe.framework_info.failover_timeout': -1 is not a valid number of seconds"
+        subscribe(r#"{"user":"u","name":"n","failover_timeout":1e30}"#),
+        "'subscribe.framework_info.failover_timeout': 1000000000000000000000000000000 is not a valid number of seconds"
     );
+    let negative = FrameworkInfo::from_json(br#"{"user":"u","name":"n","failover_timeout":-1}"#);
+    assert!(types::FrameworkInfo::try_from(negative.unwrap()).unwrap().failover_timeout.is_zero());
     let task = TaskInfo::from_json(
         br#"{"name":"t","task_id":{"value":"t"},"agent_id":{"value":"a"},
              "resources":[{"name":"cpus","type":"SCALAR","scalar":{"value":-1}}]}"#,

@@ -174,7 +174,7 @@ fn invalid_framework_gets_error_event() {
         for (field, value, text) in [
             ("roles", json!(["/bad role"]), "framework_info.roles[0]"),
             ("role", json!("x"), "MULTI_ROLE"),
-            ("failover_timeout", json!(-1), "failover_timeout"),
+            ("failover_timeout", json!(1e30), "failover_timeout"),
             ("name", json!("x".repeat(5_000)), "at most 1024"),
         ] {
             let mut info = framework();
