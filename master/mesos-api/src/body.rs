@@ -58,7 +58,7 @@ impl Encoding {
             ));
         }
         let read = match self {
-            Encoding::Json => M::from_json(body),
+            Encoding::Json => M::from_json(without_byte_order_mark(body)),
             Encoding::Protobuf => M::from_protobuf(body),
         };
         read.map_err(|fault| self.refuse(M::NAME, fault))
@@ -72,6 +72,11 @@ impl Encoding {
         };
         BadCall::new(400, fault.field, format!("{what}: {}", fault.text))
     }
+}
+
+/// Returns a JSON body without the byte order mark that tools on Windows write before it.
+pub fn without_byte_order_mark(body: &[u8]) -> &[u8] {
+    body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body)
 }
 
 /// An error response to a request.

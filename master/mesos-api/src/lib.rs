@@ -26,7 +26,7 @@ pub mod verbosity;
 /// available.
 pub const VERSION: &str = "1.11.0";
 
-pub use body::{BadCall, Encoding};
+pub use body::{BadCall, Encoding, without_byte_order_mark};
 pub use codec::Message;
 pub use container_options::{BadContainerOption, ContainerOptions, TmpfsOption};
 pub use noun::*;

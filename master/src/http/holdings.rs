@@ -171,7 +171,9 @@ pub(super) fn take_resources_beside(call: &mut Call, json: &[u8]) {
     let named = reserve.map(|it| &mut it.resources);
     let named = named.chain(unreserve.map(|it| &mut it.resources));
     for resources in named.filter(|it| it.is_empty()) {
-        if let Ok(beside) = serde_json::from_slice::<Beside>(json) {
+        if let Ok(beside) =
+            serde_json::from_slice::<Beside>(mesos_api::without_byte_order_mark(json))
+        {
             *resources = beside.resources;
         }
     }

@@ -92,6 +92,7 @@ impl<A: Entity> MessageVisitor<A::Protocol> for Collector<A> {
 fn parse<M: Wire>(body: &[u8]) -> Result<M, Failure> {
     let invalid =
         |why: &dyn std::fmt::Display| Failure::invalid(format!("invalid {}: {why}", M::NAME));
+    let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body); // a byte order mark
     let body = match body.trim_ascii() {
         [] => b"{}",
         [b'{', ..] => body,

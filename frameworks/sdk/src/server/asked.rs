@@ -50,12 +50,14 @@ impl Asked {
         self.path.iter().map(String::as_str).collect()
     }
 
-    /// Parses the body as JSON.
+    /// Parses the body as JSON, in the encodings that are accepted for files.
     ///
     /// # Errors
     /// The body is not JSON.
     pub fn json(&self) -> Result<Value, Refusal> {
-        let json = serde_json::from_slice(&self.body);
+        let text = libproc::text::decode(&self.body);
+        let text = text.map_err(|error| Refusal::bad(format!("the body is not text: {error}")))?;
+        let json = serde_json::from_str(&text);
         json.map_err(|error| Refusal::bad(format!("the body is not JSON: {error}")))
     }
 
@@ -116,6 +118,7 @@ mod tests {
         assert_eq!(request.query.all("x").collect::<Vec<_>>(), ["1", "&"]);
         assert!(request.query.is_set("force") && !request.query.is_set("x"));
         assert!(request.json().is_ok());
+        assert_eq!(asked(Method::POST, "/apps", "\u{feff}[1]\r\n").json().unwrap()[0], 1);
     }
 
     #[test]

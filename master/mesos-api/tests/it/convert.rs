@@ -219,7 +219,8 @@ fn conversion_errors_contain_the_field() {
         subscribe(r#"{"user":"u","name":"n","failover_timeout":1e30}"#),
         "'subscribe.framework_info.failover_timeout': 1000000000000000000000000000000 is not a valid number of seconds"
     );
-    let negative = FrameworkInfo::from_json(br#"{"user":"u","name":"n","failover_timeout":-1}"#);
+    let marked = "\u{feff}{\"user\":\"u\",\"name\":\"n\",\"failover_timeout\":-1}";
+    let negative = Encoding::Json.decode::<FrameworkInfo>(marked.as_bytes());
     assert!(types::FrameworkInfo::try_from(negative.unwrap()).unwrap().failover_timeout.is_zero());
     let task = TaskInfo::from_json(
         br#"{"name":"t","task_id":{"value":"t"},"agent_id":{"value":"a"},

@@ -141,7 +141,7 @@ where
 
 /// Parses a JSON body. `what` names it in errors.
 fn body<T: DeserializeOwned>(request: &Request, what: &str) -> Result<T, ApiError> {
-    serde_json::from_slice(request.body()).map_err(|error| {
+    serde_json::from_slice(mesos_api::without_byte_order_mark(request.body())).map_err(|error| {
         let text = format!("Failed to parse {what}: {error}");
         ApiError::bad(text.chars().take(MAX_SHOWN).collect::<String>())
     })
