@@ -59,7 +59,13 @@ pub(crate) async fn route(handle: &FrameworkHandle<Queue>, asked: &Asked) -> Pag
         (&Method::GET, ["app", id]) => app(handle, id).await,
         (&Method::PUT, ["app", id]) => put_app(handle, id, &body(asked)?).await,
         (&Method::DELETE, ["app", id]) => remove_app(handle, id).await,
-        (_, ["ping" | "status" | "jobs" | "job" | "apps" | "app", ..]) => Err(asked.not_allowed()),
+        (_, ["ping" | "status" | "apps"] | ["job", _, "file" | "dir" | "download"]) => {
+            Err(Refusal::not_allowed(&[Method::GET]))
+        }
+        (_, ["jobs"]) => Err(Refusal::not_allowed(&[Method::GET, Method::POST])),
+        (_, ["job"]) => Err(Refusal::not_allowed(&[Method::POST])),
+        (_, ["job", _]) => Err(Refusal::not_allowed(&[Method::GET, Method::DELETE])),
+        (_, ["app", _]) => Err(Refusal::not_allowed(&[Method::GET, Method::PUT, Method::DELETE])),
         _ => Err(asked.not_found()),
     }
 }

@@ -66,7 +66,7 @@ impl Asked {
         Refusal::not_found(format!("there is no /{}", self.path.join("/")))
     }
 
-    /// Returns the error for a wrong method.
+    /// Returns the error for a wrong method. [`Refusal::not_allowed`] also tells the client the right ones.
     pub fn not_allowed(&self) -> Refusal {
         let message = format!("{} is not for /{}", self.method, self.path.join("/"));
         Refusal::new(StatusCode::METHOD_NOT_ALLOWED, message)

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use api::audit::{Action, IDENTITY};
 use api::authority::{CLIENT, Grants, Requester, Right};
-use libproc::http::{ClientIp, Method, Request, Respond as _, Response, handle_message};
+use libproc::http::{ClientIp, Method, Request, Response, handle_message};
 use libproc::prelude::*;
 use libproc::security::Caller;
 
@@ -138,10 +138,7 @@ impl<F: Served> ApiServer<F> {
                 Ok(()) => F::page(handle, asked).await,
                 Err(full) => Err(full.into()),
             };
-            page.unwrap_or_else(|refusal| {
-                let body = F::refused(&refusal).to_string();
-                Response::with(refusal.status, "application/json", body)
-            })
+            page.unwrap_or_else(|refusal| refusal.response(&F::refused(&refusal)))
         })
     }
 }

@@ -1,7 +1,8 @@
 //! Error responses to HTTP requests.
 
 use api::authority::NotAllowed;
-use libproc::http::StatusCode;
+use libproc::http::header::ALLOW;
+use libproc::http::{Method, Respond as _, Response, StatusCode};
 use serde_json::{Map, Value};
 
 use super::Gone;
@@ -31,6 +32,25 @@ impl Refusal {
     /// 404: the object does not exist.
     pub fn not_found(message: impl ToString) -> Refusal {
         Refusal::new(StatusCode::NOT_FOUND, message)
+    }
+
+    /// 405: the path only supports these methods. The response names them in the header `Allow`.
+    pub fn not_allowed(methods: &[Method]) -> Refusal {
+        let names: Vec<&str> = methods.iter().map(Method::as_str).collect();
+        let message = format!("this path only supports {}", names.join(", "));
+        Refusal::new(StatusCode::METHOD_NOT_ALLOWED, message).with(ALLOW.as_str(), names.into())
+    }
+
+    /// Returns the response with this JSON body.
+    pub(super) fn response(&self, body: &Value) -> Response {
+        let mut response = Response::with(self.status, "application/json", body.to_string());
+        if let Some(Value::Array(methods)) = self.details.get(ALLOW.as_str()) {
+            let names: Vec<&str> = methods.iter().filter_map(Value::as_str).collect();
+            if let Ok(value) = names.join(", ").parse() {
+                response.headers_mut().insert(ALLOW, value);
+            }
+        }
+        response
     }
 
     /// Adds a detail.

@@ -71,10 +71,6 @@ impl From<Refused> for Refusal {
     }
 }
 
-pub(super) fn not_allowed() -> Refusal {
-    Refusal::new(StatusCode::METHOD_NOT_ALLOWED, "this path does not support the method")
-}
-
 /// Returns the steps that a change would take.
 pub(super) fn rehearsed(steps: &[Vec<Action>]) -> Response {
     let steps: Vec<Value> = steps.iter().map(|step| step_json(step)).collect();

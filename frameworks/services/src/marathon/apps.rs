@@ -5,7 +5,7 @@ use sdk::Calls;
 use sdk::server::{Asked, FrameworkHandle, Page, Query, Refusal};
 use serde_json::{Value, json};
 
-use super::answer::{deployed, not_allowed, not_found, ok, with};
+use super::answer::{deployed, not_found, ok, with};
 use super::query::{Selector, embeds, flag, left_volumes};
 use super::{events, tasks};
 use crate::app::{App, Flaw, Flaws, read_app, update_app};
@@ -27,7 +27,9 @@ pub(super) async fn route(
         }
         (&Method::POST, []) => create(handle, asked).await,
         (&Method::PUT | &Method::PATCH, []) => update_many(handle, asked).await,
-        (_, []) => Err(not_allowed()),
+        (_, []) => {
+            Err(Refusal::not_allowed(&[Method::GET, Method::POST, Method::PUT, Method::PATCH]))
+        }
         (&Method::POST, [app @ .., "restart"]) => {
             let (app, force) = (path_of(app)?, asked.query.is_set("force"));
             let restart = move |scheduler: &mut ServiceScheduler, calls: &mut Calls| {
@@ -48,7 +50,9 @@ pub(super) async fn route(
         (&Method::GET, app) => show(handle, path_of(app)?, asked.query.clone()).await,
         (&Method::PUT | &Method::PATCH, app) => update(handle, path_of(app)?, asked).await,
         (&Method::DELETE, app) => remove(handle, path_of(app)?, &asked.query).await,
-        (_, _) => Err(not_allowed()),
+        (_, _) => {
+            Err(Refusal::not_allowed(&[Method::GET, Method::PUT, Method::PATCH, Method::DELETE]))
+        }
     }
 }
 

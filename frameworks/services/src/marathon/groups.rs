@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use libproc::http::{Method, StatusCode};
 use sdk::Calls;
-use sdk::server::{Asked, FrameworkHandle, Page, Query};
+use sdk::server::{Asked, FrameworkHandle, Page, Query, Refusal};
 use serde_json::{Value, json};
 
-use super::answer::{deployed, not_allowed, not_found, ok, rehearsed};
+use super::answer::{deployed, not_found, ok, rehearsed};
 use super::apps::{embedded, path_of};
 use super::query::{flag, left_volumes};
 use crate::app::{App, Flaw, Flaws};
@@ -67,7 +67,9 @@ pub(super) async fn route(
             let done = handle.ask(remove).await??;
             Ok(deployed(StatusCode::OK, done))
         }
-        (_, _) => Err(not_allowed()),
+        (_, _) => {
+            Err(Refusal::not_allowed(&[Method::GET, Method::POST, Method::PUT, Method::DELETE]))
+        }
     }
 }
 

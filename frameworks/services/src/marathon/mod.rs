@@ -21,7 +21,7 @@ mod query;
 mod running;
 mod tasks;
 
-use libproc::http::{Method, Respond as _, Response, StatusCode};
+use libproc::http::{Method, Respond as _, Response, StatusCode, header};
 use sdk::server::{Asked, FrameworkHandle, Page, Refusal};
 use serde_json::json;
 
@@ -44,6 +44,14 @@ pub(crate) async fn route(handle: &FrameworkHandle<ServiceScheduler>, asked: Ask
     match parts.as_slice() {
         ["ping", ..] if accept::prefers_json(&asked.headers) => Ok(ok(&json!("pong"))),
         ["ping", ..] => Ok(Response::text("pong")),
+        // Marathon's path for the metrics. The location is relative, so that it also works through the master.
+        ["metrics", "prometheus"] => {
+            let mut response = Response::error(StatusCode::TEMPORARY_REDIRECT, "");
+            response
+                .headers_mut()
+                .insert(header::LOCATION, header::HeaderValue::from_static("../metrics"));
+            Ok(response)
+        }
         ["v2", "apps", path @ ..] => apps::route(handle, &asked, path).await,
         ["v2", "groups", path @ ..] => groups::route(handle, &asked, path).await,
         ["v2", "tasks", path @ ..] => tasks::route(handle, &asked, path).await,

@@ -3,11 +3,11 @@
 
 use libproc::http::{Method, Respond as _, Response, StatusCode};
 use sdk::Calls;
-use sdk::server::{Asked, FrameworkHandle, Page};
+use sdk::server::{Asked, FrameworkHandle, Page, Refusal};
 use serde_json::{Value, json};
 use types::AgentId;
 
-use super::answer::{deployed, not_allowed, not_found, ok};
+use super::answer::{deployed, not_found, ok};
 use super::apps::path_of;
 use super::query::embeds;
 use crate::deployment::DeploymentId;
@@ -49,7 +49,9 @@ pub(super) async fn deployments(
             };
             Ok(deployed(StatusCode::OK, handle.ask(undo).await??))
         }
-        (_, _) => Err(not_allowed()),
+        (_, []) => Err(Refusal::not_allowed(&[Method::GET])),
+        (_, [_]) => Err(Refusal::not_allowed(&[Method::DELETE])),
+        (_, _) => Err(asked.not_found()),
     }
 }
 
@@ -103,7 +105,9 @@ pub(super) async fn queue(
             *response.status_mut() = StatusCode::NO_CONTENT;
             Ok(response)
         }
-        (_, _) => Err(not_allowed()),
+        (_, []) => Err(Refusal::not_allowed(&[Method::GET])),
+        (_, [.., "delay"]) => Err(Refusal::not_allowed(&[Method::DELETE])),
+        (_, _) => Err(asked.not_found()),
     }
 }
 

@@ -5,7 +5,7 @@ use sdk::Calls;
 use sdk::server::{Action, Asked, Form, FrameworkHandle, Page, Refusal};
 use serde_json::{Value, json};
 
-use super::answer::{deployed, not_allowed, not_found, ok};
+use super::answer::{deployed, not_found, ok};
 use super::query::Ending;
 use crate::app::checked;
 use crate::instance::InstanceId;
@@ -30,7 +30,8 @@ pub(super) async fn route(
     match (&asked.method, path) {
         (&Method::GET, []) => list(handle, asked).await,
         (&Method::POST, ["delete"]) => delete(handle, asked).await,
-        (_, [] | ["delete"]) => Err(not_allowed()),
+        (_, []) => Err(Refusal::not_allowed(&[Method::GET])),
+        (_, ["delete"]) => Err(Refusal::not_allowed(&[Method::POST])),
         (_, _) => Err(not_found(path.join("/"))),
     }
 }
@@ -139,7 +140,7 @@ pub(super) async fn of_app(
             };
             handle.ask(remove).await??
         }
-        _ => return Err(not_allowed()),
+        _ => return Err(Refusal::not_allowed(&[Method::GET, Method::DELETE])),
     };
     match (ended, is_one) {
         (Ended::Scaled(done), _) => Ok(deployed(StatusCode::OK, done)),

@@ -272,6 +272,9 @@ fn invalid_requests_have_the_status_codes_of_marathon() {
         assert_eq!(answered, status, "{method} {path}: {text}");
     }
     assert_eq!(services.running("/db").len(), 1, "a dry run ends nothing");
+    let ask = |method, path| crate::support::exchange(&services.address, method, path, "");
+    assert_eq!(ask("DELETE", "/v2/apps").header("allow"), Some("GET, POST, PUT, PATCH"));
+    assert_eq!(ask("GET", "/metrics/prometheus").header("location"), Some("../metrics"));
 }
 
 #[test]
