@@ -282,6 +282,14 @@ impl Options {
         self
     }
 
+    /// Returns the IP address to listen on. `None`: it is not given as a number.
+    pub(crate) fn listens_on(&self) -> Option<std::net::IpAddr> {
+        match &self.bind {
+            Some(address) => address.parse::<std::net::SocketAddr>().ok().map(|it| it.ip()),
+            None => self.ip,
+        }
+    }
+
     /// Sets the secret or certificate of the cluster. By default they come from the
     /// [environment](crate::SecurityFiles::from_env).
     #[must_use]

@@ -1,5 +1,7 @@
 //! Runs frameworks that have an API.
 
+use std::net::IpAddr;
+
 use api::authority::{APPLIES_GRANT_CHANGES, APPLIES_RULES, CHECKS_CLIENTS};
 use libproc::Node;
 use types::FrameworkInfo;
@@ -38,8 +40,10 @@ pub async fn serve<F: Served>(
     options: Options,
     opened: impl FnOnce(&Node, Remote<F>),
 ) -> Result {
-    let beside = |node: &Node, framework: Remote<F>| {
-        open(node, framework.clone());
+    // A node that listens on all addresses has a loopback address if the machine has no default route.
+    let listens_on = options.listens_on();
+    let beside = move |node: &Node, framework: Remote<F>| {
+        open_on(node, listens_on.unwrap_or(node.address().ip()), framework.clone());
         opened(node, framework);
     };
     let mut labels = info.labels.with(LABEL, F::ID);
@@ -59,7 +63,11 @@ pub async fn serve<F: Served>(
 /// # Panics
 /// The id [`Served::ID`] is in use.
 pub fn open<F: Served>(node: &Node, framework: Remote<F>) {
-    let ip = node.address().ip();
+    open_on(node, node.address().ip(), framework);
+}
+
+/// [`open`] for a node that listens on `ip`.
+fn open_on<F: Served>(node: &Node, ip: IpAddr, framework: Remote<F>) {
     if node.security().is_none() && !ip.is_loopback() {
         tracing::warn!(
             "NOT SECURED: anyone who can reach {ip} can use this {}. Restrict access with \
