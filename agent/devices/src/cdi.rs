@@ -137,7 +137,9 @@ pub(crate) fn parse(text: &str, is_json: bool) -> Result<Vec<Device>, InvalidFil
     let file: File = if is_json {
         serde_json::from_str(text).map_err(|error| InvalidFile::Syntax(error.to_string()))?
     } else {
-        serde_saphyr::from_str(text)
+        // Other readers of these files follow YAML 1.1, where the mode 0660 is octal.
+        let options = serde_saphyr::options! { legacy_octal_numbers: true };
+        serde_saphyr::from_str_with_options(text, options)
             .map_err(|error| InvalidFile::Syntax(error.without_snippet().to_string()))?
     };
     file.check_version()?;
@@ -392,6 +394,18 @@ kind: nvidia.com/gpu
         let device = &json("0.7.0", edits).unwrap()[0];
         assert_eq!(device.own.rules()[0].to_string(), "c 1:5 rw");
         assert_eq!(device.own.groups, [44]);
+    }
+
+    #[test]
+    fn mode_with_a_leading_zero_is_octal() {
+        let with = |mode: &str| {
+            let node = format!("{{path: /dev/x, type: c, major: 1, minor: 5, fileMode: {mode}}}");
+            let device = format!("{{name: 007, containerEdits: {{deviceNodes: [{node}]}}}}");
+            let text = format!("{{cdiVersion: 0.7.0, kind: a.b/c, devices: [{device}]}}");
+            format!("{:?}", parse(&text, false).unwrap())
+        };
+        assert_eq!([with("0660"), with("0o660")], [with("432"), with("432")]);
+        assert!(with("432").contains("007"));
     }
 
     #[test]
