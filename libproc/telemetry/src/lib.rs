@@ -188,7 +188,10 @@ impl Exporter {
                 let builder = opentelemetry_otlp::SpanExporter::builder().with_http();
                 let builder = builder.with_protocol(Protocol::HttpBinary);
                 let exporter = builder.with_http_client(client).build()?;
-                let mut resource = Resource::builder();
+                let attributes = settings.attributes.iter().cloned();
+                let attributes =
+                    attributes.map(|(key, value)| opentelemetry::KeyValue::new(key, value));
+                let mut resource = Resource::builder().with_attributes(attributes);
                 if !settings.names_service {
                     resource = resource.with_service_name(service.to_owned());
                 }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use percent_encoding::percent_decode_str;
+
 use crate::TelemetryError;
 
 /// Default time limit of a request.
@@ -26,9 +28,13 @@ pub(crate) struct Settings {
     pub(crate) certificate: Option<String>,
     /// True if the environment names the program.
     pub(crate) names_service: bool,
+    /// Attributes of all spans, decoded. The OpenTelemetry crates read them too, but do not decode them.
+    pub(crate) attributes: Vec<(String, String)>,
     /// Invalid values, in place of which the default applies.
     pub(crate) ignored: Vec<TelemetryError>,
 }
+
+const SERVICE_NAME: &str = "service.name";
 
 /// Variables with numbers that the OpenTelemetry crates read. They ignore invalid ones without a message.
 const NUMBERS: [&str; 5] = [
@@ -58,7 +64,11 @@ impl Settings {
         let certificate =
             otlp("OTEL_EXPORTER_OTLP_TRACES_CERTIFICATE", "OTEL_EXPORTER_OTLP_CERTIFICATE");
         let attributes = get("OTEL_RESOURCE_ATTRIBUTES").unwrap_or_default();
-        let names = |entry: &str| entry.trim_start().starts_with("service.name=");
+        let decode = |text: &str| percent_decode_str(text.trim()).decode_utf8_lossy().into_owned();
+        let pairs = attributes.split(',').filter_map(|entry| entry.split_once('='));
+        let mut attributes: Vec<_> =
+            pairs.map(|(key, value)| (decode(key), decode(value))).collect();
+        attributes.extend(get("OTEL_SERVICE_NAME").map(|name| (SERVICE_NAME.to_owned(), name)));
         let disabled = get("OTEL_SDK_DISABLED").is_some_and(|it| it.eq_ignore_ascii_case("true"));
         let mut ignored = Vec::new();
         let enabled = !disabled && or(true, exports(set("OTEL_TRACES_EXPORTER")), &mut ignored);
@@ -69,7 +79,8 @@ impl Settings {
             sampled: or(1.0, sampler, &mut ignored),
             timeout: or(TIMEOUT, milliseconds(timeout), &mut ignored),
             certificate: certificate.map(|(_, value)| value),
-            names_service: get("OTEL_SERVICE_NAME").is_some() || attributes.split(',').any(names),
+            names_service: attributes.iter().any(|(key, _)| key == SERVICE_NAME),
+            attributes,
             ignored: Vec::new(),
         };
         or((), check_protocol(protocol), &mut ignored);
@@ -179,11 +190,12 @@ mod tests {
             ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "http://traces"),
             ("OTEL_EXPORTER_OTLP_TIMEOUT", "200"),
             ("OTEL_EXPORTER_OTLP_TRACES_TIMEOUT", ""),
-            ("OTEL_RESOURCE_ATTRIBUTES", "a=b, service.name=shop"),
+            ("OTEL_RESOURCE_ATTRIBUTES", "a=b%2Cc%3D%C3%A4, service.name=shop"),
             ("OTEL_TRACES_SAMPLER", "ParentBased_TraceIdRatio"),
             ("OTEL_TRACES_SAMPLER_ARG", "0.25"),
         ]);
         assert!(settings.names_service && settings.ignored.is_empty());
+        assert_eq!(settings.attributes[0], ("a".to_owned(), "b,c=ä".to_owned()));
         assert_eq!(settings.endpoint.as_deref(), Some("http://traces"));
         let numbers = (settings.sampled, settings.timeout);
         assert_eq!(numbers, (0.25, Duration::from_millis(200)));
