@@ -104,6 +104,9 @@ pub struct About {
     pub description: String,
     /// True if the job reports how much data it has processed.
     pub data_processing: bool,
+    /// [`Spec::epsilon`] as a client of Chronos has written it. Such clients compare the text with that of their file.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub epsilon_text: Option<String>,
 }
 
 /// The reason why a specification is invalid.
@@ -242,11 +245,13 @@ impl Spec {
         let command = self.command_with(None);
         self.task.validate(&command)?;
         self.task.check_size(&command, &self.files)?;
-        let About { owner, owner_name, description, data_processing: _ } = &self.about;
+        let About { owner, owner_name, description, data_processing: _, epsilon_text } =
+            &self.about;
         let arguments = self.arguments.iter().map(String::len).sum();
         for (what, is, most) in [
             ("the owner", owner.len() + owner_name.len(), WORDS_MAX),
             ("the description", description.len(), WORDS_MAX),
+            ("epsilon", epsilon_text.as_ref().map_or(0, String::len), WORDS_MAX),
             ("the list of parents", self.parents().len(), TaskSpec::ITEMS_MAX),
             // Lines for `sh -c` do not use them.
             ("the list of arguments", arguments, TaskSpec::TEXT_MAX),

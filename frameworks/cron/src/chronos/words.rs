@@ -138,8 +138,9 @@ pub(super) fn spec_of(mut body: Value) -> Result<Spec, String> {
     spec.task.need = fields.need(&spec.task.need)?;
     spec.task.env = fields.env()?;
     spec.files = fields.files()?;
-    if let Some(epsilon) = fields.text("epsilon")?.filter(|text| !text.is_empty()) {
-        spec.epsilon = duration(&epsilon).map_err(|error| format!("epsilon: {error}"))?;
+    let epsilon = fields.text("epsilon")?.filter(|text| !text.is_empty());
+    if let Some(epsilon) = &epsilon {
+        spec.epsilon = duration(epsilon).map_err(|error| format!("epsilon: {error}"))?;
     }
     if let Some(retries) = fields.count("retries")? {
         spec.retries.most = u32::try_from(retries).map_err(|_| "retries is too large")?;
@@ -167,6 +168,7 @@ pub(super) fn spec_of(mut body: Value) -> Result<Spec, String> {
         owner_name: fields.text("ownerName")?.unwrap_or_default(),
         description: fields.text("description")?.unwrap_or_default(),
         data_processing: fields.flag("dataProcessingJobType")?.unwrap_or_default(),
+        epsilon_text: epsilon.filter(|text| *text != written(spec.epsilon)),
     };
     Ok(spec)
 }
@@ -192,7 +194,7 @@ pub(super) fn json_of_job(job: &JobView) -> Value {
         "command": spec.command,
         "shell": spec.shell,
         "arguments": spec.arguments,
-        "epsilon": written(spec.epsilon),
+        "epsilon": spec.about.epsilon_text.clone().unwrap_or_else(|| written(spec.epsilon)),
         "executor": "",
         "executorFlags": "",
         "taskInfoData": "",
@@ -473,6 +475,7 @@ mod tests {
         });
         let spec = spec_of(job.clone()).unwrap();
         assert_eq!((spec.files.len(), spec.retries.most), (1, 2));
+        assert_eq!(spec.about.epsilon_text.as_deref(), Some("PT30M"));
         let refused = |name: &str, value: Value| {
             let mut job = job.clone();
             job[name] = value;
