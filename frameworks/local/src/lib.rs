@@ -65,19 +65,32 @@ pub struct Died {
     tail: String,
     /// True if the remaining masters and agents are enough for the cluster to continue.
     pub is_bearable: bool,
-    /// What happens to the cluster, for users.
-    fate: String,
+    /// What the cluster lacks to continue. `None`: nothing.
+    missing: Option<String>,
 }
 
 impl Died {
-    fn new(member: &Member, exit: Exit, is_bearable: bool, fate: String) -> Died {
+    fn new(member: &Member, exit: Exit, missing: Option<String>) -> Died {
         Died {
             what: format!("{} (pid {})", member.name(), member.pid()),
             exit,
             log: member.log().to_owned(),
             tail: member.log_tail(),
-            is_bearable,
-            fate,
+            is_bearable: missing.is_none(),
+            missing,
+        }
+    }
+
+    /// Returns the note for a caller that lets the cluster continue.
+    pub fn survived(&self) -> String {
+        format!("{self}\nThe others continue.")
+    }
+
+    /// Returns the error of a caller that stops the cluster.
+    pub fn fatal(&self) -> anyhow::Error {
+        match &self.missing {
+            Some(missing) => anyhow::anyhow!("{self}\nThe whole cluster is stopped: {missing}."),
+            None => anyhow::anyhow!("{self}\nThe whole cluster is stopped."),
         }
     }
 }
@@ -91,11 +104,9 @@ impl fmt::Display for Died {
             let log = self.log.display();
             write!(f, "; the end of its log, {log}:\n{}", self.tail)?;
         }
-        write!(f, "\n{}", self.fate)
+        Ok(())
     }
 }
-
-impl std::error::Error for Died {}
 
 impl Cluster {
     /// Prepares a cluster. Starts no processes yet.
@@ -306,7 +317,7 @@ impl Cluster {
     pub fn died(&mut self, pid: i32, exit: Exit) -> Option<Died> {
         if let Some(one) = self.schedulers.iter_mut().find(|one| one.pid() == pid) {
             one.has_ended();
-            return Some(Died::new(one, exit, true, "The others continue.".to_owned()));
+            return Some(Died::new(one, exit, None));
         }
         let masters = self.masters().min(self.members.len());
         let index = self.members.iter().position(|member| member.pid() == pid)?;
@@ -329,12 +340,8 @@ impl Cluster {
                 (left > 0, "there is no other agent".to_owned())
             }
         };
-        let fate = match is_bearable {
-            true => "The others continue.".to_owned(),
-            false => format!("The whole cluster is stopped: {missing}."),
-        };
         let member = &self.members[index];
-        Some(Died::new(member, exit, is_bearable, fate))
+        Some(Died::new(member, exit, (!is_bearable).then_some(missing)))
     }
 
     /// Stops the schedulers, the agents and the masters, in this order, then processes that they

@@ -225,9 +225,9 @@ async fn live(
             served = cluster.schedulers_serve() => break served?,
             (pid, exit) = reaper.next() => match cluster.died(pid, exit) {
                 Some(died) if died.is_bearable && asked != Schedulers::Usual => {
-                    output::note(&died.to_string());
+                    output::note(&died.survived());
                 }
-                Some(died) => return Err(died.into()),
+                Some(died) => return Err(died.fatal()),
                 None => {}
             },
             () = &mut patience => {
@@ -273,12 +273,12 @@ async fn attend(
                 }
                 let died = cluster.died(pid, exit);
                 if let Some(died) = died.as_ref().filter(|died| died.is_bearable) {
-                    output::note(&died.to_string());
+                    output::note(&died.survived());
                 } else if let Some(died) = died {
                     if let Some(job) = &job {
                         job.signal(Signal::SIGTERM);
                     }
-                    return Err(died.into());
+                    return Err(died.fatal());
                 }
             }
             asked = signals.next() => {
@@ -311,7 +311,7 @@ fn code(exit: Exit) -> u8 {
 
 fn ended_early(cluster: &mut Cluster, pid: i32, exit: Exit) -> anyhow::Error {
     match cluster.died(pid, exit) {
-        Some(died) => died.into(),
+        Some(died) => died.fatal(),
         None => anyhow::anyhow!("process {pid} ended with {exit}"),
     }
 }

@@ -178,7 +178,7 @@ async fn live(
             measured = &mut work => return measured,
             (pid, how) = reaper.next() => {
                 if let Some(died) = clusters.iter_mut().find_map(|it| it.died(pid, how)) {
-                    return Err(died.into());
+                    return Err(died.fatal());
                 }
             }
             _ = signals.next() => return Err(interrupted()),
@@ -188,7 +188,7 @@ async fn live(
 
 fn death(clusters: &mut [Cluster], pid: i32, how: local::Exit) -> anyhow::Error {
     match clusters.iter_mut().find_map(|it| it.died(pid, how)) {
-        Some(died) => died.into(),
+        Some(died) => died.fatal(),
         None => anyhow!("process {pid} ended with {how}"),
     }
 }
