@@ -101,7 +101,7 @@ pub(super) fn logs(args: &LogsArgs) -> Result<ExitCode> {
             }
             return Ok(ExitCode::SUCCESS);
         }
-        let mut printed = 0;
+        let (mut printed, mut has_read, mut has_failed) = (0, false, false);
         while printed < job.run.len() {
             for run in job.run.iter().skip(printed) {
                 printed += 1;
@@ -112,13 +112,15 @@ pub(super) fn logs(args: &LogsArgs) -> Result<ExitCode> {
                 for (path, stream) in streams {
                     // One missing file must not hide the others.
                     let copied = copy(&client, run.id, path, |bytes| emit(*stream, bytes)).await;
-                    copied.or_else(note_missing)?;
+                    has_read |= copied.is_ok();
+                    has_failed |= copied.is_err();
+                    copied.or_else(output::note_error)?;
                 }
             }
             let has_more = |job: &JobView| job.run.len() > printed;
             read_runs(&client, target, &mut job, has_more).await?;
         }
-        Ok(ExitCode::SUCCESS)
+        Ok(if has_failed && !has_read { ExitCode::FAILURE } else { ExitCode::SUCCESS })
     })
 }
 
@@ -343,7 +345,7 @@ pub(super) async fn follow_array(
                 News::Repeated | News::End => write(&marked.finish()),
             };
             let printed = followed.catch_up(client, run, path, lines).await;
-            printed.or_else(note_missing)?;
+            printed.or_else(output::note_error)?;
         }
         if job.open == 0 && runs.values().all(|(followed, _)| followed.is_done) {
             return Ok(());
@@ -380,14 +382,6 @@ pub(super) async fn follow(
             return Ok(());
         }
         tokio::time::sleep(LOOK).await;
-    }
-}
-
-/// Prints an error about the output of one run, unless the user may not read it: that holds for all runs of the job.
-fn note_missing(error: anyhow::Error) -> Result<()> {
-    match crate::commands::logs::is_inaccessible(&error) {
-        true => Err(error),
-        false => output::note_error(error),
     }
 }
 
