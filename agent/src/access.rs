@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use api::access::Level;
 use api::access::{Object, Permission};
 use api::agent::SetAccess;
 use api::audit::Action;
@@ -34,6 +35,14 @@ impl Handler<SetAccess> for Agent {
 }
 
 impl Agent {
+    /// Returns whether grants let others than operators run tasks. The agent does not know who has submitted a task, so all tasks then get only
+    /// the rights of their users.
+    pub(crate) fn has_members(&self) -> bool {
+        let rules = self.options.grants.rules();
+        let mut levels = rules.grants.iter().map(|grant| grant.level);
+        rules.acls.is_none() && levels.any(|level| matches!(level, Level::Run | Level::Manage))
+    }
+
     /// Returns the sender of the current message.
     pub(crate) fn requester(&self, ctx: &Context<Self>) -> Requester {
         if let Some(client) = &self.http_client {

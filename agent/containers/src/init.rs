@@ -12,7 +12,7 @@ use std::{
         fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd},
         unix::fs::{PermissionsExt as _, chown},
     },
-    path::{Path, PathBuf},
+    path::Path,
 };
 
 use networks::ServerLink;
@@ -292,10 +292,6 @@ fn make(container: &Container, existing: Existing<'_>) -> Result<(), String> {
     if container.namespaces.mount {
         mounts::furnish(container, mapped.as_ref())?;
         let complete = || {
-            if let Some(image) = &container.image {
-                make_directories(container.changes.directory.iter());
-                make_directories(image.directory.iter().chain(&image.volumes));
-            }
             give_sandbox(container);
             Ok(())
         };
@@ -339,19 +335,6 @@ fn own_kernel_parameters(container: &Container) -> Result<Vec<&(String, String)>
         }
     }
     Ok(own)
-}
-
-/// Creates directories that the task or the image names, but the image does not contain, as other container runtimes do.
-/// Errors are reported by the task that uses the directory.
-fn make_directories<'a>(directories: impl Iterator<Item = &'a PathBuf>) {
-    for directory in directories {
-        let missing = directory.ancestors().take_while(|path| !path.exists());
-        let missing: Vec<_> = missing.collect();
-        for path in missing.into_iter().rev() {
-            let made = fs::create_dir(path);
-            let _ = made.and_then(|()| fs::set_permissions(path, Permissions::from_mode(0o755)));
-        }
-    }
 }
 
 /// Gives the sandbox to the user of the image, unless the task has a user of its own.

@@ -6,7 +6,7 @@ use std::{
     fs::File,
     io::{self, Read as _},
     os::fd::{AsFd as _, AsRawFd as _, BorrowedFd},
-    path::PathBuf,
+    path::{Path, PathBuf},
 };
 
 use nix::{
@@ -34,6 +34,9 @@ use crate::{
 /// Maximum number of bytes to read of `/etc/passwd` in an image.
 const PASSWD_BYTES_MAX: u64 = 1 << 20;
 
+/// Id of the user and the group without any files.
+const NOBODY: u32 = 65_534;
+
 /// Settings for entering a container. They are prepared before the fork.
 #[derive(Debug)]
 pub(crate) struct Joining {
@@ -45,6 +48,8 @@ pub(crate) struct Joining {
     /// Descriptor of the namespace with those ids, or of a process in it.
     holder_of_ids: Option<i32>,
     directory: Option<PathBuf>,
+    /// True if the directory may be in a volume of the machine, so that the user must be able to reach it.
+    checks_directory: bool,
     who: TargetUser,
     /// Additional groups, for the devices of the container.
     groups: Vec<u32>,
@@ -147,6 +152,9 @@ impl Joining {
             mapped_ids: container.mapped_ids,
             holder_of_ids: init.map(init::number),
             directory: container.namespaces.mount.then_some(directory),
+            checks_directory: container.is_confined
+                && image.is_some()
+                && container.volumes.iter().any(|it| !it.persistent),
             who,
             groups: container.devices.groups.clone(),
             has_image: image.is_some(),
@@ -212,6 +220,10 @@ impl Joining {
             user.become_user(ids, self.who.is_of_machine())?;
         } else if let Some(Ids { uid, gid, groups }) = ids {
             become_user(uid, gid, &[groups, self.groups.clone()].concat())?;
+            if let Some(directory) = self.directory.as_ref().filter(|_| self.checks_directory) {
+                chdir(directory)
+                    .map_err(|errno| step(&format!("start in {}", directory.display()), errno))?;
+            }
         } else if !self.groups.is_empty() && self.user_namespace.is_none() {
             let own = getgroups().map_err(|errno| step("read the groups of the user", errno))?;
             let groups = self.groups.iter().copied().map(Gid::from_raw);
@@ -256,6 +268,36 @@ pub(crate) fn become_user(uid: u32, gid: u32, groups: &[u32]) -> Result<(), Stri
         .and_then(|()| setgid(Gid::from_raw(gid)))
         .and_then(|()| setuid(Uid::from_raw(uid))) // last, because it drops the right to change groups
         .map_err(|errno| format!("could not become user {uid}: {}", io::Error::from(errno)))
+}
+
+/// Calls `work` in a child process of a user. It starts in `directory`, which the user need not be able to reach.
+pub(crate) fn as_user(
+    user: &Ids,
+    directory: &Path,
+    work: impl FnOnce() -> Result<(), String>,
+) -> Result<(), String> {
+    init::in_child(|| {
+        chdir(directory)
+            .map_err(|errno| format!("could not enter {}: {errno}", directory.display()))?;
+        become_user(user.uid, user.gid, &user.groups)?;
+        work()
+    })
+}
+
+/// Returns the user with whose rights a container gets files of the machine. `None`: it has those of this process. Must be
+/// called outside of the container.
+pub(crate) fn confining_user(container: &Container) -> Option<Ids> {
+    let user = container.user.as_deref().filter(|_| is_confined(container))?;
+    let ids = known(user).and_then(|it| it.ids()).ok().flatten();
+    // A name that only the image knows has no rights on the machine.
+    let nobody = || Ids { uid: NOBODY, gid: NOBODY, groups: Vec::new() };
+    let ids = ids.or_else(|| user::find_here(user).ok()).unwrap_or_else(nobody);
+    Some(ids).filter(|ids| ids.uid != 0)
+}
+
+fn is_confined(container: &Container) -> bool {
+    // With a user namespace, the agent is not root.
+    container.mapped_ids.is_some() || container.is_confined && container.user_namespace.is_none()
 }
 
 /// Reads a file in a container. Symbolic links are resolved within the container.

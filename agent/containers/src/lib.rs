@@ -44,7 +44,7 @@ pub use health_check::{
 pub use hidden::{HiddenFiles, is_mount_point};
 pub use image::{Image, Layers, Root, Rules};
 pub use mapped_ids::{MappedIds, MappedNamespace};
-pub use mounts::{SANDBOX, is_filled, mark_unfilled};
+pub use mounts::{SANDBOX, is_filled, make_directory_below, mark_unfilled};
 pub use networks::SocketServer;
 pub use output::OutputCopies;
 pub use privileges::{Capabilities, Privileges};

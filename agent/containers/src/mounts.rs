@@ -31,18 +31,22 @@ use nix::{
 
 use crate::{
     Container, Image, MappedNamespace, Root, Volume,
-    joining::TargetUser,
+    joining::{TargetUser, as_user, confining_user},
     mapped_ids::NewFiles,
     rootless::{self, SystemFiles},
     secrets::{self, Owner},
 };
 use cgroups::CgroupDirectories;
 pub use filling::{is_filled, mark_unfilled};
+pub use named::make_directory_below;
 use names::NameFiles;
 use order::{Target, outer_first};
 use overlay::lay;
+use points::make_directories;
 use system::{shared_memory, system_directories};
-use volumes::{Source, mount_tmpfs, persistent_sources, point_on_machine, show, source_of};
+use volumes::{
+    Source, give_files, mount_tmpfs, persistent_sources, point_on_machine, show, source_of,
+};
 
 pub(crate) use points::make_point;
 pub(crate) use system::DEVICES;
@@ -73,6 +77,7 @@ pub(crate) fn furnish(
         user: TargetUser::of(container)?,
         namespace: container.user_namespace,
         mapped: mapped.cloned(),
+        confined_to: confining_user(container),
         // Servers in images start as root, and read their passwords as another user.
         shares: container.image.is_some(),
     };
@@ -117,19 +122,21 @@ fn in_place(container: &Container, owner: &Owner) -> Result<(), String> {
     let names = has_names.then(|| NameFiles::of(container)).transpose()?;
     hide(container)?;
     device_files::in_place(container)?;
+    secrets::prepare_machine(&container.secrets)?;
+    let user = owner.confined_to.as_ref();
     let targets = container.volumes.iter().map(|it| Target::of(&it.target));
     for index in outer_first(&targets.collect::<Vec<_>>()) {
         let (volume, source) = (&container.volumes[index], persistent[index].take());
-        let source = source.map_or_else(|| source_of(container, volume), Ok)?;
+        let source = source.map_or_else(|| source_of(container, volume, user), Ok)?;
         let source = named::open(volume, &source, &container.sandbox, owner)?;
         let target = match volume.target.is_absolute() {
             true => point_on_machine(&volume.target, is_directory(&source.0))?,
-            false => make_point(&container.sandbox, &volume.target, is_directory(&source.0))?,
+            false => make_point(&container.sandbox, &volume.target, is_directory(&source.0), user)?,
         };
         show(container, volume, &source, &target)?;
     }
     secrets::place(&container.secrets, owner, &|path| {
-        secrets::point_on_machine(&container.sandbox, path)
+        secrets::point_on_machine(&container.sandbox, path, owner)
     })?;
     if container.namespaces.pid {
         attach(Some("proc"), Path::new("/proc"), Some("proc"), QUIET, None)?;
@@ -161,8 +168,12 @@ fn with_root(container: &Container, image: &Image, owner: &Owner) -> Result<(), 
         hide(container)?;
     }
     let sources = container.volumes.iter().zip(persistent);
-    let sources = sources.map(|(it, source)| source.map_or_else(|| source_of(container, it), Ok));
+    let user = owner.confined_to.as_ref();
+    let sources =
+        sources.map(|(it, source)| source.map_or_else(|| source_of(container, it, user), Ok));
     let sources = sources.collect::<Result<Vec<_>, _>>()?;
+    let real_sandbox =
+        fs::canonicalize(&container.sandbox).unwrap_or_else(|_| container.sandbox.clone());
     let machine = container.user_namespace.map(|_| SystemFiles::open());
     let machine = machine.transpose()?;
     let devices = device_files::Held::of(&container.devices)?;
@@ -174,7 +185,15 @@ fn with_root(container: &Container, image: &Image, owner: &Owner) -> Result<(), 
     names.write()?;
     devices.mount()?;
     new_files.iter().try_for_each(NewFiles::only_where_allowed)?;
+    if user.is_some() && owner.mapped.is_none() {
+        make_points_as_root(container, image, &sources);
+    }
     bind(&sandbox, &owner.make_point(Path::new(SANDBOX), true)?, false)?;
+    for (volume, source) in container.volumes.iter().zip(&sources) {
+        if !volume.read_only && source.1.parent() == Some(&*real_sandbox) {
+            give_to_image_user(container, owner, volume, source)?;
+        }
+    }
     mount_in_image(container, image, owner, &sources)?;
     devices.run_hooks(container, &old_root)?;
     secrets::place(&container.secrets, owner, &|path| {
@@ -185,7 +204,53 @@ fn with_root(container: &Container, image: &Image, owner: &Owner) -> Result<(), 
         .and_then(|()| umount2(&old_root, MntFlags::MNT_DETACH))
         .map_err(|errno| step("leave the files of the machine", errno))?;
     let _ = fs::remove_dir(&old_root); // it is empty
-    leave_chroot().map_err(|errno| step("leave the chroot of the agent", errno))
+    leave_chroot().map_err(|errno| step("leave the chroot of the agent", errno))?;
+    let complete = || {
+        make_directories(container, image);
+        Ok(())
+    };
+    match user.filter(|_| owner.mapped.is_none()) {
+        Some(user) => as_user(user, Path::new("/"), complete),
+        None => owner.as_root(complete),
+    }
+}
+
+/// Creates the targets of all mounts while no directory of the machine is mounted, because the user may not write to the image.
+/// Targets that are missing later are inside volumes, where the user creates them. Errors are reported then.
+fn make_points_as_root(container: &Container, image: &Image, sources: &[Source]) {
+    let volumes = container.volumes.iter().zip(sources);
+    let volumes = volumes.map(|(it, source)| {
+        let subpath = it.named.as_ref().and_then(|named| named.subpath.as_ref());
+        let is_file = subpath.is_some_and(|subpath| path_of(&source.0).join(subpath).is_file());
+        (&it.target, is_directory(&source.0) && !is_file)
+    });
+    let in_memory = container.changes.tmpfs.iter().map(|it| (&it.target, true));
+    let files = container.secrets.iter().map(|it| (&it.target, false));
+    let sandbox = PathBuf::from(SANDBOX);
+    for (target, directory) in volumes.chain(in_memory).chain(files).chain([(&sandbox, true)]) {
+        drop(make_point(Path::new("/"), &sandbox.join(target), directory, None));
+    }
+    make_directories(container, image);
+}
+
+/// Lets the user of an image change the fetched files that a writable volume has from the sandbox.
+fn give_to_image_user(
+    container: &Container,
+    owner: &Owner,
+    volume: &Volume,
+    source: &Source,
+) -> Result<(), String> {
+    // An unknown user is reported when the program starts.
+    let (Some(_), Ok(Some(inside))) = (container.image_user(), owner.user.ids()) else {
+        return Ok(());
+    };
+    let ids = if owner.mapped.is_some() { (inside.uid, inside.gid) } else { owner.ids()? };
+    owner.as_root(|| {
+        let path = path_of(&source.0);
+        fs::metadata(&path).and_then(|about| give_files(&path, &about, ids)).map_err(|error| {
+            format!("could not give {} to the user of the image: {error}", volume.target.display())
+        })
+    })
 }
 
 /// Mounts the files of an image at their directory.

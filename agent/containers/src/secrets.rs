@@ -10,7 +10,7 @@ use nix::unistd::{getegid, geteuid};
 
 use crate::joining::TargetUser;
 use crate::mounts::{QUIET, attach, bind, hold, make_point};
-use crate::{MappedNamespace, SecretFile, UserNamespace, read_text};
+use crate::{Ids, MappedNamespace, SecretFile, UserNamespace, read_text};
 
 /// Directory that is covered while the files are created. Every machine and container has it.
 const COVERED: &str = "/dev/shm";
@@ -25,6 +25,8 @@ pub(crate) struct Owner {
     pub(crate) namespace: Option<UserNamespace>,
     /// User namespace that the container enters last. `None`: it has none, or is in `namespace` already.
     pub(crate) mapped: Option<MappedNamespace>,
+    /// User of the machine whose rights apply to its paths. `None`: those of this process.
+    pub(crate) confined_to: Option<Ids>,
     /// True if the other users of the container can read the files. Only its own processes see them.
     pub(crate) shares: bool,
 }
@@ -52,11 +54,12 @@ impl Owner {
 
     /// Creates the target of a mount in a container whose root is its image.
     pub(crate) fn make_point(&self, path: &Path, directory: bool) -> Result<PathBuf, String> {
-        let make = || make_point(Path::new("/"), path, directory);
-        if let Some(mapped) = &self.mapped {
-            mapped.run(|| make().map(drop))?; // also in directories of the other users of the image
-        }
-        make()
+        let make = |user| make_point(Path::new("/"), path, directory, user);
+        let Some(mapped) = &self.mapped else {
+            return make(self.confined_to.as_ref());
+        };
+        mapped.run(|| make(None).map(drop))?; // also in directories of the other users of the image
+        make(None)
     }
 }
 
@@ -102,25 +105,36 @@ fn write(path: &Path, content: &[u8], (uid, gid): (u32, u32), mode: u32) -> io::
     fchown(&file, Some(uid), Some(gid))
 }
 
+/// Creates `/run/secrets` on the machine if a file needs it. Must be called before volumes can cover it.
+pub(crate) fn prepare_machine(files: &[SecretFile]) -> Result<(), String> {
+    if !files.iter().any(|file| file.target.starts_with(ON_MACHINE)) {
+        return Ok(());
+    }
+    fs::create_dir_all(ON_MACHINE).map_err(|error| {
+        format!("could not create {ON_MACHINE}: {error}: use a path in the sandbox, such as ./name")
+    })
+}
+
 /// Returns the path for a file in a container that sees the files of the machine. Missing files are created in
 /// the sandbox and in `/run/secrets` only.
-pub(crate) fn point_on_machine(sandbox: &Path, path: &Path) -> Result<PathBuf, String> {
+pub(crate) fn point_on_machine(
+    sandbox: &Path,
+    path: &Path,
+    owner: &Owner,
+) -> Result<PathBuf, String> {
     if path.is_relative() {
-        return make_point(sandbox, path, false);
+        return make_point(sandbox, path, false, owner.confined_to.as_ref());
     }
     if let Ok(below) = path.strip_prefix(ON_MACHINE) {
         let directory = Path::new(ON_MACHINE);
         if !is_own_mount(directory) {
-            let made = fs::create_dir_all(directory);
-            made.map_err(|error| {
-                format!(
-                    "could not create {ON_MACHINE}: {error}: use a path in the sandbox, such as ./name"
-                )
-            })?;
+            // A volume may have covered the directory of the machine.
+            make_point(Path::new("/"), directory, true, owner.confined_to.as_ref())
+                .map_err(|why| format!("{why}: use a path in the sandbox, such as ./name"))?;
             let options = Some("mode=755,size=64k");
             attach(Some(MARK), directory, Some("tmpfs"), QUIET, options)?;
         }
-        return make_point(directory, below, false);
+        return make_point(directory, below, false, None);
     }
     match path.is_file() {
         true => Ok(path.to_owned()),

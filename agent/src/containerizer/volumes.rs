@@ -1,11 +1,8 @@
 //! Volumes that frameworks request.
 
-use std::fs;
-use std::io;
-use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::Path;
 
-use containers::Volume;
+use containers::{Volume, make_directory_below};
 
 /// Returns the requested volumes with absolute sources. Creates missing directories in the sandbox.
 ///
@@ -16,7 +13,7 @@ pub(super) fn volumes(requested: &[Volume], sandbox: &Path) -> Result<Vec<Volume
         let source = sandbox.join(&volume.source); // an absolute path remains
         // Once the task has started, the path can be a fetched file, or a link whose target must keep its owner.
         if volume.source.is_relative() && source.symlink_metadata().is_err() {
-            make_for_owner(&source, sandbox).map_err(|error| {
+            make_directory_below(sandbox, &volume.source).map_err(|error| {
                 format!("the volume {:?} could not be created: {error}", volume.target)
             })?;
         }
@@ -25,15 +22,10 @@ pub(super) fn volumes(requested: &[Volume], sandbox: &Path) -> Result<Vec<Volume
     requested.iter().map(one).collect()
 }
 
-/// Creates a directory for the owner of the sandbox.
-fn make_for_owner(inside: &Path, sandbox: &Path) -> io::Result<()> {
-    fs::create_dir_all(inside)?;
-    let owner = fs::metadata(sandbox)?;
-    chown(inside, Some(owner.uid()), Some(owner.gid()))
-}
-
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]
@@ -52,5 +44,9 @@ mod tests {
         assert!(found[1].read_only && found[1].source.is_dir());
         fs::write(sandbox.path().join("fetched"), "").unwrap();
         assert!(volumes(&[volume("fetched")], sandbox.path()).unwrap()[0].source.is_file());
+        let outside = tempfile::tempdir().unwrap();
+        std::os::unix::fs::symlink(outside.path(), sandbox.path().join("link")).unwrap();
+        assert!(volumes(&[volume("link/new")], sandbox.path()).is_err());
+        assert!(!outside.path().join("new").exists());
     }
 }

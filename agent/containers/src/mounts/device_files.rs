@@ -68,13 +68,13 @@ impl Held<'_> {
         let top = Path::new("/");
         for (node, held) in self.edits.nodes.iter().zip(&self.nodes) {
             // Refuses links in the image that lead to files of the machine.
-            make_point(top, node.path.parent().unwrap_or(top), true)?;
+            make_point(top, node.path.parent().unwrap_or(top), true, None)?;
             let _ = fs::remove_file(&node.path); // the image's own, or a basic device
-            let path = make_point(top, &node.path, false)?;
+            let path = make_point(top, &node.path, false, None)?;
             make_node(&path, node, held.as_ref())?;
         }
         for (mount, held) in self.edits.mounts.iter().zip(&self.mounts) {
-            let target = make_point(top, &mount.target, is_directory(held))?;
+            let target = make_point(top, &mount.target, is_directory(held), None)?;
             bind(held, &target, mount.read_only)?;
         }
         Ok(())
@@ -195,7 +195,7 @@ pub(super) fn in_place(container: &Container) -> Result<(), String> {
             ));
         }
         let _ = fs::remove_file(&node.path); // copied from the machine
-        make_node(&make_point(Path::new("/"), &node.path, false)?, node, None)?;
+        make_node(&make_point(Path::new("/"), &node.path, false, None)?, node, None)?;
     }
     let elsewhere = edits.mounts.iter().filter(|mount| mount.source != mount.target);
     for mount in elsewhere {

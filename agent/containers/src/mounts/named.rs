@@ -71,6 +71,14 @@ fn not_found(subpath: &Path) -> impl FnOnce(io::Error) -> String {
     move |error| format!("could not mount the subpath {} of a volume: {error}", subpath.display())
 }
 
+/// Creates a directory at a relative path in `base`, for the owner of its parent.
+///
+/// # Errors
+/// It could not be created, or the path contains a symbolic link.
+pub fn make_directory_below(base: &Path, path: &Path) -> io::Result<()> {
+    open_below(&hold(base).map_err(io::Error::other)?, path, true).map(drop)
+}
+
 /// Opens a relative path in a directory. `creates`: missing directories are created, for the owner of their parent.
 fn open_below(directory: &OwnedFd, path: &Path, creates: bool) -> io::Result<OwnedFd> {
     let flags = OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;

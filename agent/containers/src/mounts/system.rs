@@ -40,7 +40,7 @@ pub(super) fn system_directories(
     machine: Option<&SystemFiles>,
 ) -> Result<(), String> {
     let top = Path::new("/");
-    let at = |name: &str| make_point(top, Path::new(name), true);
+    let at = |name: &str| make_point(top, Path::new(name), true, None);
     attach(Some("proc"), &at("/proc")?, Some("proc"), QUIET, None)?;
     match machine {
         Some(machine) => bind(&machine.sys, &at("/sys")?, true)?,
@@ -59,7 +59,7 @@ pub(super) fn system_directories(
     for (i, (name, major, minor)) in DEVICES.into_iter().enumerate() {
         let path = Path::new("/dev").join(name);
         if let Some(device) = machine.and_then(|machine| machine.devices.get(i)) {
-            bind(device, &make_point(top, &path, false)?, false)?;
+            bind(device, &make_point(top, &path, false, None)?, false)?;
             continue;
         }
         let mode = Mode::from_bits_truncate(0o666);

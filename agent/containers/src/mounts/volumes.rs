@@ -2,22 +2,21 @@
 
 use std::{
     fs, io,
-    os::fd::OwnedFd,
+    os::{
+        fd::OwnedFd,
+        unix::fs::{MetadataExt as _, chown},
+    },
     path::{Path, PathBuf},
 };
 
 use nix::{
     mount::MsFlags,
     sys::stat::{FileStat, fstat, stat},
-    unistd::chdir,
+    unistd::geteuid,
 };
 
 use super::{QUIET, attach, bind, cover, hold, is_directory};
-use crate::{
-    Container, Tmpfs, Volume,
-    init::in_child,
-    joining::{become_user, known},
-};
+use crate::{Container, Ids, Tmpfs, Volume, joining::as_user};
 
 /// Descriptor of a volume's source, and its path without symbolic links.
 pub(super) type Source = (OwnedFd, PathBuf);
@@ -25,42 +24,70 @@ pub(super) type Source = (OwnedFd, PathBuf);
 /// Opens the sources of persistent volumes, before they are hidden. `None`: the volume is not persistent.
 pub(super) fn persistent_sources(container: &Container) -> Result<Vec<Option<Source>>, String> {
     let volumes = container.volumes.iter();
-    let opened = volumes.map(|it| it.persistent.then(|| source_of(container, it)).transpose());
+    let opened =
+        volumes.map(|it| it.persistent.then(|| source_of(container, it, None)).transpose());
     opened.collect()
 }
 
-/// Opens the source of a volume.
-pub(super) fn source_of(container: &Container, volume: &Volume) -> Result<Source, String> {
+/// Opens the source of a volume. `user`: must be allowed to pass all directories that lead to it, which a mount would skip.
+pub(super) fn source_of(
+    container: &Container,
+    volume: &Volume,
+    user: Option<&Ids>,
+) -> Result<Source, String> {
     if fs::metadata(&volume.source).is_err_and(|error| error.kind() == io::ErrorKind::NotFound) {
         return Err(missing_source(container, &volume.source));
     }
     let held = hold(&volume.source)?;
-    if let (Some(user), Some(_), false) = (&container.user, container.mapped_ids, volume.persistent)
-    {
-        check_reach(user, &container.sandbox, &volume.source, &held)?;
+    if let Some(user) = user {
+        check_reach(container, user, &volume.source, &held)?;
     }
     let path = fs::canonicalize(&volume.source).unwrap_or_else(|_| volume.source.clone());
     Ok((held, path))
 }
 
-/// Checks that a user may pass all directories that lead to a source, which a mount would skip. Paths in the sandbox are checked
-/// from there.
-fn check_reach(user: &str, sandbox: &Path, source: &Path, held: &OwnedFd) -> Result<(), String> {
-    let ids = known(user)?.ids()?.unwrap_or_default();
+/// Checks that a user finds the file `held` at a path. Paths in the sandbox are checked from there.
+fn check_reach(
+    container: &Container,
+    user: &Ids,
+    source: &Path,
+    held: &OwnedFd,
+) -> Result<(), String> {
     let id = |found: FileStat| (found.st_dev, found.st_ino);
-    in_child(|| {
-        chdir(sandbox).map_err(|errno| format!("could not enter the sandbox: {errno}"))?;
-        become_user(ids.uid, ids.gid, &ids.groups)?;
-        let path = Path::new(".").join(source.strip_prefix(sandbox).unwrap_or(source));
+    let path = Path::new(".").join(source.strip_prefix(&container.sandbox).unwrap_or(source));
+    as_user(user, &container.sandbox, || {
         match stat(&path).is_ok_and(|found| fstat(held).map(id) == Ok(id(found))) {
             true => Ok(()),
             false => Err(format!(
-                "could not mount {}: the user {user} may not enter a directory above it. Allow that with `chmod o+x`, or \
+                "could not mount {}: the user {} may not enter a directory above it. Allow that with `chmod o+x`, or \
                  use another directory",
-                source.display()
+                source.display(),
+                container.user.as_deref().unwrap_or_default()
             )),
         }
     })
+}
+
+/// Gives a file, or a directory with its content, to a user and a group. Leaves out what belongs to others than the owner of this
+/// process, what has other names, and the targets of links.
+pub(super) fn give_files(
+    path: &Path,
+    about: &fs::Metadata,
+    (uid, gid): (u32, u32),
+) -> io::Result<()> {
+    if about.uid() != geteuid().as_raw()
+        || about.is_symlink()
+        || !about.is_dir() && about.nlink() > 1
+    {
+        return Ok(());
+    }
+    if about.is_dir() {
+        for entry in fs::read_dir(path)? {
+            let entry = entry?;
+            give_files(&entry.path(), &entry.metadata()?, (uid, gid))?;
+        }
+    }
+    chown(path, Some(uid), Some(gid))
 }
 
 /// Explains why a volume has no source. It is not created: that would let every task create directories as root.

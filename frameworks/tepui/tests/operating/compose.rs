@@ -73,11 +73,12 @@ fn check_users_of_images(teams: &Teams, member: &Terminal<'_>) {
         machine.sh("mkdir -p /var/lib/own /var/lib/other/open; chown shop /var/lib/own; chmod 700 /var/lib/other");
         machine.sh("echo private > /var/lib/own/of-root; chmod 600 /var/lib/own/of-root");
     }
-    let run = |rest: &str| {
+    let run_with = |option: &str, rest: &str| {
         member.try_sh(&format!(
-            "tepui run --constraint=hostname:IS:n1 --image=unprivileged --image-user {rest}"
+            "tepui run --constraint=hostname:IS:n1 --image=unprivileged {option} {rest}"
         ))
     };
+    let run = |rest: &str| run_with("--image-user", rest);
     let done =
         run("--tmpfs=/var/run/app 'touch /var/cache/app/a /run/app/b $MESOS_SANDBOX/c && id -un'");
     assert_eq!(done.stdout, "postgres\n", "{done:?}");
@@ -90,9 +91,16 @@ fn check_users_of_images(teams: &Teams, member: &Terminal<'_>) {
         ("-v /var/lib/other/open:/open", "may not enter a directory above it"),
         ("-v /var/lib:/machine --tmpfs=/machine/new", "Permission denied"),
     ] {
-        let done = run(&format!("{mounts} true"));
-        assert!(done.code != Some(0) && done.stderr.contains(why), "{done:?}");
+        for option in ["--image-user", ""] {
+            let done = run_with(option, &format!("{mounts} true"));
+            assert!(done.code != Some(0) && done.stderr.contains(why), "{done:?}");
+        }
     }
+    let done = run_with("", "-v /var/lib:/machine --workdir=/machine/other/open true");
+    assert!(done.code != Some(0) && done.stderr.contains("Permission denied"), "{done:?}");
+    let done = run_with("", "-v /var/lib/own:/new/own --tmpfs=/new/own/inner true");
+    assert_eq!(done.code, Some(0), "{done:?}");
+    assert_eq!(teams.operator().sh("stat -c %U /var/lib/own/inner"), "shop\n");
 }
 
 #[test]
