@@ -3,6 +3,7 @@
 use api::agent::{RunGroup, RunTask, TaskOf};
 use api::executor::{Executing, Launch as LaunchTask};
 use libproc::{Context, Pid};
+use mesos_api::convert::TaskMount;
 use types::{ExecutorInfo, FrameworkCapability, FrameworkId, FrameworkInfo, Reason};
 use types::{Resource, TaskId, TaskInfo, TaskState};
 
@@ -103,9 +104,15 @@ impl Agent {
         if !self.state.are_new(framework_id, tasks) {
             return Ok(());
         }
+        // The master offers nothing once it has the report of a full disk. A task with data that it has launched before can
+        // run nowhere else, and its scheduler has usually ended its predecessor for it.
+        let has_data = |task: &TaskInfo| {
+            task.resources.iter().any(Resource::is_persistent_volume)
+                || TaskMount::of_task(&task.opaque).is_ok_and(|mounts| !mounts.is_empty())
+        };
         match self.full_disk(ctx) {
-            Some(why) => Err(RejectReason::DiskFull(why)),
-            None => Ok(()),
+            Some(why) if !tasks.iter().any(has_data) => Err(RejectReason::DiskFull(why)),
+            Some(_) | None => Ok(()),
         }
     }
 
