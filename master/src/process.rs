@@ -112,6 +112,8 @@ pub(crate) struct MasterProcess {
     pub(crate) surveying: bool,
     /// Private keys for secrets that clients are about to send.
     pub(crate) recipients: Recipients,
+    /// Tickets for secrets with which agents look up images.
+    pub(crate) loans: crate::secrets::Loans,
     /// Tasks that are stopped to make room for others.
     pub(crate) preemptions: Preemptions,
     /// Users as which agents run all their tasks.
@@ -190,6 +192,7 @@ impl MasterProcess {
             leaving: Arc::default(),
             surveying: false,
             recipients: Recipients::default(),
+            loans: crate::secrets::Loans::default(),
             preemptions: Preemptions::default(),
             only_users: BTreeSet::new(),
             task_names: BTreeSet::new(),
@@ -369,7 +372,10 @@ impl MasterProcess {
         if cfg!(debug_assertions) {
             self.unchecked += 1;
             let size = self.cluster.size();
-            if self.unchecked * CHECK_EVERY > size && size <= CHECKED_MAX {
+            // The check adds up the resources of tasks, which takes quadratic time on agents with many reservations.
+            let sums = || self.cluster.agents().map(|it| (it.info.resources.len() / 8).pow(2));
+            let saved = self.unchecked * CHECK_EVERY;
+            if saved > size && size <= CHECKED_MAX && saved > size + sums().sum::<usize>() {
                 self.unchecked = 0;
                 self.cluster.check();
             }

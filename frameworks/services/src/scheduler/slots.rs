@@ -8,6 +8,7 @@ mod choice;
 mod constraints;
 mod fitting;
 mod handover;
+mod holdings;
 mod home;
 mod listing;
 mod machines;
@@ -138,7 +139,7 @@ impl Slots {
     /// Returns what the agent of a home has reserved for it, and its volumes.
     fn held_by(&self, home: &Home) -> Resources {
         let machine = self.machines.get(&home.agent_id);
-        machine.map_or_else(Resources::new, |it| it.holdings.filter(|resource| home.has(resource)))
+        machine.map_or_else(Resources::new, |it| it.holdings.of(home))
     }
 
     /// Returns the size of a volume in MiB. `None`: its agent does not have it, or is not listed.
@@ -159,7 +160,7 @@ impl Slots {
         let machine = agent.or_insert_with(|| Machine {
             state: AgentState::Active,
             since_ms,
-            holdings: Resources::new(),
+            holdings: holdings::Holdings::default(),
             free: Resources::new(),
             blocked: None,
             place: AgentDetails {
@@ -171,11 +172,11 @@ impl Slots {
             is_listed: false,
         });
         let is_used = |name: &str| used.iter().any(|it| home.volume_of(it) == Some(name));
-        let is_replaced = |it: &Resource| home.has(it) && home.volume_of(it).is_none_or(is_used);
-        let (before, now) = (machine.holdings.filter(is_replaced), used.filter(|it| home.has(it)));
+        let is_replaced = |it: &Resource| home.volume_of(it).is_none_or(is_used);
+        let now = used.filter(|it| home.has(it));
+        let before = machine.holdings.replace(home, is_replaced, &now);
         machine.free += before.as_configured();
         machine.free -= now.as_configured();
-        machine.holdings = machine.holdings.filter(|it| !is_replaced(it)) + now;
     }
 
     /// Takes the home of a slot away, so that the slot starts elsewhere.

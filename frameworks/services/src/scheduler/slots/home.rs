@@ -56,7 +56,7 @@ pub enum Fate {
 }
 
 /// Returns the label of a resource that is reserved for a slot.
-fn label_of(resource: &Resource) -> Option<&str> {
+pub(super) fn label_of(resource: &Resource) -> Option<&str> {
     resource.reservations.last()?.labels.get(SLOT_LABEL)
 }
 
@@ -244,7 +244,8 @@ impl Home {
         self.origin.clone().unwrap_or_else(|| self.name())
     }
 
-    fn label(&self) -> String {
+    /// Returns the label of the reservation for the slot.
+    pub(super) fn label(&self) -> String {
         format!("{}-{}", self.stem(), self.mark)
     }
 }

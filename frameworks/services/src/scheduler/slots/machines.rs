@@ -7,6 +7,7 @@ use sdk::Calls;
 use types::{AgentId, Offer, Resource, Resources};
 
 use super::Home;
+use super::holdings::Holdings;
 use super::listing::Listing;
 use crate::instance::AgentDetails;
 use crate::path::PathId;
@@ -24,7 +25,7 @@ pub(super) struct Machine {
     /// Time since which it has been in this state, by the steady clock.
     pub(super) since_ms: u64,
     /// Resources that are reserved for slots, and their volumes.
-    pub(super) holdings: Resources,
+    pub(super) holdings: Holdings,
     /// Resources that are neither used nor dynamically reserved.
     pub(super) free: Resources,
     /// The problem because of which it takes no new tasks, if it has one.
@@ -86,7 +87,7 @@ impl ServiceScheduler {
             let machine = Machine {
                 state: agent.state,
                 since_ms: same.map_or(now_ms, |machine| machine.since_ms),
-                holdings: agent.total.filter(|it| homes.iter().any(|home| home.has(it))),
+                holdings: Holdings::select(&agent.total, homes),
                 free: (&agent.total - &agent.used).filter(|it| !it.is_dynamically_reserved()),
                 blocked: problems.find(|it| it.blocks_tasks).map(|it| it.text.clone()),
                 place: place_of(agent),

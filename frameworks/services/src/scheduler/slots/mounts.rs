@@ -53,7 +53,7 @@ impl ServiceScheduler {
     pub(super) fn forget_dropped_volumes(&mut self, calls: &mut Calls) {
         let without_deleted = |home: &Home| {
             let machine = self.slots.machines.get(&home.agent_id);
-            let held = &machine.filter(|it| is_connected(it.state))?.holdings;
+            let held = &machine.filter(|it| is_connected(it.state))?.holdings.of(home);
             let (mut volumes, missing): (Vec<_>, Vec<_>) =
                 (home.volumes.iter().cloned()).partition(|it| home.is_held(it, held));
             if volumes.is_empty() || missing.is_empty() {

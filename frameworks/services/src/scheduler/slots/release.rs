@@ -26,11 +26,9 @@ impl ServiceScheduler {
     pub(in crate::scheduler) fn release_requests(&self) -> impl Iterator<Item = TaskRequest> {
         let homes = self.slots.homes.values().filter(|home| !self.is_in_use(home));
         homes.filter_map(|home| {
-            let machine = self.slots.machines.get(&home.agent_id)?;
             let deletes = home.fate == Fate::Deleted;
-            let is_surplus =
-                |it: &Resource| home.has(it) && (deletes || !it.is_persistent_volume());
-            let need = machine.holdings.filter(is_surplus);
+            let is_surplus = |it: &Resource| deletes || !it.is_persistent_volume();
+            let need = self.slots.held_by(home).filter(is_surplus);
             // The master tells requests apart by name, and a slot can have abandoned homes, or copies on other agents.
             let (slot, mark, agent) = (home.name(), &home.mark, &home.agent_id);
             let name = format!("resources of {slot}-{mark} on {agent}");
