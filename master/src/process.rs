@@ -113,7 +113,7 @@ pub(crate) struct MasterProcess {
     /// Private keys for secrets that clients are about to send.
     pub(crate) recipients: Recipients,
     /// Tickets for secrets with which agents look up images.
-    pub(crate) loans: crate::secrets::Loans,
+    pub(crate) loans: crate::secrets::loans::Loans,
     /// Tasks that are stopped to make room for others.
     pub(crate) preemptions: Preemptions,
     /// Users as which agents run all their tasks.
@@ -192,7 +192,7 @@ impl MasterProcess {
             leaving: Arc::default(),
             surveying: false,
             recipients: Recipients::default(),
-            loans: crate::secrets::Loans::default(),
+            loans: crate::secrets::loans::Loans::default(),
             preemptions: Preemptions::default(),
             only_users: BTreeSet::new(),
             task_names: BTreeSet::new(),

@@ -75,6 +75,12 @@ impl PublishedPort {
         same_ip && (self.host_port, self.protocol) == (other.host_port, other.protocol)
     }
 
+    /// Returns whether a program listens on the port of the machine. The forwarder does not count, because it may close the port.
+    pub fn has_listener(&self) -> bool {
+        let ip = self.host_ip.unwrap_or(Ipv4Addr::UNSPECIFIED);
+        !is_closing(holder_of(self.protocol, ip.into(), self.host_port).as_ref())
+    }
+
     /// Occupies the port on the machine, so that no other program can use it. It is free again when
     /// the socket is closed.
     pub(crate) fn reserve(&self) -> Result<OwnedFd, String> {

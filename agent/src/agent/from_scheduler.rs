@@ -1,11 +1,18 @@
 //! Questions of schedulers that check a change before they store it. They need no permission: anyone who may run a task can
 //! learn the same from it.
 
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
 use api::agent::{CheckTasks, INSPECTION, InspectImage};
 use api::images::{ImageFacts, ImageProblem, PlannedTask, Verdict};
-use images::{Inspected, Request};
+use api::master::FetchLentSecret;
+use api::secrets::{Recipient, Sealed};
+use api::services::{PortOfMachines, Protocol};
+use images::{Credentials, Inspected, Request};
 use libproc::prelude::*;
 use libproc::text::Chain;
+use networks::PublishedPort;
 use nix::unistd::geteuid;
 use types::{ResourceName, Scalar};
 
@@ -13,6 +20,8 @@ use crate::agent::Agent;
 use crate::agent_state::RejectReason;
 use crate::containerizer::remedy;
 
+/// Maximum time for the master to send the secret for a registry.
+const SECRET: Duration = Duration::from_secs(2);
 /// Setting with the first port on which ordinary users may listen.
 const FIRST_OPEN_PORT: &str = "/proc/sys/net/ipv4/ip_unprivileged_port_start";
 /// Number of the capability to listen on the ports below it.
@@ -27,10 +36,45 @@ impl Handler<InspectImage> for Agent {
             answer.send(Err(ImageProblem::passing(text)));
             return later;
         }
-        let request = self.image_request(message.name, message.prefers_pulled);
-        ctx.defer(inspect(request), |_, result, _| answer.send(result));
+        let mut request = self.image_request(message.name, message.prefers_pulled);
+        let Some(ticket) = message.ticket else {
+            ctx.defer(inspect(request), |_, result, _| answer.send(result));
+            return later;
+        };
+        let (Some(agent_id), Ok(recipient)) = (self.info.id.clone(), Recipient::new()) else {
+            answer.send(Err(without_secret("it is not ready")));
+            return later;
+        };
+        let public_key = recipient.public_key().to_vec();
+        let fetch = FetchLentSecret { agent_id, ticket, public_key };
+        let asked = ctx.ask_within(&self.options.master.clone(), fetch, SECRET);
+        ctx.defer(asked, move |_, sealed, ctx| match open_credentials(sealed, recipient) {
+            Ok(credentials) => {
+                request.credentials = credentials;
+                ctx.defer(inspect(request), |_, result, _| answer.send(result));
+            }
+            Err(problem) => answer.send(Err(problem)),
+        });
         later
     }
+}
+
+fn without_secret(why: impl std::fmt::Display) -> ImageProblem {
+    ImageProblem::passing(format!("the agent did not get the secret for the registry: {why}"))
+}
+
+/// Reads the credentials in the answer of the master.
+fn open_credentials(
+    answer: Result<Result<Sealed, String>, libproc::AskError>,
+    recipient: Recipient,
+) -> Result<Credentials, ImageProblem> {
+    let sealed = answer.map_err(without_secret)?.map_err(without_secret)?;
+    let value = recipient.open(&sealed).map_err(without_secret)?;
+    Credentials::read(&String::from_utf8_lossy(value.as_bytes())).map_err(|error| {
+        let mut problem = ImageProblem::passing(error.to_string());
+        problem.is_final = true;
+        problem
+    })
 }
 
 /// Inspects an image. A slow inspection continues in its thread, and stores its result for the next one.
@@ -90,7 +134,9 @@ impl Agent {
         let files = task.command.iter().flat_map(|command| &command.uris);
         let home = self.options.fetcher.ways().home;
         let mut missing = files.filter_map(|uri| crate::fetcher::refusal(uri, home.as_deref()));
-        verdict.refusal = unsupported.or_else(|| missing.next());
+        verdict.refusal = unsupported
+            .or_else(|| missing.next())
+            .or_else(|| planned.fixed.iter().find_map(|(ip, port)| self.port_in_use(*ip, *port)));
         verdict.warnings.extend(closed.map(|port| {
             format!(
                 "port {port} stays closed, because the agent does not run as root: publish a port from {first_port}, or run \
@@ -105,6 +151,28 @@ impl Agent {
             verdict.warnings.push(text.to_owned());
         }
         verdict
+    }
+
+    /// Returns why a container could not publish a port now. Does not name the holder, which may belong to another team.
+    fn port_in_use(&self, host_ip: Option<Ipv4Addr>, port: PortOfMachines) -> Option<String> {
+        let protocol = match port.protocol {
+            Protocol::Tcp => networks::Protocol::Tcp,
+            Protocol::Udp => networks::Protocol::Udp,
+        };
+        let wanted = PublishedPort { host_ip, host_port: port.number, container_port: 0, protocol };
+        let mut taken =
+            self.state.living().filter_map(|it| it.publishing()).flat_map(|it| &it.ports);
+        let holder = if taken.any(|it| it.conflicts_with(&wanted)) {
+            "task"
+        } else if wanted.has_listener() {
+            "program"
+        } else {
+            return None;
+        };
+        let host = &self.info.hostname;
+        Some(format!(
+            "port {port} of {host} is used by another {holder}: end it, or choose another port"
+        ))
     }
 }
 

@@ -163,8 +163,14 @@ protocol! {
         // Sent by schedulers.
 
         /// Returns the image that a name refers to now, without pulling its layers. Answers within [`INSPECTION`]. With
-        /// `prefers_pulled`, an image that the agent has pulled under this name takes precedence.
-        message InspectImage { name: String, prefers_pulled: bool } -> Result<ImageFacts, ImageProblem>;
+        /// `prefers_pulled`, an image that the agent has pulled under this name takes precedence. `ticket`: for the
+        /// [secret](crate::master::LendSecret) with the credentials. `None`: the agent uses its own.
+        message InspectImage {
+            name: String,
+            prefers_pulled: bool,
+            #[serde(default)]
+            ticket: Option<u64>,
+        } -> Result<ImageFacts, ImageProblem>;
         /// Returns for each task whether the agent supports its settings. Starts nothing.
         message CheckTasks { tasks: Vec<PlannedTask> } -> Vec<Verdict>;
 

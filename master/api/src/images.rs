@@ -1,6 +1,10 @@
 //! Answers of agents to schedulers that check a change before they store it.
 
+use std::net::Ipv4Addr;
+
 use serde::{Deserialize, Serialize};
+
+use crate::services::PortOfMachines;
 
 /// The image that a name refers to.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,11 +60,15 @@ pub struct PlannedTask {
     pub task: types::TaskInfo,
     /// Ports at which all machines would publish it.
     pub published: Vec<u16>,
+    /// Ports of its own machine that must be free, each with its address. `None`: all addresses. Excludes the ports of the
+    /// tasks that it replaces.
+    #[serde(default)]
+    pub fixed: Vec<(Option<Ipv4Addr>, PortOfMachines)>,
 }
 
 impl PlannedTask {
     /// Combines a task with its published ports.
     pub fn new(task: types::TaskInfo, published: Vec<u16>) -> PlannedTask {
-        PlannedTask { task, published }
+        PlannedTask { task, published, fixed: Vec::new() }
     }
 }

@@ -201,6 +201,16 @@ protocol! {
             #[serde(with = "serde_bytes")]
             public_key: Vec<u8>,
         } -> Result<Sealed, NoSecrets>;
+        /// Returns a ticket with which agents get a secret of a role for a minute, to [look up](crate::agent::InspectImage) an
+        /// image. The sender needs the permission to run frameworks in the role.
+        message LendSecret { role: types::Role, name: String } -> Result<u64, String>;
+        /// Requests the value for a ticket of [`LendSecret`]. It is encrypted as for [`FetchSecrets`].
+        message FetchLentSecret {
+            agent_id: AgentId,
+            ticket: u64,
+            #[serde(with = "serde_bytes")]
+            public_key: Vec<u8>,
+        } -> Result<Sealed, String>;
 
         /// Adds changes that the sender, an agent or a scheduler, has made for clients to the history of the cluster. The
         /// answer confirms that they are stored.

@@ -153,6 +153,13 @@ impl MasterProcess {
         let entry = Entry::new(by, PROGRAM, action, outcome);
         audit::record(&entry, Purpose::Work); // also if another task has used them recently
     }
+
+    /// Records that a scheduler lets agents use a secret for a registry, or why it may not.
+    pub(crate) fn secret_lent(client: &Requester, name: &str, refused: Option<&String>) {
+        let outcome = refused.map_or(Ok(()), |why| Err(Rejected::Refused(why.clone())));
+        let action = audit::Action::access("use_secret", name).with("to look up an image");
+        audit::record(&Entry::new(client.identity(), PROGRAM, action, outcome), Purpose::Work);
+    }
 }
 
 impl Change {

@@ -4,6 +4,7 @@
 //! agents and operators.
 
 mod keys;
+pub(crate) mod loans;
 mod messages;
 
 use std::collections::BTreeMap;

@@ -8,7 +8,7 @@ use crate::world::options;
 
 every_message! {
     SetUploads, FetchUpload, ReportUploads, GetUploads, LocateUpload, FindUploads, SendUpload, RemoveUpload,
-    GetVolumes, Claim, ChangeVolume,
+    GetVolumes, Claim, ChangeVolume, LendSecret, FetchLentSecret,
     Subscribe, Teardown, Accept, Decline, AnswerInverseOffers, Revive, Suppress, SetRequests, Wait, Kill,
     ShutdownExecutor, Acknowledge, Reconcile, ReconcileOperations, ToExecutor, SetServices, WatchPorts, GetLimitsLeft, Register,
     Reregister, Unregister, UpdateStatus, ExecutorExited, ReportHealth, ReportRoutes, Converted,

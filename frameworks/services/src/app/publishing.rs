@@ -103,6 +103,28 @@ impl App {
         Some(ServiceInfo { id: self.id.to_string(), names, ports })
     }
 
+    /// Returns the ports that each instance needs on its own machine, each with its address. `None`: all addresses.
+    pub(crate) fn fixed_ports(&self) -> Vec<(Option<Ipv4Addr>, PortOfMachines)> {
+        let mut fixed = Vec::new();
+        for port in self.needed_ports() {
+            let Some(number) = port.host else { continue };
+            let ip = port.labels.get("host_ip").and_then(|ip| ip.parse::<Ipv4Addr>().ok());
+            fixed.extend(port.protocol.split(',').map(|name| {
+                let protocol = if name.trim() == "udp" { Protocol::Udp } else { Protocol::Tcp };
+                (ip.filter(|ip| !ip.is_unspecified()), PortOfMachines { number, protocol })
+            }));
+        }
+        fixed
+    }
+
+    /// Returns the loopback addresses of published ports for which machines listen on 127.0.0.1 instead.
+    pub(crate) fn replaced_addresses(&self) -> Vec<Ipv4Addr> {
+        let ip = |port: &NeededPort| port.labels.get(PUBLISH)?.rsplit_once(':')?.0.parse().ok();
+        let mut ips: Vec<Ipv4Addr> = self.needed_ports().iter().filter_map(ip).collect();
+        ips.retain(|ip| ip.is_loopback() && *ip != Ipv4Addr::LOCALHOST);
+        ips
+    }
+
     pub(super) fn flaws_of_published_ports(&self) -> Vec<Flaw> {
         let mut flaws = Vec::new();
         let ports = self.needed_ports();

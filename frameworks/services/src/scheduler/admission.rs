@@ -43,6 +43,9 @@ impl ServiceScheduler {
         let is_missing =
             |path: &&PathId| !is_group(path) && self.apps_after(apps, path).next().is_none();
         self.check_published(apps)?;
+        if change.impossible == Impossibles::Refused {
+            self.check_fixed_ports(apps)?;
+        }
         for app in apps.values().flatten() {
             // An app cannot be inside another app.
             let mut above = app.id.parent();

@@ -31,7 +31,26 @@ pub(crate) async fn apply(
     if mode == Mode::Deploy {
         handle.check_room(request.json.len()).await?;
     }
-    find_first_agents(&handle).await?;
+    let mut known = handle.ask(|it, _| it.survey.resources().count()).await?;
+    if known == 0 {
+        known = list_agents(&handle).await?;
+    }
+    match attempt(&handle, request.clone(), mode).await {
+        // An agent that has registered since the last survey may be the only one that can run an app.
+        Err(why) => match list_agents(&handle).await {
+            Ok(count) if count > known => attempt(&handle, request, mode).await,
+            Ok(_) | Err(_) => Err(why),
+        },
+        applied => applied,
+    }
+}
+
+/// Takes all steps of a request with the present survey.
+async fn attempt(
+    handle: &FrameworkHandle<ServiceScheduler>,
+    request: Request,
+    mode: Mode,
+) -> Result<Applied, String> {
     let begin = move |it: &mut ServiceScheduler, calls: &mut Calls| {
         let draft = it.draft(request, calls)?;
         let queries = it.queries(&draft, calls);
@@ -40,9 +59,9 @@ pub(crate) async fn apply(
     };
     let (mut draft, queries, agents) = handle.ask(begin).await??;
     draft.request.is_dry_run &= mode == Mode::Rehearse;
-    asking_agents::inspect(handle.node(), queries, &agents, &mut draft).await;
+    asking_agents::inspect(handle, queries, &agents, &mut draft).await;
     if draft.group.is_some() || draft.change.apps.values().flatten().any(App::has_named_volumes) {
-        named::refresh_volumes(&handle).await?;
+        named::refresh_volumes(handle).await?;
     }
 
     let resolve = move |it: &mut ServiceScheduler, calls: &mut Calls| {
@@ -50,9 +69,9 @@ pub(crate) async fn apply(
         Ok::<_, String>((it.candidates(&draft), it.claim_of_draft(&draft, calls)?, draft))
     };
     let (candidates, mut wanted, mut draft) = handle.ask(resolve).await??;
-    asking_agents::check(&handle, candidates, &mut draft).await?;
+    asking_agents::check(handle, candidates, &mut draft).await?;
     wanted.dry_run = mode == Mode::Rehearse;
-    draft.volumes = claiming::claim(&handle, wanted).await?;
+    draft.volumes = claiming::claim(handle, wanted).await?;
     if !draft.volumes.is_empty() {
         let describe = move |it: &mut ServiceScheduler, _: &mut Calls| {
             it.describe_volumes(&mut draft);
@@ -75,13 +94,17 @@ pub(crate) async fn apply(
     Ok(applied)
 }
 
-/// Asks the master for its agents if the last survey found none. In a new cluster, they register just after the scheduler.
-async fn find_first_agents(handle: &FrameworkHandle<ServiceScheduler>) -> Result<(), String> {
-    if handle.ask(|it, _| it.survey.is_empty()).await?
-        && let Some((master, _)) = handle.master().await
-        && let Ok(agents) = handle.node().ask_within(&master, GetAgents {}, LIST).await
-    {
-        handle.ask(move |it, _| it.survey = Survey::of(agents)).await?;
-    }
-    Ok(())
+/// Renews the survey, if the master answers. Returns the number of agents that take tasks.
+async fn list_agents(handle: &FrameworkHandle<ServiceScheduler>) -> Result<usize, String> {
+    let agents = match handle.master().await {
+        Some((master, _)) => handle.node().ask_within(&master, GetAgents {}, LIST).await.ok(),
+        None => None,
+    };
+    let renew = move |it: &mut ServiceScheduler, _: &mut Calls| {
+        if let Some(agents) = agents {
+            it.survey = Survey::of(agents);
+        }
+        it.survey.resources().count()
+    };
+    Ok(handle.ask(renew).await?)
 }

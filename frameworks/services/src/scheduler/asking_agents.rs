@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use api::agent::{Agenting, CheckTasks, INSPECTION, InspectImage};
 use api::images::{ImageProblem, PlannedTask, Verdict};
+use api::master::LendSecret;
 use futures_util::StreamExt as _;
 use futures_util::stream::iter;
 use libproc::env::Instant;
 use libproc::{AskError, Node, Pid, Upid};
 use sdk::placement::Need;
 use sdk::server::FrameworkHandle;
-use types::{AgentId, Attributes};
+use types::{AgentId, Attributes, Role};
 
 use super::draft::Draft;
 use super::pinning::Query;
@@ -27,7 +28,7 @@ use crate::version::Version;
 const INSPECTIONS: Duration = INSPECTION.saturating_add(Duration::from_secs(4));
 /// Time after which a slow registry is not asked again for an image without which a service cannot start.
 const PATIENCE: Duration = Duration::from_secs(18);
-/// Maximum time for an agent to check tasks.
+/// Maximum time for an agent to check tasks, and for the master to lend a secret.
 const CHECK: Duration = Duration::from_secs(2);
 /// Maximum number of agents that are asked about one image. They may have different directories or credentials.
 const AGENTS_MAX: usize = 3;
@@ -83,9 +84,14 @@ impl ServiceScheduler {
         let changes =
             changes.filter(|it| matches!(it.kind, ActionKind::Start | ActionKind::Restart));
         let apps = changes.filter_map(|it| it.after.as_ref()).filter(|app| app.instances > 0);
+        let released = self.released_ports(&draft.change);
         let candidate = |app: &App| {
             let agents = self.agents_for(app, 1);
-            let planned = planned(app, agents.first()?);
+            let mut planned = planned(app, agents.first()?);
+            if app.has_own_network() && app.joined_network().is_none() {
+                planned.fixed = app.fixed_ports();
+                planned.fixed.retain(|(_, port)| !released.contains(&port.number));
+            }
             Some(Candidate { app: app.clone(), planned, agents })
         };
         let candidates: Vec<Candidate> = apps.filter_map(candidate).collect();
@@ -128,13 +134,23 @@ fn planned(app: &App, agent_id: &AgentId) -> PlannedTask {
 }
 
 /// Adds the answers to questions about images to a draft.
-pub(super) async fn inspect(node: &Node, queries: Vec<Query>, agents: &Agents, draft: &mut Draft) {
+pub(super) async fn inspect(
+    handle: &FrameworkHandle<ServiceScheduler>,
+    queries: Vec<Query>,
+    agents: &Agents,
+    draft: &mut Draft,
+) {
     let since = Instant::now();
     let answers = iter(queries).map(|query| async move {
+        let ticket = match lend_secret(handle, query.secret.clone()).await {
+            Ok(ticket) => ticket,
+            Err(problem) => return (query, Err(problem), false),
+        };
         let mut limit = INSPECTIONS;
         loop {
             let asked = Instant::now();
-            let (answer, may_pass) = inspect_one(node, &query, agents, (since, limit)).await;
+            let (answer, may_pass) =
+                inspect_one(handle.node(), (&query, ticket), agents, (since, limit)).await;
             let is_unknown = answer.as_ref().is_err_and(|it| it.pulled.is_none());
             let was_slow = may_pass && asked.elapsed() >= INSPECTION;
             if !(query.is_needed && is_unknown && was_slow) || since.elapsed() > PATIENCE {
@@ -154,11 +170,36 @@ pub(super) async fn inspect(node: &Node, queries: Vec<Query>, agents: &Agents, d
     }
 }
 
+/// Returns the ticket with which agents get the secret of a query. `None`: it has no secret.
+async fn lend_secret(
+    handle: &FrameworkHandle<ServiceScheduler>,
+    secret: Option<(Role, String)>,
+) -> Result<Option<u64>, ImageProblem> {
+    let Some((role, name)) = secret else { return Ok(None) };
+    let Some((master, _)) = handle.master().await else {
+        return Err(ImageProblem::passing("it needs a secret, and no master is connected"));
+    };
+    match handle.node().ask_within(&master, LendSecret { role, name }, CHECK).await {
+        Ok(Ok(ticket)) => Ok(Some(ticket)),
+        Ok(Err(why)) => {
+            let mut problem = ImageProblem::passing(why);
+            problem.is_final = true;
+            Err(problem)
+        }
+        Err(AskError::NotAccepted | AskError::Undecodable) => Err(ImageProblem::passing(
+            "it needs a secret, and the masters have an earlier version: upgrade them",
+        )),
+        Err(error) => Err(ImageProblem::passing(format!(
+            "it needs a secret, and the master did not answer: {error}"
+        ))),
+    }
+}
+
 /// Asks one agent after the other, until `limit` after `since`. Without a result, returns the most useful problem, and whether
 /// a later attempt may succeed.
 async fn inspect_one(
     node: &Node,
-    query: &Query,
+    (query, ticket): (&Query, Option<u64>),
     agents: &Agents,
     (since, limit): (Instant, Duration),
 ) -> (Inspected, bool) {
@@ -173,8 +214,11 @@ async fn inspect_one(
         if left.is_zero() || asked == AGENTS_MAX {
             break;
         }
-        let message =
-            InspectImage { name: query.name.clone(), prefers_pulled: query.pulled_by.is_some() };
+        let message = InspectImage {
+            name: query.name.clone(),
+            prefers_pulled: query.pulled_by.is_some(),
+            ticket,
+        };
         let address = agent.upid().address();
         match node.ask_within(agent, message, left).await {
             Ok(Ok(facts)) => return (Ok(facts), false),

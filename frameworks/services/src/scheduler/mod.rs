@@ -21,6 +21,7 @@ mod conditions;
 mod container;
 mod deploy;
 mod draft;
+mod fixed_ports;
 mod format;
 mod graph;
 mod launch;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use api::images::ImageFacts;
 use sdk::Calls;
-use types::AgentId;
+use types::{AgentId, Role};
 
 use super::draft::Draft;
 use super::{Impossibles, ServiceScheduler};
@@ -25,6 +25,8 @@ pub(super) struct Query {
     pub(super) name: String,
     /// App that keeps the image which its agent has pulled. `None`: the question is what the name refers to now.
     pub(super) pulled_by: Option<PathId>,
+    /// Role and name of the secret with the credentials for the registry. `None`: agents use their own.
+    pub(super) secret: Option<(Role, String)>,
     /// Agents to ask, one after the other.
     pub(super) agents: Vec<AgentId>,
     /// True if a Compose service cannot start until the image has been looked up.
@@ -143,6 +145,7 @@ impl ServiceScheduler {
                 continue;
             }
             let (known, has_data) = self.known(app, draft);
+            let secret = app.image_secret().map(|name| (self.role.clone(), name.to_owned()));
             // Data that a release without digests has left belongs to the image on its agent.
             let lacks_digest = known.as_ref().is_none_or(|it| it.digest.is_empty());
             if lacks_digest && pull != Pull::Always && has_data {
@@ -162,7 +165,8 @@ impl ServiceScheduler {
                 };
                 if let Some(agent) = agents.next().or(homes.get(&app.id).copied()).or_else(by_key) {
                     let (pulled_by, agents) = (Some(app.id.clone()), vec![agent.clone()]);
-                    queries.push(Query { name: name.clone(), pulled_by, agents, is_needed: false });
+                    let (name, secret) = (name.clone(), secret.clone());
+                    queries.push(Query { name, pulled_by, secret, agents, is_needed: false });
                 }
             }
             if (known.is_none() || pull != Pull::Missing)
@@ -170,8 +174,15 @@ impl ServiceScheduler {
             {
                 let query = by_name.entry(name).or_insert_with(|| {
                     let agents = self.agents_for(app, CANDIDATES);
-                    Query { name: name.clone(), pulled_by: None, agents, is_needed: false }
+                    Query {
+                        name: name.clone(),
+                        pulled_by: None,
+                        secret: None,
+                        agents,
+                        is_needed: false,
+                    }
                 });
+                query.secret = query.secret.take().or(secret);
                 query.is_needed |= known.is_none() && self.needs_facts(app, draft);
             }
         }
@@ -182,7 +193,6 @@ impl ServiceScheduler {
     fn needs_facts(&self, app: &App, draft: &Draft) -> bool {
         draft.group.is_some()
             && draft.request.impossible == Impossibles::Refused
-            && app.image_secret().is_none()
             && self.with_same_image(app).is_none()
     }
 
@@ -257,15 +267,6 @@ impl ServiceScheduler {
                 );
                 draft.notes.push(Note::warning(&id, text));
                 Some(facts)
-            }
-            // Agents get the secret for a registry only with a task.
-            Choice::Unknown { .. } if app.image_secret().is_some() => {
-                let text = format!(
-                    "each agent resolves the tag of {name} itself, because it needs a secret: add a digest to the name, so that \
-                     all instances run the same image"
-                );
-                draft.notes.extend((!name.contains('@')).then(|| Note::warning(&id, text)));
-                None
             }
             Choice::Unknown { why, is_final: true }
                 if draft.request.impossible == Impossibles::Refused && app.instances > 0 =>

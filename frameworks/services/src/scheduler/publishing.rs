@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use api::services::{
-    OtherMachines, PortOfMachines, PublishedSummary, ServiceInfo, ServicePort, ServiceSummary,
-    TakenPorts,
+    OtherMachines, PortOfMachines, PortUser, PublishedSummary, ServiceInfo, ServicePort,
+    ServiceSummary, TakenPorts,
 };
 use sdk::NotPublished;
 
@@ -54,6 +54,11 @@ impl PublishedApps {
     /// Records the ports that the master would refuse.
     pub(super) fn set_taken(&mut self, ports: TakenPorts) {
         self.taken = ports;
+    }
+
+    /// Returns whether an app of another scheduler publishes a port.
+    pub(super) fn is_of_other_scheduler(&self, port: PortOfMachines) -> bool {
+        self.taken.user_of(port) == Some(PortUser::Service)
     }
 
     /// Checks a port of an app against the rest of the cluster. A port that the app has already prevents no change.

@@ -43,7 +43,8 @@ const MESSAGES: &[(&str, For, &str)] = &[
         "Teardown Accept Decline AnswerInverseOffers Revive Suppress SetRequests Wait Kill ShutdownExecutor Acknowledge Reconcile \
          ReconcileOperations ToExecutor SetServices WatchPorts Reregister Converted ReportHoldings Unregister UpdateStatus ExecutorExited ReportHealth ReportRoutes ToFramework FetchSecrets ReportChanges",
     ),
-    ("master", Anyone, "GetVolumes Claim"),
+    ("master", Anyone, "GetVolumes Claim LendSecret"),
+    ("master", Node, "FetchLentSecret"),
     ("master", Owner, "ChangeVolume"),
     ("master", Anyone, "GetUploads FindUploads SendUpload"),
     ("master", Operator, "RemoveUpload LocateUpload ReportUploads"),

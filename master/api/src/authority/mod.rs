@@ -64,7 +64,8 @@ rights! {
         Read: GetUploads, LocateUpload;
         Write: FindUploads, SendUpload, RemoveUpload;
         Read: GetVolumes;
-        Write: Claim, ChangeVolume;
+        Write: Claim, ChangeVolume, LendSecret;
+        Serve: FetchLentSecret;
         Schedule: Subscribe, Teardown, Accept, Decline, AnswerInverseOffers, Revive, Suppress, SetRequests, Wait,
             Kill, ShutdownExecutor, Acknowledge, Reconcile, ReconcileOperations, ToExecutor, SetServices, WatchPorts,
             GetLimitsLeft;

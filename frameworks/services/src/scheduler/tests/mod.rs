@@ -5,6 +5,7 @@ mod conditions;
 mod disks;
 mod endings;
 mod failures;
+mod fixed_ports;
 mod images;
 mod mounts;
 mod peers;
