@@ -45,6 +45,7 @@ pub mod scheduler;
 pub mod server;
 pub mod version;
 pub mod view;
+pub mod written;
 
 /// Former names of [`scheduler`] and its main type.
 #[deprecated = "renamed to `scheduler`"]

@@ -37,6 +37,9 @@ pub struct Pinned {
     pub has_data: bool,
     /// IDs of the named volumes of the app, and paths of the directories to which it can write.
     pub data: BTreeSet<String>,
+    /// True from `compose pull` until the next `up`. The image then replaces the one that has written the data.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_pulled: bool,
 }
 
 /// Returns the value of [`Pinned::data`] for an app. `id_of`: returns the ID of the volume with a name, if that exists.

@@ -3,7 +3,6 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use api::claims::NamedVolume;
 use libproc::protocol;
 use types::AgentId;
 
@@ -11,7 +10,7 @@ use crate::deployment::DeploymentId;
 use crate::journal::Event;
 use crate::path::PathId;
 use crate::project::Project;
-use crate::request::{Applied, Request};
+use crate::request::{Applied, Claimed, Request};
 use crate::scheduler::{AppVolume, Deployed, Impossibles, LeftVolumes, Preview, VolumeOptions};
 use crate::version::Version;
 use crate::view::{AppView, DeploymentView};
@@ -55,8 +54,8 @@ protocol! {
         message Stranded { agent_id: AgentId } -> Result<Vec<(PathId, u32)>, String>;
         /// Returns the persistent volumes of all apps, also of those that were removed.
         message Volumes {} -> Result<Vec<AppVolume>, String>;
-        /// Claims the named volumes of the apps in this JSON for tasks of the client, without storing the apps.
-        message ClaimVolumes { json: String, options: VolumeOptions } -> Result<Vec<NamedVolume>, String>;
+        /// Claims the named volumes of the app in this JSON for a task of the client, and chooses its image, without storing the app.
+        message ClaimVolumes { json: String, options: VolumeOptions } -> Result<Claimed, String>;
         /// Returns the addresses that a new instance in this group would find in `TEPUI_PEERS`.
         message Peers { group: PathId } -> Result<Vec<SocketAddr>, String>;
         /// Changes the number of instances of an app.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::claims::NamedVolume;
 use api::images::{ImageFacts, ImageProblem};
 use serde::{Deserialize, Serialize};
 
@@ -87,6 +88,19 @@ pub struct Applied {
     pub notes: Vec<Note>,
     /// Answers of the agents, for [`Request::images`].
     pub images: BTreeMap<String, Inspected>,
+}
+
+/// The volumes and the image for a single task of a service.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Claimed {
+    /// The named volumes.
+    pub volumes: Vec<NamedVolume>,
+    /// Digest of the image, as the volumes have recorded it. `None`: unknown.
+    pub digest: Option<String>,
+    /// Remarks for the user.
+    pub notes: Vec<Note>,
 }
 
 /// A remark about an app of a request.

@@ -19,7 +19,7 @@ use crate::protocol::{
     Revert, RollBack, SERVICES, SERVICES_PORT, Scale, Serving, SetStopTimeout, Show, ShowProject,
     Stranded, Undo, Vacating, Volumes,
 };
-use crate::request::Applied;
+use crate::request::{Applied, Claimed};
 use crate::scheduler::{
     AppVolume, Change, Deployed, Impossibles, Mode, Preview, Refused, ServiceScheduler, abandon,
     apply, claim_for_tasks, explain, lines, lines_of_apps, reattach,
@@ -242,7 +242,7 @@ impl Answers<Remove> for ServiceScheduler {
 }
 
 impl Handler<ClaimVolumes> for ApiServer<ServiceScheduler> {
-    type Result = Later<TextResult<Vec<api::claims::NamedVolume>>>;
+    type Result = Later<TextResult<Claimed>>;
     fn handle(&mut self, message: ClaimVolumes, ctx: &mut Context<Self>) -> Self::Result {
         let ClaimVolumes { json, options } = message;
         self.later(ctx, move |handle| async move { claim_for_tasks(&handle, json, options).await })

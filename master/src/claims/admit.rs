@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::claims::{NamedVolume, Refusal, VolumeSource, VolumeState, Wanted, WantedVolume, find};
 use types::{AgentId, Operation, Resource, ResourceQuantities, Role, Scalar};
-use types::{VolumeFiles, VolumeLabel, VolumeMount, check_volume_name};
+use types::{VolumeFiles, VolumeLabel, VolumeMount, VolumeWriter, check_volume_name};
 
 use super::disks::id_of;
 use super::placement::{self, Machine, Placed};
@@ -65,6 +65,7 @@ pub(super) fn admit(
         (label.paths, label.origin) = (one.paths.clone(), one.origin.clone());
         (label.is_limited, label.revision) = (one.size.is_some(), 1);
         label.creator = creator.map(str::to_owned);
+        one.writers.iter().for_each(|writer| label.add_writer(writer));
         label
     };
     let mut admitted = Admitted::default();
@@ -144,6 +145,10 @@ fn check_volumes(wanted: &Wanted) -> Result<(), Refusal> {
     for one in &wanted.volumes {
         check_volume_name(&one.name)?;
         let texts = one.paths.iter().chain(&one.origin).chain(&wanted.project).chain(&wanted.user);
+        let is_long = |it: &VolumeWriter| {
+            let texts = [&it.app, &it.image, &it.digest].into_iter().chain(&it.volumes);
+            texts.map(|it| it.len() + 1).sum::<usize>() > LABEL_BYTES_MAX
+        };
         let is_adopted_twice = match &one.source {
             VolumeSource::Adopt { agent_id, id } => !adopted.insert((agent_id, id)),
             _ => false,
@@ -152,7 +157,9 @@ fn check_volumes(wanted: &Wanted) -> Result<(), Refusal> {
             "is claimed twice"
         } else if one.size.is_some_and(Scalar::is_zero) {
             "has the size 0: choose a larger one, or none"
-        } else if texts.map(String::len).sum::<usize>() > LABEL_BYTES_MAX {
+        } else if texts.map(String::len).sum::<usize>() > LABEL_BYTES_MAX
+            || one.writers.iter().any(is_long)
+        {
             "has too many or too long paths"
         } else {
             continue;
@@ -228,7 +235,7 @@ fn adopt(
 }
 
 impl Admitted {
-    /// Returns an existing volume after a claim. Only its own project changes it.
+    /// Returns an existing volume after a claim. Every claim records its writers. Only its own project changes the rest.
     fn update(
         &mut self,
         index: usize,
@@ -237,14 +244,17 @@ impl Admitted {
         machines: &[Machine<'_>],
     ) -> NamedVolume {
         let mut volume = before.clone();
-        if one.source != VolumeSource::Create || volume.label.project != wanted.project {
-            return volume;
+        one.writers.iter().for_each(|writer| volume.label.add_writer(writer));
+        let is_declared = one.source == VolumeSource::Create;
+        if is_declared && volume.label.is_renamed && wanted.project.is_some() {
+            (volume.label.project, volume.label.is_renamed) = (wanted.project.clone(), false);
         }
-        if !one.paths.is_empty() {
+        let is_own = is_declared && volume.label.project == wanted.project;
+        if is_own && !one.paths.is_empty() {
             volume.label.paths.clone_from(&one.paths);
         }
-        volume.label.is_limited |= one.size.is_some();
-        if let Some(size) = one.size.filter(|size| *size > volume.size)
+        volume.label.is_limited |= is_own && one.size.is_some();
+        if let Some(size) = one.size.filter(|size| is_own && *size > volume.size)
             && let Some(machine) = machines.iter().find(|it| *it.id == volume.agent_id)
             && let Some(resource) = resource_of(machine, &volume.role, &volume.id)
         {
@@ -278,47 +288,7 @@ fn check_new(wanted: &Wanted, new: &[&WantedVolume], facts: &Facts<'_>) -> Resul
         let (name, host) = (large.name().to_owned(), large.hostname.clone());
         return Err(Refusal::Outgrown { role: role.clone(), name, host });
     }
-    if wanted.allows_new_volumes || wanted.project.is_none() {
-        return Ok(());
-    }
-    let kept = wanted.volumes.iter().map(|one| &one.name).chain(&wanted.retained);
-    let kept: BTreeSet<&str> = kept.map(String::as_str).collect();
-    let left = own().filter(|it| it.label.project == wanted.project && it.has_data());
-    let left = left.filter(|it| !it.label.is_abandoned && !kept.contains(it.name()));
-    let left = left.flat_map(|it| it.label.paths.iter().map(move |path| (it.name(), &**path)));
-    let new = new.iter().flat_map(|one| one.paths.iter().map(move |path| (&*one.name, &**path)));
-    check_successors(left, new)
-}
-
-/// Splits an entry of [`VolumeLabel::paths`], which is `PATH` or `PATH:subpath=PART`.
-fn path_and_part(entry: &str) -> (&str, &str) {
-    let (path, part) = entry.split_once(":subpath=").unwrap_or((entry, ""));
-    (path.trim_end_matches('/'), part)
-}
-
-/// Checks that no new volume is mounted where one is left behind. Both have an item with their name for each of their paths.
-fn check_successors<'a>(
-    left: impl Iterator<Item = (&'a str, &'a str)>,
-    new: impl Iterator<Item = (&'a str, &'a str)>,
-) -> Result<(), Refusal> {
-    let left: BTreeMap<_, _> = left.map(|(name, entry)| (path_and_part(entry), name)).collect();
-    let mut renamed = None;
-    for (name, entry) in new {
-        let (path, part) = path_and_part(entry);
-        let other = left.range((path, "")..).next().filter(|(key, _)| key.0 == path);
-        if let Some(old) = left.get(&(path, part)) {
-            let (name, old, path) = (name.to_owned(), (*old).to_owned(), path.to_owned());
-            renamed.get_or_insert(Refusal::LeavesData { name, old, path });
-        } else if let Some(((_, before), old)) = other {
-            // After a rename, the service would see another directory of the volume.
-            return Err(Refusal::Denied(format!(
-                "{path} would be the empty directory /{part} of the new volume {name}, while its data is in /{before} of {old}: \
-                 undo the change of the mount, or save the data with `tepui compose cp`, and start without it with `tepui \
-                 compose up --new-volumes`"
-            )));
-        }
-    }
-    renamed.map_or(Ok(()), Err)
+    wanted.check_left_data(new, own())
 }
 
 #[cfg(test)]

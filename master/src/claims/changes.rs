@@ -92,6 +92,9 @@ impl MasterProcess {
                 if let Some(other) = self.volume_records().named(&role, &new).first() {
                     return Err(Refusal::NameTaken { name: new, host: other.hostname.clone() });
                 }
+                let is_return =
+                    first.label.is_abandoned && name.starts_with(&format!("{new}.abandoned-"));
+                volumes[0].label.is_renamed |= !is_return;
                 (volumes[0].label.name, volumes[0].label.is_abandoned) = (new, false);
             }
             VolumeChange::Resize(size) => {

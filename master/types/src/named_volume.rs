@@ -10,6 +10,8 @@ use crate::Role;
 
 /// Maximum length of the name of a volume, in bytes.
 pub const MAX_VOLUME_NAME_BYTES: usize = 255;
+/// Maximum number of writers in a label. Bounds the list of all volumes, which is one message.
+const WRITERS_MAX: usize = 8;
 
 /// The name and history of a volume. Its agent stores them with the files, and the masters keep a copy.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,8 +20,14 @@ pub const MAX_VOLUME_NAME_BYTES: usize = 255;
 pub struct VolumeLabel {
     /// Name of the volume, unique in its role.
     pub name: String,
-    /// Compose project that has created the volume. `None`: it was created by name.
+    /// Compose project that owns the volume. `None`: it was created by name.
     pub project: Option<String>,
+    /// True from a rename until a project declares the new name. That project then owns the volume.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_renamed: bool,
+    /// The services that have last written the files, one for each name of an image, the oldest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub writers: Vec<VolumeWriter>,
     /// User of the operating system whose tasks may mount the volume, besides root. `None`: all users.
     pub user: Option<String>,
     /// Client that has created the volume. `None`: unknown.
@@ -38,10 +46,40 @@ pub struct VolumeLabel {
     pub starts: u64,
 }
 
+/// A service that writes to a volume. Another version of its image, or another user, may be unable to read the files.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct VolumeWriter {
+    /// ID of its app.
+    pub app: String,
+    /// Name of its image, in the same form for all spellings.
+    pub image: String,
+    /// Digest of the image. Empty: unknown.
+    pub digest: String,
+    /// Directories that the image declares as volumes.
+    pub volumes: Vec<String>,
+    /// True if it runs as the user of its task, and not as that of its image.
+    pub as_submitter: bool,
+}
+
 impl VolumeLabel {
     /// Creates the label of a volume without a limit.
     pub fn new(name: impl Into<String>) -> VolumeLabel {
         VolumeLabel { name: name.into(), ..VolumeLabel::default() }
+    }
+
+    /// Records a writer in place of those with the same app or image. Keeps only the latest ones.
+    pub fn add_writer(&mut self, writer: &VolumeWriter) {
+        let is_same = |it: &VolumeWriter| {
+            (&it.image, &it.digest, it.as_submitter)
+                == (&writer.image, &writer.digest, writer.as_submitter)
+        };
+        self.writers.retain(|it| is_same(it) || it.app != writer.app && it.image != writer.image);
+        if !self.writers.iter().any(is_same) {
+            self.writers.push(writer.clone());
+            self.writers.drain(..self.writers.len().saturating_sub(WRITERS_MAX));
+        }
     }
 
     /// Returns whether a task of this user may mount the volume. `None`: the user of the agent.

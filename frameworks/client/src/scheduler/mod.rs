@@ -224,7 +224,7 @@ impl<F: Served> SchedulerClient<F> {
         let to = (To::Scheduler(found.framework.as_ref()), &server);
         let who = format!("the {} at {}", F::WHAT, found.name);
         let answer = Box::pin(found.route.ask(to, &who, message, ANSWER)).await;
-        let answer = answer.map_err(|error| advised(error, self.finder.kind, &found.name))?;
+        let answer = answer.map_err(|error| advised(error, self.finder.kind, &found))?;
         answer.map_err(|reason| match earlier::refusal::<F>(&reason) {
             kind @ ErrorKind::NotFound => {
                 kind.error(format!("{reason}: see `tepui {} list`", F::ID))
@@ -234,9 +234,16 @@ impl<F: Served> SchedulerClient<F> {
     }
 }
 
-/// Adds the next step to the error of an unanswered request to the scheduler at `name`.
-fn advised(error: Error, Kind { id, what, .. }: Kind, name: &str) -> Error {
+/// Adds the next step to the error of an unanswered request to a scheduler.
+fn advised(error: Error, Kind { id, what, .. }: Kind, found: &Found) -> Error {
+    let (name, is_relayed) = (&found.name, found.route.relay.is_some());
     error.advised(|cause| match cause {
+        AskError::Refused | AskError::Unreachable | AskError::Lost | AskError::NoProcess if is_relayed => {
+            Some(format!(
+                "the {what} at {name} cannot be reached through the master: try again, since one of them may be restarting. If \
+                 `tepui frameworks` does not list it as active, start it with `tepui {id} start`"
+            ))
+        }
         AskError::Refused | AskError::Unreachable | AskError::Lost | AskError::NoProcess => {
             Some(format!(
                 "no {what} is running at {name}: start one with `tepui {id} start`, or name another with --{id}"

@@ -47,6 +47,14 @@ impl App {
         self.docker().is_some_and(|it| parts(&it.image) == parts(name))
     }
 
+    /// Returns the name of the image, in the same form for all its spellings.
+    pub(crate) fn plain_image(&self) -> Option<String> {
+        Some(match parts(&self.docker()?.image) {
+            (repository, tag, None) => format!("{repository}:{tag}"),
+            (repository, tag, Some(digest)) => format!("{repository}:{tag}@{digest}"),
+        })
+    }
+
     /// Returns the image for agents, and whether they ask the registry although they have it.
     pub(crate) fn task_image(&self) -> Option<(String, bool)> {
         let docker = self.docker()?;

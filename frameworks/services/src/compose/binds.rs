@@ -173,11 +173,24 @@ impl Converter<'_> {
         if is_here && !exists && (!creates || is_copy) {
             return Err(Flaw::new(at, format!("{shown} does not exist")));
         }
-        if choice == Some(Choice::Keep) && (is_file || is_read_only || !self.is_ours(path)) {
-            let text = "`keep` is for a directory of the project that the service can write to";
+        // Without a writer, a directory only leaves its volume for files of this machine.
+        let stays = choice == Some(Choice::Keep) || !exists || self.files.is_empty_directory(path);
+        let volume = if is_file || is_copy { None } else { self.note_written(path, stays) };
+        if choice == Some(Choice::Keep) && volume.is_none() {
+            let text = "`keep` is for a directory of the project that has a volume, or that a service can write to";
             self.findings.warnings.push(ignored(&format!("{at}/x-tepui"), text));
         }
-        let volume = if is_file || is_copy { None } else { self.note_written(path) };
+        if volume.is_none()
+            && !is_file
+            && !is_copy
+            && let Some(name) = self.volume_around(path)
+        {
+            let text = format!(
+                "the service gets the files of this machine in {shown}, and not the data in its volume {name}: `x-tepui: keep` \
+                 mounts that volume. `x-tepui: copy`, or `tepui volumes {name} --destroy`, ends this warning"
+            );
+            self.findings.warnings.push(Flaw::new(at, text));
+        }
         if volume.is_some() {
             self.note_inner_volumes(path, target, is_read_only);
         }

@@ -147,15 +147,24 @@ impl Converter<'_> {
         self.project.volume_of_path(&self.portable(directory))
     }
 
+    /// Returns the innermost directory around a path that has a volume.
+    fn with_volume<'p>(&self, path: &'p Path) -> Option<&'p Path> {
+        let mut above = path.ancestors().filter(|it| self.is_ours(it));
+        above.find(|it| self.existing.contains(&self.volume_of(it)))
+    }
+
+    /// Returns the name of the existing volume that contains a directory.
+    pub(super) fn volume_around(&self, path: &Path) -> Option<String> {
+        self.with_volume(path).map(|it| self.volume_of(it))
+    }
+
     /// Notes the directory whose volume contains a directory: the innermost one that has a volume already, so that data stays
     /// where it is when other mounts change, or else the outermost written one. Returns the mount of its volume. `None`: no
-    /// service writes there.
-    pub(super) fn note_written(&mut self, path: &Path) -> Option<External> {
-        let outermost =
-            path.ancestors().filter(|it| self.written_paths.contains_key(*it)).last()?;
-        let mut above = path.ancestors().filter(|it| self.is_ours(it));
-        let root =
-            above.find(|it| self.existing.contains(&self.volume_of(it))).unwrap_or(outermost);
+    /// service writes there, and the directory has no volume or does not `stay` in it.
+    pub(super) fn note_written(&mut self, path: &Path, stays: bool) -> Option<External> {
+        let outermost = path.ancestors().filter(|it| self.written_paths.contains_key(*it)).last();
+        let with_volume = self.with_volume(path).filter(|_| stays || outermost.is_some());
+        let root = with_volume.or(outermost)?;
         let name = self.volume_of(root);
         let keeps = self.written_paths.get(root).copied().unwrap_or_else(|| {
             let related = |it: &Path| it.starts_with(root) || root.starts_with(it);
@@ -181,7 +190,9 @@ impl Converter<'_> {
         for directory in &inner {
             let Ok(below) = directory.strip_prefix(path) else { continue };
             let target = Path::new(outer).join(below).display().to_string();
-            if let Some(volume) = self.note_written(directory).filter(|_| !self.target.is_local) {
+            if let Some(volume) =
+                self.note_written(directory, false).filter(|_| !self.target.is_local)
+            {
                 let outer = outer.to_owned();
                 self.inner_mounts.push(InnerMount { volume, outer, target, is_read_only });
             }

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use api::claims::NamedVolume;
 use serde_json::Value;
 
 use super::PROJECT;
@@ -43,7 +44,24 @@ impl<'a> Deletion<'a> {
         Deletion { project, declared: (has_files && !is_all).then(|| declared.collect()) }
     }
 
-    /// Returns why a named volume of the project is kept. `None`: it is deleted.
+    /// Returns whether the files declare a volume with this name that is not external.
+    pub fn declares(&self, name: &str) -> bool {
+        let project = self.project;
+        project
+            .volume_keys()
+            .any(|key| !project.is_external(key) && project.volume_name(key) == name)
+    }
+
+    /// Returns why a volume is kept whose label names the project. `None`: it is deleted.
+    pub fn keeps_volume(&self, volume: &NamedVolume) -> Option<&'static str> {
+        let (name, project) = (volume.name(), self.project);
+        let is_named =
+            || self.declares(name) || project.all.keys().any(|it| project.is_own_volume(it, name));
+        self.keeps(name)
+            .or_else(|| (volume.label.is_renamed && !is_named()).then_some("was renamed"))
+    }
+
+    /// Returns why a volume of the project with this name is kept. `None`: the name is no reason.
     pub fn keeps(&self, name: &str) -> Option<&'static str> {
         let project = self.project;
         let mut external = project.volume_keys().filter(|key| project.is_external(key));

@@ -36,6 +36,11 @@ pub trait Files {
     /// Returns whether a path leads to a directory.
     fn is_directory(&self, path: &Path) -> bool;
 
+    /// Returns whether a path leads to a directory without entries.
+    fn is_empty_directory(&self, _path: &Path) -> bool {
+        false
+    }
+
     /// Returns the permissions of a file. `None`: they are unknown.
     fn mode(&self, _path: &Path) -> Option<u32> {
         None

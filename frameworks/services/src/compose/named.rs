@@ -111,7 +111,7 @@ impl Project {
     }
 
     /// Returns whether a volume stands for a directory of the project.
-    pub(super) fn is_volume_of_path(&self, name: &str) -> bool {
+    pub fn is_volume_of_path(&self, name: &str) -> bool {
         name.starts_with(&format!("{}_.", self.name))
     }
 

@@ -477,7 +477,8 @@ fn directory_stays_in_its_volume_when_other_mounts_change() {
         ),
         (&[outer], &["shop_.d", "shop_.d_pg"], &["/all shop_.d/", "/all/pg shop_.d_pg/"]),
         (&[outer, "'./e:/all/pg'"], &["shop_.d_pg"], &["/all shop_.d/", "/all/pg shop_.e/"]),
-        (&["'./d/pg:/data:ro'"], &["shop_.d"], &[]),
+        (&["'./d/pg:/data:ro'"], &["shop_.d"], &["/data shop_.d/pg"]),
+        (&["'./d/pg:/data:ro'"], &[], &[]),
     ] {
         let text = format!("services: {{db: {{image: a, volumes: [{}]}}}}", mounts.join(", "));
         let files = Memory([("/shop/compose.yaml".into(), text)].into());
@@ -490,6 +491,25 @@ fn directory_stays_in_its_volume_when_other_mounts_change() {
             format!("{} {}/{subpath}", mount.container_path, it.name)
         });
         assert_eq!(found.collect::<Vec<_>>(), expected, "{mounts:?} {existing:?}");
+    }
+}
+
+#[test]
+fn directory_with_files_leaves_its_volume_only_with_a_warning_or_a_choice() {
+    for (choice, has_volume, is_warned) in
+        [("", false, true), (", x-tepui: keep", true, false), (", x-tepui: copy", false, false)]
+    {
+        let mount = format!("{{type: bind, source: ./d, target: /d, read_only: true{choice}}}");
+        let text = format!("services: {{db: {{image: a, volumes: [{mount}]}}}}");
+        let files = [("/shop/compose.yaml".into(), text), ("/shop/d/f".into(), "old".to_owned())];
+        let files = Memory(files.into());
+        let mut project = Project::load(&request("/shop", &[]), &files).unwrap();
+        project.select(&[], false).unwrap();
+        let names = ["shop_.d".to_owned()].into();
+        let converted = project.convert_for_volumes(Target::default(), &files, &names).unwrap();
+        assert_eq!(converted.apps[0].has_named_volumes(), has_volume, "{choice}");
+        let warnings = converted.warnings.iter().map(|it| it.error.contains("volume shop_.d:"));
+        assert_eq!(Vec::from_iter(warnings), Vec::from_iter(is_warned.then_some(true)), "{choice}");
     }
 }
 

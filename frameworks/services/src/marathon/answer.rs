@@ -61,6 +61,7 @@ impl From<Refused> for Refusal {
             | Refused::LeftVolume { .. }
             | Refused::SeparateVolumes(..)
             | Refused::NowNamed(..)
+            | Refused::EmptyVolume { .. }
             | Refused::MountsNoVolume(_)
             | Refused::LacksVolume { .. }
             | Refused::LargerVolume { .. }

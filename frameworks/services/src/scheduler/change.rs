@@ -65,10 +65,32 @@ impl ServiceScheduler {
     /// # Errors
     /// Returns the first reason against the change.
     pub fn change(&mut self, change: Change, calls: &mut Calls) -> Result<Deployed, Refused> {
+        self.carry_out(change, false, calls)
+    }
+
+    /// Applies a change for which the master has granted a claim.
+    pub(super) fn change_claimed(
+        &mut self,
+        change: Change,
+        calls: &mut Calls,
+    ) -> Result<Deployed, Refused> {
+        self.carry_out(change, true, calls)
+    }
+
+    /// Applies a change. Unless it `is_claimed`, checks its volumes as a claim would, and claims them afterwards.
+    fn carry_out(
+        &mut self,
+        change: Change,
+        is_claimed: bool,
+        calls: &mut Calls,
+    ) -> Result<Deployed, Refused> {
         let requested = change.apps.keys().chain(change.back.keys());
         calls.audit(requested.map(|app| Audited::change("deploy_app", app)));
         let plan = self.prepare(&change, calls)?;
         calls.audit(self.named(&plan));
+        if !is_claimed {
+            self.check_unclaimed(&plan)?;
+        }
         let deployed = match self.already_deploying(&change, &plan) {
             Some(deployment) => {
                 let (id, version) = (deployment.id, deployment.version);
@@ -77,6 +99,9 @@ impl ServiceScheduler {
             None => {
                 let locked = self.check_locks(plan.all(), change.force)?;
                 self.next_version(calls);
+                if !is_claimed {
+                    self.note_new_writers(&plan);
+                }
                 let held = self.held(&plan);
                 for app in plan.apps.keys() {
                     self.note_stopped_update(app, calls);
@@ -171,7 +196,9 @@ impl ServiceScheduler {
     /// # Errors
     /// Returns the first reason against the change.
     pub fn rehearse(&self, change: &Change, calls: &Calls) -> Result<Vec<Vec<Action>>, Refused> {
-        self.prepare(change, calls).map(|plan| plan.steps)
+        let plan = self.prepare(change, calls)?;
+        self.check_unclaimed(&plan)?;
+        Ok(plan.steps)
     }
 
     pub(super) fn prepare(&self, change: &Change, calls: &Calls) -> Result<Plan, Refused> {

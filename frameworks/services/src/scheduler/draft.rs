@@ -13,6 +13,7 @@ use crate::group;
 use crate::path::PathId;
 use crate::project::{Pinned, Project, data_of};
 use crate::request::{Existing, Inspected, Note, Request};
+use crate::written::Written;
 
 /// A request that is being checked.
 #[derive(Debug)]
@@ -31,6 +32,10 @@ pub(super) struct Draft {
     pub(super) uninspected: BTreeSet<PathId>,
     /// Named volumes of the apps, as the master has granted them.
     pub(super) volumes: Vec<NamedVolume>,
+    /// Volumes that have data before the request.
+    pub(super) written: Written,
+    /// True if the apps only describe single tasks.
+    pub(super) is_task: bool,
     pub(super) preview: Preview,
     pub(super) notes: Vec<Note>,
 }
@@ -71,6 +76,8 @@ impl ServiceScheduler {
         let (pulled, images, unanswered, uninspected) = Default::default();
         let (volumes, preview, notes) = Default::default();
         Ok(Draft {
+            written: self.written_for(&change),
+            is_task: false,
             request,
             change,
             group,
@@ -104,11 +111,14 @@ impl ServiceScheduler {
     /// Completes the apps with what the agents have answered, and makes all checks that need no others.
     pub(super) fn resolve(&self, draft: &mut Draft, calls: &mut Calls) -> Result<(), String> {
         name_for_audit(&draft.change, calls);
+        draft.written = self.written_for(&draft.change);
         self.pin_images(draft)?;
         if draft.request.only_pull {
             return self.check_owners(draft.change.apps.keys(), calls).map_err(in_words);
         }
         self.complete_volumes(draft);
+        self.note_other_writers(draft);
+        self.note_left_volumes(draft);
         draft.preview = self.preview(&draft.change, calls).map_err(in_words)?;
         self.note_ports(draft);
         self.check_files_in_containers(draft)?;
@@ -131,9 +141,9 @@ impl ServiceScheduler {
                 calls.audit(draft.group.iter().map(|it| Action::change("pull_images", it)));
                 self.check_owners(draft.change.apps.keys(), calls).map(|()| None)
             }
-            false => self
-                .bind_for(draft, calls)
-                .and_then(|()| self.change(std::mem::take(&mut draft.change), calls).map(Some)),
+            false => self.bind_for(draft, calls).and_then(|()| {
+                self.change_claimed(std::mem::take(&mut draft.change), calls).map(Some)
+            }),
         };
         self.projects.extend(before);
         let deployed = deployed.map_err(in_words)?;
@@ -179,7 +189,10 @@ impl ServiceScheduler {
                     Some(before) if draft.request.only_pull => (before.has_data, before.data),
                     _ => (app.has_data(), data_of(app, id_of)),
                 };
-                project.images.insert(app.id.clone(), Pinned { image, facts, has_data, data });
+                let is_pulled = draft.request.only_pull;
+                project
+                    .images
+                    .insert(app.id.clone(), Pinned { image, facts, has_data, data, is_pulled });
             }
         }
         Some((group, project))

@@ -2,8 +2,10 @@
 //! for when it was claimed, so that an app never changes to other data by itself.
 
 mod abandoning;
+mod leaving;
 mod requesting;
 mod wanted;
+mod writers;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -34,6 +36,8 @@ pub(super) struct NamedVolumes {
     refused: BTreeMap<String, Refusal>,
     /// Apps whose volumes were claimed in the background since the last list.
     tried: HashSet<PathId>,
+    /// Apps with an image or a user that no claim has recorded in their volumes yet.
+    unrecorded: HashSet<PathId>,
 }
 
 /// The reason why an instance cannot mount its named volumes.
@@ -230,7 +234,8 @@ impl ServiceScheduler {
         self.end_mounters(&replaced, calls);
     }
 
-    /// Claims the volumes of an app that was stored or scaled without a claim, and of the apps that share them.
+    /// Claims the volumes of an app that was stored or scaled without a claim, and of the apps that share them. That also
+    /// records its image and user in them.
     pub(super) fn claim_unbound(&mut self, calls: &mut Calls) {
         if self.named.is_claiming || !self.slots.knows_disks {
             return;
@@ -239,7 +244,9 @@ impl ServiceScheduler {
             names_of(app).filter(|name| !self.named.bound.contains_key(name)).collect()
         };
         let open = self.definitions().map(|app| (app, unbound(app)));
-        let mut open: Vec<(&App, Vec<String>)> = open.filter(|it| !it.1.is_empty()).collect();
+        let mut open: Vec<(&App, Vec<String>)> = open
+            .filter(|it| !it.1.is_empty() || self.named.unrecorded.contains(&it.0.id))
+            .collect();
         let Some(first) = open.iter().position(|it| !self.named.tried.contains(&it.0.id)) else {
             return;
         };
@@ -253,6 +260,7 @@ impl ServiceScheduler {
         // The volumes that a project leaves behind were considered when these apps were accepted.
         let options = VolumeOptions { allows_new: true, ..VolumeOptions::default() };
         let wanted = self.claim_of(&apps.iter().collect::<Vec<_>>(), &[], &options);
+        apps.iter().for_each(|app| _ = self.named.unrecorded.remove(&app.id));
         self.named.tried.extend(apps.into_iter().map(|app| app.id));
         match wanted {
             Ok(wanted) => {
@@ -275,6 +283,10 @@ impl ServiceScheduler {
         calls: &mut Calls,
     ) {
         self.named.is_claiming = false;
+        if answer.as_ref().is_err_and(|it| matches!(it, Refusal::NotYet | Refusal::Failed(_))) {
+            let writers = wanted.volumes.iter().flat_map(|it| &it.writers);
+            self.named.unrecorded.extend(writers.filter_map(|it| it.app.parse::<PathId>().ok()));
+        }
         let names = wanted.volumes.into_iter().map(|it| it.name);
         match answer {
             Ok(mut granted) => {

@@ -113,6 +113,15 @@ impl ServiceScheduler {
         let stored = self.with_same_image(app);
         let pinned = project.and_then(|it| it.pinned_for(app, |name| self.volume_id(name)));
         let pinned = pinned.filter(|(id, _)| **id == app.id || stored.is_none()).map(|it| it.1);
+        // A single task runs what its service runs, also after a pull.
+        let pinned = pinned.filter(|it| !(it.is_pulled && draft.is_task && stored.is_some()));
+        if !pinned.is_some_and(|it| it.is_pulled)
+            && let Some(facts) =
+                self.image_of_data(app, &draft.written, pinned.is_some() || stored.is_some())
+        {
+            let pulled = draft.pulled.get(&app.id).and_then(|it| it.clone().ok());
+            return (pulled.filter(|_| facts.digest.is_empty()).or(Some(facts)), true);
+        }
         let had_data = stored.map_or(pinned.is_some_and(|it| it.has_data), App::has_data);
         let of_label = || {
             let mut facts = ImageFacts::default();
@@ -163,7 +172,9 @@ impl ServiceScheduler {
                         .agent_id
                         .as_ref()
                 };
-                if let Some(agent) = agents.next().or(homes.get(&app.id).copied()).or_else(by_key) {
+                let home = draft.written.mounted_by(app).next().map(|it| &it.agent_id);
+                let home = home.or(homes.get(&app.id).copied());
+                if let Some(agent) = agents.next().or(home).or_else(by_key) {
                     let (pulled_by, agents) = (Some(app.id.clone()), vec![agent.clone()]);
                     let (name, secret) = (name.clone(), secret.clone());
                     queries.push(Query { name, pulled_by, secret, agents, is_needed: false });

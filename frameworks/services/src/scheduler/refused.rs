@@ -160,6 +160,21 @@ pub enum Refused {
          0.1.5 or later"
     )]
     NowNamed(PathId, String),
+    /// A change without a claim would create a volume in place of one with data.
+    #[error(
+        "{app} would start with the new, empty volume {name}, while {old}, which was mounted at {path} too, has data: keep the \
+         data with `tepui volumes {old} --rename={name}`, or start without it after `tepui volumes {name} --create`"
+    )]
+    EmptyVolume {
+        /// ID of the app.
+        app: PathId,
+        /// Name of the new volume.
+        name: String,
+        /// Name of the volume with data.
+        old: String,
+        /// Path of both in the container.
+        path: String,
+    },
     /// The app that would get volumes has no persistent ones in its definition.
     #[error("{0} has no persistent volumes: add them to its definition first")]
     MountsNoVolume(PathId),

@@ -65,7 +65,8 @@ fn configurations_in_the_manual_are_valid() {
     if !has_prometheus() {
         return;
     }
-    let [secret, tasks, forwarded, certificates]: [String; 4] = configurations().try_into().unwrap();
+    let [secret, tasks, forwarded, certificates]: [String; 4] =
+        configurations().try_into().unwrap();
     let place = TestDir::new();
     let file = place.path().join("prometheus.yml");
     for text in [secret + &tasks, forwarded, certificates] {

@@ -4,10 +4,11 @@
 //! then refer to a volume with a [`VolumeMount`], and do not consume it, so any number of them can mount it.
 
 mod refusal;
+mod successors;
 
 use serde::{Deserialize, Serialize};
 use types::{AgentId, Constraint, FrameworkId, Resources, Role, Scalar, TaskId};
-use types::{VolumeLabel, VolumeMount};
+use types::{VolumeLabel, VolumeMount, VolumeWriter};
 
 pub use crate::services::PortOfMachines;
 pub use refusal::Refusal;
@@ -61,6 +62,8 @@ pub struct WantedVolume {
     pub paths: Vec<String>,
     /// Value of [`VolumeLabel::origin`] for a new volume.
     pub origin: Option<String>,
+    /// Services that will write to the volume, for [`VolumeLabel::writers`].
+    pub writers: Vec<VolumeWriter>,
 }
 
 impl WantedVolume {

@@ -202,13 +202,39 @@ fn volume_of_another_user_is_refused() {
 }
 
 #[test]
-fn rename_is_only_advised_if_the_same_part_is_mounted() {
-    let (whole, part) = ("/data", "/data:subpath=pg");
-    for (before, now, is_advised) in
-        [(whole, whole, true), (part, part, true), (whole, part, false), (part, whole, false)]
-    {
-        let refusal = check_successors([("a", before)].into_iter(), [("b", now)].into_iter());
-        let is_rename = matches!(refusal.unwrap_err(), Refusal::LeavesData { .. });
-        assert_eq!(is_rename, is_advised, "{before} {now}");
+fn renamed_volume_belongs_to_the_first_project_that_declares_it() {
+    let mut cluster = Cluster::new();
+    cluster.claim(&project(&[("db", "data", "")])).unwrap();
+    let mut owner_after = |name: &str, source: VolumeSource, is_renamed: bool| {
+        let mut wanted = project(&[("db", "data", "")]);
+        (wanted.project, wanted.volumes[0].source) = (Some(name.to_owned()), source);
+        cluster.volumes[0].label.is_renamed |= is_renamed;
+        cluster.claim(&wanted).unwrap();
+        cluster.volumes[0].label.project.clone().unwrap()
+    };
+    assert_eq!(owner_after("blog", VolumeSource::Create, false), "shop");
+    assert_eq!(owner_after("blog", VolumeSource::Existing, true), "shop");
+    assert_eq!(owner_after("blog", VolumeSource::Create, false), "blog");
+    assert_eq!(owner_after("shop", VolumeSource::Create, false), "blog");
+}
+
+#[test]
+fn every_claim_records_its_writers() {
+    let mut cluster = Cluster::new();
+    for (app, image, digest, expected) in [
+        ("/shop/db", "pg", "16", &["16"][..]),
+        ("/blog/tool", "box", "1", &["16", "1"]),
+        ("/blog/db", "pg", "17", &["1", "17"]),
+        ("/blog/db", "mysql", "8", &["1", "8"]),
+    ] {
+        let (mut wanted, mut writer) = (project(&[("db", "data", "")]), VolumeWriter::default());
+        (writer.app, writer.image, writer.digest) = (app.into(), image.into(), digest.into());
+        if !cluster.volumes.is_empty() {
+            (wanted.project, wanted.volumes[0].source) = (None, VolumeSource::Existing);
+        }
+        wanted.volumes[0].writers.push(writer);
+        cluster.claim(&wanted).unwrap();
+        let writers = cluster.volumes[0].label.writers.iter();
+        assert_eq!(Vec::from_iter(writers.map(|it| it.digest.as_str())), expected);
     }
 }

@@ -204,7 +204,17 @@ impl Client {
         apps[0].leave_volumes_of_instances(false);
         project.select(&[service.to_owned()], true).unwrap();
         let options = project.volume_options(self.volumes().await.iter().map(NamedVolume::name));
-        self.ask(ClaimVolumes { json: json_of(&apps), options }).await
+        Ok(self.ask(ClaimVolumes { json: json_of(&apps), options }).await?.volumes)
+    }
+
+    pub(super) async fn rename(&self, name: &str, new: &str) {
+        let (role, change) = (self.role.parse().unwrap(), VolumeChange::Rename(new.to_owned()));
+        self.cluster
+            .ask(ChangeVolume { role, name: name.to_owned(), change })
+            .await
+            .unwrap()
+            .unwrap();
+        self.cluster.sleep(SECOND).await;
     }
 
     pub(super) async fn set_running(&self, file: &File, is_running: bool) -> Result<(), String> {
@@ -235,7 +245,7 @@ impl Client {
         let (deletion, mounted) = (Deletion::new(&project, false), self.ask(Volumes {}).await?);
         for volume in self.volumes().await {
             let is_used = mounted.iter().any(|it| it.id == volume.id && it.unused.is_none());
-            if is_used || deletion.keeps(volume.name()).is_some() {
+            if is_used || deletion.keeps_volume(&volume).is_some() {
                 continue;
             }
             let change = VolumeChange::Delete { project: Some(project.name.clone()) };

@@ -1,6 +1,6 @@
 //! Fixed sequences: the volumes of an earlier release, instances with volumes of their own, and a lost machine.
 
-use services::protocol::{AbandonSlot, ReattachVolume, Scale};
+use services::protocol::{AbandonSlot, ReattachVolume, RollBack, Scale};
 
 use super::*;
 
@@ -154,5 +154,36 @@ fn service_waits_for_its_machine_until_its_volume_is_abandoned_and_returns_to_it
         let volume = volume.name().to_owned();
         team.client.ask(ReattachVolume { volume, to: None, host: None }).await.unwrap();
         assert_eq!(team.settled().await.unwrap(), before);
+    });
+}
+
+#[test]
+fn renamed_volume_is_neither_replaced_by_a_rollback_nor_deleted_by_its_former_project() {
+    simulate(1, shape(), async |cluster| {
+        start_agents(&cluster).await;
+        let (team, mut file) = (Team::new(&cluster, "shop", &[]), first_file("shop", 1));
+        team.client.up(&file, Up::default(), false).await.unwrap();
+        let data = team.settled().await.unwrap()["shop/db.1"].clone();
+        team.client.rename("shop_data", "shop_files").await;
+        file.services.get_mut("db").unwrap().mounts.insert("a", Some("files"));
+        team.client.up(&file, Up::default(), false).await.unwrap();
+        team.settled().await.unwrap();
+        cluster.sleep(15 * SECOND).await;
+        let back = RollBack { app: "/shop/db".parse().unwrap(), version: None, force: false };
+        let refused = team.client.ask(back.clone()).await.unwrap_err();
+        assert!(refused.contains("`tepui volumes shop_files --rename=shop_data`"), "{refused}");
+        team.client.rename("shop_files", "shop_data").await;
+        team.client.ask(back.clone()).await.unwrap();
+        assert_eq!(team.settled().await.unwrap()["shop/db.1"], data);
+
+        team.client.down(&file, false).await.unwrap();
+        team.client.rename("shop_data", "blog_data").await;
+        assert!(team.client.ask(back).await.unwrap_err().contains("empty volume shop_data"));
+        team.client.down(&file, true).await.unwrap();
+        let blog = first_file("blog", 1);
+        team.client.up(&blog, Up::default(), false).await.unwrap();
+        assert_eq!(team.settled().await.unwrap()["blog/db.1"], data);
+        team.client.down(&blog, true).await.unwrap();
+        assert_eq!(team.client.volumes().await, []);
     });
 }

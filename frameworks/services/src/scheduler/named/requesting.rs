@@ -12,13 +12,13 @@ use sdk::server::FrameworkHandle;
 
 use super::{VolumeOptions, names_of};
 use crate::app::{App, External};
-use crate::compose::{SecondWriter, add_image_volumes};
+use crate::compose::{PROJECT, SecondWriter, add_image_volumes};
 use crate::deployment::ActionKind;
 use crate::group;
-use crate::request::{Existing, Note};
+use crate::request::{Claimed, Existing, Note, Pull, Request};
 use crate::scheduler::draft::Draft;
 use crate::scheduler::slots::AWAITED_MS;
-use crate::scheduler::{Refused, ServiceScheduler, claiming};
+use crate::scheduler::{Refused, ServiceScheduler, asking_agents, claiming};
 
 /// Maximum time for the master to list its volumes.
 const LIST: Duration = Duration::from_secs(8);
@@ -46,32 +46,76 @@ pub(in crate::scheduler) async fn refresh_volumes(
     Ok(())
 }
 
-/// Claims the named volumes of apps that are not stored, for tasks of the client.
+/// Claims the named volumes of an app that is not stored, for a task of the client, and chooses its image as `up` would.
 ///
 /// # Errors
-/// Fails if the apps are invalid, or the volumes are refused.
+/// Fails if the app is invalid, or the volumes are refused.
 pub(crate) async fn claim_for_tasks(
     handle: &FrameworkHandle<ServiceScheduler>,
     json: String,
     options: VolumeOptions,
-) -> Result<Vec<NamedVolume>, String> {
+) -> Result<Claimed, String> {
     refresh_volumes(handle).await?;
-    let wanted = handle.ask(move |it, calls| -> Result<Wanted, Refused> {
-        calls.check_access()?;
-        let mut change = group::read_any(it, &json)?;
-        for app in change.apps.values_mut().flatten() {
-            calls.claim(&mut app.user)?;
-            if let Some(key) = it.keep_separate_volumes(&mut app.clone()).pop() {
-                return Err(Refused::SeparateVolumes(app.id.clone(), key));
-            }
-        }
-        it.wanted_volumes(&change, &options, calls)
-    });
-    let wanted = wanted.await?.map_err(|refused| refused.to_string())?;
-    claiming::claim(handle, wanted).await
+    let begin = move |it: &mut ServiceScheduler, calls: &mut Calls| {
+        let draft = it.draft_of_task(json, options, calls)?;
+        let queries = it.queries(&draft, calls);
+        let agents = it.processes(queries.iter().flat_map(|query| &query.agents));
+        Ok::<_, String>((draft, queries, agents))
+    };
+    let (mut draft, queries, agents) = handle.ask(begin).await??;
+    asking_agents::inspect(handle, queries, &agents, &mut draft).await;
+    let (wanted, mut claimed) =
+        handle.ask(move |it, calls| it.claim_of_task(draft, calls)).await??;
+    claimed.volumes = claiming::claim(handle, wanted).await?;
+    Ok(claimed)
 }
 
 impl ServiceScheduler {
+    /// Parses the app of a single task.
+    pub(in crate::scheduler) fn draft_of_task(
+        &self,
+        json: String,
+        volumes: VolumeOptions,
+        calls: &mut Calls,
+    ) -> Result<Draft, String> {
+        let change = group::read_any(self, &json).map_err(|it| Refused::from(it).to_string())?;
+        let project = change.apps.values().flatten().find_map(|it| it.labels.get(PROJECT).cloned());
+        let request =
+            Request { json, project, pull: Some(Pull::Missing), volumes, ..Request::default() };
+        let mut draft = Draft { is_task: true, ..self.draft(request, calls)? };
+        for app in draft.change.apps.values_mut().flatten() {
+            calls.claim(&mut app.user).map_err(|it| Refused::from(it).to_string())?;
+            if let Some(key) = self.keep_separate_volumes(&mut app.clone()).pop() {
+                return Err(Refused::SeparateVolumes(app.id.clone(), key).to_string());
+            }
+        }
+        Ok(draft)
+    }
+
+    /// Returns the claim of a single task, and the answer without its volumes.
+    pub(in crate::scheduler) fn claim_of_task(
+        &self,
+        mut draft: Draft,
+        calls: &Calls,
+    ) -> Result<(Wanted, Claimed), String> {
+        self.pin_images(&mut draft)?;
+        draft.notes.clear(); // they are about instances
+        self.note_other_writers(&mut draft);
+        let wanted = self.wanted_volumes(&draft.change, &draft.request.volumes, calls);
+        let mut wanted = wanted.map_err(|refused| refused.to_string())?;
+        self.describe_images(&mut wanted, &draft.images);
+        let app = draft.change.apps.values().flatten().next();
+        // A task of another user does not change the owner of the files that exist.
+        for volume in &mut wanted.volumes {
+            let before = app.zip(draft.written.get(&volume.name));
+            if let Some(before) = before.and_then(|(app, it)| app.finds_files_of_submitter(it)) {
+                volume.writers.iter_mut().for_each(|it| it.as_submitter = before);
+            }
+        }
+        let digest = app.and_then(App::pinned_digest).map(str::to_owned);
+        Ok((wanted, Claimed { digest, notes: draft.notes, ..Claimed::default() }))
+    }
+
     /// Adds the volumes of their images to the apps of a project, and keeps those of earlier releases that cannot get one name.
     pub(in crate::scheduler) fn complete_volumes(&self, draft: &mut Draft) {
         for app in draft.change.apps.values_mut().flatten().filter(|_| draft.group.is_some()) {

@@ -48,7 +48,7 @@ pub fn claim_for(role: &Role, apps: &[&App]) -> Wanted {
         if volumes.is_empty() {
             (wanted.project, wanted.user) = (app.labels.get(PROJECT).cloned(), app.user.clone());
         }
-        let spec = app.task_spec();
+        let (spec, writer) = (app.task_spec(), app.as_writer());
         for slot in 1..=app.instances.max(1) {
             let mut mounter = Mounter::new(app.id.to_string());
             mounter.constraints = spec.constraints().cloned().collect();
@@ -63,6 +63,10 @@ pub fn claim_for(role: &Role, apps: &[&App]) -> Wanted {
                 volume.size = volume.size.max(external.size.map(Scalar::from_units));
                 volume.origin = volume.origin.take().or_else(|| external.upload.clone());
                 add_path(volume, mount, external);
+                let is_added = writer.is_some() && volume.writers.last() == writer.as_ref();
+                if mount.mode != "RO" && !is_added {
+                    volume.writers.extend(writer.clone());
+                }
                 mounter.volumes.push(name);
             }
             wanted.mounters.push(mounter);
@@ -113,6 +117,7 @@ impl ServiceScheduler {
         if wanted.volumes.is_empty() {
             return Ok(wanted);
         }
+        self.describe_images(&mut wanted, &BTreeMap::new());
         // An app that had a volume does not get an empty one because that was deleted or renamed.
         let is_new_allowed = options.allows_new && !changed.is_empty();
         let listed: HashSet<&str> = self.named.all().map(NamedVolume::name).collect();

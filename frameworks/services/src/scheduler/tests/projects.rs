@@ -167,3 +167,90 @@ fn separate_volumes_of_an_earlier_release_are_only_left_if_the_file_lacks_them()
     alone.volumes.declared = vec!["shop_data".to_owned()];
     claim(alone).unwrap();
 }
+
+/// Lists the volumes of a claim with data and with their writers, beside those in `listed`.
+fn write(stage: &mut Staged, listed: &mut Vec<NamedVolume>, wanted: &Wanted) {
+    for one in &wanted.volumes {
+        if listed.iter().all(|it| it.name() != one.name) {
+            listed.push(volume(&one.name, &one.name));
+        }
+        let label = &mut listed.iter_mut().find(|it| it.name() == one.name).unwrap().label;
+        (label.starts, label.paths) = (1, one.paths.clone());
+        label.project.clone_from(&wanted.project);
+        one.writers.iter().for_each(|it| label.add_writer(it));
+    }
+    stage.visit(|it, calls| it.see_volumes(listed.clone(), calls));
+}
+
+fn notes(stage: &mut Staged, request: Request) -> String {
+    stage.visit(|it, calls| {
+        let mut draft = it.draft(request, calls).unwrap();
+        it.resolve(&mut draft, calls).unwrap();
+        draft.notes.into_iter().map(|it| it.text).collect()
+    })
+}
+
+#[test]
+fn scheduler_without_records_gets_the_image_from_the_volume() {
+    for app in [with_data(service("db", "pg")), service("db", "pg")] {
+        let (mut stage, mut listed, apps) = (stage_with_disks(1), Vec::new(), [app]);
+        let wanted = up(&mut stage, request(&apps, &image("16"))).unwrap();
+        let mut stage = stage_with_disks(2);
+        write(&mut stage, &mut listed, &wanted);
+        assert_eq!(up(&mut stage, request(&apps, &image("17"))).unwrap().volumes, wanted.volumes);
+        assert_eq!(digest(&stage, "/shop/db"), "16");
+    }
+}
+
+#[test]
+fn single_task_records_its_image_and_unknown_data_gets_a_warning() {
+    let (mut stage, mut listed) = (stage_with_disks(1), Vec::new());
+    let apps = [with_data(service("db", "pg"))];
+    let (wanted, claimed) = stage.visit(|it, calls| {
+        let json = apps[0].to_json().to_string();
+        let mut draft = it.draft_of_task(json, VolumeOptions::default(), calls).unwrap();
+        draft.request.images.insert("pg".to_owned(), image("16"));
+        it.claim_of_task(draft, calls).unwrap()
+    });
+    assert_eq!(claimed.digest.unwrap(), "16");
+    write(&mut stage, &mut listed, &wanted);
+    assert!(notes(&mut stage, request(&apps, &image("17"))).starts_with("keeps its image"));
+    listed[0].label.writers.clear();
+    stage.visit(|it, calls| it.see_volumes(listed, calls));
+    assert!(notes(&mut stage, request(&apps, &image("17"))).starts_with("it is unknown"));
+}
+
+#[test]
+fn service_that_returns_to_a_volume_returns_to_its_image() {
+    let (mut stage, mut listed) = (stage_with_disks(1), Vec::new());
+    let (first, mut second) = ([with_data(service("db", "pg"))], service("db", "pg"));
+    second.add_external(External::named("shop_new"), "/db", false);
+    let wanted = up(&mut stage, request(&first, &image("16"))).unwrap();
+    write(&mut stage, &mut listed, &wanted);
+    let mut pulling = request(&[second], &image("17"));
+    pulling.pull = Some(Pull::Always);
+    assert!(notes(&mut stage, pulling.clone()).contains("kept in the volume shop_data"));
+    let wanted = up(&mut stage, pulling).unwrap();
+    write(&mut stage, &mut listed, &wanted);
+    up(&mut stage, request(&first, &image("17"))).unwrap();
+    assert_eq!(digest(&stage, "/shop/db"), "16");
+}
+
+#[test]
+fn no_change_without_a_claim_replaces_a_renamed_volume() {
+    let (mut stage, mut listed) = (stage_with_disks(1), Vec::new());
+    let wanted = up(&mut stage, request(&[service("db", "pg")], &image("16"))).unwrap();
+    write(&mut stage, &mut listed, &wanted);
+    let db = path("/shop/db");
+    stage.visit(|it, calls| it.scale(&db, 0, true, calls)).unwrap();
+    run_until(&mut stage, |it| is_calm(it.framework()));
+    (listed[0].label.name, listed[0].label.is_renamed) = ("saved".to_owned(), true);
+    stage.visit(|it, calls| it.see_volumes(listed, calls));
+    for refused in [
+        stage.visit(|it, calls| it.scale(&db, 1, true, calls)),
+        stage.visit(|it, calls| it.start_again(std::slice::from_ref(&db), calls)),
+        apply(&mut stage, with_data(service("db", "pg")).to_json()),
+    ] {
+        assert!(matches!(refused, Err(Refused::EmptyVolume { .. })), "{refused:?}");
+    }
+}

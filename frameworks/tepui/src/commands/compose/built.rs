@@ -17,6 +17,7 @@ use types::{ARCH, Ability, Constraint, UploadDigest};
 use super::build::{build_all, planned, processors};
 use super::builder::Builder;
 use super::uploads::{Outgoing, temporary_failed};
+use crate::commands::services::Client;
 use crate::output;
 
 /// Label of an app with a built image: its [`Summary`] as JSON.
@@ -99,14 +100,19 @@ impl Image {
 /// Fails if a build fails, an image is missing, or the master does not answer.
 pub(super) async fn complete(
     (project, apps): (&Project, &mut [App]),
-    deployed: &[&App],
+    (client, deployed): (Option<&Client>, &[&App]),
     building: Building,
     outgoing: &mut Outgoing<'_>,
 ) -> Result<BTreeMap<String, ImageFacts>> {
     let mut earlier: Vec<Image> = deployed.iter().filter_map(|app| Image::of(app)).collect();
-    let (wanted, pulled): (Vec<_>, Vec<_>) = project.buildable().into_iter().partition(|image| {
-        building.replaces(image, earlier.iter().any(|it| it.summary.tag == image.tag))
-    });
+    let (mut wanted, mut pulled): (Vec<_>, Vec<_>) =
+        project.buildable().into_iter().partition(|image| {
+            building.replaces(image, earlier.iter().any(|it| it.summary.tag == image.tag))
+        });
+    if let Some(client) = client.filter(|_| !pulled.is_empty()) {
+        let absent = super::pull::absent(client, project, &pulled).await;
+        wanted.extend(pulled.extract_if(.., |it| absent.contains(&it.tag)));
+    }
     for Buildable { service, tag, .. } in pulled.iter().filter(|_| building == Building::Usual) {
         output::note(&format!(
             "{service}: {tag} is pulled. `tepui compose up --build` builds it here"

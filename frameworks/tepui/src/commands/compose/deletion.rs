@@ -25,6 +25,8 @@ pub(super) struct Plan {
     deleted_named: Vec<NamedVolume>,
     /// Names of the named volumes to keep, each with the reason.
     kept_named: Vec<(String, String)>,
+    /// Names of the volumes that the file declares, but the project does not own, each with the reason.
+    foreign: Vec<(String, String)>,
     /// Persistent volumes of apps, which earlier releases have created.
     deleted: Vec<AppVolume>,
     kept: Vec<AppVolume>,
@@ -60,12 +62,20 @@ impl Plan {
             deletion.covers_volume(&volume.id, &volume.app, labels)
         };
         let mut plan = Plan::default();
-        let named = volumes::named(master, role).await?.into_iter();
-        for volume in named.filter(|it| it.label.project.as_ref() == Some(&project.name)) {
+        for volume in volumes::named(master, role).await? {
+            if volume.label.project.as_ref() != Some(&project.name) {
+                let reason = match &volume.label.project {
+                    Some(owner) => format!("belongs to the project {owner}"),
+                    None => "was created by name".to_owned(),
+                };
+                let name = Some(volume.name()).filter(|it| deletion.declares(it));
+                plan.foreign.extend(name.map(|it| (it.to_owned(), reason)));
+                continue;
+            }
             let mut mounts = state.volumes.iter().filter(|it| it.id == volume.id);
             let other = mounts.find(|it| it.unused.is_none() && !it.app.is_in(&group));
             let reason = other.map(|it| format!("{} mounts", it.app));
-            match deletion.keeps(volume.name()).map(str::to_owned).or(reason) {
+            match deletion.keeps_volume(&volume).map(str::to_owned).or(reason) {
                 Some(reason) => plan.kept_named.push((volume.name().to_owned(), reason)),
                 None if volume.state == VolumeState::Away => bail!(
                     "nothing was changed: {} has the volume {}, and is away. Repeat this when it has returned, or leave out -v",
@@ -133,7 +143,7 @@ impl Plan {
             let remove = Remove { path, force: true, volumes: Some(LeftVolumes::Deleted) };
             client.ask(remove).await?;
         }
-        let mut kept_named = self.kept_named.clone();
+        let mut kept_named = [&self.kept_named[..], &self.foreign].concat();
         for volume in &self.deleted_named {
             match volumes::delete(master, volume).await? {
                 true => output::line(&format!("deleted the volume {}", volume.name()))?,

@@ -11,6 +11,7 @@ use services::path::PathId;
 use services::protocol::{List, SERVICES, ShowProject, Volumes};
 use services::scheduler::AppVolume;
 use services::view::AppView;
+use services::written::Written;
 use types::{FrameworkInfo, Role};
 
 use crate::client::{Client as Master, MasterFlag};
@@ -24,6 +25,8 @@ pub(super) struct State {
     pub(super) volumes: Vec<AppVolume>,
     /// Record of the project. `None`: it has none, or the scheduler has an earlier version.
     pub(super) record: Option<services::project::Project>,
+    /// Named volumes with data. Empty until [`super::volumes::find_data`] has listed them.
+    pub(super) written: Written,
 }
 
 impl State {
@@ -49,7 +52,7 @@ impl State {
                 .map_err(anyhow::Error::msg)?;
         }
         let record = record.filter(|it| it.name == project.name);
-        Ok(State { views, volumes, record })
+        Ok(State { views, volumes, record, written: Written::default() })
     }
 }
 

@@ -56,7 +56,11 @@ pub(super) fn use_deployed(apps: &mut [App], state: &State) {
         match (state.record.as_ref().and_then(|it| it.pinned_for(app, id_of)), view) {
             (_, Some(view)) => app.pin_like(&view.app),
             (Some((_, pinned)), None) => app.pin(&pinned.facts.digest),
-            (None, None) => {}
+            (None, None) => {
+                let digest_of = |it| Some(app.writer_with_image(it)?.digest.clone());
+                let digest = state.written.mounted_by(app).find_map(digest_of);
+                app.pin(&digest.unwrap_or_default());
+            }
         }
     }
 }

@@ -71,6 +71,10 @@ impl Files for Disk {
         from(&mut std::fs::File::open(path)?)
     }
 
+    fn is_empty_directory(&self, path: &Path) -> bool {
+        std::fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_none())
+    }
+
     fn exists(&self, path: &Path) -> bool {
         path.try_exists().unwrap_or(true) // the agents may see more than this user
     }

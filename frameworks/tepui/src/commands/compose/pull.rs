@@ -1,11 +1,13 @@
 //! `tepui compose pull`: chooses the newest images for the next `up`.
 
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use anyhow::{Result, bail};
 use serde_json::{Value, json};
-use services::protocol::Deploy;
-use services::request::{Pull, Request};
+use services::compose::{Buildable, Project};
+use services::protocol::{Deploy, Rehearse};
+use services::request::{Inspected, Pull, Request};
 use services::scheduler::Impossibles;
 
 use super::deployed;
@@ -42,6 +44,34 @@ pub(super) struct Args {
     scheduler: ServicesFlag,
 }
 
+/// Returns the request that looks up images, each with the name of its service.
+async fn request(client: &Client, project: &Project, images: Vec<(&str, &str)>) -> Request {
+    let app = |(name, image): (&str, &str)| {
+        let container = json!({"type": "MESOS", "docker": {"image": image}});
+        json!({"id": project.app_of(name), "cpus": 0.01, "mem": 32, "container": container})
+    };
+    let apps: Value = images.into_iter().map(app).collect();
+    let json = for_submitter(client, apps.to_string()).await;
+    let mut request = Request::new(json, false, Impossibles::Wait);
+    (request.project, request.pull) = (Some(project.name.clone()), Some(Pull::Always));
+    request.only_pull = true;
+    request
+}
+
+/// Returns the tags that neither their registries nor the agents have. After another failure, the next request reports it.
+pub(super) async fn absent(
+    client: &Client,
+    project: &Project,
+    images: &[Buildable],
+) -> BTreeSet<String> {
+    let images = images.iter().map(|it| (it.service.as_str(), it.tag.as_str())).collect();
+    let request = request(client, project, images).await;
+    let answers = client.ask(Rehearse { request }).await.unwrap_or_default().images;
+    let is_absent =
+        |it: &Inspected| it.as_ref().is_err_and(|it| it.is_final && it.pulled.is_none());
+    answers.into_iter().filter(|(_, it)| is_absent(it)).map(|(tag, _)| tag).collect()
+}
+
 pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
     let mut project = flags.load()?;
     project
@@ -53,18 +83,11 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
         (!is_buildable || !args.ignore_buildable).then_some((name, image, is_buildable))
     });
     let chosen: Vec<_> = chosen.collect();
-    let app = |(name, image, _): &(&String, &str, bool)| {
-        let container = json!({"type": "MESOS", "docker": {"image": image}});
-        json!({"id": project.app_of(name), "cpus": 0.01, "mem": 32, "container": container})
-    };
-    let apps: Value = chosen.iter().map(app).collect();
     commands::alone(async {
         let client = Client::new(&args.scheduler).await?;
         let state = deployed::State::read(&client, &project).await?;
-        let json = for_submitter(&client, apps.to_string()).await;
-        let mut request = Request::new(json, false, Impossibles::Wait);
-        (request.project, request.pull) = (Some(project.name.clone()), Some(Pull::Always));
-        request.only_pull = true;
+        let images = chosen.iter().map(|(name, image, _)| (name.as_str(), *image)).collect();
+        let request = request(&client, &project, images).await;
         let images = client.ask(Deploy { request }).await?.images;
         let mut failed = Vec::new();
         for (name, image, is_buildable) in &chosen {

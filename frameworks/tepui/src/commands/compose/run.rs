@@ -15,6 +15,7 @@ use sdk::{Command, TaskSpec};
 use services::app::App;
 use services::compose::Project;
 use services::protocol::ClaimVolumes;
+use services::request::Claimed;
 use services::scheduler::{VolumeOptions, claim_for};
 use types::{FrameworkCapability, FrameworkInfo, Role};
 
@@ -26,7 +27,7 @@ use super::{deployed, images, secrets, up, volumes};
 use crate::client::{Client as Master, MASTER_LOST};
 use crate::commands;
 use crate::commands::run::FAILOVER;
-use crate::commands::services::{Client, ServicesFlag, for_submitter};
+use crate::commands::services::{Client, ServicesFlag, for_submitter, print_notes};
 use crate::exit;
 use crate::run::attachments::{Attachments, holding};
 use crate::run::printer::Style;
@@ -97,10 +98,9 @@ pub(super) fn run(flags: &ProjectFlags, args: Args) -> Result<ExitCode> {
         let service = std::slice::from_ref(&args.service);
         let target = target(&master).await?;
         let (project, mut converted) = flags.convert(service, true, target)?;
-        warn(&converted, false)?;
         // A command that needs no other service also works on a cluster without a scheduler.
         let client = Client::new(&args.scheduler).await;
-        let (state, role) = match &client {
+        let (mut state, role) = match &client {
             Err(_) if deployed::schedulers(&master).await? == 0 => {
                 (deployed::State::default(), Role::any())
             }
@@ -110,11 +110,19 @@ pub(super) fn run(flags: &ProjectFlags, args: Args) -> Result<ExitCode> {
                 deployed::role(client, &master).await?,
             ),
         };
-        volumes::keep_directories((&master, &role), (&project, &mut converted), target).await?;
+        volumes::find_data((&master, &role), (&project, &mut converted), (&mut state, target))
+            .await?;
+        warn(&converted, false)?;
         converted.store_in(&role);
         let building = if args.build { Building::All } else { Building::Missing };
         let files = (&project, &mut converted);
-        let uploads = Outgoing::prepare((&master, &role), files, &state.views, building).await?;
+        let uploads = Outgoing::prepare(
+            (&master, &role),
+            files,
+            (client.as_ref().ok(), &state.views),
+            building,
+        )
+        .await?;
         let mut apps = std::mem::take(&mut converted.apps);
         args.run_as.apply(&mut apps, &state, &project);
         images::use_deployed(&mut apps, &state);
@@ -134,7 +142,10 @@ pub(super) fn run(flags: &ProjectFlags, args: Args) -> Result<ExitCode> {
         }
         if app.has_named_volumes() {
             let claimed = claim(client.as_ref().ok(), (&master, &role), &app, options).await?;
-            mount(&mut work.spec, &app, &claimed)?;
+            print_notes(&claimed.notes);
+            app.pin(&claimed.digest.unwrap_or_default());
+            work.spec.image = app.task_spec().image;
+            mount(&mut work.spec, &app, &claimed.volumes)?;
         }
         volumes::make_directories(&converted)?;
         uploads.send().await?;
@@ -179,13 +190,14 @@ fn unready_needs(args: &Args, project: &Project, state: &deployed::State) -> Vec
     }
 }
 
-/// Claims the named volumes of a service. `client`: its scheduler, which knows the volumes of earlier releases.
+/// Claims the named volumes of a service. `client`: its scheduler, which knows the volumes of earlier releases, and looks up
+/// images.
 async fn claim(
     client: Option<&Client>,
     (master, role): (&Master, &Role),
     app: &App,
     options: VolumeOptions,
-) -> Result<Vec<NamedVolume>> {
+) -> Result<Claimed> {
     let (dependencies, start_conditions) = Default::default();
     let app = App { instances: 1, dependencies, start_conditions, ..app.clone() };
     if let Some(client) = client {
@@ -194,7 +206,9 @@ async fn claim(
     }
     let mut wanted = claim_for(role, &[&app]);
     (wanted.user, wanted.retained) = (app.user.or_else(|| master.submitter()), options.retained);
-    Ok(master.ask(Claim { wanted }).await??)
+    let mut claimed = Claimed::default();
+    claimed.volumes = master.ask(Claim { wanted }).await??;
+    Ok(claimed)
 }
 
 /// Mounts the named volumes of a service in a task, and places it on their machine.

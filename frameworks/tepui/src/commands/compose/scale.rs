@@ -52,7 +52,7 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
         for (app, (_, instances)) in ids.into_iter().zip(&args.counts) {
             let (group, apps) = (project.group().parse()?, [app.to_string()].into());
             let last = client.ask(Scale { app, instances: *instances, force: true }).await?;
-            started.push(Deploying { group, apps, last });
+            started.push(Deploying { group, apps, last, own: None });
         }
         for deploying in &started {
             wait((&client, &args.scheduler), deploying, &WaitFlags::default()).await?;

@@ -147,7 +147,7 @@ pub(super) fn start(flags: &ProjectFlags, args: &StartArgs) -> Result<ExitCode> 
         let last = client.ask(Resume { apps: stopped }).await?;
         wait(
             (&client, &args.scheduler),
-            &Deploying { group: project.group().parse()?, apps, last },
+            &Deploying { group: project.group().parse()?, apps, last, own: None },
             &args.waiting,
         )
         .await?;

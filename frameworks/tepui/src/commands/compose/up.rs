@@ -242,13 +242,15 @@ async fn start(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<Sta
     let master = Master::new(args.scheduler.master()).await?;
     let target = target(&master).await?;
     let (project, mut converted) = flags.convert(&args.services, args.no_deps, target)?;
-    warn(&converted, args.strict)?;
-    let state = deployed::State::read(client, &project).await?;
+    let mut state = deployed::State::read(client, &project).await?;
     let role = deployed::role(client, &master).await?;
-    volumes::keep_directories((&master, &role), (&project, &mut converted), target).await?;
+    volumes::find_data((&master, &role), (&project, &mut converted), (&mut state, target)).await?;
+    warn(&converted, args.strict)?;
     converted.store_in(&role);
     let files = (&project, &mut converted);
-    let uploads = Outgoing::prepare((&master, &role), files, &state.views, args.building()).await?;
+    let uploads =
+        Outgoing::prepare((&master, &role), files, (Some(client), &state.views), args.building())
+            .await?;
     let mut apps = std::mem::take(&mut converted.apps);
     args.run_as.apply(&mut apps, &state, &project);
     for (name, instances) in &args.scale {
@@ -323,7 +325,9 @@ async fn start(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<Sta
     let views = deployed::views(client, &project, &[]).await?;
     let applied = views.iter().filter(|it| ids.contains(it.app.id.as_str()));
     users::warn(applied);
-    let deploying = Deploying { group, apps: ids, last };
+    // An unchanged service can be newer than the deployment that this command joins.
+    let own = state.views.iter().map(|it| it.version).chain([last.version]).max();
+    let deploying = Deploying { group, apps: ids, last, own };
     Ok(Started::Deployment(deploying, Box::new((project, master))))
 }
 

@@ -14,6 +14,7 @@ use types::{Role, UploadDigest};
 use super::built::{self, Building};
 use super::copies;
 use crate::client::Client as Master;
+use crate::commands::services::Client;
 use crate::output;
 use crate::uploading::{explained, send};
 
@@ -37,14 +38,14 @@ pub(super) fn temporary_failed() -> String {
 
 impl<'a> Outgoing<'a> {
     /// Packs the files of a project, builds its images, and adds both to its apps. Nothing changes in the cluster.
-    /// `deployed`: the apps of the project there.
+    /// `client`: the scheduler, if one runs. `deployed`: the apps of the project there.
     ///
     /// # Errors
     /// Fails if a file cannot be read or differs from its volume, or a build fails.
     pub(super) async fn prepare(
         (master, role): (&'a Master, &Role),
         (project, converted): (&Project, &mut Converted),
-        deployed: &[AppView],
+        (client, deployed): (Option<&Client>, &[AppView]),
         building: Building,
     ) -> Result<Outgoing<'a>> {
         let (contents, images) = Default::default();
@@ -52,7 +53,8 @@ impl<'a> Outgoing<'a> {
         let deployed: Vec<&App> = deployed.iter().map(|view| &view.app).collect();
         Box::pin(copies::complete(converted, &deployed, &mut outgoing)).await?;
         let apps = (project, &mut converted.apps[..]);
-        let images = Box::pin(built::complete(apps, &deployed, building, &mut outgoing)).await?;
+        let images =
+            Box::pin(built::complete(apps, (client, &deployed), building, &mut outgoing)).await?;
         outgoing.images = images;
         if !outgoing.contents.is_empty() {
             outgoing.missing(&[]).await?; // checks the version of the master and the permission, also in a dry run

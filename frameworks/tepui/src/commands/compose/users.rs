@@ -64,8 +64,10 @@ impl RunAsFlag {
 
     /// Decides whether an app runs as the user of its image. `present`: its stored definition.
     fn choose_image_user(&self, app: &mut App, present: Option<&App>, state: &State) {
-        let label = present.and_then(|it| it.labels.get(IMAGE_USER));
-        let chosen = self.image_user.or(label.and_then(|it| it.parse().ok()));
+        let label = present.and_then(|it| it.labels.get(IMAGE_USER)?.parse::<bool>().ok());
+        // The choice for other volumes does not hold for the files in new ones.
+        let label = label.filter(|is_used| !is_used || recorded(app, present, state) != Some(true));
+        let chosen = self.image_user.or(label);
         if chosen.is_none() && has_files_of_submitter(app, present, state) {
             return;
         }
@@ -75,6 +77,16 @@ impl RunAsFlag {
             app.use_image_user();
         }
     }
+}
+
+/// Returns whether the volumes that a service gets, and does not mount at present, have files that were written as the user of
+/// the machines. `None`: there are no such volumes with data, or they do not record it.
+fn recorded(app: &App, present: Option<&App>, state: &State) -> Option<bool> {
+    let written = &state.written;
+    let mounted: Vec<_> = present.into_iter().flat_map(|it| written.mounted_by(it)).collect();
+    let own = if present.is_none() { written.of_first_instance(app) } else { Vec::new() };
+    let new = written.mounted_by(app).chain(own).filter(|it| !mounted.contains(it));
+    new.filter_map(|it| app.finds_files_of_submitter(it)).max()
 }
 
 /// Returns whether a service has files that it wrote as the user of the machines, and that the user of its image may be unable
@@ -87,8 +99,10 @@ fn has_files_of_submitter(app: &App, present: Option<&App>, state: &State) -> bo
     });
     // A renamed or added service gets the volume of another one. Before its claim, that only has a key.
     let is_mounted = |it: &AppVolume| app.externals().any(|(_, own)| own.name.ends_with(&it.name));
+    let recorded = recorded(app, present, state);
     match present {
-        Some(present) => present.writes_as_submitter(),
+        Some(present) => present.writes_as_submitter() || recorded == Some(true),
+        None if recorded.is_some() => recorded == Some(true),
         None if written.any(|it| it.app != app.id && is_mounted(it)) => true,
         None if record.is_some_and(|it| it.as_submitter.contains(&app.id)) => true,
         None if record.is_some_and(|it| it.images.contains_key(&app.id)) => false,
@@ -151,6 +165,21 @@ pub(super) fn check(
              compose exec {service} chmod -R a+rwX PATH` or, as root, with `chown -R`, and then add --force to `tepui compose up`"
         );
     }
+    let is_root = app.user.as_deref().or(default) == Some(ROOT);
+    let mut volumes = state.written.mounted_by(app);
+    let has_files_of_image = match present {
+        Some(present) if present.writes_as_submitter() => false,
+        Some(present) if present.has_image_user() && has_directory => true,
+        Some(_) | None => volumes.any(|it| app.finds_files_of_submitter(it) == Some(false)),
+    };
+    let is_chosen = app.labels.contains_key(IMAGE_USER);
+    if is_chosen && app.writes_as_submitter() && has_files_of_image && !is_root {
+        bail!(
+            "nothing was changed: the volumes of {service} were written as the user of an image, and it may be unable to read \
+             them as the user of the machines. Remove --image-user=false, or add --image-user. To change the user, first give all \
+             users access with `tepui compose exec {service} chmod -R a+rwX PATH`, and then add --force to `tepui compose up`"
+        );
+    }
     Ok(())
 }
 
@@ -176,9 +205,12 @@ pub(super) fn warn<'a>(views: impl Iterator<Item = &'a AppView>) {
 
 #[cfg(test)]
 mod tests {
+    use api::claims::NamedVolume;
     use serde_json::json;
-    use services::app::read_app;
+    use services::app::{External, read_app};
     use services::path::PathId;
+    use services::written::Written;
+    use types::{VolumeLabel, VolumeWriter};
 
     use super::*;
 
@@ -196,11 +228,8 @@ mod tests {
         let volume = json!({
             "id": "shop_db.1.data-6b2c", "app": "/shop/db", "name": volume, "user": before, "labels": labels,
         });
-        let state = State {
-            record: None,
-            views: Vec::new(),
-            volumes: vec![serde_json::from_value(volume).unwrap()],
-        };
+        let state =
+            State { volumes: vec![serde_json::from_value(volume).unwrap()], ..State::default() };
         check(&app, &state, &Project::default(), Some("tepui")).is_ok()
     }
 
@@ -228,6 +257,29 @@ mod tests {
         }
         state.record.get_or_insert_default().as_submitter.insert(plain.id.clone());
         assert!(!next(None, None, &state).has_image_user(), "also after `down`");
+    }
+
+    #[test]
+    fn volume_decides_about_the_user_without_any_record_of_the_scheduler() {
+        for as_submitter in [true, false] {
+            let (mut label, mut writer) = (VolumeLabel::new("data"), VolumeWriter::default());
+            (writer.app, writer.as_submitter) = ("/former/db".to_owned(), as_submitter);
+            (label.writers, label.starts) = (vec![writer], 1);
+            let machine = ("a".parse().unwrap(), "n1".to_owned());
+            let volume = NamedVolume::new("shop".parse().unwrap(), "1", machine, label);
+            let state = State { written: Written::new([&volume]), ..State::default() };
+            let next = |image_user| {
+                let container = json!({"type": "MESOS", "docker": {"image": "db"}});
+                let app = json!({"id": "/shop/db", "user": "shop", "labels": {SERVICE: "db"}, "container": container});
+                let mut app = read_app(app, &PathId::root()).unwrap();
+                app.add_external(External::named("data"), "/db", false);
+                RunAsFlag { run_as: None, image_user }.choose_image_user(&mut app, None, &state);
+                check(&app, &state, &Project::default(), None).map(|()| app.has_image_user())
+            };
+            assert_eq!(next(None).unwrap(), !as_submitter);
+            assert!(next(Some(true)).unwrap());
+            assert_eq!(next(Some(false)).is_ok(), as_submitter);
+        }
     }
 
     #[test]

@@ -16,6 +16,7 @@ use services::path::PathId;
 use services::protocol::Volumes;
 use services::scheduler::{AppVolume, VolumeOptions};
 use services::view::AppView;
+use services::written::Written;
 use types::Role;
 
 use super::deployed::State;
@@ -76,19 +77,22 @@ pub(super) async fn named(master: &Master, role: &Role) -> Result<Vec<NamedVolum
     Ok(volumes)
 }
 
-/// Converts a project again, so that its writable directories stay in the volumes that have their data.
+/// Adds the volumes with data to the state, and converts the project again if its directories have volumes, so that they stay
+/// in these.
 ///
 /// # Errors
 /// Fails if the master does not answer, or a file has become invalid.
-pub(super) async fn keep_directories(
+pub(super) async fn find_data(
     (master, role): (&Master, &Role),
     (project, converted): (&Project, &mut Converted),
-    target: Target,
+    (state, target): (&mut State, Target),
 ) -> Result<()> {
-    if !converted.written.is_empty() {
-        let names = named(master, role).await?.iter().map(|it| it.name().to_owned()).collect();
+    let volumes = named(master, role).await?;
+    let names: BTreeSet<String> = volumes.iter().map(|it| it.name().to_owned()).collect();
+    if names.iter().any(|it| project.is_volume_of_path(it)) {
         *converted = project.convert_for_volumes(target, &Disk, &names)?;
     }
+    state.written = Written::new(&volumes);
     Ok(())
 }
 

@@ -15,6 +15,7 @@ use services::outcome::{Observer, Outcome, mark_away};
 use services::path::PathId;
 use services::protocol::{Deployments, List};
 use services::scheduler::Deployed;
+use services::version::Version;
 use services::view::AppView;
 
 use crate::client::Client as Master;
@@ -38,6 +39,8 @@ pub(super) struct Deploying {
     pub(super) group: PathId,
     pub(super) apps: BTreeSet<String>,
     pub(super) last: Deployed,
+    /// Latest version that the definitions of the command can have. `None`: it has sent none.
+    pub(super) own: Option<Version>,
 }
 
 /// Options for waiting.
@@ -77,7 +80,7 @@ pub(super) async fn wait(
     started: &Deploying,
     flags: &WaitFlags,
 ) -> Result<()> {
-    let Deploying { group, apps, last } = started;
+    let Deploying { group, apps, last, own } = started;
     let (since, mut observer) = (Instant::now(), Observer::default());
     let (mut printed, mut told) = (BTreeSet::new(), BTreeSet::new());
     let names = apps.iter().map(|id| short(id, group).len());
@@ -89,6 +92,14 @@ pub(super) async fn wait(
         let all = List { group: group.clone() };
         let mut views = client.ask_patiently(all).await?;
         views.retain(|view| apps.contains(view.app.id.as_str()));
+        let is_newer = |view: &&AppView| own.is_some_and(|own| view.config > own);
+        if let Some(view) = views.iter().find(is_newer) {
+            let name = short(view.app.id.as_str(), group);
+            bail!(
+                "another command has changed {name} meanwhile, so it may not run as this file defines it: `tepui compose up \
+                 --dry-run` shows the differences"
+            );
+        }
         let mut is_away = false;
         for view in &mut views {
             is_away |= mark_away(view, &away);

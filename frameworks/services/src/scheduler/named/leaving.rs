@@ -1,0 +1,98 @@
+//! No app leaves a volume with data unnoticed, whichever request changes it.
+
+use std::collections::HashSet;
+
+use api::claims::{NamedVolume, Refusal, Wanted};
+
+use super::{VolumeOptions, names_of};
+use crate::app::App;
+use crate::path::PathId;
+use crate::request::Note;
+use crate::scheduler::draft::Draft;
+use crate::scheduler::plan::Plan;
+use crate::scheduler::{Refused, ServiceScheduler};
+
+impl ServiceScheduler {
+    /// Applies the rule of claims to a change without one: no new volume takes the place of one with data.
+    ///
+    /// # Errors
+    /// Fails with the first such volume.
+    pub(in crate::scheduler) fn check_unclaimed(&self, plan: &Plan) -> Result<(), Refused> {
+        let apps = plan.apps.values().filter_map(|(it, _)| Some(&*it.as_ref()?.app));
+        let apps: Vec<&App> = apps.filter(|app| app.keeps_data()).collect();
+        let is_unbound = |app: &&&App| names_of(app).any(|it| !self.named.bound.contains_key(&it));
+        let changed: Vec<&PathId> = plan.apps.keys().collect();
+        let groups: HashSet<PathId> =
+            apps.iter().filter(is_unbound).map(|it| it.id.parent()).collect();
+        for group in groups {
+            let mut own: Vec<&App> = apps.clone();
+            own.retain(|it| it.id.parent() == group);
+            let wanted = self.claim_of(&own, &changed, &VolumeOptions::default())?;
+            own.iter()
+                .filter(is_unbound)
+                .try_for_each(|app| self.check_successors(app, &wanted))?;
+        }
+        Ok(())
+    }
+
+    /// Checks the volumes of a claim that would be created for an app.
+    fn check_successors(&self, app: &App, wanted: &Wanted) -> Result<(), Refused> {
+        if wanted.project.is_some() && !self.slots.knows_disks {
+            return Err(Refused::NoVolumeList);
+        }
+        let stored = self.service(&app.id).and_then(|it| it.wanted.as_ref()).map(|it| &*it.app);
+        let (role, names) = (self.slot_role(), HashSet::<String>::from_iter(names_of(app)));
+        let new = wanted.volumes.iter().filter(|it| names.contains(&it.name));
+        let new = new.filter(|it| !self.named.bound.contains_key(&it.name));
+        let new: Vec<_> =
+            new.filter(|it| self.named.all().all(|one| one.name() != it.name)).collect();
+        // The volumes that an app had left when it got its mounts are no reason against more instances.
+        let has_mounts = stored.is_some_and(|it| it.externals().eq(app.externals()));
+        let mounted = stored.into_iter().flat_map(names_of);
+        let mounted: Vec<&String> = mounted.filter_map(|it| self.named.bound.get(&it)).collect();
+        // Outside of projects, only a rename takes data away from a name.
+        let is_left = |it: &&NamedVolume| match &wanted.project {
+            Some(_) if !has_mounts => it.label.project == wanted.project,
+            Some(_) => it.label.is_renamed && it.label.project == wanted.project,
+            None => it.label.is_renamed && mounted.contains(&&it.id),
+        };
+        let left = self.named.all().filter(|it| it.role == role).filter(is_left);
+        wanted.check_successors(&new, left).map_err(|refusal| match refusal {
+            Refusal::LeavesData { name, old, path } => {
+                Refused::EmptyVolume { app: app.id.clone(), name, old, path }
+            }
+            refusal => Box::new(refusal).into(),
+        })
+    }
+
+    /// Names the volumes with data that apps no longer mount after a request.
+    pub(in crate::scheduler) fn note_left_volumes(&self, draft: &mut Draft) {
+        for app in draft.change.apps.values().flatten() {
+            let stored = self.service(&app.id).and_then(|it| it.wanted.as_ref());
+            let Some(last) = stored.map(|it| &it.app).or(self.removed.last(&app.id)) else {
+                continue;
+            };
+            let mut told: Vec<&String> = draft.written.mounted_by(app).map(|it| &it.id).collect();
+            for (mount, external) in last.externals() {
+                let Some(volume) = draft.written.get(&external.name_for(1)) else { continue };
+                if told.contains(&&volume.id) {
+                    continue;
+                }
+                told.push(&volume.id);
+                let (name, path) = (volume.name(), &mount.container_path);
+                let text = format!(
+                    "no longer has the data at {path}, which is kept in the volume {name}: undo the change to use it again, or \
+                     delete it with `tepui volumes {name} --destroy`"
+                );
+                // The image can drop the volume of an instance, without a change of the file.
+                let is_unasked = external.is_per_instance() && !draft.request.volumes.allows_new;
+                let note = if is_unasked {
+                    Note::warning(&app.id, text)
+                } else {
+                    Note::info(&app.id, text)
+                };
+                draft.notes.push(note);
+            }
+        }
+    }
+}

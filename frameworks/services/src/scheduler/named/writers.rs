@@ -1,0 +1,138 @@
+//! Keeps an app on the image that has written its volumes, and records other images in them.
+
+use std::collections::BTreeMap;
+
+use api::claims::{NamedVolume, Wanted};
+use api::images::ImageFacts;
+use types::VolumeWriter;
+
+use super::names_of;
+use crate::app::App;
+use crate::path::PathId;
+use crate::project::Pinned;
+use crate::request::{Existing, Note, Pull};
+use crate::scheduler::draft::Draft;
+use crate::scheduler::plan::Plan;
+use crate::scheduler::{Change, ServiceScheduler};
+use crate::written::Written;
+
+impl ServiceScheduler {
+    /// Returns the volumes with data, if a change can concern any.
+    pub(in crate::scheduler) fn written_for(&self, change: &Change) -> Written {
+        let mut apps = change.apps.values().flatten();
+        match apps.any(|app| app.has_named_volumes() || app.docker().is_some()) {
+            true => Written::new(self.named.all()),
+            false => Written::default(),
+        }
+    }
+
+    /// Returns the image that the project of an app has chosen for it.
+    fn own_pin(&self, app: &App) -> Option<&Pinned> {
+        let pinned = self.project(&app.id.parent())?.images.get(&app.id);
+        pinned.filter(|it| app.has_image(&it.image))
+    }
+
+    /// Returns whether the stored definition of an app has the same image, and mounts a volume.
+    fn runs_with(&self, app: &App, volume: &NamedVolume) -> bool {
+        let stored = self.service(&app.id).and_then(|it| it.wanted.as_ref());
+        stored.filter(|it| it.app.has_image_of(app)).is_some_and(|it| {
+            names_of(&it.app).any(|name| self.named.bound.get(&name) == Some(&volume.id))
+        })
+    }
+
+    /// Returns the image that has written the volumes of an app. `None`: they record none of this name, or the app has a newer
+    /// choice for the same data. `is_known`: it has had an image of this name, whose volumes it keeps.
+    pub(in crate::scheduler) fn image_of_data(
+        &self,
+        app: &App,
+        written: &Written,
+        is_known: bool,
+    ) -> Option<ImageFacts> {
+        let pinned = self.own_pin(app);
+        let own = if is_known { Vec::new() } else { written.of_first_instance(app) };
+        let mut volumes = written.mounted_by(app).chain(own);
+        let writer = volumes.find_map(|volume| {
+            let writer = app.writer_with_image(volume)?;
+            // An update of another service with the same image does not update this one.
+            let is_of_other = writer.app != app.id.as_str()
+                && pinned.is_some_and(|it| it.data.contains(&volume.id));
+            (!is_of_other && !self.runs_with(app, volume)).then_some(writer)
+        })?;
+        let mut facts = ImageFacts::default();
+        (facts.digest, facts.volumes) = (writer.digest.clone(), writer.volumes.clone());
+        Some(facts)
+    }
+
+    /// Warns about apps that get data from an unknown image, or from another version of theirs, without a request for it.
+    pub(in crate::scheduler) fn note_other_writers(&self, draft: &mut Draft) {
+        if draft.request.pull.is_none_or(|it| it == Pull::Always) {
+            return;
+        }
+        for app in draft.change.apps.values().flatten() {
+            let (Some(docker), pinned) = (app.docker(), self.own_pin(app)) else { continue };
+            let is_stored = self.service(&app.id).is_some();
+            let is_kept = is_stored && draft.request.existing == Existing::Kept;
+            let is_chosen = docker.force_pull_image || docker.image.contains('@');
+            if is_kept || is_chosen || pinned.is_some_and(|it| it.is_pulled) {
+                continue;
+            }
+            let image = &docker.image;
+            for volume in draft.written.mounted_by(app).filter(|it| !self.runs_with(app, it)) {
+                let name = volume.name();
+                let is_other = |it: &&VolumeWriter| {
+                    !it.digest.is_empty() && app.pinned_digest() != Some(it.digest.as_str())
+                };
+                let is_unknown = volume.label.writers.is_empty()
+                    && !pinned.is_some_and(|it| it.data.contains(&volume.id));
+                let text = match app.writer_with_image(volume).filter(is_other) {
+                    Some(VolumeWriter { app, digest, .. }) => format!(
+                        "{app} has written the volume {name} with another version of {image}: to run that one, name the image \
+                         {image}@{digest}"
+                    ),
+                    None if is_unknown => format!(
+                        "it is unknown which image has written the data in the volume {name}: check that this version of {image} \
+                         can read it, or name the right one by its tag or digest"
+                    ),
+                    None => continue,
+                };
+                draft.notes.push(Note::warning(&app.id, text));
+                break;
+            }
+        }
+    }
+
+    /// Adds the volumes of their images to the writers in a claim. `images`: those that replace the ones of their projects.
+    pub(in crate::scheduler) fn describe_images(
+        &self,
+        wanted: &mut Wanted,
+        images: &BTreeMap<PathId, ImageFacts>,
+    ) {
+        for writer in wanted.volumes.iter_mut().flat_map(|it| &mut it.writers) {
+            let Ok(app) = writer.app.parse::<PathId>() else { continue };
+            let pinned = || Some(&self.project(&app.parent())?.images.get(&app)?.facts);
+            if let Some(facts) = images.get(&app).or_else(pinned) {
+                writer.volumes.clone_from(&facts.volumes);
+            }
+        }
+    }
+
+    /// Notes the apps that a change without a claim gives another image, user or volume, so that a claim follows.
+    pub(in crate::scheduler) fn note_new_writers(&mut self, plan: &Plan) {
+        for (path, (definition, _)) in &plan.apps {
+            let stored = self.service(path).and_then(|it| it.wanted.as_ref());
+            let is_same = |app: &App| {
+                stored.is_some_and(|it| {
+                    it.app.as_writer() == app.as_writer() && it.app.volumes() == app.volumes()
+                })
+            };
+            match definition.as_ref().map(|it| &*it.app) {
+                Some(app) if is_same(app) => {}
+                Some(app) if app.has_named_volumes() && app.docker().is_some() => {
+                    self.named.unrecorded.insert(path.clone());
+                    self.named.tried.remove(path);
+                }
+                Some(_) | None => _ = self.named.unrecorded.remove(path),
+            }
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! Finds the image and the user with which the data of an app was written. Its volumes record both. Pure.
+
+use std::collections::BTreeMap;
+
+use api::claims::NamedVolume;
+use types::VolumeWriter;
+
+use crate::app::App;
+use crate::compose::{PROJECT, SERVICE};
+
+/// The named volumes with data that the tasks of a role can mount, by their names.
+#[derive(Debug, Clone, Default)]
+pub struct Written(BTreeMap<String, NamedVolume>);
+
+impl Written {
+    /// Selects the volumes with data. Of several with one name, that of the nearest role counts.
+    pub fn new<'a>(volumes: impl IntoIterator<Item = &'a NamedVolume>) -> Written {
+        let mut volumes = Vec::from_iter(volumes);
+        volumes.sort_by_key(|it| it.role.as_str().len());
+        let mut nearest = BTreeMap::from_iter(volumes.into_iter().map(|it| (it.name(), it)));
+        nearest.retain(|_, it| it.has_data());
+        Written(nearest.into_iter().map(|(name, it)| (name.to_owned(), it.clone())).collect())
+    }
+
+    /// Returns the volume with a name.
+    pub fn get(&self, name: &str) -> Option<&NamedVolume> {
+        self.0.get(name)
+    }
+
+    /// Returns the volumes that the definition of an app mounts.
+    pub fn mounted_by<'a>(&'a self, app: &App) -> impl Iterator<Item = &'a NamedVolume> {
+        let slots = |is_own: bool| 1..=if is_own { app.instances.max(1) } else { 1 };
+        let names = app.externals().flat_map(move |(_, volume)| {
+            slots(volume.is_per_instance()).map(|slot| volume.name_for(slot))
+        });
+        names.filter_map(|name| self.0.get(&name))
+    }
+
+    /// Returns the volumes of the first instance of a Compose service. Its definition lacks those of its image until that is known.
+    pub fn of_first_instance<'a>(&'a self, app: &App) -> Vec<&'a NamedVolume> {
+        let Some((project, service)) = app.labels.get(PROJECT).zip(app.labels.get(SERVICE)) else {
+            return Vec::new();
+        };
+        let start = format!("{project}_{service}.1_");
+        let own = self.0.range(start.clone()..).take_while(|(name, _)| name.starts_with(&start));
+        own.map(|(_, it)| it).filter(|it| !it.label.is_abandoned).collect()
+    }
+}
+
+impl App {
+    /// Describes the app for the labels of its volumes, without the volumes of its image. `None`: it has no image.
+    pub(crate) fn as_writer(&self) -> Option<VolumeWriter> {
+        let mut writer = VolumeWriter::default();
+        (writer.app, writer.image) = (self.id.to_string(), self.plain_image()?);
+        self.pinned_digest().unwrap_or_default().clone_into(&mut writer.digest);
+        writer.as_submitter = self.writes_as_submitter();
+        Some(writer)
+    }
+
+    /// Returns the writer of a volume whose image has the same name as that of the app.
+    pub fn writer_with_image<'a>(&self, volume: &'a NamedVolume) -> Option<&'a VolumeWriter> {
+        let image = self.plain_image()?;
+        volume.label.writers.iter().find(|it| it.image == image)
+    }
+
+    /// Returns whether the files that the app finds in a volume were written as the user of a task, and not as that of an image.
+    /// `None`: unknown.
+    pub fn finds_files_of_submitter(&self, volume: &NamedVolume) -> Option<bool> {
+        let writers = &volume.label.writers;
+        let own = writers.iter().find(|it| it.app == self.id.as_str());
+        match own.or_else(|| self.writer_with_image(volume)) {
+            Some(writer) => Some(writer.as_submitter),
+            None => writers.iter().map(|it| it.as_submitter).max(),
+        }
+    }
+}
