@@ -81,7 +81,7 @@ impl MasterProcess {
             Action::Upload(role, _) => of_roles(Permission::RegisterFrameworks, [role]),
             Action::RemoveUpload(role, _) => of_roles(Permission::RemoveUploads, [role]),
             Action::ReadUpload(_) => cluster(Permission::Operate),
-            Action::SaveSnapshot => cluster(Permission::GetEndpoints), // the client cannot read it
+            Action::SaveSnapshot => cluster(Permission::SaveSnapshots),
             Action::SetLogLevel(_) => cluster(Permission::SetLogLevel),
             Action::ReadLog => cluster(Permission::AccessMesosLogs),
             Action::ChangeAccess(change) => self.of_access(change),

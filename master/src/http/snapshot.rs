@@ -16,7 +16,6 @@ use state::{Entry, Snapshot, SnapshotInfo};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use super::api_error::ApiError;
-use super::gate::check_page;
 use crate::audit::Action;
 use crate::change_error::ChangeError;
 use crate::process::MasterProcess;
@@ -63,7 +62,6 @@ fn begin(
 ) -> Result<Answer, ApiError> {
     master.admit_client(request, Realm::MasterReadOnly)?;
     let change = master.change(request, Action::SaveSnapshot)?;
-    check_page(&master.client(request), "/snapshot")?;
     let with_uploads =
         match parameter(request.uri().query().unwrap_or_default(), "uploads").as_deref() {
             None | Some("true") => true,

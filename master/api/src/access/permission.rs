@@ -135,6 +135,7 @@ permissions! {
     SetSecrets = set_secrets (-) Manage "change secrets";
     SetComposeSecrets = set_compose_secrets (-) Run "change secrets of Compose projects";
     RemoveUploads = remove_uploads (-) Run "remove uploads";
+    SaveSnapshots = save_snapshots (-) View "save encrypted snapshots";
     GrantAccess = grant_access (-) Manage "change grants";
     IssueTokens = issue_tokens (-) Admin "issue tokens";
     Operate = operate (-) Admin "operate the cluster";

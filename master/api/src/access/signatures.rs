@@ -9,9 +9,11 @@ use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey, Verificat
 
 static RING: CryptoProvider = CryptoProvider {
     signer_factory: |_, _| Err(ErrorKind::UnsupportedAlgorithm.into()),
-    verifier_factory: |algorithm, key| match algorithm.family() == key.family() {
-        true => Ok(Box::new(Ring(*algorithm, key.clone()))),
-        false => Err(ErrorKind::InvalidAlgorithm.into()),
+    verifier_factory: |algorithm, key| {
+        if algorithm.family() != key.family() {
+            return Err(ErrorKind::InvalidAlgorithm.into());
+        }
+        Ok(Box::new(Ring(*algorithm, key.clone())))
     },
     key_utils: KeyUtils::new_unimplemented(),
 };
