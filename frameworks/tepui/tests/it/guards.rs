@@ -158,6 +158,7 @@ const REFUSED: &[(&str, &str, &str)] = &[
             "guarantee": [{"name": "cpus", "type": "SCALAR", "scalar": {"value": 1}}]}}"#,
     ),
     ("master", "REMOVE_QUOTA", r#"{"role": "a"}"#),
+    ("master", "GET snapshot", ""),
     ("master", "RESERVE_RESOURCES", RESERVED),
     ("master", "UNRESERVE_RESOURCES", RESERVED),
     ("master", "CREATE_VOLUMES", VOLUME),
