@@ -171,9 +171,11 @@ impl Snapshot {
         });
         let running = framework.into_iter().flat_map(|framework| framework.running(&request.name));
         let names_task = outlook.remedies.iter().any(|remedy| match remedy {
-            Remedy::Wait(tasks) => tasks.iter().all(|(_, framework, task)| {
-                self.cluster.framework(framework).is_some_and(|it| it.task(task).is_some())
-            }),
+            Remedy::Wait(tasks) | Remedy::StopServices(tasks, _) => {
+                tasks.iter().all(|(_, framework, task)| {
+                    self.cluster.framework(framework).is_some_and(|it| it.task(task).is_some())
+                })
+            }
             _ => false,
         });
         Facts {

@@ -11,7 +11,7 @@ use super::words::{amounts, at_most, count, demand, duration, host, joined, verb
 pub(super) fn describe(facts: &Facts, constraints: &[Constraint]) -> Vec<Remedy> {
     let remedy = |code: &str, text| Remedy { code: code.to_owned(), text };
     let tried = &facts.outlook.remedies;
-    let has_tasks = tried.iter().any(|it| matches!(it, Change::Wait(_)));
+    let has_tasks = tried.iter().any(|it| matches!(it, Change::Wait(_) | Change::StopServices(..)));
     let waits = [wait_in_line(facts).filter(|_| !has_tasks), wait_for_answer(facts)];
     let mut found: Vec<_> = waits.into_iter().flatten().map(|it| remedy("WAIT", it)).collect();
     let text = |it| Some(remedy(code(facts, it), text(facts, constraints, it)?));
@@ -33,6 +33,7 @@ fn code(facts: &Facts, change: &Change) -> &'static str {
         Change::RaiseLimit(..) => "RAISE_LIMIT",
         Change::Wait(_) if facts.limit.is_some() => "STOP_OTHERS",
         Change::Wait(_) => "WAIT",
+        Change::StopServices(..) => "STOP_OTHERS",
         Change::TimeLimit(..) => "TIME_LIMIT",
         Change::Urgent(_) => "URGENT",
         Change::Preemptible(_) => "PREEMPTIBLE",
@@ -53,6 +54,12 @@ fn text(facts: &Facts, constraints: &[Constraint], change: &Change) -> Option<St
     let and = |it: &Effect| if *it == Effect::Books { ", and the end of other tasks" } else { "" };
     let is_gang = facts.request.gang;
     let who = if is_gang { "the tasks have" } else { "a task has" };
+    let hosts_of = |tasks: &[(AgentId, _, _)]| {
+        let mut hosts: Vec<String> = tasks.iter().map(|(agent, ..)| host_of(agent)).collect();
+        hosts.dedup();
+        let many = (hosts.len() > NAMED).then(|| count(hosts.len() as u64, "machine"));
+        many.unwrap_or_else(|| joined(&hosts))
+    };
     Some(match change {
         Change::RaiseLimit(role, quota, effect) => {
             let how = facts.quotas.get(role).map(|_| command(role, quota));
@@ -60,10 +67,7 @@ fn text(facts: &Facts, constraints: &[Constraint], change: &Change) -> Option<St
             format!("A higher limit{}: {how}", and(effect))
         }
         Change::Wait(tasks) => {
-            let mut hosts: Vec<String> = tasks.iter().map(|(agent, ..)| host_of(agent)).collect();
-            hosts.dedup();
-            let many = (hosts.len() > NAMED).then(|| count(hosts.len() as u64, "machine"));
-            let hosts = many.unwrap_or_else(|| joined(&hosts));
+            let hosts = hosts_of(tasks);
             let end = match (&tasks[..], facts.names_task) {
                 ([(.., task)], true) => format!("task {task} on {hosts} ends"),
                 ([_], false) => format!("a task on {hosts} ends"),
@@ -73,6 +77,19 @@ fn text(facts: &Facts, constraints: &[Constraint], change: &Change) -> Option<St
                 facts.limit.as_ref().map(|it| format!("Stopping other work in the role {it}"));
             let what = own.as_deref().unwrap_or("Waiting");
             format!("{what}: when {end}, {who} room.{}", latest(facts).unwrap_or_default())
+        }
+        Change::StopServices(services, others) => {
+            let (hosts, number) = (hosts_of(services), services.len() as u64);
+            let names: Vec<String> = services.iter().map(|(.., task)| task.to_string()).collect();
+            let is_named = facts.names_task && names.len() <= NAMED;
+            let what = if is_named { joined(&names) } else { count(number, "instance") };
+            let and = match others.len() as u64 {
+                0 => String::new(),
+                more => format!(", and after the end of {}", count(more, "other task")),
+            };
+            format!(
+                "Stopping or moving services, which do not end by themselves: without {what} on {hosts}{and}, {who} room."
+            )
         }
         Change::TimeLimit(limit, agent) => {
             let minutes = count(limit.as_secs() / 60, "minute");
@@ -133,7 +150,10 @@ fn latest(facts: &Facts) -> Option<String> {
 fn wait_in_line(facts: &Facts) -> Option<String> {
     let (ahead, outlook) = (facts.outlook.tasks_ahead, &facts.outlook);
     let has_room = facts.agents.iter().any(|agent| agent.check.obstacles.is_empty());
-    if outlook.is_too_large || !outlook.quotas.most.allow(&at_once(&facts.request)) {
+    if outlook.is_too_large
+        || outlook.is_stuck
+        || !outlook.quotas.most.allow(&at_once(&facts.request))
+    {
         return None;
     }
     if ahead == 0 || has_room || !outlook.stopping.is_empty() {

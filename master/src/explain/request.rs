@@ -369,7 +369,8 @@ fn of_request(
                 "there is room for {room} of {}, and they start together",
                 count(wanted, "task")
             );
-            let text = match facts.outlook.booking.as_ref().map_or(0, |it| it.agents.len() as u64) {
+            let booking = facts.outlook.booking.as_ref().filter(|it| it.is_booked);
+            let text = match booking.map_or(0, |it| it.agents.len() as u64) {
                 0 => text,
                 kept => format!(
                     "{text}; {} {} kept for them until then",

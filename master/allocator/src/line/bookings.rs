@@ -59,7 +59,7 @@ pub(crate) struct Booking {
     pub(super) since_ms: u64,
     /// When earlier room was searched.
     pub(super) checked_ms: u64,
-    /// Until when tasks are being stopped for it.
+    /// Until when tasks are being stopped for it. 0: none were stopped for these seats.
     pub(super) stopping_ms: u64,
     pub(super) is_guaranteed: bool,
     /// Share of the tasks that have passed it.
@@ -114,9 +114,9 @@ impl Booking {
         place.map_or(0, |place| self.seats[place].1)
     }
 
-    /// Returns whether a task that ends by a time does not delay the booking.
+    /// Returns whether a task that ends by a time does not delay the booking. Stopped tasks can end at any moment.
     pub(super) fn begins_after(&self, ends_ms: u64) -> bool {
-        self.at_ms != UNKNOWN && ends_ms <= self.promised_ms
+        self.at_ms != UNKNOWN && self.stopping_ms == 0 && ends_ms <= self.promised_ms
     }
 
     pub(super) fn is_stopping(&self, now_ms: u64) -> bool {
@@ -210,7 +210,7 @@ impl Walk<'_> {
             let is_alike = (at_ms == UNKNOWN) == (booking.at_ms == UNKNOWN) && !booking.is_delayed;
             let is_same = is_alike && moved.seats == booking.seats;
             moved.promised_ms = if is_same { at_ms.min(booking.promised_ms) } else { at_ms };
-            (moved.checked_ms, moved.is_delayed) = (now_ms, false);
+            (moved.checked_ms, moved.is_delayed, moved.stopping_ms) = (now_ms, false, 0);
             self.take_booking(own);
             self.displace(&moved);
             self.add_booking(moved, Some(own));
@@ -487,6 +487,11 @@ impl Walk<'_> {
         }
     }
 
+    /// Returns whether a task only ends when it is stopped.
+    pub(super) fn is_service(&self, task: &Task) -> bool {
+        task.ends_ms == UNKNOWN && self.all.frameworks.get(task.client.framework).runs_services
+    }
+
     /// Returns when quotas allow some tasks at the latest. `None`: not even when all tasks have ended that are expected to.
     fn quota_ms(&self, claim: &Claim<'_>, wanted: u32) -> Option<u64> {
         let (need, top) = (&self.request(claim.ask).need, claim.rank.top);
@@ -522,7 +527,7 @@ impl Walk<'_> {
         let mut claims = [all.clone(), if is_firm { all } else { ResourceQuantities::new() }];
         for task in booking.agents().flat_map(|agent| self.tasks_on(agent)) {
             let lasts = booking.ask.is_some_and(|ask| self.lasts(ask, task));
-            if task.ends_ms <= booking.at_ms && !lasts || self.may_stop(&booking.rank(), task) {
+            if self.counts_on(booking, task, task.ends_ms <= booking.at_ms && !lasts) {
                 let amounts = open_amounts(&task.detail.resources);
                 if task.detail.top == booking.top {
                     claims[0] -= &amounts;

@@ -39,6 +39,8 @@ pub struct Outlook {
     pub room_together: u32,
     /// True if the agents are too few or too small even if nothing else runs, and inactive ones return.
     pub is_too_large: bool,
+    /// True if the suitable agents have no room even when only services run. Only set together with the remedies.
+    pub is_stuck: bool,
     /// True if it may stop preemptible tasks, but that would not make room.
     pub is_in_vain: bool,
     /// Result of checking the request against quotas.

@@ -7,6 +7,7 @@ use types::{ResourceName, Role, Scalar, TaskId, TaskRequest};
 
 use super::ledger::{Ledger, limits};
 use super::outlook::Subject;
+use super::victims::Takes;
 use super::{Booking, Obstacle, Outlook, Task, UNKNOWN, Walk, top_of};
 use crate::agents::{Agent, AgentIndex};
 use crate::requests::Request;
@@ -30,6 +31,8 @@ pub enum Remedy {
     RaiseLimit(Role, Quota, Effect),
     /// The end of these tasks.
     Wait(Vec<(AgentId, FrameworkId, TaskId)>),
+    /// Stopping the first tasks, which are services, and the end of the second ones.
+    StopServices(Vec<(AgentId, FrameworkId, TaskId)>, Vec<(AgentId, FrameworkId, TaskId)>),
     /// A time limit, with which the tasks end before others need an agent.
     TimeLimit(Duration, AgentId),
     /// The high priority. This number of preemptible tasks is stopped for it.
@@ -74,11 +77,13 @@ struct Trial<'a> {
 pub(super) fn add(all: &mut Allocator, subject: Subject, outlook: &mut Outlook) {
     let tasks = all.request((subject.0.framework, subject.1)).tasks.clone();
     let mut trial = Trial { all, subject, tasks, outlook, found: Vec::new() };
-    let forecast = trial.walk(true, |_| {}, |walk, ask| walk.forecast(ask));
+    let read = |walk: &Walk<'_>, ask| (walk.forecast(ask), walk.is_stuck(ask));
+    let (forecast, is_stuck) = trial.walk(true, |_| {}, read);
     trial.try_quotas();
     trial.try_requests();
     trial.try_agents();
     outlook.remedies = trial.found;
+    outlook.is_stuck = is_stuck;
     outlook.booking = outlook.booking.take().or(forecast);
 }
 
@@ -175,14 +180,10 @@ impl Trial<'_> {
             (walk.in_the_way(ask), walk.time_limit(ask, outlook), walk.smaller(ask, outlook))
         };
         let (in_the_way, limit, smaller) = self.walk(false, |_| {}, read);
-        if let Some(ended) = in_the_way
+        if let Some((ended, remedy)) = in_the_way
             && self.starts(|walk| ended.iter().for_each(|(on, task)| walk.end(*on, task))).is_some()
         {
-            let names = ended.iter().map(|(agent, task)| {
-                let framework = self.all.frameworks.get(task.client.framework).id.clone();
-                Some((self.all.agents.get(*agent).id.clone(), framework, task.id()?.clone()))
-            });
-            self.found.extend(names.collect::<Option<_>>().map(Remedy::Wait));
+            self.found.push(remedy);
         }
         if let Some(limit) = limit {
             let starts = self.starts_with(|tasks| tasks.time_limit = Some(limit));
@@ -295,13 +296,40 @@ impl Walk<'_> {
         self.reopen(&[agent]);
     }
 
-    /// Returns few tasks whose end makes room for a request.
-    fn in_the_way(&self, ask: usize) -> Option<Vec<(AgentIndex, Task)>> {
+    /// Returns whether the suitable agents have no room for a request even when only services run.
+    fn is_stuck(&self, ask: usize) -> bool {
+        let agents = self.all.agents.iter().filter(|(agent, _)| self.could_run(ask, *agent));
+        let seats = agents.map(|(agent, _)| {
+            let mut space = self.whole(ask, agent);
+            let services = self.tasks_on(agent).iter().filter(|it| self.is_service(it));
+            services.for_each(|task| space.subtract(task));
+            (agent, self.count(ask, &space))
+        });
+        let Request { tasks, .. } = self.request(ask);
+        let room: u64 = seats.map(|(_, tasks)| u64::from(tasks)).sum();
+        room < if tasks.gang { tasks.count.into() } else { 1 }
+    }
+
+    /// Returns few tasks whose end makes room for a request, and the remedy that names them. Services are the last choice.
+    fn in_the_way(&self, ask: usize) -> Option<(Vec<(AgentIndex, Task)>, Remedy)> {
         let own = self.bookings().find(|(_, it)| it.ask == Some(ask));
         let wanted = own.map_or_else(|| self.at_once(ask), |(_, it)| it.count);
         let among = own.map(|(_, it)| it.agents().collect::<Vec<_>>()).filter(|it| !it.is_empty());
         let claim = self.claim(ask, own.map(|(place, _)| place));
-        Some(self.victims(&claim, wanted, among, true)?.tasks)
+        let find = |takes| self.victims(&claim, wanted, among.clone(), takes);
+        let tasks = find(Takes::Ending).or_else(|| find(Takes::Any))?.tasks;
+        let (mut services, mut others) = (Vec::new(), Vec::new());
+        for (agent, task) in &tasks {
+            let framework = self.all.frameworks.get(task.client.framework).id.clone();
+            let list = if self.is_service(task) { &mut services } else { &mut others };
+            list.push((self.agent(*agent).id.clone(), framework, task.id()?.clone()));
+        }
+        let remedy = if services.is_empty() {
+            Remedy::Wait(others)
+        } else {
+            Remedy::StopServices(services, others)
+        };
+        Some((tasks, remedy))
     }
 
     /// Returns the longest time limit with which tasks end before others need the agents that have room for them.

@@ -215,7 +215,7 @@ impl<'a> Walk<'a> {
         for booking in self.binding(claim, index).filter(|it| !it.begins_after(claim.ends_ms)) {
             let mut then = free.clone();
             for (_, task) in tasks.iter().enumerate().filter(|(place, _)| !gone.contains(place)) {
-                if booking.begins_after(task.ends_ms) || self.may_stop(&booking.rank(), task) {
+                if self.counts_on(booking, task, booking.begins_after(task.ends_ms)) {
                     then.add(task);
                 }
             }
@@ -223,6 +223,17 @@ impl<'a> Walk<'a> {
             room = room.min(self.count(claim.ask, &then));
         }
         room
+    }
+
+    /// Returns whether a booking gets the room of a task. `ends_in_time`: the task ends by itself before the booking begins.
+    ///
+    /// After its victims are chosen, a booking counts only on tasks that are being stopped. If it counted on others, the room of the
+    /// first victim would be offered again before the last one has ended, and the stops would repeat for ever.
+    pub(super) fn counts_on(&self, booking: &Booking, task: &Task, ends_in_time: bool) -> bool {
+        if booking.is_stopping(self.all.now_ms) {
+            return task.is_stopping && task.ends_ms > self.all.now_ms;
+        }
+        ends_in_time || self.may_stop(&booking.rank(), task)
     }
 
     /// Returns the booking whose room on an agent preemptible tasks can borrow. It stops them when it needs the room.

@@ -47,12 +47,22 @@ pub(crate) struct Victims {
     pub(crate) tasks: Vec<(AgentIndex, Task)>,
 }
 
+/// The tasks that a search for victims chooses from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Takes {
+    /// Those that the request may stop.
+    Stoppable,
+    /// All except services, to find out which ones the request waits for.
+    Ending,
+    /// All, to find out which ones are in the way.
+    Any,
+}
+
 /// A search for victims.
 struct Search<'w, 'a> {
     walk: &'w Walk<'a>,
     claim: Claim<'a>,
-    /// True if any task counts as one that can be stopped, to find out which ones are in the way.
-    takes_any: bool,
+    takes: Takes,
     /// Members of the gangs that can be stopped, and the work that they would lose.
     gangs: HashMap<(FrameworkIndex, &'w str), (Vec<Place>, f64)>,
     /// Counts the chosen tasks as stopped, because a role only gives tasks while it is above its guarantee.
@@ -83,8 +93,12 @@ impl<'w> Search<'w, '_> {
     fn may_stop(&self, (agent, place): Place) -> bool {
         let task = self.task((agent, place));
         let is_allowed = || self.walk.may_stop_with(&self.ledger, &self.claim.rank, task);
-        !self.gone(agent).contains(&place)
-            && (self.takes_any && task.id().is_some() || is_allowed())
+        let is_taken = match self.takes {
+            Takes::Stoppable => false,
+            Takes::Ending => task.id().is_some() && !self.walk.is_service(task),
+            Takes::Any => task.id().is_some(),
+        };
+        !self.gone(agent).contains(&place) && (is_taken || is_allowed())
     }
 
     /// Chooses a task with its gang, or spares them.
@@ -251,7 +265,7 @@ impl<'a> Walk<'a> {
         if claim.rank.is_guaranteed && own.is_none() {
             wanted = wanted.min(self.guaranteed(ask));
         }
-        let Some(mut victims) = self.victims(&claim, wanted, seats, false) else {
+        let Some(mut victims) = self.victims(&claim, wanted, seats, Takes::Stoppable) else {
             self.changes.asks[ask].memo.stops_ms = now_ms + self.retry_ms();
             return false;
         };
@@ -288,14 +302,15 @@ impl<'a> Walk<'a> {
     }
 
     /// Returns seats for up to `wanted` tasks, or all of a gang, and the tasks that have to end for them. `among`: the agents to
-    /// choose from, or `None` for all. `takes_any`: see [`Search`]. Returns `None` if no seat can be had that way.
+    /// choose from, or `None` for all. Returns `None` if no seat can be had that way.
     pub(super) fn victims(
         &self,
         claim: &Claim<'a>,
         wanted: u32,
         among: Option<Vec<AgentIndex>>,
-        takes_any: bool,
+        takes: Takes,
     ) -> Option<Victims> {
+        let takes_any = takes != Takes::Stoppable;
         let (ask, request) = (claim.ask, self.request(claim.ask));
         let least = if request.tasks.gang { wanted } else { 1 };
         let [limit, unguaranteed] = self.allowances(claim);
@@ -304,7 +319,7 @@ impl<'a> Walk<'a> {
         let mut search = Search {
             walk: self,
             claim: *claim,
-            takes_any,
+            takes,
             gangs: HashMap::new(),
             ledger: self.changes.ledger.clone(),
             chosen: BTreeMap::new(),

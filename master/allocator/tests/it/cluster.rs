@@ -1,4 +1,4 @@
-//! A cluster with a job queue for each role, in which tasks start and stop at once.
+//! A cluster with a job queue for each role, in which tasks start at once. A stopped task waits again as soon as it has ended.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,6 +20,8 @@ pub(crate) struct Job {
     /// Duration of each task, in seconds.
     pub(crate) runs: u64,
     pub(crate) submitted_ms: u64,
+    /// Grace period in seconds, within which stopped tasks end at different times. `None`: they end at once.
+    pub(crate) grace: Option<u64>,
 }
 
 #[derive(Debug, Clone)]
@@ -28,6 +30,8 @@ pub(crate) struct Run {
     pub(crate) id: TaskId,
     pub(crate) agent: AgentId,
     pub(crate) started_ms: u64,
+    /// When it ends after it was stopped. `None`: it was not stopped.
+    pub(crate) exits_ms: Option<u64>,
 }
 
 pub(crate) struct Cluster {
@@ -46,7 +50,7 @@ pub(crate) struct Cluster {
 /// Returns a job with one task.
 pub(crate) fn job(name: &str, of_role: &str, cpus: u64, runs: u64) -> Job {
     let tasks = TaskRequest { role: role(of_role), ..request(name, &format!("cpus:{cpus}"), 1) };
-    Job { tasks, runs, submitted_ms: 0 }
+    Job { tasks, runs, submitted_ms: 0, grace: None }
 }
 
 impl Job {
@@ -83,7 +87,7 @@ impl Job {
 impl Run {
     fn ends_ms(&self) -> u64 {
         let limit = self.job.tasks.time_limit.map_or(u64::MAX, |it| it.as_secs());
-        self.started_ms + self.job.runs.min(limit) * 1_000
+        self.exits_ms.unwrap_or(self.started_ms + self.job.runs.min(limit) * 1_000)
     }
 }
 
@@ -176,13 +180,12 @@ impl Cluster {
             let is_quiet = round.is_empty() && stops.is_empty();
             round.into_iter().for_each(|offer| self.launch(offer));
             for (_, id) in stops.into_iter().flat_map(|stop| stop.tasks) {
-                let run = self.end(&id);
+                let run = self.running.iter_mut().find(|it| it.id == id).unwrap();
+                let quarters = if run.job.tasks.gang { 2 } else { self.stopped.len() as u64 % 5 };
+                run.exits_ms = Some(self.now_ms + run.job.grace.unwrap_or(0) * 250 * quarters);
                 self.stopped.push(run.clone());
-                match self.waiting.iter_mut().find(|it| it.tasks.name == run.job.tasks.name) {
-                    Some(job) => job.tasks.count += 1,
-                    None => self.waiting.push(run.job.array(1)),
-                }
             }
+            self.end_all(|run| run.exits_ms);
             self.allocator.assert_consistent();
             if is_quiet {
                 break;
@@ -202,9 +205,16 @@ impl Cluster {
             let entry = TaskEntry::new(offer.framework.clone(), id.clone(), role, need);
             let entry =
                 TaskEntry { priority, time_limit, account, gang: gang.then_some(name), ..entry };
+            let grace_period = job.grace.map_or(entry.grace_period, Duration::from_secs);
+            let entry = TaskEntry { grace_period, ..entry };
             self.allocator.apply(Command::AddTask(offer.agent.clone(), entry), self.now_ms);
-            let run =
-                Run { job: job.clone(), id, agent: offer.agent.clone(), started_ms: self.now_ms };
+            let run = Run {
+                job: job.clone(),
+                id,
+                agent: offer.agent.clone(),
+                started_ms: self.now_ms,
+                exits_ms: None,
+            };
             self.running.push(run.clone());
             self.started.push(run);
         }
@@ -222,14 +232,26 @@ impl Cluster {
         run
     }
 
+    /// Ends the tasks whose time has come. Those that were stopped wait again.
+    fn end_all(&mut self, ends_ms: impl Fn(&Run) -> Option<u64>) {
+        let ended =
+            self.running.iter().filter(|run| ends_ms(run).is_some_and(|it| it <= self.now_ms));
+        for id in ended.map(|run| run.id.clone()).collect::<Vec<_>>() {
+            let run = self.end(&id);
+            if run.exits_ms.is_some() {
+                match self.waiting.iter_mut().find(|it| it.tasks.name == run.job.tasks.name) {
+                    Some(job) => job.tasks.count += 1,
+                    None => self.waiting.push(run.job.array(1)),
+                }
+            }
+        }
+    }
+
     /// Advances to the next event, or to a time if that is earlier.
     pub(crate) fn step(&mut self, until_ms: u64) {
         let next = self.running.iter().map(Run::ends_ms).chain(self.allocator.next_expiry_ms());
         self.now_ms = next.min().unwrap_or(until_ms).clamp(self.now_ms + 1, until_ms);
-        let ended = self.running.iter().filter(|run| run.ends_ms() <= self.now_ms);
-        for id in ended.map(|run| run.id.clone()).collect::<Vec<_>>() {
-            self.end(&id);
-        }
+        self.end_all(|run| Some(run.ends_ms()));
         self.settle();
     }
 

@@ -24,6 +24,8 @@ struct Random {
     has_ranks: bool,
     /// Probability that a job has a time limit.
     limited: f64,
+    /// Grace periods from which each job gets one, in seconds. Empty: stopped tasks end at once.
+    graces: &'static [u64],
     jobs: usize,
 }
 
@@ -49,7 +51,14 @@ impl Random {
             cluster.quota("b", random.random_range(0..5), random.random_bool(0.5).then_some(12));
         }
         ROLES.iter().for_each(|it| cluster.connect(&role(it)));
-        Self { cluster, has_ranks, limited: [1.0, 0.0, 0.7][seed as usize % 3], random, jobs: 0 }
+        Self {
+            cluster,
+            has_ranks,
+            limited: [1.0, 0.0, 0.7][seed as usize % 3],
+            graces: &[],
+            random,
+            jobs: 0,
+        }
     }
 
     fn job(&mut self) -> Job {
@@ -79,6 +88,7 @@ impl Random {
             .map(|it| it.parse().unwrap())
             .into_iter()
             .collect();
+        job.grace = self.graces.choose(random).copied();
         job
     }
 
@@ -127,7 +137,9 @@ fn free(cluster: &Cluster, agent: &AgentId) -> u64 {
 #[test]
 fn booked_tasks_start_in_time_and_all_jobs_end() {
     for_seeds(60, |seed| {
-        let mut random = Random::new(seed);
+        let mut random =
+            Random { graces: [&[][..], &[4]][seed as usize / 6 % 2], ..Random::new(seed) };
+        let late_ms = 1_000 * random.graces.iter().sum::<u64>();
         // Latest start, and the number of starts at the time of the promise.
         let mut promises: BTreeMap<String, (u64, usize)> = BTreeMap::new();
         let has_ranks = random.has_ranks;
@@ -137,7 +149,7 @@ fn booked_tasks_start_in_time_and_all_jobs_end() {
             };
             promises.retain(|name, (_, before)| starts(cluster, name) == *before);
             for (name, (at_ms, _)) in &promises {
-                assert!(cluster.now_ms <= *at_ms, "{name} was promised room at {at_ms}");
+                assert!(cluster.now_ms <= at_ms + late_ms, "{name} was promised room at {at_ms}");
             }
             for (outlook, job) in cluster.outlooks().into_iter().zip(&cluster.waiting) {
                 // Small tasks can pass a gang of eight times their size.
@@ -172,7 +184,8 @@ fn booked_tasks_start_in_time_and_all_jobs_end() {
 #[test]
 fn rounds_keep_quotas_leave_no_room_and_come_to_rest() {
     for_seeds(60, |seed| {
-        Random::new(seed).run(30, |cluster| {
+        let graces = [&[][..], &[4, 120]][seed as usize / 6 % 2];
+        Random { graces, ..Random::new(seed) }.run(30, |cluster| {
             assert!(quotas_allow(cluster, None));
             let outlooks = cluster.outlooks();
             for (job, outlook) in cluster.waiting.iter().zip(&outlooks) {
@@ -257,6 +270,43 @@ fn plan_is_what_happens_and_stops_only_what_is_necessary() {
     });
 }
 
+#[test]
+fn room_that_stops_free_is_kept_until_the_last_victim_has_ended() {
+    let checked = std::cell::Cell::new(0);
+    for_seeds(150, |seed| {
+        // No other request has a rank with which it could take the room.
+        let mut random = Random { graces: &[4, 4, 120, 3_600], ..Random::new(2 * seed) };
+        let (guarantee, limit) = [(0, None), (8, None), (0, Some(8))][seed as usize / 3 % 3];
+        random.cluster.quota("a", guarantee, limit);
+        for _ in 0..6 {
+            let (other, cpus) = (random.job(), random.random.random_range(1..4));
+            let small = other.with(|it| it.need = format!("cpus:{cpus}").parse().unwrap());
+            let small = if small.tasks.gang { small } else { small.array(8) };
+            random.cluster.submit(small.low()).run(10);
+        }
+        let (cpus, tasks) = *[(2, 3), (2, 4), (4, 1), (4, 2)].choose(&mut random.random).unwrap();
+        let (job, cluster) = (job("first", "a", cpus, 600), &mut random.cluster);
+        let job = if random.random.random_bool(0.7) { job.gang(tasks) } else { job.array(tasks) };
+        let job = if guarantee == 0 { job.urgent() } else { job };
+        cluster.submit(job).run(1);
+        let Some(place) = cluster.waiting.iter().position(|it| it.tasks.name == "first") else {
+            return;
+        };
+        let starts = |cluster: &Cluster| {
+            cluster.started.iter().filter(|it| it.job.tasks.name == "first").count()
+        };
+        let seats: u32 = cluster.outlooks()[place].stopping.iter().map(|(_, tasks)| tasks).sum();
+        let due = starts(cluster) + seats as usize;
+        let last_ms = cluster.running.iter().filter_map(|run| run.exits_ms).max().unwrap_or(0);
+        while cluster.now_ms < last_ms {
+            cluster.step(last_ms);
+        }
+        assert!(starts(cluster) >= due, "{:?}", cluster.victims());
+        checked.set(checked.get() + u32::from(seats > 0));
+    });
+    assert!(checked.get() >= 30 || std::env::var("TEPUI_SEED").is_ok(), "{checked:?}");
+}
+
 /// Makes a change with the commands that a user has. Returns false if it does not promise a start.
 fn apply(cluster: &mut Cluster, place: usize, remedy: &Remedy) -> bool {
     let tasks = &mut cluster.waiting[place].tasks;
@@ -279,7 +329,7 @@ fn apply(cluster: &mut Cluster, place: usize, remedy: &Remedy) -> bool {
         Remedy::AddAgents(count, size) => {
             (0..count).for_each(|_| cluster.add_agent(size.get(&ResourceName::CPUS).units(), ""))
         }
-        Remedy::UseGpus | Remedy::Activate(_) => panic!("{remedy:?}"),
+        Remedy::UseGpus | Remedy::Activate(_) | Remedy::StopServices(..) => panic!("{remedy:?}"),
     }
     true
 }

@@ -113,3 +113,22 @@ fn end_of_a_task_is_no_remedy_while_others_are_ahead() {
     assert_eq!((outlook.place, outlook.tasks_ahead), (Some(2), 498));
     assert_eq!(outlook.remedies, [Remedy::Urgent(1)]);
 }
+
+#[test]
+fn end_of_a_service_is_never_awaited() {
+    let mut cluster = Cluster::new(&[4, 4]);
+    cluster.submit(job("app", "web", 1, FOR_EVER).with(|it| it.spread = true));
+    cluster.submit(job("busy", "a", 3, 600).array(2)).submit(job("one", "b", 4, 60));
+    let (service, outlook) = (cluster.running[0].clone(), cluster.explain("one"));
+    let is_other = |tasks: &[(_, _, _)]| tasks.iter().all(|(agent, ..)| *agent != service.agent);
+    assert!(matches!(&outlook.remedies[0], Remedy::Wait(tasks) if is_other(tasks)), "{outlook:?}");
+    assert!(!outlook.is_stuck);
+
+    cluster.waiting.clear();
+    let outlook = cluster.submit(job("gang", "b", 4, 60).gang(2)).explain("gang");
+    let Remedy::StopServices(services, others) = &outlook.remedies[0] else {
+        panic!("{outlook:?}")
+    };
+    assert_eq!(*services, [(service.agent, framework("web"), service.id)]);
+    assert_eq!((others.len(), outlook.is_stuck), (2, true));
+}
