@@ -73,7 +73,7 @@ pub use run::{ExecutorError, run, run_async};
 pub use start::{BuiltinTasks, Start, run_builtin};
 pub use task_command::{TaskCommand, TaskOutput};
 pub use task_process::{Ended, TaskProcess};
-pub use usage::{usage_of_process, usage_with_cgroup};
+pub use usage::{usage_of_process, usage_with_cgroup, usage_with_other};
 
 /// Former name of [`BuiltinTasks`].
 #[deprecated(note = "renamed to `BuiltinTasks`")]

@@ -11,6 +11,16 @@ pub fn usage_of_process(usage: &rusage) -> TaskUsage {
     TaskUsage::new(ms(usage.ru_utime) + ms(usage.ru_stime), usage.ru_maxrss as u64 * 1_024)
 }
 
+/// Adds the usage of another process. The peak is that of the larger one.
+pub fn usage_with_other(usage: TaskUsage, other: Option<TaskUsage>) -> TaskUsage {
+    other.map_or(usage, |other| {
+        TaskUsage::new(
+            usage.cpu_ms.saturating_add(other.cpu_ms),
+            usage.peak_memory_bytes.max(other.peak_memory_bytes),
+        )
+    })
+}
+
 /// Prefers the counters of a control group, which cover all processes of a task together. Old kernels record no peak.
 pub fn usage_with_cgroup(mut usage: TaskUsage, cgroup: &Usage) -> TaskUsage {
     if let Some(cpu) = cgroup.cpu.filter(|cpu| cpu.total_us > 0) {

@@ -235,9 +235,13 @@ impl Agent {
         status.source = Source::Executor;
         status.shorten();
         if let (Some(usage), Some((_, executor))) = (&mut status.usage, self.state.executor_of(of))
-            && let Some(cgroup) = self.options.containerizer.usage(executor.container_id.as_str())
         {
-            *usage = ::executor::usage_with_cgroup(*usage, &cgroup);
+            let container_id = executor.container_id.clone();
+            let nested = self.state.activity(&container_id).and_then(|it| it.nested_usage);
+            *usage = ::executor::usage_with_other(*usage, nested);
+            if let Some(cgroup) = self.options.containerizer.usage(container_id.as_str()) {
+                *usage = ::executor::usage_with_cgroup(*usage, &cgroup);
+            }
         }
         self.counters.status_update(true);
         match self.take_update(of, status, ctx) {

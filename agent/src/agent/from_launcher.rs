@@ -32,6 +32,7 @@ impl Agent {
             LauncherEvent::Exited { container_id, status, usage, .. } => {
                 let name = Name::launched(&container_id);
                 if self.nested_beside(&name).ended(name, status) {
+                    self.count_nested(&container_id, usage);
                     return self.nested_ended(&container_id);
                 }
                 match Helper::of(&container_id) {
@@ -52,6 +53,17 @@ impl Agent {
                 tracing::error!("launcher exited, shutting down");
                 self.begin_to_stop(Leaving::ForNow, ctx);
             }
+        }
+    }
+
+    /// Adds the usage of a process that ran beside a task to that of its container.
+    fn count_nested(&mut self, name: &str, usage: Option<TaskUsage>) {
+        let outermost = ContainerId::new(Name::launched(name).outermost()).ok();
+        if let (Some(activity), Some(usage)) =
+            (outermost.and_then(|it| self.state.activity(&it)), usage)
+        {
+            activity.nested_usage =
+                Some(::executor::usage_with_other(usage, activity.nested_usage));
         }
     }
 
@@ -133,8 +145,16 @@ impl Agent {
         status: Option<ExitStatus>,
         ctx: &mut Context<Self>,
     ) {
-        let Activity { launch: _, timeout, fetches, images, nested, disk_used: _, secrets: _ } =
-            activity;
+        let Activity {
+            launch: _,
+            timeout,
+            fetches,
+            images,
+            nested,
+            nested_usage: _,
+            disk_used: _,
+            secrets: _,
+        } = activity;
         if let Some(timer) = timeout {
             ctx.cancel(timer);
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use api::secrets::SecretValues;
 use libproc::Timer;
-use types::{ContainerId, FrameworkId, Uri};
+use types::{ContainerId, FrameworkId, TaskUsage, Uri};
 
 use super::Executor;
 use crate::checkpoints::Key;
@@ -41,6 +41,8 @@ pub(crate) struct Activity {
     pub(crate) secrets: GroupSecrets,
     /// Nested containers, and commands that were started in the container.
     pub(crate) nested: Nested,
+    /// CPU time and peak memory of those that have exited. The executor does not wait for them, so its figures lack them.
+    pub(crate) nested_usage: Option<TaskUsage>,
     /// Last measured disk usage in bytes. `None`: the container has no disk limit, or was not
     /// measured yet.
     pub(crate) disk_used: Option<u64>,

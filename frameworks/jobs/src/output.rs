@@ -8,6 +8,7 @@ use sdk::{Sandbox, SandboxError};
 use types::{FrameworkId, TaskId};
 
 use crate::ids::Target;
+use crate::protocol::ReadAttempt;
 use crate::queue::Queue;
 use crate::server::no_such;
 use crate::view::RunView;
@@ -23,8 +24,20 @@ pub(crate) async fn read(
     offset: u64,
     length: u32,
 ) -> Result<Chunk, String> {
-    let sandbox = sandbox(handle, target).await?;
+    let (sandbox, _) = sandbox(handle, target, None).await?;
     sandbox.read(path, offset, length).await.map_err(plain)
+}
+
+/// Reads a part of a file of an attempt. Also returns the reason of the attempt.
+///
+/// # Errors
+/// Fails like [`read`], or if the attempt is unknown.
+pub(crate) async fn read_attempt(
+    handle: &FrameworkHandle<Queue>,
+    ReadAttempt { target, attempt, path, offset, length }: ReadAttempt,
+) -> Result<(Chunk, Option<String>), String> {
+    let (sandbox, reason) = sandbox(handle, target, Some(attempt)).await?;
+    Ok((sandbox.read(&path, offset, length).await.map_err(plain)?, reason))
 }
 
 /// Lists a directory of a run.
@@ -36,23 +49,30 @@ pub(crate) async fn list(
     target: Target,
     path: &str,
 ) -> Result<Vec<FileEntry>, String> {
-    let sandbox = sandbox(handle, target).await?;
+    let (sandbox, _) = sandbox(handle, target, None).await?;
     sandbox.list(path).await.map_err(plain)
 }
 
-/// Returns the sandbox of the first run that a target names.
-async fn sandbox(handle: &FrameworkHandle<Queue>, target: Target) -> Result<Sandbox, String> {
+/// Returns the sandbox of the first run that a target names, and its reason. `attempt`: `None` for the last one.
+async fn sandbox(
+    handle: &FrameworkHandle<Queue>,
+    target: Target,
+    attempt: Option<u32>,
+) -> Result<(Sandbox, Option<String>), String> {
     let first = move |queue: &mut Queue, calls: &mut sdk::Calls| {
         let run = queue.show_for(target, 0, calls).and_then(|job| job.run.into_iter().next());
         let run = run.ok_or_else(|| no_such(target))?;
         calls.audit([Action::access("read_output", target)]);
         let allowed = queue.check_reader(target.job, calls);
         allowed.map_err(|error| error.to_string())?;
+        let attempt = attempt.unwrap_or(run.attempt);
+        let run = queue.at_attempt(run, attempt).ok_or("the queue does not know its agent")?;
         Ok::<_, String>((run, queue.framework_id().cloned()))
     };
     let (run, framework_id) = handle.ask(first).await??;
     let there = || format!("job {target} has no output: it has not started yet");
-    place(run, framework_id, handle).ok_or_else(there)?
+    let reason = run.reason.clone();
+    Ok((place(run, framework_id, handle).ok_or_else(there)??, reason))
 }
 
 fn place(

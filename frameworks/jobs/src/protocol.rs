@@ -31,6 +31,10 @@ protocol! {
         /// sandbox.
         message ReadOutput { target: Target, path: String, offset: u64, length: u32 }
             -> Result<Chunk, String>;
+        /// Like `ReadOutput`, for one attempt of the run, from 0. Also returns the reason of that attempt, as in
+        /// [`RunView`](crate::view::RunView). The queue knows its last 10,000 repeated attempts, until it restarts.
+        message ReadAttempt { target: Target, attempt: u32, path: String, offset: u64, length: u32 }
+            -> Result<(Chunk, Option<String>), String>;
         /// Lists a directory of a run. An empty path is its working directory.
         message ListOutput { target: Target, path: String } -> Result<Vec<FileEntry>, String>;
         /// Returns all applications.
@@ -57,7 +61,7 @@ protocol! {
 api::rights! {
     /// The purposes of the messages to a queue.
     RIGHTS of Jobbing {
-        Read: List, Show, ReadOutput, ListOutput, Apps, Find, TaskFormat, GetUsage, GetTerms;
+        Read: List, Show, ReadOutput, ReadAttempt, ListOutput, Apps, Find, TaskFormat, GetUsage, GetTerms;
         Write: Submit, Kill, PutApp, RemoveApp, Update;
     }
 }

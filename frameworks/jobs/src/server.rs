@@ -12,7 +12,7 @@ use crate::ids::{JobId, Target};
 use crate::job::App;
 use crate::protocol::{
     Apps, Find, GetTerms, GetUsage, JOBS, JOBS_PORT, Jobbing, Kill, List, ListOutput, PutApp,
-    RIGHTS, ReadOutput, RemoveApp, Show, Submit, TaskFormat, Update,
+    RIGHTS, ReadAttempt, ReadOutput, RemoveApp, Show, Submit, TaskFormat, Update,
 };
 use crate::queue::{Queue, Terms, Usage};
 use crate::view::JobView;
@@ -147,6 +147,13 @@ impl Handler<ReadOutput> for ApiServer<Queue> {
             let ReadOutput { target, path, offset, length } = message;
             output::read(&handle, target, &path, offset, length).await
         })
+    }
+}
+
+impl Handler<ReadAttempt> for ApiServer<Queue> {
+    type Result = Later<Result<(Chunk, Option<String>), String>>;
+    fn handle(&mut self, message: ReadAttempt, ctx: &mut Context<Self>) -> Self::Result {
+        self.later(ctx, |handle| async move { output::read_attempt(&handle, message).await })
     }
 }
 

@@ -20,6 +20,9 @@ pub(crate) const NOT_RUN: u8 = 125;
 /// Added to the number of the signal that ended the command or this program.
 pub(crate) const SIGNAL: u8 = 128;
 
+/// The reader of our output has closed it before a command had ended: the code of a process that SIGPIPE ends.
+pub(crate) const CLOSED: u8 = SIGNAL + 13;
+
 /// The part of `--help` about exit codes.
 pub(crate) const HELP: &str = "Exit codes: 0 success, 1 failure, 2 wrong usage. `status` \
  exits with 3 if something in the cluster has failed. `run` exits with \
@@ -45,11 +48,10 @@ pub(crate) fn error(code: u8, text: impl Into<String>) -> anyhow::Error {
 
 /// Sets the exit code of errors before a command ran, unless they have one.
 pub(crate) fn of_command(result: anyhow::Result<ExitCode>) -> anyhow::Result<ExitCode> {
-    result.map_err(|failed| {
-        if code_of(&failed) != FAILED || failed.chain().any(is_broken_pipe) {
-            return failed;
-        }
-        error(NOT_RUN, text(&failed))
+    result.or_else(|failed| match code_of(&failed) {
+        _ if is_closed(&failed) => Ok(ExitCode::from(CLOSED)),
+        FAILED => Err(error(NOT_RUN, text(&failed))),
+        _ => Err(failed),
     })
 }
 
@@ -71,9 +73,10 @@ fn text(error: &anyhow::Error) -> String {
     text.join(": ")
 }
 
-fn is_broken_pipe(cause: &(dyn std::error::Error + 'static)) -> bool {
-    let error: Option<&OutputError> = cause.downcast_ref();
-    error.is_some_and(|error| error.0.kind() == io::ErrorKind::BrokenPipe)
+/// Returns whether the reader of our output has closed it, as `head` does.
+pub(crate) fn is_closed(error: &anyhow::Error) -> bool {
+    let mut causes = error.chain().filter_map(|cause| cause.downcast_ref::<OutputError>());
+    causes.any(|error| error.0.kind() == io::ErrorKind::BrokenPipe)
 }
 
 /// Prints an error with its causes, and returns the exit code.
@@ -82,8 +85,7 @@ pub(crate) fn code(result: anyhow::Result<ExitCode>) -> ExitCode {
         Ok(code) => return code,
         Err(error) => error,
     };
-    // The reader of our output has closed it, as `head` does.
-    if error.chain().any(is_broken_pipe) {
+    if is_closed(&error) {
         return ExitCode::SUCCESS;
     }
     output::note(&format!("error: {}", text(&error)));
@@ -109,6 +111,8 @@ mod tests {
         let closed = || io::Error::from(io::ErrorKind::BrokenPipe);
         let output = anyhow::Error::new(OutputError(closed()));
         assert_eq!(code(Err(output)), ExitCode::SUCCESS);
+        let of_task = of_command(Err(OutputError(closed()).into()));
+        assert_eq!(code(of_task), ExitCode::from(141), "the result of the command is unknown");
         let connection = anyhow::Error::new(closed()).context("could not send a request");
         assert_eq!(code(Err(connection)), ExitCode::from(FAILED));
     }

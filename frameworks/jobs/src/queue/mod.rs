@@ -16,6 +16,7 @@
 
 mod agents;
 mod changes;
+mod earlier;
 mod embedded;
 mod ends;
 mod launch;
@@ -133,6 +134,8 @@ pub struct Queue<O = Submitted> {
     fleets: HashMap<JobId, Fleet>,
     /// Reasons of the last failures of runs that will be retried. Not stored.
     failures: HashMap<RunId, String>,
+    /// Attempts that were followed by another one, the latest first. Not stored.
+    earlier: VecDeque<earlier::Earlier>,
     /// Ended jobs, in the order in which they are forgotten.
     ended: VecDeque<JobId>,
     /// Number of their runs.
@@ -167,6 +170,7 @@ impl<O> Default for Queue<O> {
             dependents: BTreeMap::new(),
             fleets: HashMap::new(),
             failures: HashMap::new(),
+            earlier: VecDeque::new(),
             ended: VecDeque::new(),
             runs_of_ended: 0,
             leftovers: RunSet::default(),

@@ -191,13 +191,14 @@ impl<O: Origin> Queue<O> {
 
     /// Queues a run again that has ended.
     fn reopen(&mut self, id: RunId, calls: &mut Calls) {
+        self.run_mut(id).into_iter().for_each(|run| run.attempt += 1);
+        self.remember_attempt(id, None);
         let Some(job) = self.jobs.get_mut(&id.job) else {
             return;
         };
         let Some(run) = job.runs.get_mut(id.place as usize) else {
             return;
         };
-        run.attempt += 1;
         run.state = RunState::Queued;
         job.open += 1;
         self.open += 1;

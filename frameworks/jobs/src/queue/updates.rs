@@ -56,7 +56,7 @@ impl<O: Origin> Queue<O> {
     /// Does what follows from the end of an attempt.
     fn follow(&mut self, id: RunId, next: Next, calls: &mut Calls) {
         self.record_usage(id, calls);
-        let wait = match next {
+        let (wait, reason) = match next {
             Next::Over { verdict, code, reason } => {
                 self.over(id, verdict.into(), code, reason, calls);
                 if verdict != Verdict::Succeeded {
@@ -64,12 +64,11 @@ impl<O: Origin> Queue<O> {
                 }
                 return;
             }
-            Next::After { wait, reason } => {
-                self.failures.extend(reason.map(|reason| (id, reason)));
-                Some(wait)
-            }
-            Next::AtOnce => None,
+            Next::After { wait, reason } => (Some(wait), reason),
+            Next::AtOnce => (None, None),
         };
+        self.remember_attempt(id, reason.clone());
+        self.failures.extend(reason.map(|reason| (id, reason)));
         self.release(id);
         let until_ms = wait.map(|wait| calls.steady_ms() + wait.as_millis() as u64);
         if let Some(run) = self.run_mut(id) {

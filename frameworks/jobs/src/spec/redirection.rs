@@ -86,10 +86,22 @@ impl Spec {
         words.extend(self.chdir.iter().cloned().chain(output));
         if matches!(command, Command::Shell(_)) {
             words.extend(shell);
+        } else {
+            // Shells drop variables whose names they cannot use.
+            let odd = self.task.env.iter().filter(|(name, _)| !is_shell_name(name));
+            let odd: Vec<String> = odd.map(|(name, value)| format!("{name}={value}")).collect();
+            if !odd.is_empty() {
+                words.extend(["env", "--"].map(str::to_owned).into_iter().chain(odd));
+            }
         }
         words.extend_from_slice(command.words());
         Some(Command::Argv(words))
     }
+}
+
+fn is_shell_name(name: &str) -> bool {
+    !name.starts_with(|it: char| it.is_ascii_digit())
+        && name.chars().all(|it| it.is_ascii_alphanumeric() || it == '_')
 }
 
 /// Replaces the placeholders of a path. `None`: it has an unknown one.

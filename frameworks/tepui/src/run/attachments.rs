@@ -10,7 +10,7 @@ use std::process::ExitCode;
 use agent::ImageSummary;
 use anyhow::{Context as _, Result, bail};
 use api::agent::{Exec, READ_MAX};
-use api::session::{Input, Sessioning, Window};
+use api::session::{Input, Sessioning, Signal, Window};
 use client::Sandbox;
 use libproc::Pid;
 use sdk::Command;
@@ -80,7 +80,8 @@ impl Attachments {
             copying::upload(&sandbox, file, b"").await?;
         }
         if work.command == holding() && work.wanted != work.command {
-            let connected = self.connect(&work.wanted, work.uses_entrypoint, &sandbox);
+            let connected =
+                self.connect(&work.wanted, work.uses_entrypoint, &sandbox, async { false });
             return connected.await.map(Some);
         }
         let writer = match self.input {
@@ -103,12 +104,14 @@ impl Attachments {
         Ok(None)
     }
 
-    /// Runs a command beside the task. `uses_entrypoint`: arguments for the image follow its entrypoint.
+    /// Runs a command beside the task. `uses_entrypoint`: arguments for the image follow its entrypoint. The command gets SIGTERM
+    /// when `stop` returns true.
     pub(crate) async fn connect(
         &self,
         wanted: &Command,
         uses_entrypoint: bool,
         sandbox: &Sandbox,
+        stop: impl Future<Output = bool>,
     ) -> Result<ExitCode> {
         let mut command = wanted.clone();
         if let (Command::Image(words), true) = (wanted, uses_entrypoint) {
@@ -141,7 +144,17 @@ impl Attachments {
             true => InputSource::Stdin,
             false => InputSource::Nothing,
         };
-        terminal_session::connect(&sandbox.client.node, &session, printed, reads, kind).await
+        let node = &sandbox.client.node;
+        let signalled = async {
+            if stop.await {
+                node.tell(&session, Signal { signal: nix::libc::SIGTERM });
+            }
+            std::future::pending().await
+        };
+        tokio::select! {
+            code = terminal_session::connect(node, &session, printed, reads, kind) => code,
+            never = signalled => never,
+        }
     }
 }
 

@@ -72,7 +72,7 @@ const MESSAGES: &[(&str, For, &str)] = &[
     ("SCHEDULER", Anyone, "GetFramework GetWork"),
     ("owner", Anyone, "GetOwner"),
     ("jobs", Anyone, "Submit List Show Apps Find TaskFormat GetUsage GetTerms"),
-    ("jobs", Owner, "Kill ReadOutput ListOutput PutApp RemoveApp Update"),
+    ("jobs", Owner, "Kill ReadOutput ReadAttempt ListOutput PutApp RemoveApp Update"),
     ("cron", Anyone, "List Show Outputs Upload TaskFormat"),
     ("cron", Owner, "Add AddUploaded RunNow Enable Disable Remove Kill"),
     (

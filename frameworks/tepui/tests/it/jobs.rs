@@ -101,6 +101,24 @@ fn held_script_runs_in_the_directory_of_its_submission() {
         run.end_by(signal);
         assert_eq!(queue.run(&["show", job, "--json"]).json()["outcome"], outcome);
     }
+    let done = queue.run(&["kill", "999", "5"]);
+    assert_eq!((done.code, done.text().trim()), (Some(1), "killing 5"), "{}", done.stderr);
+
+    let line = "'echo >>tries; wc -l <tries; [ $(wc -l <tries) = 3 ]'";
+    let done = typed(&format!("tepui jobs run --retries=2 --retry-wait=0s {line} < data"));
+    assert_eq!(done.text(), "1\n2\n3\n", "{}", done.stderr);
+    assert_contains!(done.stderr, "attempt 2 of job 6 has failed");
+    assert_contains!(done.stderr, "add -i");
+    assert_eq!(typed("tepui jobs run -e a.b=1 -- printenv a.b").text(), "1\n");
+    for flag in ["", "-i"] {
+        let done = typed(&format!("(tepui jobs run {flag} seq 100000; echo code $? >&2) | true"));
+        assert_contains!(done.stderr, "code 141");
+    }
+    let line = format!(
+        r#"'trap "sleep 0.3; echo saved; exit" TERM; $TEPUI jobs kill {address} 10 >/dev/null; while :; do sleep 0.1; done'"#
+    );
+    let done = typed(&format!("tepui jobs run -i --stop-timeout=1m {line}"));
+    assert_eq!(done.text(), "saved\n", "{}", done.stderr);
 }
 
 #[test]

@@ -4,6 +4,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use jobs::ids::Target;
 use jobs::protocol::Update;
 use jobs::queue::Change;
 use types::{ResourceName, Scalar};
@@ -74,12 +75,11 @@ pub(super) fn update(args: &UpdateArgs) -> Result<ExitCode> {
     Ok(code)
 }
 
-/// Changes the jobs in their order, up to the first that the queue refuses. `done`: the verb for the report.
+/// Changes the jobs in their order. `done`: the verb for the report.
 fn send(jobs: &Jobs, change: &Change, done: &str) -> Result<ExitCode> {
     commands::alone(async {
         let client = Client::new(&jobs.jobs).await?;
-        for named in &jobs.named {
-            let target = named.find(&client).await?;
+        let update = async |target: Target| {
             let (job, change) = (target.job, change.clone());
             if target.index.is_some() {
                 bail!(
@@ -89,8 +89,9 @@ fn send(jobs: &Jobs, change: &Change, done: &str) -> Result<ExitCode> {
             output::line(&match client.ask(Update { job, change }).await? {
                 1 => format!("{done} 1 waiting run of {job}"),
                 runs => format!("{done} {runs} waiting runs of {job}"),
-            })?;
-        }
+            })
+        };
+        super::named::for_each(&jobs.named, &client, update).await?;
         Ok(ExitCode::SUCCESS)
     })
 }

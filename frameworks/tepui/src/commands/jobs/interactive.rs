@@ -2,12 +2,13 @@
 //!
 //! The command runs beside a task that waits at a named pipe, and exits with the code that it reads there. This program keeps
 //! the pipe open and writes the code of the command. So the job has the result of the command, and also ends if this
-//! program is killed.
+//! program is killed. When the task is asked to end, it reports that through a second pipe, and this program signals the command.
 
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use api::executor::Exit;
 use api::session::Input;
 use client::Sandbox;
 use jobs::ids::{RunId, Target};
@@ -27,12 +28,14 @@ use crate::terminal_session::Printed;
 use crate::{command_words, exit, output};
 
 /// Command of the task. It waits for 60 s at most until the pipe is opened.
-pub(super) const AWAIT_CODE: &str = r#"pipe=$MESOS_SANDBOX/.exit-code; mkfifo -m 600 "$pipe" || exit 125; (sleep 60; : >"$pipe") & read code <"$pipe" || { echo "tepui: the command that submitted this interactive job has exited" >&2; exit 129; }; exit "$code""#;
+pub(super) const AWAIT_CODE: &str = r#"pipe=$MESOS_SANDBOX/.exit-code; stop=$MESOS_SANDBOX/.stop; mkfifo -m 600 "$stop" "$pipe" || exit 125; (sleep 60; : >"$pipe") & exec 3<"$pipe"; trap 'asked=1; : <>"$stop"' TERM; until asked=; read code <&3; do [ "$asked" ] || { echo "tepui: the command that submitted this interactive job has exited" >&2; exit 129; }; done; exit "$code""#;
 /// Waits until the task has unpacked its files and created the pipe.
 const AWAIT_PIPE: &str =
     r#"until [ -p "$MESOS_SANDBOX/.exit-code" ]; do sleep 0.1 2>/dev/null || sleep 1; done"#;
 /// Keeps the pipe open, and copies its input there.
 const WRITE_CODE: &str = r#"exec cat >"$MESOS_SANDBOX/.exit-code""#;
+/// Succeeds when the task is asked to end.
+const AWAIT_STOP: &str = r#"exec cat "$MESOS_SANDBOX/.stop""#;
 
 /// Interval at which the state of the waiting job is polled.
 const POLL: Duration = Duration::from_millis(200);
@@ -114,6 +117,8 @@ impl Session {
         let shell = |line: &str| CommandInfo::argv(["sh", "-c", line]);
         let (_, Printed(has_pipe)) = beside(&sandbox, shell(AWAIT_PIPE), None).await?;
         let _ = has_pipe.await; // if the task has ended, the next step fails
+        let (_watcher, Printed(is_stopped)) = beside(&sandbox, shell(AWAIT_STOP), None).await?;
+        let stop = async { matches!(is_stopped.await, Ok(Ok(Exit::Code(0)))) };
         let (writer, _printed) = beside(&sandbox, shell(WRITE_CODE), None).await?;
         let (id, place) = (job.id, 0);
         let redirected =
@@ -122,7 +127,7 @@ impl Session {
         let attachments =
             Attachments { files: Vec::new(), input: true, terminal: self.has_terminal };
         let uses_entrypoint = !command.words().is_empty();
-        let code = attachments.connect(command, uses_entrypoint, &sandbox).await;
+        let code = attachments.connect(command, uses_entrypoint, &sandbox, stop).await;
         let is_code = |number: &u8| code.as_ref().is_ok_and(|it| *it == ExitCode::from(*number));
         // Without a number, the empty input closes the pipe.
         let line = (0..=u8::MAX).find(is_code).map(|it| format!("{it}\n"));

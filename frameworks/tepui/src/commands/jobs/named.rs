@@ -8,6 +8,7 @@ use jobs::ids::Target;
 use jobs::protocol::Find;
 
 use super::client::Client;
+use crate::{exit, output};
 
 /// A job by its number or key, or one index of an array.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,6 +52,32 @@ impl NamedJob {
             }
         }
     }
+}
+
+/// Applies a change to each job. A job that is unknown, or whose change is refused, does not keep the others from theirs.
+///
+/// # Errors
+/// Fails with the error of the last such job, after those of the others were printed. Fails at once if the queue does not answer.
+pub(super) async fn for_each(
+    named: &[NamedJob],
+    client: &Client,
+    change: impl AsyncFn(Target) -> Result<()>,
+) -> Result<()> {
+    let mut last = None;
+    for job in named {
+        let Err(error) = async { change(job.find(client).await?).await }.await else { continue };
+        if exit::is_closed(&error) {
+            continue;
+        }
+        let is_final = error.downcast_ref().is_some_and(client::Error::is_transient);
+        if let Some(before) = last.replace(error) {
+            output::note(&format!("error: {before:#}"));
+        }
+        if is_final {
+            break;
+        }
+    }
+    last.map_or(Ok(()), Err)
 }
 
 /// Splits `split_17` into a key and an index.

@@ -11,7 +11,7 @@ use anyhow::Result;
 use api::agent::{Chunk, READ_MAX};
 use archives::{Access, OutputFile};
 use jobs::ids::Target;
-use jobs::protocol::{ListOutput, ReadOutput, Show};
+use jobs::protocol::{ListOutput, ReadAttempt, ReadOutput, Show};
 use jobs::view::{JobView, RUNS_MAX, RunView};
 use libproc::env::Instant;
 
@@ -134,8 +134,8 @@ async fn follow_streams(
     let print = async |(path, stream): (&str, Stream)| {
         let write = |bytes: &[u8]| emit(stream, bytes);
         match single {
-            true => follow(client, target, path, write).await,
-            false => follow_array(client, target, path, write).await,
+            true => follow(client, target, path, None, write).await,
+            false => follow_array(client, target, path, None, write).await,
         }
     };
     match *streams {
@@ -257,17 +257,35 @@ impl Followed {
         Followed { attempt, offset: 0, missed_since: None, is_done: false }
     }
 
-    /// Starts again at the beginning of the output if the run has a new attempt, and returns whether it has. Runs of a job on
-    /// several machines can be repeated even after a success.
-    fn restarts(&mut self, attempt: u32) -> bool {
-        let is_new = self.attempt != attempt;
-        if is_new {
-            *self = Followed::new(attempt);
-        }
-        is_new
+    /// Prints what the followed attempt has written since the last call. Returns the reason of the attempt.
+    async fn copy(
+        &mut self,
+        client: &Client,
+        run: &RunView,
+        path: &str,
+        mut write: impl FnMut(News<'_>) -> Result<()>,
+    ) -> Result<Option<String>> {
+        let (attempt, reason) = (self.attempt, std::cell::Cell::new(None));
+        let read = async |read: ReadOutput| {
+            let ReadOutput { target, path, offset, length } = read.clone();
+            match client.ask_patiently(ReadAttempt { target, attempt, path, offset, length }).await
+            {
+                // An earlier queue only knows the last attempt.
+                Err(error) if error.is_unsupported() && attempt == run.attempt => {
+                    client.ask_patiently(read).await
+                }
+                answer => answer.map(|(chunk, why)| {
+                    reason.set(why);
+                    chunk
+                }),
+            }
+        };
+        copy_from(read, run.id, path, &mut self.offset, |bytes| write(News::Bytes(bytes))).await?;
+        Ok(reason.take())
     }
 
-    /// Prints what a run has written since the last call.
+    /// Prints what a run has written since the last call, including the rest of earlier attempts. The reader of standard error also
+    /// announces each repetition.
     ///
     /// Errors of a run that has not ended are ignored: it may have only just begun, or its agent may be
     /// restarting. After its end, its agent has [`AWAY`] to come back.
@@ -278,16 +296,29 @@ impl Followed {
         path: &str,
         mut write: impl FnMut(News<'_>) -> Result<()>,
     ) -> Result<()> {
-        if self.restarts(run.attempt) {
+        while self.attempt < run.attempt {
+            let copied = self.copy(client, run, path, &mut write).await;
+            let why = match copied {
+                Err(error) if error.is::<OutputError>() => return Err(error),
+                Err(error) => format!("has ended, and its output may be incomplete ({error:#})"),
+                Ok(Some(reason)) => format!("has failed ({reason})"),
+                Ok(None) => "has ended".to_owned(),
+            };
             write(News::Repeated)?;
+            // Runs of a job on several machines can be repeated even after a success.
+            *self = Followed::new(self.attempt + 1);
+            if path == sdk::STDERR {
+                output::note(&format!(
+                    "tepui: attempt {} of job {} {why}: it starts again",
+                    self.attempt, run.id
+                ));
+            }
         }
         if self.is_done {
             return Ok(());
         }
-        let bytes = |bytes: &[u8]| write(News::Bytes(bytes));
-        let read = async |read: ReadOutput| client.ask_patiently(read).await;
         let copied = match run.task_id {
-            Some(_) => copy_from(read, run.id, path, &mut self.offset, bytes).await,
+            Some(_) => self.copy(client, run, path, &mut write).await.map(drop),
             None => Ok(()),
         };
         match copied {
@@ -317,11 +348,12 @@ impl Followed {
 }
 
 /// Follows a file of all runs of an array until they have ended. Each line begins with the name of
-/// its run. If a run is repeated, the output of each attempt is printed.
+/// its run. If a run is repeated, the output of each attempt is printed. `first`: the attempt to begin with, or `None` for the present one.
 pub(super) async fn follow_array(
     client: &Client,
     target: Target,
     path: &str,
+    first: Option<u32>,
     mut write: impl FnMut(&[u8]) -> Result<()>,
 ) -> Result<()> {
     let mut runs: BTreeMap<Target, (Followed, Marked)> = BTreeMap::new();
@@ -334,11 +366,11 @@ pub(super) async fn follow_array(
             job.open > 0 && last.all(is_waiting)
         };
         read_runs(client, target, &mut job, rest_waits).await?;
-        for run in job.run.iter().filter(|run| run.task_id.is_some()) {
+        for run in job.run.iter().filter(|run| run.task_id.is_some() || run.attempt > 0) {
             let number = runs.len();
             let (followed, marked) = runs.entry(run.id).or_insert_with(|| {
                 let marked = Marked::new(&run.id.to_string(), number);
-                (Followed::new(run.attempt), marked)
+                (Followed::new(first.unwrap_or(run.attempt)), marked)
             });
             let lines = |news: News<'_>| match news {
                 News::Bytes(bytes) => write(&marked.write(bytes)),
@@ -355,11 +387,12 @@ pub(super) async fn follow_array(
 }
 
 /// Follows a file of a run until the run has ended. If the run is repeated, the output of each
-/// attempt is printed and begins on a new line.
+/// attempt is printed and begins on a new line. `first`: as for [`follow_array`].
 pub(super) async fn follow(
     client: &Client,
     target: Target,
     path: &str,
+    first: Option<u32>,
     mut write: impl FnMut(&[u8]) -> Result<()>,
 ) -> Result<()> {
     let (mut followed, mut is_open) = (None, false);
@@ -368,7 +401,7 @@ pub(super) async fn follow(
         let Some(run) = job.run.first() else {
             return Ok(());
         };
-        let followed = followed.get_or_insert_with(|| Followed::new(run.attempt));
+        let followed = followed.get_or_insert_with(|| Followed::new(first.unwrap_or(run.attempt)));
         let print = |news: News<'_>| match news {
             News::Bytes(bytes) => {
                 is_open = bytes.last().is_some_and(|last| *last != b'\n');
@@ -382,18 +415,5 @@ pub(super) async fn follow(
             return Ok(());
         }
         tokio::time::sleep(LOOK).await;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn output_of_a_run_that_starts_again_after_a_success_is_read() {
-        let mut followed = Followed { offset: 5, is_done: true, ..Followed::new(0) };
-        assert!(!followed.restarts(0) && followed.is_done);
-        assert!(followed.restarts(1));
-        assert!(!followed.is_done && followed.offset == 0);
     }
 }

@@ -1,10 +1,11 @@
 //! `tepui jobs run`: submits a job, and stays with it until it has ended.
 
+use std::io::{self, IsTerminal as _};
 use std::process::ExitCode;
 
 use anyhow::{Context as _, Result, bail};
 use jobs::ids::Target;
-use jobs::protocol::Kill;
+use jobs::protocol::{Kill, Show};
 use jobs::view::JobView;
 use os::lifeline::{Asked, Signals};
 
@@ -17,7 +18,7 @@ use crate::{commands, exit, output};
 
 /// Submits a job to the queue, prints its output while it runs, and exits with its exit code.
 ///
-/// Ctrl-C ends the job. After SIGTERM or SIGHUP it continues, unless it is interactive.
+/// Ctrl-C ends the job. After SIGTERM or SIGHUP, or if the output is closed, it continues, unless it is interactive.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -58,21 +59,40 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
                 None => printed(&client, target, single).await,
             }
         };
+        let continues = || {
+            output::note(&format!(
+                "tepui: job {target} continues: end it with `tepui jobs kill {target}`"
+            ))
+        };
+        let is_warned = session.is_some() || warn_of_input();
         let mut job = tokio::select! {
-            job = Box::pin(awaited) => job?,
+            job = Box::pin(awaited) => match job {
+                Err(error) if exit::is_closed(&error) => {
+                    let job = client.ask(Show { target, skip: 0 }).await;
+                    if !job.is_ok_and(|job| job.open == 0) {
+                        continues();
+                    }
+                    return Ok(ExitCode::from(exit::CLOSED));
+                }
+                job => job?,
+            },
             asked = signals.next() => {
                 // A closed terminal or a stopped script must not destroy hours of work.
                 match session.is_some() || matches!(asked, Asked::Interrupt) {
                     true => cancel(&client, target, &mut signals).await?,
-                    false => output::note(&format!(
-                        "tepui: job {target} continues: end it with `tepui jobs kill {target}`"
-                    )),
+                    false => continues(),
                 }
                 return Ok(ExitCode::from(exit::SIGNAL + asked.number()));
             }
         };
         if let Some(session) = session.as_ref().filter(|_| job.open > 0) {
-            job = Box::pin(session.run(&client, &job)).await?;
+            job = match Box::pin(session.run(&client, &job)).await {
+                Err(error) if exit::is_closed(&error) => return Ok(ExitCode::from(exit::CLOSED)),
+                job => job?,
+            };
+        }
+        if !is_warned {
+            warn_of_input(); // its writer may have been slow
         }
         if session.is_some() && job.failed > 0 {
             // The task says why it could not start the command. Without its agent, the reason of the job remains.
@@ -81,6 +101,19 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
         show::say_why(&job);
         Ok(show::code_of(&job))
     })
+}
+
+/// Warns if data waits on standard input, and returns whether it does.
+fn warn_of_input() -> bool {
+    let stdin = io::stdin();
+    let has_data =
+        !stdin.is_terminal() && rustix::io::ioctl_fionread(&stdin).is_ok_and(|bytes| bytes > 0);
+    if has_data {
+        output::note(
+            "tepui: the job does not get standard input: add -i to send it, or `< /dev/null` if it is for another command",
+        );
+    }
+    has_data
 }
 
 /// Kills a job and waits for its end, or for another signal.
@@ -103,8 +136,8 @@ async fn printed(client: &Client, target: Target, single: bool) -> Result<JobVie
     // A closed stdout ends the command. With other errors, it waits for the end of the job.
     let print = async |path: &str, write: fn(&[u8]) -> Result<()>| {
         let printed = match single {
-            true => streams::follow(client, target, path, write).await,
-            false => streams::follow_array(client, target, path, write).await,
+            true => streams::follow(client, target, path, Some(0), write).await,
+            false => streams::follow_array(client, target, path, Some(0), write).await,
         };
         match printed {
             Err(error) if error.is::<OutputError>() && path == sdk::STDOUT => Err(error),

@@ -163,15 +163,12 @@ fn missing_runs(job: &JobView) -> Option<String> {
 pub(super) fn kill(args: &KillArgs) -> Result<ExitCode> {
     commands::alone(async {
         let client = Client::new(&args.jobs).await?;
-        for job in &args.named {
-            let target = job.find(&client).await?;
-            let ended = client.ask(Kill { target }).await?;
-            match ended {
-                0 => output::line(&format!("{target} has ended already"))?,
-                1 => output::line(&format!("killing {target}"))?,
-                runs => output::line(&format!("killing {runs} runs of {target}"))?,
-            }
-        }
+        let kill = async |target: Target| match client.ask(Kill { target }).await? {
+            0 => output::line(&format!("{target} has ended already")),
+            1 => output::line(&format!("killing {target}")),
+            runs => output::line(&format!("killing {runs} runs of {target}")),
+        };
+        super::named::for_each(&args.named, &client, kill).await?;
         Ok(ExitCode::SUCCESS)
     })
 }
