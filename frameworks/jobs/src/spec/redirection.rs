@@ -74,6 +74,10 @@ impl Spec {
             if is_shared && is_same(1, 0) {
                 script.push_str(&EMPTY_ONCE.replace("JOB", &format!("{}-{submitted_ms}", run.job)));
             }
+            // Even if the directory is missing, or a retry would append to the output of an earlier job.
+            if attempt == 0 && !is_shared && self.chdir.is_some() {
+                script.insert_str(0, r#"true 2>/dev/null >"$2"; "#);
+            }
             script.push_str(match attempt == 0 && !is_shared {
                 true => r#"true >"$1""#,
                 false => r#"true >>"$1""#,
@@ -195,6 +199,10 @@ mod tests {
             let (code, error) = run(&spec, 0, 0);
             assert!(code == Some(125) && error.contains(flag), "{error}");
         }
+        let file = parent.path().join("out");
+        fs::write(&file, "of an earlier job").unwrap();
+        assert_eq!(run(&job(Some(&missing), file.to_str()), 0, 0).0, Some(125));
+        assert_eq!(fs::read_to_string(&file).unwrap(), "");
     }
 
     #[test]
