@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use ::master::{Options, SecretStorage};
+use api::master::{FetchLentSecret, LendSecret, RemoveSecret, SetSecret};
 use api::master::{FetchSecrets, GetPublicKey, GetSecrets, NoSecrets, ReencryptSecrets};
-use api::master::{RemoveSecret, SetSecret};
 use api::secrets::{Recipient, Sealed, SecretValue, SecretValues};
 use serde::{Deserialize, Serialize};
 use state::{MemoryStorage, State};
@@ -104,6 +104,32 @@ fn secrets_survive_failover_and_reach_allowed_tasks() {
         let left = world.node.ask(&world.master, GetSecrets {}).await;
         assert_eq!(left, Ok(Ok(Vec::new())));
         assert!(needs(&state).await.is_empty(), "earlier versions can read it");
+    });
+}
+
+#[test]
+fn lent_secret_reaches_only_agents_with_the_ticket() {
+    world(|mut world| async move {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("keys");
+        std::fs::write(&file, "a".repeat(64)).unwrap();
+        world.master_from(&State::new(MemoryStorage::default()), with_keys(10, &file)).await;
+        assert_eq!(set(&world, "shop/hub").await, Ok(()));
+        let running = Running::new(&world).await;
+        let lend = |role: &str| LendSecret {
+            role: types::Role::new(role).unwrap(),
+            name: "shop/hub".to_owned(),
+        };
+        assert!(world.node.ask(&world.master, lend("other")).await.unwrap().is_err());
+        let ticket = world.node.ask(&world.master, lend("shop")).await.unwrap().unwrap();
+        let recipient = Recipient::new().unwrap();
+        let (agent_id, public_key) = (running.agent_id.clone(), recipient.public_key().to_vec());
+        let fetch = FetchLentSecret { agent_id, ticket, public_key };
+        assert!(world.node.ask(&world.master, fetch.clone()).await.unwrap().is_err());
+        let guessed = FetchLentSecret { ticket: !ticket, ..fetch.clone() };
+        assert!(running.agent.ask(&world.master, guessed).await.is_err());
+        let sealed = running.agent.ask(&world.master, fetch).await.unwrap();
+        assert_eq!(recipient.open(&sealed).unwrap(), SecretValue::new(VALUE));
     });
 }
 

@@ -20,7 +20,9 @@ use super::{Tried, ask_as, things_of_root};
 use crate::users::other;
 
 /// Messages that all users may send: they create a key pair, send files for their own tasks, or extend their own sessions.
-const HARMLESS: [&str; 4] = ["GetPublicKey", "FindUploads", "SendUpload", "RenewSessions"];
+/// Without grants, all users may also start frameworks, and so lend secrets to agents.
+const HARMLESS: [&str; 5] =
+    ["GetPublicKey", "FindUploads", "SendUpload", "RenewSessions", "LendSecret"];
 
 fn encoded<M: Wire>(message: &M) -> (&'static str, Vec<u8>) {
     let mut body = Vec::new();
