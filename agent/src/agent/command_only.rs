@@ -80,6 +80,8 @@ impl Agent {
         };
         let ended = Ended { exit_code, signal, out_of_memory };
         let killed = (command_only == CommandOnly::Killed).then_some(Killed::OnRequest);
+        let nested = self.state.activity(container_id).and_then(|it| it.nested_usage);
+        let usage = usage.map(|usage| ::executor::usage_with_other(usage, nested));
         let tell = |status| tell_end(TaskStatus { usage, ..status }, ended, killed);
         self.update_command_only(container_id, TaskState::Failed, tell, ctx);
     }

@@ -56,9 +56,11 @@ impl Agent {
         }
     }
 
-    /// Adds the usage of a process that ran beside a task to that of its container.
+    /// Adds the usage of a process that ran beside a task to that of its container, unless a control group counts it.
     fn count_nested(&mut self, name: &str, usage: Option<TaskUsage>) {
         let outermost = ContainerId::new(Name::launched(name).outermost()).ok();
+        let outermost =
+            outermost.filter(|it| self.options.containerizer.usage(it.as_str()).is_none());
         if let (Some(activity), Some(usage)) =
             (outermost.and_then(|it| self.state.activity(&it)), usage)
         {

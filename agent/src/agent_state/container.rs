@@ -41,7 +41,7 @@ pub(crate) struct Activity {
     pub(crate) secrets: GroupSecrets,
     /// Nested containers, and commands that were started in the container.
     pub(crate) nested: Nested,
-    /// CPU time and peak memory of those that have exited. The executor does not wait for them, so its figures lack them.
+    /// CPU time and peak memory of those that have exited. `None`: none has, or a control group counts them.
     pub(crate) nested_usage: Option<TaskUsage>,
     /// Last measured disk usage in bytes. `None`: the container has no disk limit, or was not
     /// measured yet.

@@ -22,8 +22,18 @@ pub(super) fn describe(facts: &Facts, constraints: &[Constraint]) -> Vec<Remedy>
     if let Some(host) =
         constraints.iter().find_map(host).filter(|it| found.is_empty() && !is_open(it))
     {
-        let text = format!("Starting {host} again: the tasks can only run there.");
-        found.push(remedy("START_AGENT", text));
+        let closed =
+            facts.agents.iter().find(|it| it.hostname == host).and_then(|it| it.closed.as_ref());
+        found.push(match closed {
+            Some(Closed::Draining | Closed::Deactivated) => remedy(
+                "ACTIVATE_AGENT",
+                format!("Using an agent again: tepui admin activate {host}"),
+            ),
+            _ => remedy(
+                "START_AGENT",
+                format!("Starting {host} again: the tasks can only run there."),
+            ),
+        });
     }
     found
 }

@@ -357,6 +357,10 @@ fn only_agent_for_a_task_is_named_by_its_host() {
     assert_eq!(explained.summary, others);
     assert_eq!(explained.constraints, ["@agent:IS:9b2e-S1"]);
     assert!(!explained.to_string().contains("@agent"), "{explained}");
+    tied.agents[1].closed = Some(Closed::Draining);
+    (tied.outlook.tasks_ahead, tied.outlook.is_stuck) = (4, true);
+    let text = "Using an agent again: tepui admin activate n2";
+    assert_eq!(remedies(&explain(&tied)), [("ACTIVATE_AGENT", text)]);
     tied.agents[1].closed = Some(Closed::Unreachable);
     let text = "Starting n2 again: the tasks can only run there.";
     assert_eq!(remedies(&explain(&tied)), [("START_AGENT", text)]);
