@@ -62,6 +62,8 @@ pub(crate) struct Booking {
     /// Until when tasks are being stopped for it. 0: none were stopped for these seats.
     pub(super) stopping_ms: u64,
     pub(super) is_guaranteed: bool,
+    /// True if further tasks of its account were waiting when it was made.
+    has_backlog: bool,
     /// Share of the tasks that have passed it.
     passed: f64,
     /// True if one of them has delayed it since the last search.
@@ -147,6 +149,21 @@ impl Walk<'_> {
 
     pub(super) fn booking(&self, place: Option<usize>) -> Option<&Booking> {
         self.changes.bookings[place?].as_ref()
+    }
+
+    /// Returns when the tasks of a request have to end if they use the room of a booking. 0: the time of the booking is unknown.
+    ///
+    /// Most tasks end long before their time limits, so a booking usually starts early, unless new tasks fill its room until the
+    /// promised time. That would keep an account with endless large tasks below its share, so the others only get half of the time.
+    pub(super) fn deadline_ms(&self, ask: usize, booking: &Booking) -> u64 {
+        let (tasks, theirs) = (&self.request(ask).tasks, &booking.tasks);
+        let is_rival = self.changes.asks[ask].client.framework != booking.framework
+            || (&tasks.role, &tasks.account) != (&theirs.role, &theirs.account);
+        match booking.at_ms {
+            UNKNOWN => 0,
+            _ if booking.has_backlog && is_rival => booking.promised_ms.midpoint(self.all.now_ms),
+            _ => booking.promised_ms,
+        }
     }
 
     /// Takes over the bookings of the last round. Their tasks start if they can. Otherwise the bookings move to earlier room, stop
@@ -299,7 +316,13 @@ impl Walk<'_> {
         match found {
             Ok((_, UNKNOWN)) if self.all.options.gang_hold.is_zero() => {}
             Ok((seats, at_ms)) => {
-                let booking = Booking { count: wanted, ..self.new_booking(&claim, seats, at_ms) };
+                let has_backlog = self.changes.asks[ask].left > wanted
+                    || self.changes.order.account_of(ask).any(|other| other != ask);
+                let booking = Booking {
+                    count: wanted,
+                    has_backlog,
+                    ..self.new_booking(&claim, seats, at_ms)
+                };
                 self.displace(&booking);
                 self.wake(self.lapse_ms(&booking));
                 self.add_booking(booking, None);
@@ -564,6 +587,7 @@ impl Walk<'_> {
             since_ms: now_ms,
             checked_ms: now_ms,
             stopping_ms: 0,
+            has_backlog: false,
             passed: 0.0,
             is_delayed: false,
             is_guaranteed: claim.rank.is_guaranteed,

@@ -8,7 +8,7 @@ use types::{ResourceName, Role, Scalar, TaskId, TaskRequest};
 use super::ledger::{Ledger, limits};
 use super::outlook::Subject;
 use super::victims::Takes;
-use super::{Booking, Obstacle, Outlook, Task, UNKNOWN, Walk, top_of};
+use super::{Obstacle, Outlook, Task, Walk, top_of};
 use crate::agents::{Agent, AgentIndex};
 use crate::requests::Request;
 use crate::{AgentEntry, Allocator};
@@ -337,8 +337,7 @@ impl Walk<'_> {
         let (claim, now_ms) = (self.claim(ask, None), self.all.now_ms);
         let agents = with_only(self.all, outlook, &[Obstacle::Booked, Obstacle::Maintenance]);
         let needed_ms = |agent: AgentIndex| {
-            let begins_ms = |it: &Booking| if it.at_ms == UNKNOWN { 0 } else { it.promised_ms };
-            let times = self.binding(&claim, agent).map(begins_ms);
+            let times = self.binding(&claim, agent).map(|it| self.deadline_ms(ask, it));
             let down = self.agent(agent).maintenance.filter(|(_, ends_ms)| now_ms < *ends_ms);
             times.chain(down.map(|(begins_ms, _)| begins_ms)).min()
         };

@@ -212,7 +212,8 @@ impl<'a> Walk<'a> {
         let (mut free, tasks) = (self.free(claim.ask, index), self.tasks_on(index));
         gone.iter().for_each(|place| free.add(&tasks[*place]));
         let mut room = self.count(claim.ask, &free);
-        for booking in self.binding(claim, index).filter(|it| !it.begins_after(claim.ends_ms)) {
+        let is_delayed = |it: &&Booking| claim.ends_ms > self.deadline_ms(claim.ask, it);
+        for booking in self.binding(claim, index).filter(is_delayed) {
             let mut then = free.clone();
             for (_, task) in tasks.iter().enumerate().filter(|(place, _)| !gone.contains(place)) {
                 if self.counts_on(booking, task, booking.begins_after(task.ends_ms)) {
