@@ -26,6 +26,10 @@ fn outcome(stored: &[Value], new: &[Value]) -> Result<String, String> {
         apply(&mut stage, app.clone()).unwrap();
     }
     stage.visit(|scheduler, calls| {
+        let total = Resources::new().cpus(4.0).mem_mib(1024).ports(31_000..=32_000);
+        let agents =
+            ["agent-1", "agent-2"].map(|id| summary(id, AgentState::Active, total.clone()));
+        scheduler.survey = Survey::of(agents.into());
         let request = Request::new(json!(new).to_string(), true, Impossibles::Refused);
         let mut draft = scheduler.draft(request, calls)?;
         scheduler.resolve(&mut draft, calls)?;
