@@ -37,10 +37,12 @@ impl ServiceScheduler {
 
     /// Checks the volumes of a claim that would be created for an app.
     fn check_successors(&self, app: &App, wanted: &Wanted) -> Result<(), Refused> {
-        if wanted.project.is_some() && !self.slots.knows_disks {
+        let stored = self.service(&app.id).and_then(|it| it.wanted.as_ref()).map(|it| &*it.app);
+        // A new app is accepted before the master has listed the volumes, and waits for them.
+        let has_run = stored.is_some() || self.removed.last(&app.id).is_some();
+        if has_run && wanted.project.is_some() && !self.slots.knows_disks {
             return Err(Refused::NoVolumeList);
         }
-        let stored = self.service(&app.id).and_then(|it| it.wanted.as_ref()).map(|it| &*it.app);
         let (role, names) = (self.slot_role(), HashSet::<String>::from_iter(names_of(app)));
         let new = wanted.volumes.iter().filter(|it| names.contains(&it.name));
         let new = new.filter(|it| !self.named.bound.contains_key(&it.name));
