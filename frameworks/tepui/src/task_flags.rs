@@ -127,7 +127,7 @@ pub(crate) struct TaskFlags {
     #[arg(long, value_name = "USER")]
     pub(crate) run_as: Option<String>,
     /// Time for a task to end before it is killed, such as 1m for a database [default: 10s with an image or a persistent
-    /// volume, else 3s]
+    /// or named volume, else 3s]
     #[arg(long, value_name = "TIME", value_parser = flags::duration)]
     stop_timeout: Option<Duration>,
     /// Run as the user of the image. The root of the container is the user of the task, and has no more rights on the machine

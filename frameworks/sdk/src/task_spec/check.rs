@@ -43,7 +43,7 @@ pub enum BadTaskSpec {
     #[error(transparent)]
     Mount(#[from] types::InvalidMount),
     /// A field only applies to images.
-    #[error("{0} needs an image: add `image`")]
+    #[error("{0} needs an image: add --image, or `image` in a file")]
     NoImage(&'static str),
     /// Two ports of the container would be published as the same one.
     #[error("the published port {0} uses a port of the machine that another one uses")]

@@ -75,7 +75,7 @@ fn job(given: Value) -> Result<Spec> {
         let resources = RESOURCES.iter().map(|(name, ..)| *name);
         let fields = known.map(String::as_str).chain(resources);
         let mut fields: Vec<&str> = fields
-            .chain(["chdir", "held", "nodes", "options", "output", "role", "urgency"])
+            .chain(["chdir", "held", "nodes", "options", "output", "role", "secrets", "urgency"])
             .collect();
         fields.sort_unstable();
         fields.dedup();
