@@ -196,6 +196,10 @@ impl<F: Served> SchedulerClient<F> {
         loop {
             let error = match self.ask_once(message.clone()).await {
                 Err(error) if error.is_transient() => error,
+                // A master that has restarted accepts no token until it has read its registry.
+                Err(error) if since.is_some() && error.kind() == &ErrorKind::Unauthenticated => {
+                    error
+                }
                 answer => return answer,
             };
             let found = self.found();
