@@ -22,7 +22,7 @@ use crate::protocol::{
 use crate::request::{Applied, Claimed};
 use crate::scheduler::{
     AppVolume, Change, Deployed, Impossibles, Mode, Preview, Refused, ServiceScheduler, abandon,
-    apply, claim_for_tasks, explain, lines, lines_of_apps, reattach,
+    apply, claim_for_tasks, explain, lines, lines_of_apps, reattach, refresh_known_volumes,
 };
 use crate::view::{AppView, DeploymentView};
 use crate::{group, marathon};
@@ -122,9 +122,13 @@ impl Answers<ForgetProject> for ServiceScheduler {
     }
 }
 
-impl Answers<Resume> for ServiceScheduler {
-    fn answer(&mut self, Resume { apps }: Resume, calls: &mut Calls) -> TextResult<Deployed> {
-        in_words(self.start_again(&apps, calls))
+impl Handler<Resume> for ApiServer<ServiceScheduler> {
+    type Result = Later<TextResult<Deployed>>;
+    fn handle(&mut self, Resume { apps }: Resume, ctx: &mut Context<Self>) -> Self::Result {
+        self.later(ctx, move |handle| async move {
+            refresh_known_volumes(&handle).await?;
+            in_words(handle.ask(move |it, calls| it.start_again(&apps, calls)).await?)
+        })
     }
 }
 
@@ -222,9 +226,17 @@ impl Answers<RestartAll> for ServiceScheduler {
     }
 }
 
-impl Answers<RollBack> for ServiceScheduler {
-    fn answer(&mut self, message: RollBack, calls: &mut Calls) -> TextResult<Deployed> {
-        in_words(self.bring_back(&message.app, message.version, message.force, calls))
+impl Handler<RollBack> for ApiServer<ServiceScheduler> {
+    type Result = Later<TextResult<Deployed>>;
+    fn handle(
+        &mut self,
+        RollBack { app, version, force }: RollBack,
+        ctx: &mut Context<Self>,
+    ) -> Self::Result {
+        self.later(ctx, move |handle| async move {
+            refresh_known_volumes(&handle).await?;
+            in_words(handle.ask(move |it, calls| it.bring_back(&app, version, force, calls)).await?)
+        })
     }
 }
 
@@ -299,9 +311,13 @@ impl Handler<Deployments> for ApiServer<ServiceScheduler> {
     }
 }
 
-impl Answers<Undo> for ServiceScheduler {
-    fn answer(&mut self, Undo { id }: Undo, calls: &mut Calls) -> TextResult<Deployed> {
-        in_words(self.roll_back(id, calls))
+impl Handler<Undo> for ApiServer<ServiceScheduler> {
+    type Result = Later<TextResult<Deployed>>;
+    fn handle(&mut self, Undo { id }: Undo, ctx: &mut Context<Self>) -> Self::Result {
+        self.later(ctx, move |handle| async move {
+            refresh_known_volumes(&handle).await?;
+            in_words(handle.ask(move |it, calls| it.roll_back(id, calls)).await?)
+        })
     }
 }
 

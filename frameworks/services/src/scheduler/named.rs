@@ -19,8 +19,8 @@ use crate::app::App;
 use crate::path::PathId;
 
 pub(crate) use abandoning::{abandon, reattach};
-pub(crate) use requesting::claim_for_tasks;
 pub(super) use requesting::refresh_volumes;
+pub(crate) use requesting::{claim_for_tasks, refresh_known_volumes};
 pub use wanted::{VolumeOptions, claim_for};
 
 /// The named volumes of the scheduler's role.

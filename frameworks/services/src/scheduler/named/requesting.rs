@@ -46,6 +46,19 @@ pub(in crate::scheduler) async fn refresh_volumes(
     Ok(())
 }
 
+/// Updates the list of volumes before earlier definitions return, if it has any: one may have been renamed since the last survey.
+///
+/// # Errors
+/// Fails if the scheduler has ended.
+pub(crate) async fn refresh_known_volumes(
+    handle: &FrameworkHandle<ServiceScheduler>,
+) -> Result<(), String> {
+    match handle.ask(|it, _| it.named.listed.is_empty()).await? {
+        true => Ok(()),
+        false => refresh_volumes(handle).await,
+    }
+}
+
 /// Claims the named volumes of an app that is not stored, for a task of the client, and chooses its image as `up` would.
 ///
 /// # Errors
