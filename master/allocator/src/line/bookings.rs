@@ -151,7 +151,8 @@ impl Walk<'_> {
         self.changes.bookings[place?].as_ref()
     }
 
-    /// Returns when the tasks of a request have to end if they use the room of a booking. 0: the time of the booking is unknown.
+    /// Returns when the tasks of a request have to end if they use the room of a booking. 0: the time of the booking is unknown, or
+    /// tasks are being stopped for it.
     ///
     /// Most tasks end long before their time limits, so a booking usually starts early, unless new tasks fill its room until the
     /// promised time. That would keep an account with endless large tasks below its share, so the others only get half of the time.
@@ -161,6 +162,7 @@ impl Walk<'_> {
             || (&tasks.role, &tasks.account) != (&theirs.role, &theirs.account);
         match booking.at_ms {
             UNKNOWN => 0,
+            _ if booking.stopping_ms > 0 => 0,
             _ if booking.has_backlog && is_rival => booking.promised_ms.midpoint(self.all.now_ms),
             _ => booking.promised_ms,
         }

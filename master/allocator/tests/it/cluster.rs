@@ -269,6 +269,26 @@ impl Cluster {
         first.map(|run| run.started_ms / 1_000)
     }
 
+    /// Describes all starts and stops, and the jobs that wait.
+    pub(crate) fn history(&self) -> String {
+        let describe = |Job { tasks, .. }: &Job| {
+            let TaskRequest { name, role, need, gang, time_limit, .. } = tasks;
+            format!("{name} of {role}, {need}, gang {gang}, limit {time_limit:?}")
+        };
+        let mut lines = vec![format!("{:?} at {}", self.agents, self.now_ms)];
+        for Run { job, id, agent, started_ms, .. } in &self.started {
+            let exits_ms = self.stopped.iter().find(|it| it.id == *id).and_then(|it| it.exits_ms);
+            lines.push(format!(
+                "{started_ms} {agent}: {}, stopped until {exits_ms:?}",
+                describe(job)
+            ));
+        }
+        lines.extend(
+            self.waiting.iter().map(|it| format!("{} wait: {}", it.tasks.count, describe(it))),
+        );
+        lines.join("\n")
+    }
+
     /// Returns the names of the jobs of all stopped tasks.
     pub(crate) fn victims(&self) -> Vec<&str> {
         self.stopped.iter().map(|run| run.job.tasks.name.as_str()).collect()

@@ -301,7 +301,7 @@ fn room_that_stops_free_is_kept_until_the_last_victim_has_ended() {
         while cluster.now_ms < last_ms {
             cluster.step(last_ms);
         }
-        assert!(starts(cluster) >= due, "{:?}", cluster.victims());
+        assert!(starts(cluster) >= due, "{due} tasks are due: {}", cluster.history());
         checked.set(checked.get() + u32::from(seats > 0));
     });
     assert!(checked.get() >= 30 || std::env::var("TEPUI_SEED").is_ok(), "{checked:?}");
