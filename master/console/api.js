@@ -47,23 +47,30 @@ export function handOver() {
 export const signOut = () => sessionStorage.removeItem(KEPT);
 export const isSignedIn = () => sessionStorage.getItem(KEPT) !== null;
 
-/**
- * Asks for a path, relative to this page.
- * @param {string} path @param {RequestInit} [options] @returns {Promise<Response>}
- */
-export function ask(path, options = {}) {
+/** Sends a request with the credentials. @param {string} path @param {RequestInit} options */
+function sendRequest(path, options) {
   const headers = new Headers(options.headers);
   const kept = sessionStorage.getItem(KEPT);
   if (kept) headers.set('Authorization', kept);
   // With TLS, the browser sends its client certificate. Otherwise it must not open its own login dialog.
   const credentials = location.protocol === 'https:' ? 'same-origin' : 'omit';
-  return checked(fetch(path, { ...options, headers, credentials }));
+  return fetch(path, { ...options, headers, credentials });
 }
 
-/** @param {Promise<Response>} asked @returns {Promise<Response>} */
-async function checked(asked) {
+/**
+ * Asks for a path, relative to this page.
+ * @param {string} path @param {RequestInit} [options] @param {Promise<Response>} [asked] The request, if it has been sent already.
+ * @returns {Promise<Response>}
+ */
+export async function ask(path, options = {}, asked = sendRequest(path, options)) {
   const kept = isSignedIn();
-  const response = await asked;
+  let response = await asked;
+  // A master that is starting refuses valid tokens, so only a refusal by the leader signs the user out. Only the leader serves this image.
+  if (response.status === 401 && kept) {
+    const image = await sendRequest('console/icon.svg', { redirect: 'manual', cache: 'no-store' });
+    if (!image.ok) throw new Refused(503, 'This master is not the leader.');
+    response = await sendRequest(path, options);
+  }
   if (response.ok) return response;
   const refused = new Refused(response.status, (await response.text()).slice(0, 2000));
   if (response.status === 403) dispatchEvent(new Event('refused'));
@@ -161,7 +168,7 @@ export async function events(tell, hears, signal) {
   const early = /** @type {{events?: Promise<Early>}} */ (globalThis);
   const asked = early.events;
   delete early.events;
-  const response = await (asked ? checked(asked.then((early) => early.response)) : ask('console/events', { signal }));
+  const response = await ask('console/events', { signal }, asked?.then((early) => early.response));
   const begun = await asked;
   const reader = begun?.reader ?? /** @type {ReadableStream<Uint8Array>} */ (response.body).getReader();
   signal.addEventListener('abort', () => reader.cancel());

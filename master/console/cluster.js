@@ -2,7 +2,7 @@
 /** @file The state of the cluster: read once, and then updated by events. */
 import { Refused, atAgent, events, handOver, json } from './api.js';
 import { hasFailed, isLive, isThere } from './states.js';
-import { byName, plain } from './words.js';
+import { byName, isolated, plain } from './words.js';
 
 /** @import { ApiAgent, ApiFramework, ApiResource, ApiStatus, ApiTask, Attribute, ClusterEvent, Overview, Time } from './events.d.ts' */
 /** @typedef {Record<string, number>} Amounts by resource: CPUs, MiB. */
@@ -400,6 +400,9 @@ export function tally() {
 /** Returns a role if it tells things apart, because the user sees several. Otherwise empty. @param {string | null | undefined} role */
 export const shownRole = (role) => (role && role !== '*' && tally().roles.size > 1 ? role : '');
 
+/** Returns a name for the title of a dialog. Several teams can use the same name. @param {string} name @param {string | undefined} role */
+export const nameInRole = (name, role) => `${isolated(name)}${shownRole(role) && ` in role ${role}`}`;
+
 /** @param {string} id */
 export const agentName = (id) => agents.get(id)?.hostname ?? facts?.missing_agents.find((agent) => agent.id === id)?.hostname ?? id;
 
@@ -444,7 +447,7 @@ async function recall() {
 export async function follow() {
   internal.stream?.abort();
   const mine = (internal.stream = new AbortController());
-  for (let pause = 500; !mine.signal.aborted; pause = Math.min(pause * 2, 8000)) {
+  for (let pause = 500; !mine.signal.aborted; pause = Math.min(pause * 2, 4000)) {
     let elsewhere = false;
     internal.heardAt = Date.now();
     try {
@@ -470,7 +473,7 @@ export async function follow() {
   }
 }
 
-/** Opens the page of the current leader. Only a leader serves this image, so the first one that loads is the leader. @param {string[]} masters */
+/** Opens the page of the current leader. The image loads from the leader, or through a master that redirects to it. @param {string[]} masters */
 function moveOn(masters) {
   for (const address of masters) {
     const image = new Image();

@@ -17,7 +17,11 @@
   });
   events.catch(() => {}); // handled by the code that uses the stream
   // The master may end or lose leadership before it has sent the scripts. Then the page is loaded again from the leader.
-  const again = () => fetch('', { redirect: 'manual' }).then(() => location.reload(), () => setTimeout(again, 1000));
+  const again = () => fetch('', { redirect: 'manual' }).then(({ ok, type }) => {
+    if (!ok && type !== 'opaqueredirect') throw new Error('there is no leader');
+    if (kept) window.name = `${KEPT} ${kept}`;
+    location.reload();
+  }).catch(() => setTimeout(again, 1000));
   addEventListener('error', ({ target }) => {
     if (target instanceof HTMLScriptElement) setTimeout(again, 1000);
   }, true);

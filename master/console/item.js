@@ -1,7 +1,7 @@
 // @ts-check
 /** @file The page of a service, a job or a scheduled job: its state and commands, instances, output, definition and versions. */
 import { act, json } from './api.js';
-import { add, agents, machineName, requestTasks } from './cluster.js';
+import { add, agents, machineName, nameInRole, requestTasks } from './cluster.js';
 import { Looks, bdi, confirm, h, heading, since, when } from './dom.js';
 import { age, changedFields, frameworkLink, machineLink, pill, publishedLinks, results, say, taskPath } from './links.js';
 import { reasonsOf } from './explain.js';
@@ -186,7 +186,7 @@ function definitionRows({ kind, told }) {
 const STATE = new Set(['tasksComplete', 'tasksHealthy', 'tasksReady', 'published', 'tasksRunning', 'tasksStaged', 'tasksUnhealthy', 'deployments', 'status', 'lastTaskFailure', 'readinessCheckResults', 'versionInfo', 'version', 'ports']);
 
 /** Changes the definition of a service as JSON. @param {Item} item @param {string} text @param {() => void} redraw */
-const edit = (item, text, redraw) => confirm(`Edit ${item.name}`, [
+const edit = (item, text, redraw) => confirm(`Edit ${nameInRole(item.name, item.role)}`, [
   h('p', {}, 'Its instances are replaced according to its upgrade strategy, unless only their number changes.'),
   h('textarea', { name: 'definition', rows: 24, spellcheck: 'false', 'aria-label': 'Definition' }, text),
 ], 'Save', async (form, force) => {

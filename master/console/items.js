@@ -6,7 +6,8 @@ import { capital, lasting, withoutCommand } from './words.js';
 /** @typedef {import('./cluster.js').Task} Task */
 /** @typedef {'service' | 'job' | 'cron'} Kind */
 /**
- * @typedef {{kind: Kind, id: string, name: string, framework: string, role: string, alone: boolean, told: any, tasks: Task[], standing: Standing}} Item
+ * @typedef {{kind: Kind, id: string, name: string, framework: string, role: string, user: string, alone: boolean, told: any, tasks: Task[], standing: Standing}} Item
+ *   `user`: the user of the operating system that it runs as. Empty: that of its scheduler.
  *   `alone`: there is one scheduler of this kind, so the id is unique. `told`: its definition and state, as the scheduler answers.
  */
 /**
@@ -31,6 +32,16 @@ export const keyOfTask = (kind, task) => TASK_IDS[kind].exec(task.id)?.[1] ?? ''
 
 /** Returns the id of an item as in the ids of its tasks. @param {string} id */
 export const itemKey = (id) => id.split('/').filter(Boolean).join('_');
+
+/**
+ * Returns the role of an item and the user that it runs as. The `user` of a job is only its submitter. Queues of earlier versions report
+ * neither, so the tasks of the job are used.
+ * @param {Kind} kind @param {any} told @param {Task[]} tasks @param {string[]} roles Those of its scheduler.
+ */
+export function roleAndUser(kind, told, tasks, roles) {
+  const task = kind === 'job' ? tasks[0] : undefined;
+  return { role: told.role || task?.role || roles[0] || '*', user: (kind === 'service' ? told.user : told.runAsUser) || task?.user || '' };
+}
 
 /** @param {Task[]} some @param {number} now */
 const failuresOf = (some, now) => some.filter((task) => hasFailed(task) && now - task.since < HOUR_MS).sort((a, b) => b.since - a.since);

@@ -55,7 +55,7 @@ function draw() {
   // A tab that was hidden reconnects at once.
   const lost = link.known && !link.up && !link.why.startsWith('Paused');
   byId('offline').hidden = !lost;
-  if (lost) show(byId('offline'), `No connection since ${brief(link.since)}. Trying again…`);
+  if (lost) show(byId('offline'), `No connection since ${brief(link.since)}. Trying again…${isSignedIn() ? ' Do not reload this page: it takes your sign-in to the next leader.' : ''}`);
   if (signing) return;
   if (!link.known) {
     if (link.why) show(main, h('p.quiet', {}, `${link.why} Trying again…`)); // until then, the content of the HTML page stays

@@ -1,7 +1,7 @@
 // @ts-check
 /** @file Overview: what is wrong, what waits, and how much of the cluster is used. */
 import { commands } from './adding.js';
-import { agents, course, facts, frameworks, link, liveTasks, machineName, requestTasks, runningTasks, tally, tasks, totals } from './cluster.js';
+import { agents, course, facts, frameworks, link, liveTasks, machineName, nameInRole, requestTasks, runningTasks, tally, tasks, totals } from './cluster.js';
 import { attempt, bdi, choice, command, confirm, h, since } from './dom.js';
 import { allChanges, changeLine, changesOf, mutedAlerts } from './history.js';
 import { requestsOf } from './explain.js';
@@ -12,7 +12,7 @@ import { mayOperate } from './rights.js';
 import { actionsOf, allItems, muteAlert, versionsOf } from './schedulers.js';
 import { hasExited, hasFailed, isLive, isThere } from './states.js';
 import { lastLines } from './tail.js';
-import { amount, amounts, brief, count, exact, groupBy, hue, isolated, lasting, named, partOf, path } from './words.js';
+import { amount, amounts, brief, count, exact, groupBy, hue, lasting, named, partOf, path } from './words.js';
 
 /** @typedef {import('./problems.js').Problem} Problem */
 
@@ -41,7 +41,7 @@ function dismiss({ key, joined = [key], at }) {
 const PERIODS = [['1 hour', '60'], ['8 hours', '480'], ['1 day', '1440'], ['1 week', '10080']];
 
 /** Hides a problem for a time. @param {Problem} problem */
-const mute = ({ key, name, item }) => confirm(`Mute ${isolated(name)}?`, [
+const mute = ({ key, name, item }) => confirm(`Mute ${nameInRole(name, item?.role)}?`, [
   h('p', {}, 'All users of the console see it under “muted” instead of here.'),
   h('label', {}, 'For ', h('select', { name: 'minutes' }, item?.kind === 'cron' ? h('option', { value: '' }, 'as long as it fails') : null, PERIODS.map(([word, value]) => h('option', { value }, word)))),
 ], 'Mute', (form) => muteAlert(key, name, String(form.get('minutes'))));

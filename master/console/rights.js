@@ -35,23 +35,27 @@ export const mayOperate = () => !facts?.read_only && isOperator();
 /** Returns whether a grant allows running tasks as a user. @param {Grant} grant @param {string} user */
 const grantsUser = ({ level, users }, user) => level === 'admin' || (level !== 'view' && (users.includes('*') || users.includes(user)));
 
-/**
- * Returns whether a grant in a role of a framework is sufficient.
- * @param {string} framework @param {string | undefined} role Undefined: any role of the framework.
- * @param {(grant: Grant, owner: string) => boolean} suffices Gets the user of the framework.
- */
-function isGranted(framework, role, suffices) {
+/** Returns whether a grant in a role is sufficient. @param {string} role @param {(grant: Grant) => boolean} suffices */
+function isGranted(role, suffices) {
   const { rights } = access;
-  const { roles = ['*'], user: owner = '' } = frameworks.get(framework) ?? {};
-  const covers = (/** @type {Grant} */ grant) => (role ? [role] : roles).some((one) => grant.role === '*' || one === grant.role || one.startsWith(`${grant.role}/`));
-  return !facts?.read_only && (!rights || rights.everything || rights.grants.some((grant) => covers(grant) && suffices(grant, owner || 'root')));
+  const covers = (/** @type {Grant} */ grant) => grant.role === '*' || role === grant.role || role.startsWith(`${grant.role}/`);
+  return !facts?.read_only && (!rights || rights.everything || rights.grants.some((grant) => covers(grant) && suffices(grant)));
 }
 
-/** Returns whether the user may change the work of a framework. @param {string} framework @param {string} [user] The user that it runs as, if it is another one. @param {string} [role] */
-export const mayChange = (framework, user, role) => isGranted(framework, role, (grant, owner) => grant.level === 'manage' || grantsUser(grant, user || owner));
+/** Returns the user that work runs as. @param {string} framework @param {string} user Empty: that of the framework. */
+const runsAs = (framework, user) => user || frameworks.get(framework)?.user || 'root';
+
+/** Returns whether the user may change a service, a job or a scheduled job. @param {string} framework @param {string} user The user that it runs as. @param {string} role */
+export const mayChange = (framework, user, role) => isGranted(role, (grant) => grant.level === 'manage' || grantsUser(grant, runsAs(framework, user)));
+
+/** Returns whether the user may kill a task. The client that has started its framework may, too. @param {string} framework @param {string} user @param {string} role */
+export const mayKill = (framework, user, role) => mayChange(framework, user, role) || isGranted(role, ({ level }) => level !== 'view' && frameworks.get(framework)?.principal === access.rights?.who);
+
+/** Returns whether the user may tear down a framework, which needs a grant in each of its roles. @param {string} framework */
+export const mayTearDown = (framework) => (frameworks.get(framework)?.roles ?? ['*']).every((role) => mayKill(framework, '', role));
 
 /** Returns whether the user may open a terminal in a task. Managers, too, only act as the users of their grant. @param {string} framework @param {string} user @param {string} role */
-export const mayEnter = (framework, user, role) => isGranted(framework, role, (grant, owner) => grantsUser(grant, user || owner));
+export const mayEnter = (framework, user, role) => isGranted(role, (grant) => grantsUser(grant, runsAs(framework, user)));
 
 /** Returns the name of the user, the grants as a text, and their roles unless one is for all. `null`: unknown, or the user has no name. */
 export function signedIn() {

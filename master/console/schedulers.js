@@ -1,10 +1,10 @@
 // @ts-check
 /** @file Services, jobs and scheduled jobs as tepui's own schedulers tell them, and the commands for them. */
 import { act, json } from './api.js';
-import { facts, frameworks, isPartial, tally } from './cluster.js';
+import { facts, frameworks, isPartial, nameInRole, tally } from './cluster.js';
 import { attempt, confirm, h } from './dom.js';
 import { refreshReasons, requestsOf } from './explain.js';
-import { describeCron, describeJob, describeService, itemKey, keyOfTask, lastRun } from './items.js';
+import { describeCron, describeJob, describeService, itemKey, keyOfTask, lastRun, roleAndUser } from './items.js';
 import { KIND_OF, NOTE, problemKey } from './problems.js';
 import { mayChange, mayOperate } from './rights.js';
 import { count, groupBy, periodWords, soon } from './words.js';
@@ -123,7 +123,7 @@ function judged() {
     for (const told of answer.told) {
       const mine = tasks.get(itemKey(id(told))) ?? [];
       tasks.delete(itemKey(id(told)));
-      const item = { kind, id: id(told), name: name(told), framework: framework.id, role: told.role || framework.roles[0] || '*', alone, told, tasks: mine };
+      const item = { kind, id: id(told), name: name(told), framework: framework.id, ...roleAndUser(kind, told, mine, framework.roles), alone, told, tasks: mine };
       const problem = problems.get(problemKey(item));
       const standing = describe(told, mine, { now, wait: waits.get(item.id) ?? '', problem, partial: isPartial(framework.id) });
       items.push({ ...item, standing: { ...standing, group: problem?.group === NOTE ? undefined : problem?.group } });
@@ -169,19 +169,20 @@ export function schedule({ schedule: text, parents = [], disabled }) {
 export const muteAlert = (alert, name, minutes) => act(`console/mute?${new URLSearchParams({ alert, name, ...(minutes && { minutes }) })}`);
 
 /** Returns whether the user may change an item. @param {Item} item */
-export const mayChangeItem = ({ told, framework }) => Boolean(frameworks.get(framework)?.connected) && mayChange(framework, told.user || told.runAsUser, told.role);
+export const mayChangeItem = ({ framework, user, role }) => Boolean(frameworks.get(framework)?.connected) && mayChange(framework, user, role);
 
 /** Returns what the user may do with an item. @param {Item} item @param {() => void} redraw @returns {Action[]} */
 export function actionsOf(item, redraw) {
   if (!mayChangeItem(item)) return [];
   const { kind, id, name, told, framework, tasks } = item;
   const after = () => outdate(framework, redraw);
+  const title = nameInRole(kind === 'job' ? `job ${id}` : name, item.role);
   if (kind === 'job') {
-    return told.open ? [['Kill…', () => confirm(`Kill job ${id}?`, h('pre.command', {}, told.cmd), 'Kill', () => act(at(framework, `job/${id}`), 'DELETE').then(after), true), true]] : [];
+    return told.open ? [['Kill…', () => confirm(`Kill ${title}?`, h('pre.command', {}, told.cmd), 'Kill', () => act(at(framework, `job/${id}`), 'DELETE').then(after), true), true]] : [];
   }
   if (kind === 'cron') {
-    const run = () => confirm(`Run ${name} now?`, h('pre.command', {}, told.command), 'Run', () => act(at(framework, `v1/scheduler/job/${encodeURIComponent(name)}`), 'PUT').then(after));
-    const kill = () => confirm(`Kill the current runs of ${name}?`, h('p', {}, 'Its schedule continues.'), 'Kill', () => act(at(framework, `v1/scheduler/task/kill/${encodeURIComponent(name)}`), 'DELETE').then(after), true);
+    const run = () => confirm(`Run ${title} now?`, h('pre.command', {}, told.command), 'Run', () => act(at(framework, `v1/scheduler/job/${encodeURIComponent(name)}`), 'PUT').then(after));
+    const kill = () => confirm(`Kill the current runs of ${title}?`, h('p', {}, 'Its schedule continues.'), 'Kill', () => act(at(framework, `v1/scheduler/task/kill/${encodeURIComponent(name)}`), 'DELETE').then(after), true);
     const [word, page] = told.disabled ? ['Resume schedule', 'enable'] : ['Pause schedule', 'disable'];
     const pause = () => attempt(word, act(at(framework, `v1/scheduler/job/${page}/${encodeURIComponent(name)}`), 'PUT').then(after));
     /** @type {Action[]} */
@@ -192,21 +193,21 @@ export function actionsOf(item, redraw) {
     return all;
   }
   const put = (/** @type {object} */ change, /** @type {boolean} */ force) => act(appPage(item, `?force=${force}`), 'PUT', change).then(after);
-  const scale = (/** @type {string} */ word, /** @type {number} */ to) => () => confirm(`${word} ${name}`, h('label', {}, 'Instances ', h('input', { name: 'instances', type: 'number', min: 0, max: 100000, value: to, required: true })), word,
+  const scale = (/** @type {string} */ word, /** @type {number} */ to) => () => confirm(`${word} ${title}`, h('label', {}, 'Instances ', h('input', { name: 'instances', type: 'number', min: 0, max: 100000, value: to, required: true })), word,
     (form, force) => put({ instances: Number(form.get('instances')) }, force));
   if (!told.instances) return [['Start…', scale('Start', 1)], ['Roll back…', () => rollBack(item, put)]];
   /** @type {Action[]} */
   const all = [
     ['Scale…', scale('Scale', told.instances)],
-    ['Restart…', () => confirm(`Restart ${name}?`, h('p', {}, `Its ${count(told.instances, 'instance')} ${told.instances === 1 ? 'is' : 'are'} replaced according to its upgrade strategy.`), 'Restart',
+    ['Restart…', () => confirm(`Restart ${title}?`, h('p', {}, `Its ${count(told.instances, 'instance')} ${told.instances === 1 ? 'is' : 'are'} replaced according to its upgrade strategy.`), 'Restart',
       (_, force) => act(appPage(item, `/restart?force=${force}`)).then(after))],
     ['Roll back…', () => rollBack(item, put)],
-    ['Stop…', () => confirm(`Stop ${name}?`, h('p', {}, `Its ${count(tasks.filter((task) => task.state === 'TASK_RUNNING').length, 'running instance')} will end. Its definition is kept, so that it can be started again.`), 'Stop',
+    ['Stop…', () => confirm(`Stop ${title}?`, h('p', {}, `Its ${count(tasks.filter((task) => task.state === 'TASK_RUNNING').length, 'running instance')} will end. Its definition is kept, so that it can be started again.`), 'Stop',
       (_, force) => put({ instances: 0 }, force), true), true],
   ];
   const [deployment] = told.deployments;
   if (deployment && item.standing.group) {
-    all.unshift(['Undo deployment…', () => confirm(`Undo the deployment of ${name}?`, h('p', {}, 'The definition from before the deployment is restored.'), 'Undo', () => act(at(framework, `v2/deployments/${deployment.id}`), 'DELETE').then(after), true)]);
+    all.unshift(['Undo deployment…', () => confirm(`Undo the deployment of ${title}?`, h('p', {}, 'The definition from before the deployment is restored.'), 'Undo', () => act(at(framework, `v2/deployments/${deployment.id}`), 'DELETE').then(after), true)]);
   }
   return all;
 }
@@ -215,8 +216,9 @@ export function actionsOf(item, redraw) {
 async function rollBack(item, put, version) {
   const { versions } = await json(appPage(item, '/versions'));
   const before = versions.filter((/** @type {string} */ one) => one !== item.told.version);
-  if (!before.length) return confirm(`Roll back ${item.name}`, h('p', {}, 'There is no earlier version.'), '', async () => {});
-  confirm(`Roll back ${item.name}`, h('label', {}, 'To the version of ', h('select', { name: 'version' }, before.map((/** @type {string} */ one) => h('option', { value: one, selected: one === version }, new Date(one).toLocaleString())))), 'Roll back',
+  const title = `Roll back ${nameInRole(item.name, item.role)}`;
+  if (!before.length) return confirm(title, h('p', {}, 'There is no earlier version.'), '', async () => {});
+  confirm(title, h('label', {}, 'To the version of ', h('select', { name: 'version' }, before.map((/** @type {string} */ one) => h('option', { value: one, selected: one === version }, new Date(one).toLocaleString())))), 'Roll back',
     (form, force) => put({ version: String(form.get('version')) }, force));
 }
 

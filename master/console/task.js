@@ -1,13 +1,13 @@
 // @ts-check
 /** @file One task: its state and reason, its events, its resources and definition, its files and output. */
 import { act, json } from './api.js';
-import { agents, frameworks, ofTask, requestTasks, sandbox, siblings, tasks } from './cluster.js';
+import { agents, frameworks, nameInRole, ofTask, requestTasks, sandbox, siblings, tasks } from './cluster.js';
 import { Looks, bdi, confirm, h, heading, when } from './dom.js';
 import { addresses } from './item.js';
 import { age, frameworkLink, machineLink, pill, taskLink } from './links.js';
 import { Log, outputOf } from './logs.js';
 import { itemPath } from './problems.js';
-import { mayChange, mayEnter } from './rights.js';
+import { mayEnter, mayKill } from './rights.js';
 import { itemOf } from './schedulers.js';
 import { hasFailed, isLive, isThere, isUnhealthy, reasonWords, stateLook, stateWord, why } from './states.js';
 import { Terminal } from './terminal.js';
@@ -52,7 +52,7 @@ function open(task, name, query) {
 }
 
 /** @param {Task} task */
-const kill = (task) => confirm(`Kill ${isolated(task.name)}?`, h('p', {}, `Its framework${frameworks.has(task.framework) ? `, ${frameworks.get(task.framework)?.name},` : ''} may start another one.`), 'Kill',
+const kill = (task) => confirm(`Kill ${nameInRole(task.name, task.role)}?`, h('p', {}, `Its framework${frameworks.has(task.framework) ? `, ${frameworks.get(task.framework)?.name},` : ''} may start another one.`), 'Kill',
   () => act(`console/kill?${new URLSearchParams({ framework: task.framework, task: task.id })}`), true);
 
 /** Shows the states of a task, latest first. Equal health checks are omitted. @param {Task} task */
@@ -148,7 +148,7 @@ export function task([framework, id], redraw, query) {
     [shown, files, directory] = [task.key, null, wanted];
   });
   const failed = hasFailed(task);
-  const sits = isThere(task) && mayChange(framework, task.user, task.role);
+  const sits = isThere(task) && mayKill(framework, task.user, task.role);
   open(task, query.has('terminal') ? TERMINAL : query.get('file') ?? '', query);
   document.title = `${isolated(task.name)} ${isUnhealthy(task) ? 'unhealthy' : stateWord(task.state)}`;
   const others = siblings(task).filter((one) => one !== task);

@@ -1,18 +1,18 @@
 // @ts-check
 /** @file Services, jobs, scheduled jobs and other frameworks, and the page of one framework. */
 import { call } from './api.js';
-import { countsOf, frameworks, isPartial, liveTasks, requestTasks, tally } from './cluster.js';
+import { countsOf, frameworks, isPartial, liveTasks, nameInRole, requestTasks, tally } from './cluster.js';
 import { bdi, choice, confirm, h, heading, since, when } from './dom.js';
 import { reasonsOf, requestsOf } from './explain.js';
 import { pillLook } from './items.js';
 import { age, frameworkLink, machineLink, pill, publishedLinks, results, roleTag, say, stateBar, taskLink } from './links.js';
 import { KIND_OF, itemPath } from './problems.js';
 import { projectOf } from './reach.js';
-import { isOperator, mayChange } from './rights.js';
+import { isOperator, mayTearDown } from './rights.js';
 import { allItems, schedule } from './schedulers.js';
 import { hasFailed, isLive, isThere, isUnhealthy, why } from './states.js';
 import { OVER } from './usage.js';
-import { amounts, byName, count, groupBy, isolated, path } from './words.js';
+import { amounts, byName, count, groupBy, path } from './words.js';
 
 /** @typedef {import('./cluster.js').Task} Task */
 /** @typedef {import('./cluster.js').Framework} Framework */
@@ -35,7 +35,7 @@ const page = (framework) =>
     : null;
 
 /** Tears down a framework with its tasks. @param {Framework} framework @param {number} live The number of its tasks. */
-const end = (framework, live) => confirm(`Tear down ${isolated(framework.name)}?`, h('p', {}, live ? `Its ${count(live, 'task')} ${live === 1 ? 'is' : 'are'} killed, and it cannot connect again.` : 'It cannot connect again.'), 'Tear down',
+const end = (framework, live) => confirm(`Tear down ${nameInRole(framework.name, framework.roles.length > 1 ? undefined : framework.roles[0])}?`, h('p', {}, live ? `Its ${count(live, 'task')} ${live === 1 ? 'is' : 'are'} killed, and it cannot connect again.` : 'It cannot connect again.'), 'Tear down',
   () => call({ type: 'TEARDOWN', teardown: { framework_id: { value: framework.id } } }), true);
 
 /** @param {string[]} words @param {any} rows */
@@ -202,7 +202,7 @@ export function framework([id], redraw, query) {
     h('p.path', {}, h('a', { href: path('work') }, 'Work'), ' /'),
     heading(bdi(framework.name), framework.connected || framework.ended ? null : h('span.pill.warn', {}, 'disconnected'), h('span.push'),
       framework.connected && isOperator() ? h('a.button', { href: path('actors', 'scheduler', id) }, 'Actors') : null,
-      framework.ended || !mayChange(id) ? null : h('button.ends', { onclick: () => end(framework, liveTasks(id)) }, 'Tear down…')),
+      framework.ended || !mayTearDown(id) ? null : h('button.ends', { onclick: () => end(framework, liveTasks(id)) }, 'Tear down…')),
     h('p.quiet', {}, about(framework), ` · ${amounts(used)}`, page(framework) && (!framework.apiId || isOperator()) ? [' · ', page(framework)] : '', ' · ', h('code.id', {}, id)),
     lists(mine),
     mine.length ? null : requestsOf(id).map(({ name }) => reasonsOf(id, name)),

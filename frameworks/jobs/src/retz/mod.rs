@@ -13,7 +13,7 @@
 //! | `GET /apps`, `GET`, `PUT`, `DELETE /app/ID` | applications |
 //!
 //! One index of an array is `ID_INDEX`. Jobs have fields that Retz does not have: `key`, `array`, `after`, `retries`,
-//! `timeoutSeconds`, `constraints` and `user`.
+//! `timeoutSeconds`, `constraints` and `user`. Lists also have the `role` of each job, and `runAsUser`: the user of its processes.
 
 mod words;
 
@@ -83,9 +83,18 @@ async fn status(handle: &FrameworkHandle<Queue>) -> Page {
 }
 
 async fn list(handle: &FrameworkHandle<Queue>, query: Query) -> Page {
-    let page = handle.ask(move |queue, calls| queue.list_for(&query, calls)).await?;
-    let jobs: Vec<Value> = page.jobs.iter().map(json_of_job).collect();
-    Ok(ok("list", json!({"jobs": jobs, "more": page.next.is_some(), "next": page.next})))
+    let list = move |queue: &mut Queue, calls: &mut Calls| {
+        let page = queue.list_for(&query, calls);
+        let listed = |job: &JobView| {
+            let mut listed = json_of_job(job);
+            listed["role"] = json!(queue.settings().role_of(&job.spec));
+            listed["runAsUser"] = json!(queue.user_of(job.id));
+            listed
+        };
+        let jobs: Vec<Value> = page.jobs.iter().map(listed).collect();
+        json!({"jobs": jobs, "more": page.next.is_some(), "next": page.next})
+    };
+    Ok(ok("list", handle.ask(list).await?))
 }
 
 async fn submit(handle: &FrameworkHandle<Queue>, body: &Value) -> Page {

@@ -217,6 +217,7 @@ fn retz_api_is_served() {
     assert!(dir["entries"].as_array().unwrap().iter().any(|entry| entry["path"] == "stderr"));
     let (_, listed) = queue.json("POST", "/jobs", &json!({"state": "FINISHED", "tag": "x"}));
     assert_eq!(listed["jobs"].as_array().unwrap().len(), 1);
+    assert_eq!(listed["jobs"][0]["role"], "*");
 
     let (_, sleeper) = queue.json("POST", "/job", &json!({"job": {"cmd": "sleep 1000"}}));
     let path = format!("/job/{}", sleeper["job"]["id"]);

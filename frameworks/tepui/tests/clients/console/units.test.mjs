@@ -3,8 +3,9 @@ import assert from 'node:assert/strict';
 import fs from 'node:fs';
 import test from 'node:test';
 import { commands } from './scripts/adding.js';
-import { agents, apply, frameworks, link, liveTasks, onChange, replaceOverview, requestTasks, runningTasks, tally, tasks } from './scripts/cluster.js';
-import { beganWith, describeCron, describeJob, describeService, itemKey, keyOfTask, lastRun, runsOf } from './scripts/items.js';
+import { ask } from './scripts/api.js';
+import { agents, apply, frameworks, link, liveTasks, nameInRole, onChange, replaceOverview, requestTasks, runningTasks, tally, tasks } from './scripts/cluster.js';
+import { beganWith, describeCron, describeJob, describeService, itemKey, keyOfTask, lastRun, roleAndUser, runsOf } from './scripts/items.js';
 import { findIn, joined, tellsError, timeOf } from './scripts/lines.js';
 import { findProblems, summary } from './scripts/problems.js';
 import { nameOf, publishedOf, volumesOf } from './scripts/reach.js';
@@ -427,4 +428,64 @@ test('a service shows its addresses and volumes', () => {
   const volumes = [{ containerPath: '/a', external: { name: 'shop_a' } }, { containerPath: 'b', persistent: {} }, { containerPath: '/b', hostPath: 'b' }, { containerPath: '/c', hostPath: '/c' }];
   assert.deepEqual(volumesOf({ container: { volumes } }), [{ name: 'shop_a', path: '/a' }, { name: '', path: '/b' }]);
   assert.equal(nameOf('/shop/db'), 'db.shop.tepui');
+});
+
+/**
+ * Provides the parts of a browser that requests need, for a user who is signed in. Returns the names of the events of the page.
+ * @param {import('node:test').TestContext} context @param {(path: string) => Response} answer
+ */
+function browser(context, answer) {
+  const events = [];
+  const parts = { sessionStorage: { getItem: () => 'Bearer token' }, location: { protocol: 'http:' }, dispatchEvent: ({ type }) => events.push(type), addEventListener: () => {} };
+  Object.assign(globalThis, parts);
+  context.after(() => Object.keys(parts).forEach((name) => delete globalThis[name]));
+  context.mock.method(globalThis, 'fetch', async (path) => answer(path));
+  return events;
+}
+
+test('only a refusal by the leader signs the user out', async (context) => {
+  let statuses = [];
+  const events = browser(context, () => new Response('', { status: statuses.shift() }));
+  // The answers to the request, to that for the image of the leader, and to the repeated request.
+  for (const [answers, status, told] of [
+    [[401, 404], 503, []], // starting
+    [[401, 503], 503, []], // no leader
+    [[401, 307], 503, []], // another master leads
+    [[401, 200, 200], 200, []], // elected in between
+    [[401, 200, 401], 401, ['signin']],
+  ]) {
+    statuses = [...answers];
+    assert.deepEqual([(await ask('console/events').catch((error) => error)).status, events.splice(0)], [status, told], String(answers));
+  }
+});
+
+test('a job has its own role, and runs as another user than its submitter', () => {
+  const roles = ['*', 'data', 'shop'];
+  assert.deepEqual(roleAndUser('job', { user: 'alice', role: 'shop', runAsUser: 'www' }, [], roles), { role: 'shop', user: 'www' });
+  assert.deepEqual(roleAndUser('job', { user: 'alice' }, [{ role: 'shop', user: 'www' }], roles), { role: 'shop', user: 'www' });
+  assert.deepEqual(roleAndUser('job', { user: 'alice', role: '*', runAsUser: null }, [], roles), { role: '*', user: '' });
+  assert.deepEqual(roleAndUser('cron', { runAsUser: 'www' }, [], ['shop']), { role: 'shop', user: 'www' });
+  assert.deepEqual(roleAndUser('service', { user: 'www', role: 'shop' }, [], ['shop']), { role: 'shop', user: 'www' });
+});
+
+test('buttons follow the grants, and dialogs name the role', async (context) => {
+  const grants = [{ role: 'shop', level: 'run', users: ['www'] }, { role: 'data', level: 'view', users: ['www'] }, { role: 'ads', level: 'manage', users: ['www'] }];
+  browser(context, () => Response.json({ who: 'alice', everything: false, operator: false, grants }));
+  const { mayChange, mayEnter, mayKill, mayTearDown, signedIn } = await import('./scripts/rights.js');
+  const framework = (id, roles, user, principal) => ({ framework_info: { id: { value: id }, name: id, roles, user, principal }, connected: true });
+  const all = [framework('queue', ['*', 'ads', 'shop'], 'root'), framework('own', ['shop'], 'db', 'alice'), framework('ads', ['ads'], 'root')];
+  apply({ type: 'SUBSCRIBED', subscribed: { get_state: { get_tasks: {}, get_frameworks: { frameworks: all }, get_agents: {} } } });
+  while (!signedIn()) await new Promise(setImmediate);
+  for (const [id, user, role, expected] of [
+    ['queue', 'www', 'shop', [true, true, true]],
+    ['queue', 'www', 'shop/web', [true, true, true]],
+    ['queue', 'db', 'shop', [false, false, false]],
+    ['queue', '', 'shop', [false, false, false]],
+    ['queue', 'www', 'data', [false, false, false]],
+    ['queue', 'www', '*', [false, false, false]],
+    ['queue', 'db', 'ads', [true, true, false]],
+    ['own', '', 'shop', [false, true, false]],
+  ]) assert.deepEqual([mayChange, mayKill, mayEnter].map((may) => may(id, user, role)), expected, `${id} ${user} ${role}`);
+  assert.deepEqual(['queue', 'own', 'ads'].map(mayTearDown), [false, true, true]);
+  assert.deepEqual([nameInRole('db', 'shop'), nameInRole('db', '*')], ['db in role shop', 'db']);
 });
