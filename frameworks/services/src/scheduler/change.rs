@@ -87,6 +87,12 @@ impl ServiceScheduler {
         let requested = change.apps.keys().chain(change.back.keys());
         calls.audit(requested.map(|app| Audited::change("deploy_app", app)));
         let plan = self.prepare(&change, calls)?;
+        if plan.apps.is_empty() {
+            // The plan names no owners, but the request still starts or joins a deployment.
+            let in_groups = change.groups.keys().flat_map(|group| self.services_in(group));
+            let apps = change.apps.keys().chain(in_groups.map(|service| &service.path));
+            self.check_owners(apps, calls)?;
+        }
         calls.audit(self.named(&plan));
         if !is_claimed {
             self.check_unclaimed(&plan)?;
