@@ -2,9 +2,12 @@
 
 use std::sync::Arc;
 
+use api::access::{EVERYONE, Grant};
 use api::access::{Jws, Mode, Object, OidcIssuer, Permission, Rules, TokenEnded, TokenLifetime};
 use api::authentication::{Authentication, Principal, Realm, Token};
 use api::authority::{Grants, Requester};
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use libproc::env::unix_ms;
 use libproc::http::{
     Admission, ClientIp, Extensions, Guard, HeaderMap, Method, Parts, Request, Respond as _,
@@ -105,6 +108,21 @@ fn by_token(
                 let lifetime = TokenLifetime { issued: Some(user.issued), expires: user.expires };
                 let checked = rules.tokens.check(&user.name, lifetime, unix_ms());
                 checked.map_err(|ended| refuse(&user.name, ended))?;
+                // Without a grant that could apply, refusals would advise a wider grant in place of naming the cause.
+                let may_apply = |grant: &Grant| grant.who == user.name || grant.who == EVERYONE;
+                if let Some(claim) = oidc.map(|issuer| &issuer.settings().groups)
+                    && user.groups.is_empty()
+                    && rules.mode == Mode::Enforce
+                    && rules.acls.is_none()
+                    && omits_claim(shown, claim)
+                    && !rules.grants.iter().any(may_apply)
+                {
+                    return Err(invalid_token(&format!(
+                        "its groups are missing, as with Entra ID for users in more than 200, and {} has no grant. An \
+                         operator can set `groups` to `roles` in --oidc, or grant this user access to a role",
+                        user.name
+                    )));
+                }
                 let groups = user.groups;
                 return Ok(Some((Principal(user.name), Token { groups, lifetime })));
             }
@@ -125,6 +143,13 @@ fn by_token(
         }
     }
     Ok(None)
+}
+
+/// Returns whether a verified token only refers to a claim in `_claim_names`, in place of containing it.
+fn omits_claim(authorization: &str, claim: &str) -> bool {
+    let payload = authorization.split('.').nth(1).and_then(|it| URL_SAFE_NO_PAD.decode(it).ok());
+    let claims = payload.and_then(|it| serde_json::from_slice::<serde_json::Value>(&it).ok());
+    claims.is_some_and(|claims| claims["_claim_names"].get(claim).is_some())
 }
 
 fn invalid_token(why: &str) -> ApiError {
