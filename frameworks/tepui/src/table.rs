@@ -82,6 +82,12 @@ pub(crate) fn pairs(rows: &[(&str, String)]) -> String {
     lines.join("\n")
 }
 
+/// Returns the output of a task with a mark before each line, so that it cannot be mistaken for lines of this program.
+pub(crate) fn quoted(output: &str) -> String {
+    let lines: Vec<String> = output.trim_end().lines().map(|line| format!("| {line}")).collect();
+    lines.join("\n")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

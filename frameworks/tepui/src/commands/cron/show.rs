@@ -259,7 +259,7 @@ fn shown(job: &JobView, now_ms: u64) -> String {
     let stderr = job.past.iter().find_map(|past| past.stderr.as_ref());
     if let Some(stderr) = stderr.filter(|_| progress.errors_in_row > 0) {
         let stderr = stderr.trim_end();
-        text = format!("{text}\n\nthe end of the last stderr:\n{stderr}");
+        text = format!("{text}\n\nthe end of the last stderr:\n{}", table::quoted(stderr));
         let lacks_file = spec.files.is_empty() && spec.task.image.is_none() && typed == command;
         if let Some(hint) = hints::later(typed, false, stderr).filter(|_| lacks_file) {
             text = format!("{text}\n\nhint: {hint}");

@@ -374,7 +374,7 @@ fn shown(job: &JobView, now_ms: u64) -> String {
         rows.extend(of_run(run));
         let mut text = table::pairs(&rows);
         if let Some(stderr) = &run.stderr {
-            text = format!("{text}\n\nthe end of its stderr:\n{}", stderr.trim_end());
+            text = format!("{text}\n\nthe end of its stderr:\n{}", table::quoted(stderr));
         }
         if let Some(hint) = hint(job, run) {
             text = format!("{text}\n\nhint: {hint}");
