@@ -5,16 +5,18 @@ use std::io::{self, BufWriter, Cursor, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
+use api::uploads::format_size;
 use archives::{PackError, Packer, name_of};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use sdk::Command;
-use sdk::uploads::Content;
+use sdk::uploads::{Content, MAX_UPLOAD_BYTES};
 
 use crate::file_names::{self, Writer};
 use crate::task_flags::TaskFlags;
+use crate::uploading::exceeds_upload;
 use crate::{copying, output};
 
 /// Variable with the packed files.
@@ -91,6 +93,13 @@ impl JobFiles {
             JobFiles { uris: there.into_iter().cloned().collect(), ..JobFiles::default() };
         if here.is_empty() {
             return Ok(all);
+        }
+        if exceeds_upload(here.iter().map(Path::new)) {
+            bail!(
+                "the local files of --file have more than {}, which cannot be copied to the cluster: put them on the machines \
+                 or a web server, and name an absolute path or a URL",
+                format_size(MAX_UPLOAD_BYTES)
+            );
         }
         // The program of an image cannot unpack the variable.
         let can_unpack = !matches!(command, Command::Image(_));

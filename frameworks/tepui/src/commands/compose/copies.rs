@@ -15,6 +15,7 @@ use services::compose::{Converted, Copied, WrittenDirectory, filling_of};
 use types::UploadDigest;
 
 use super::uploads::{Outgoing, temporary_failed};
+use crate::uploading::exceeds_upload;
 use crate::{copying, output};
 
 /// Record of the files with which a volume was filled.
@@ -188,24 +189,13 @@ fn packed_empty(name: &str) -> Result<Content> {
 
 /// Refuses files that cannot fit into an upload, before they are read.
 fn check_size(top: &Path) -> Result<()> {
-    let (mut open, mut size) = (vec![(top.to_owned(), fs::metadata(top))], 0);
-    while let Some((path, about)) = open.pop() {
-        match about {
-            Ok(about) if about.is_dir() => {
-                let entries = fs::read_dir(path).into_iter().flatten().flatten();
-                open.extend(entries.map(|entry| (entry.path(), entry.metadata())));
-            }
-            Ok(about) => size += about.len(),
-            Err(_) => {} // packing reports it
-        }
-        if size > MAX_UPLOAD_BYTES {
-            bail!(
-                "{} has more than {}, which cannot be copied to the cluster: put it on the machines, and mount that path, or use \
-                 a named volume",
-                top.display(),
-                format_size(MAX_UPLOAD_BYTES)
-            );
-        }
+    if exceeds_upload([top]) {
+        bail!(
+            "{} has more than {}, which cannot be copied to the cluster: put it on the machines, and mount that path, or use \
+             a named volume",
+            top.display(),
+            format_size(MAX_UPLOAD_BYTES)
+        );
     }
     Ok(())
 }

@@ -16,6 +16,8 @@ use crate::{commands, output};
 
 /// Size of the jobs in a message, in bytes: a quarter of what fits.
 const PART_BYTES: usize = 4 << 20;
+/// Maximum size of a crontab, in bytes. Bounds the memory that a wrong file takes.
+const FILE_BYTES_MAX: u64 = 256 << 20;
 
 /// Adds the jobs of a crontab file, all of them or none.
 ///
@@ -55,15 +57,18 @@ pub(super) struct Args {
 pub(super) fn run(args: &Args) -> Result<ExitCode> {
     let file = match &args.file {
         Some(path) => {
-            std::fs::read(path).with_context(|| format!("could not read {}", path.display()))?
+            let read = text_file::bytes(path, FILE_BYTES_MAX);
+            read.with_context(|| format!("could not read {}", path.display()))?
         }
         None if std::io::stdin().is_terminal() => {
             bail!("set a FILE, or pipe a crontab: `crontab -l | tepui cron import`")
         }
         None => {
             let mut file = Vec::new();
-            let read = std::io::stdin().read_to_end(&mut file);
-            read.context("could not read standard input")?;
+            let read = std::io::stdin().take(FILE_BYTES_MAX + 1).read_to_end(&mut file);
+            if read.context("could not read standard input")? as u64 > FILE_BYTES_MAX {
+                bail!("could not read standard input: it is larger than {FILE_BYTES_MAX} bytes");
+            }
             file
         }
     };
