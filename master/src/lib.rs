@@ -101,7 +101,8 @@ pub use candidate::{Stand, master_of, stand};
 pub use http::openapi;
 pub use options::Options;
 pub use registrar::RecoveryError;
-pub use registry::{uploads_in, with_history};
+pub use registry::{replaced_settings, uploads_in};
+pub use registry::{with_ended_frameworks, with_history, with_revoked_tokens};
 pub use secrets::{KeyFileError, SecretStorage};
 
 /// Size in bytes of the send buffer for each peer: as much as one ACCEPT call can launch. Pass it

@@ -25,7 +25,7 @@ const TOKENS_EVERY: Duration = Duration::from_secs(10);
 impl AccessRecord {
     /// The rules of a new cluster whose connections are authenticated: everyone may see everything, and operators grant
     /// the rest.
-    fn of_new_cluster() -> AccessRecord {
+    pub(crate) fn of_new_cluster() -> AccessRecord {
         AccessRecord {
             is_enforced: true,
             grants: vec![Grant {

@@ -10,7 +10,7 @@ use crate::Options;
 use crate::registry::{PREFIXES, Record, Registry, RegistryLimits};
 
 /// Variable that names the leading master.
-const EPOCH: &str = "registry";
+pub(crate) const EPOCH: &str = "registry";
 /// Features of the format that this version supports, beyond the first version.
 const UNDERSTOOD: &[&str] = &["secrets", "services", "access", "volumes", "grants"];
 /// Number of records after which other tasks of this thread run. Without its heartbeats, the replicated log elects another

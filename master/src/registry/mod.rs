@@ -29,7 +29,7 @@ pub(crate) use machines::{MachineFault, Machines, Maintenance, Window};
 pub(crate) use programs::{ProgramRecord, Programs};
 pub(crate) use record::{ACCESS, AccessRecord, Encrypted, SECRETS, SERVICES, SecretRecord};
 pub(crate) use record::{AgentRecord, FrameworkRecord, PREFIXES, Presence, Record};
-pub use restored::with_history;
+pub use restored::{replaced_settings, with_ended_frameworks, with_history, with_revoked_tokens};
 pub use uploads::uploads_in;
 pub(crate) use uploads::{Catalog, CatalogChange, UploadKey, UploadRecord};
 pub(crate) use volumes::{VOLUMES, VolumeChanges, VolumeId, VolumeRecord, VolumeRecords};

@@ -10,7 +10,7 @@ use crate::calls::Call;
 use crate::error::Error;
 use crate::framework::{Event, Framework};
 use crate::process::SchedulerProcess;
-use crate::session::{Input, Output};
+use crate::session::{Input, Output, ToMaster};
 
 /// Pause before a failed commit is repeated.
 const AGAIN: Duration = Duration::from_millis(250);
@@ -163,6 +163,15 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
 
     /// Carries out an effect, now or when everything before it is kept.
     pub(crate) fn carry_out(&mut self, effect: Effect, ctx: &mut Context<Self>) {
+        // An instance that was superseded must not create a framework: it could not store the id, so nothing would end that
+        // framework. A commit fails for such an instance, and the subscription waits for it.
+        if let Effect::Output(Output::Tell(ToMaster::Subscribe(info, _))) = &effect
+            && info.id.is_none()
+            && let Some(Keeping { keeper, framework_id: Some(former), .. }) = &mut self.keeping
+        {
+            let value = Encoded::of(FRAMEWORK_ID, &*former).expect("an id serializes as text");
+            keeper.change(FRAMEWORK_ID.to_owned(), Some(value));
+        }
         let passed = match &mut self.keeping {
             Some(keeping) => keeping.keeper.pass(effect),
             None => Some(effect),

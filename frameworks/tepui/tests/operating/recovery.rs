@@ -160,7 +160,7 @@ fn single_master_is_restored_from_a_snapshot() {
     machine.sh(&restore);
     machine.eventually("tepui admin weights", |text| text.contains("prod"));
     let again = machine.try_sh(&restore);
-    assert!(again.stderr.contains("already has 1 weight"), "{again:?}");
+    assert!(again.stderr.contains("already has weights"), "{again:?}");
     // A list of masters and back: the registry is not forgotten either.
     machine.add_settings("MESOS_MASTERS=127.0.0.1");
     machine.sh("systemctl restart tepui-master");

@@ -5,6 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use state::{Encoded, Entry, Variable};
+use types::FrameworkId;
+
+use super::homes::FOUND;
 
 /// Variable that every used state of a scheduler has.
 const LIFE: &str = "life";
@@ -77,6 +80,33 @@ pub(super) fn is_of_scheduler(entries: &[Entry]) -> bool {
     entries.iter().any(|entry| entry.name == LIFE)
 }
 
+/// Returns whether a scheduler has stored values that a restore would replace.
+pub(super) fn has_work(entries: &[Entry]) -> bool {
+    let of_scheduler = is_of_scheduler(entries);
+    let mut values = entries.iter().filter_map(|entry| scheduler_value(&entry.name, of_scheduler));
+    values.any(|name| !name.starts_with(FOUND))
+}
+
+/// Returns the frameworks of schedulers that store their state with the masters, and do not use these ids after a restore:
+/// the snapshot has another state for them, or they have no work.
+pub(super) fn superseded_frameworks(present: &[Entry], restored: &[Entry]) -> Vec<FrameworkId> {
+    let superseded = |entry: &Entry| {
+        let (scheduler, "framework-id") =
+            entry.name.strip_prefix(OF_SCHEDULERS)?.split_once('/')?
+        else {
+            return None;
+        };
+        let id: FrameworkId = decoded(entry)?;
+        let values = format!("{OF_SCHEDULERS}{scheduler}/{VALUES}");
+        let is_superseded = match restored.iter().find(|it| it.name == entry.name) {
+            Some(saved) => decoded::<FrameworkId>(saved).is_some_and(|saved| saved != id),
+            None => !present.iter().any(|it| it.name.starts_with(&values)),
+        };
+        is_superseded.then_some(id)
+    };
+    present.iter().filter_map(superseded).collect()
+}
+
 impl Content {
     /// Describes the entries of a cluster, or of a single scheduler.
     pub(super) fn of(entries: &[Entry]) -> Content {
@@ -121,14 +151,6 @@ impl Content {
             |(name, variables): (&str, _)| (name.to_owned(), SchedulerContent::of(variables));
         content.schedulers = schedulers.map(describe).collect();
         content
-    }
-
-    /// Returns whether something would be lost that does not return by itself, as agents do.
-    pub(super) fn has_settings(&self) -> bool {
-        !(self.quotas.is_empty() && self.weights.is_empty())
-            || self.maintenance
-            || self.secrets > 0
-            || self.schedulers.values().any(|scheduler| scheduler.values > 0)
     }
 
     /// Describes the content in one line.
@@ -239,8 +261,14 @@ mod tests {
         let text = "2 agents, 1 secret, 1 app, 2 jobs, 1 cron job";
         assert_eq!(content.text(), text);
         assert_eq!((content.variables, content.bytes), (13, 130));
-        assert!(content.has_settings());
-        assert!(!Content::of(&entries(&["agents/a", "frameworks/f", "registry"])).has_settings());
+    }
+
+    #[test]
+    fn schedulers_that_have_only_started_have_no_work() {
+        let started = ["kept/cron/framework-id", "kept/cron/life", "kept/services/kept/found/a"];
+        assert!(!has_work(&entries(&started)));
+        assert!(has_work(&entries(&["kept/cron/kept/job/backup"])));
+        assert!(has_work(&entries(&["kept/job/backup", "life"])));
     }
 
     #[test]

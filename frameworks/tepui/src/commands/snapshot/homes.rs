@@ -16,7 +16,7 @@ use super::content::{decoded, is_of_scheduler, scheduler_value};
 /// Prefix of the records of homes.
 const SLOT: &str = "slot/";
 /// Prefix of the records of homes that a scheduler has found on agents.
-const FOUND: &str = "found/";
+pub(super) const FOUND: &str = "found/";
 
 /// A slot: the prefix of its scheduler's variables, its app, and its number.
 type Slot<'a> = (&'a str, PathId, u32);

@@ -9,11 +9,11 @@ use anyhow::{Context as _, Result, anyhow, bail};
 use api::audit::{self, Action, Identity, Purpose, proof};
 use libproc::env::unix_ms;
 use master::snapshot_file::SavedUploads;
-use master::with_history;
+use master::{replaced_settings, with_ended_frameworks, with_history, with_revoked_tokens};
 use sdk::KeptIn;
 use state::Entry;
 
-use super::content::{Content, counted, is_of_scheduler};
+use super::content::{Content, counted, has_work, is_of_scheduler, superseded_frameworks};
 use super::homes::keep_present;
 use super::place::{PlaceFlags, open_state, registry_of};
 use super::source::{KeyFlag, read};
@@ -22,11 +22,15 @@ use super::{schedules, uploads};
 use crate::client::Client;
 use crate::{format, logging, output};
 
+/// Name of the record with grants in a registry.
+const ACCESS: &str = "access";
+
 /// Restores a snapshot into the running cluster, the work directory of a stopped master, or the state of
 /// a stopped scheduler.
 ///
-/// Quotas, weights, apps and jobs that exist there are only replaced with --replace. Without it, the
-/// command shows what would be replaced. Instances of services keep the persistent volumes that they use now.
+/// Settings, such as grants, quotas and secrets, and apps and jobs that exist there are only replaced with --replace.
+/// Without it, the command shows what would be replaced. Grants that were revoked since the snapshot return, but revoked
+/// tokens stay invalid. Instances of services keep the persistent volumes that they use now.
 ///
 /// In a running cluster with several masters, the leading master starts again with the restored
 /// registry. Agents and their tasks continue. A single master must be stopped first.
@@ -106,12 +110,19 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
 
 /// Refuses to replace settings without --replace, and asks before cron jobs are restored that would run.
 fn check(args: &Args, place: &str, present: &[Entry], restored: &[Entry]) -> Result<()> {
-    let present = Content::of(present);
-    if present.has_settings() && !args.replace {
+    let mut replaced = Vec::new();
+    if !is_of_scheduler(present) {
+        replaced.extend(replaced_settings(present, restored).into_iter().map(str::to_owned));
+    }
+    if has_work(present) {
+        let schedulers = Content::of(present).schedulers;
+        replaced.push(Content { schedulers, ..Content::default() }.text());
+    }
+    if !replaced.is_empty() && !args.replace {
         bail!(
             "{place} already has {}: save it with `tepui snapshot save` if you may need it, and replace it with \
-             --replace",
-            present.text()
+             --replace, which undoes changes since the snapshot",
+            replaced.join(", ")
         );
     }
     let jobs = schedules::enabled(restored);
@@ -128,6 +139,22 @@ fn check(args: &Args, place: &str, present: &[Entry], restored: &[Entry]) -> Res
     Ok(())
 }
 
+/// Returns the registry to store, which is the restored one with what has to remain of the present one, and notes for the user.
+async fn merged(
+    present: &[Entry],
+    restored: &[Entry],
+    restoration: audit::Entry,
+) -> Result<(Vec<Entry>, String)> {
+    let (entries, mut notes) = keep_present(present, restored).await?;
+    let superseded = superseded_frameworks(present, restored);
+    let entries = with_ended_frameworks(present, entries, &superseded, unix_ms()).await?;
+    let entries = with_revoked_tokens(present, entries).await?;
+    if present.iter().any(|entry| entry.name == ACCESS) {
+        notes += "Grants are as in the snapshot, also those that were revoked since: check `tepui admin access list`.\n";
+    }
+    Ok((with_history(present, entries, restoration).await?, notes))
+}
+
 async fn into_cluster(
     args: &Args,
     entries: Vec<Entry>,
@@ -141,12 +168,15 @@ async fn into_cluster(
         anyhow!(error).context(format!("could not restore into the cluster of master {address}"))
     };
     let fetched = state::remote::fetch_snapshot(node, &registry, |_, _| ()).await;
-    let (present, _) = fetched.map_err(failed)?;
+    let (mut present, _) = fetched.map_err(failed)?;
     check(args, "the cluster", &present, &entries)?;
     uploads::restore_into_cluster(saved, &entries, &client).await?;
-    let (entries, notes) = keep_present(&present, &entries).await?;
-    let entries = with_history(&present, entries, restoration(args)).await;
-    let entries = entries.map_err(failed)?;
+    if !saved.digests().is_empty() {
+        // Schedulers may have subscribed while the uploads were sent.
+        let fetched = state::remote::fetch_snapshot(node, &registry, |_, _| ()).await;
+        (present, _) = fetched.map_err(failed)?;
+    }
+    let (entries, notes) = merged(&present, &entries, restoration(args)).await?;
     let replaced = state::remote::replace_all(node, &registry, entries, |_| ());
     replaced.await.map_err(failed)?;
     Ok(notes
@@ -165,10 +195,9 @@ async fn into_work_dir(
     check(args, &shown, &present, &entries)?;
     let written = uploads::restore_into_work_dir(saved, path);
     written.with_context(|| format!("could not write the uploads into {shown}"))?;
-    let (entries, mut text) = keep_present(&present, &entries).await?;
     let restoration = restoration(args);
     audit::record(&restoration, Purpose::Change);
-    let entries = with_history(&present, entries, restoration).await?;
+    let (entries, mut text) = merged(&present, &entries, restoration).await?;
     let moved = directory.restore(entries, unix_ms()).await?;
     for old in moved {
         text += &format!("The previous state is in {}.\n", old.display());
