@@ -36,7 +36,8 @@ impl Wanted {
         let left = former.filter(|it| it.has_data());
         let left = left.filter(|it| !it.label.is_abandoned && !kept.contains(it.name()));
         let left = left.flat_map(|it| it.label.paths.iter().map(move |path| (it.name(), &**path)));
-        let new = new.iter().flat_map(|one| one.paths.iter().map(move |path| (&*one.name, &**path)));
+        let new =
+            new.iter().flat_map(|one| one.paths.iter().map(move |path| (&*one.name, &**path)));
         check_successors(left, new)
     }
 }
@@ -74,17 +75,17 @@ fn check_successors<'a, 'b>(
 
 #[cfg(test)]
 mod tests {
-use super::*;
+    use super::*;
 
-#[test]
-fn rename_is_only_advised_if_the_same_part_is_mounted() {
-    let (whole, part) = ("/data", "/data:subpath=pg");
-    for (before, now, is_advised) in
-        [(whole, whole, true), (part, part, true), (whole, part, false), (part, whole, false)]
-    {
-        let refusal = check_successors([("a", before)].into_iter(), [("b", now)].into_iter());
-        let is_rename = matches!(refusal.unwrap_err(), Refusal::LeavesData { .. });
-        assert_eq!(is_rename, is_advised, "{before} {now}");
+    #[test]
+    fn rename_is_only_advised_if_the_same_part_is_mounted() {
+        let (whole, part) = ("/data", "/data:subpath=pg");
+        for (before, now, is_advised) in
+            [(whole, whole, true), (part, part, true), (whole, part, false), (part, whole, false)]
+        {
+            let refusal = check_successors([("a", before)].into_iter(), [("b", now)].into_iter());
+            let is_rename = matches!(refusal.unwrap_err(), Refusal::LeavesData { .. });
+            assert_eq!(is_rename, is_advised, "{before} {now}");
+        }
     }
-}
 }
