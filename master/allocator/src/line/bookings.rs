@@ -222,7 +222,11 @@ impl Walk<'_> {
         let turns = 2 * self.changes.bookings.len() * self.all.agents.len() / SEARCHED;
         let is_due = now_ms >= booking.checked_ms + SEARCH_MS.max(turns as u64 * BUDGET_MS);
         let is_forced = !suits || booking.is_delayed || self.is_subject(ask);
-        if is_forced || is_due && self.changes.budget > SEARCHED / 2 {
+        // A search would take the room that stops free on its agents for its own.
+        let beside = booking.agents().filter_map(|agent| self.changes.booked.get(&agent)).flatten();
+        let is_paused = suits
+            && beside.filter_map(|it| self.booking(Some(*it))).any(|it| it.is_stopping(now_ms));
+        if !is_paused && (is_forced || is_due && self.changes.budget > SEARCHED / 2) {
             let found = self.search(&self.claim(ask, Some(own)), booking.count);
             let Ok((seats, at_ms)) = found else { return self.use_booking(own, booking.count) };
             let mut moved = Booking { seats: seats.into(), at_ms, ..booking.clone() };

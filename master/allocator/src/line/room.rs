@@ -197,11 +197,11 @@ impl<'a> Walk<'a> {
     /// Returns the booking at a position if it binds a request: on an agent, or for quotas if that is `None`.
     fn binds(&self, claim: &Claim<'_>, at: usize, agent: Option<AgentIndex>) -> Option<&Booking> {
         let booking = self.booking(Some(at))?;
-        // Where two bookings need the same, the older one does not wait, or both might wait for ever. But it must not take the
-        // room of tasks that are stopped for the younger one.
-        let now_ms = self.all.now_ms;
-        let own = self.booking(claim.own.filter(|own| *own <= at));
-        let own = own.filter(|own| own.is_stopping(now_ms) || !booking.is_stopping(now_ms));
+        // Where two bookings need the same, one does not wait, or both might wait for ever: that for which tasks are being stopped,
+        // or else the older one.
+        let order = |it: &Booking, place| (!it.is_stopping(self.all.now_ms), place);
+        let own = self.booking(claim.own);
+        let own = own.filter(|own| order(own, claim.own) <= order(booking, Some(at)));
         let is_own = own.is_some_and(|own| agent.is_none_or(|agent| own.on(agent) > 0));
         let is_ahead = !is_own && !claim.rank.outranks(&booking.rank());
         // A service that has lost an instance cannot wait for a job whose start is unknown.
