@@ -186,6 +186,16 @@ fn spawn(node: &Node, master: process::MasterProcess) -> Pid<Mastering> {
     master
 }
 
+/// Answers HTTP requests with 503 until a master is started on the node. Otherwise the node would reject valid access tokens
+/// while the registry, which has their key, is being opened.
+pub fn announce_start(node: &Node) {
+    use libproc::http::{Admission, Target};
+    node.daemon().guard_http(std::sync::Arc::new(|_, target| match target {
+        Target::Process => Admission::RefusedOpenly(election::not_ready()),
+        Target::Page => Admission::Open,
+    }));
+}
+
 /// Returns the check for HTTP requests to the node of a leading master.
 fn http_guard(options: &Options) -> libproc::http::Guard {
     http::gate::guard(options)

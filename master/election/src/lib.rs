@@ -43,7 +43,7 @@ pub use lease::LeaseContest;
 pub use log::{FIRST, LOST, LogContest};
 pub use masters::{BadMasters, HostPort, Masters};
 pub use protocol::{ELECTION, Electing, Leadership, RIGHTS, WhoLeads};
-pub use redirection::{NO_LEADER, redirection};
+pub use redirection::{NO_LEADER, not_ready, redirection};
 pub use survey::{replica_status, survey, who_leads};
 pub use zookeeper::{SESSION_TIMEOUT, ZooKeeperContest};
 

@@ -11,19 +11,24 @@ use crate::detect::Detector;
 /// Start of the response of a master that knows no leader. The status is 503.
 pub const NO_LEADER: &str = "No leader elected";
 
+/// Returns the response with status 503 that makes clients try again, or try another master.
+pub fn not_ready() -> Response {
+    let text = format!("{NO_LEADER}, or it is not ready yet\n");
+    let mut response = Response::error(StatusCode::SERVICE_UNAVAILABLE, text);
+    let seconds = header::HeaderValue::from_static("1");
+    response.headers_mut().insert(header::REFRESH, seconds); // browsers load the page again
+    let code = header::HeaderValue::from_static(error_code::NO_LEADER);
+    response.headers_mut().insert(error_code::HEADER, code);
+    response
+}
+
 /// Returns a redirect to `target` (path and query) on the leader, or status 503 while there is no
 /// leader. `here`: address of this master.
 pub fn redirection(detector: &Detector, here: SocketAddr, target: &str) -> Response {
     let leader = detector.leader().and_then(|leader| leader.info);
     // An elected leader that is not ready yet would otherwise redirect to itself.
     let Some(leader) = leader.filter(|leader| leader.address != here.to_string()) else {
-        let text = format!("{NO_LEADER}, or it is not ready yet\n");
-        let mut response = Response::error(StatusCode::SERVICE_UNAVAILABLE, text);
-        let seconds = header::HeaderValue::from_static("1");
-        response.headers_mut().insert(header::REFRESH, seconds); // browsers load the page again
-        let code = header::HeaderValue::from_static(error_code::NO_LEADER);
-        response.headers_mut().insert(error_code::HEADER, code);
-        return response;
+        return not_ready();
     };
     let location = format!("//{}{target}", host_and_port(&leader));
     let Ok(location) = header::HeaderValue::try_from(location) else {

@@ -196,7 +196,7 @@ impl<F: Served> SchedulerClient<F> {
         loop {
             let error = match self.ask_once(message.clone()).await {
                 Err(error) if error.is_transient() => error,
-                // A master that has restarted accepts no token until it has read its registry.
+                // After a restart, masters before 0.1.5 reject tokens until they have read their registry.
                 Err(error) if since.is_some() && error.kind() == &ErrorKind::Unauthenticated => {
                     error
                 }

@@ -127,3 +127,19 @@ fn optional_authentication_ignores_wrong_credentials() {
         assert_eq!(answer.status, 200);
     });
 }
+
+#[test]
+fn starting_master_asks_clients_to_try_again() {
+    super::http(async |_, _| {
+        let node = libproc::Node::bind("127.0.0.1:0").await.unwrap();
+        let headers = [("Authorization", "Bearer a.b.c")];
+        let ask =
+            async || test_rig::http::request(node.address(), "GET /state", &headers, b"").await;
+        master::announce_start(&node);
+        let answer = ask().await;
+        assert_eq!(answer.status, 503);
+        assert_eq!(answer.header(api::error_code::HEADER), Some(api::error_code::NO_LEADER));
+        master::start(&node, master::Options::default());
+        assert_eq!(ask().await.status, 200);
+    });
+}

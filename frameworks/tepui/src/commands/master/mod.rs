@@ -237,6 +237,7 @@ pub(crate) fn run(args: Args) -> Result<ExitCode> {
             args.authentication.asks() || args.access.has_acls(),
         )?;
         let node = listen.bind(security).await?;
+        master::announce_start(&node);
         if let Some(directory) = &args.work_dir {
             disk_space::expose(&node, directory);
         }
