@@ -190,8 +190,8 @@ fn spawn(node: &Node, master: process::MasterProcess) -> Pid<Mastering> {
 /// while the registry, which has their key, is being opened.
 pub fn announce_start(node: &Node) {
     use libproc::http::{Admission, Target};
-    node.daemon().guard_http(std::sync::Arc::new(|_, target| match target {
-        Target::Process => Admission::RefusedOpenly(election::not_ready()),
+    node.daemon().guard_http(std::sync::Arc::new(|parts, target| match target {
+        Target::Process => Admission::RefusedOpenly(election::not_ready(&parts.uri.to_string())),
         Target::Page => Admission::Open,
     }));
 }

@@ -11,12 +11,16 @@ use crate::detect::Detector;
 /// Start of the response of a master that knows no leader. The status is 503.
 pub const NO_LEADER: &str = "No leader elected";
 
-/// Returns the response with status 503 that makes clients try again, or try another master.
-pub fn not_ready() -> Response {
+/// Returns the response with status 503 that makes clients try again, or try another master. `target`: path and query of
+/// the request.
+pub fn not_ready(target: &str) -> Response {
     let text = format!("{NO_LEADER}, or it is not ready yet\n");
     let mut response = Response::error(StatusCode::SERVICE_UNAVAILABLE, text);
-    let seconds = header::HeaderValue::from_static("1");
-    response.headers_mut().insert(header::REFRESH, seconds); // browsers load the page again
+    // Browsers load the page again. Without a URL, they only scroll if the address has a fragment.
+    let query = target.split_once('?').map_or("", |(_, query)| query);
+    if let Ok(refresh) = header::HeaderValue::try_from(format!("1; url=?{query}")) {
+        response.headers_mut().insert(header::REFRESH, refresh);
+    }
     let code = header::HeaderValue::from_static(error_code::NO_LEADER);
     response.headers_mut().insert(error_code::HEADER, code);
     response
@@ -28,7 +32,7 @@ pub fn redirection(detector: &Detector, here: SocketAddr, target: &str) -> Respo
     let leader = detector.leader().and_then(|leader| leader.info);
     // An elected leader that is not ready yet would otherwise redirect to itself.
     let Some(leader) = leader.filter(|leader| leader.address != here.to_string()) else {
-        return not_ready();
+        return not_ready(target);
     };
     let location = format!("//{}{target}", host_and_port(&leader));
     let Ok(location) = header::HeaderValue::try_from(location) else {
@@ -58,9 +62,9 @@ mod tests {
     fn browsers_try_again_while_there_is_no_leader() {
         let (_found, leader) = tokio::sync::watch::channel(None);
         let here = "127.0.0.1:5050".parse().unwrap();
-        let response = redirection(&Detector::told(leader), here, "/");
+        let response = redirection(&Detector::told(leader), here, "/?7");
         assert_eq!(response.status(), StatusCode::SERVICE_UNAVAILABLE);
-        assert_eq!(response.headers()[header::REFRESH], "1");
+        assert_eq!(response.headers()[header::REFRESH], "1; url=?7");
         assert_eq!(response.headers()[error_code::HEADER], "no_leader");
     }
 
