@@ -114,9 +114,6 @@ pub const PEER_BUFFER: usize = 64 << 20;
 /// it to [`libproc::NodeBuilder::connections`].
 pub const CONNECTIONS: usize = 2 * registry::MAX_AGENTS;
 
-/// Prefix of the variables that frameworks store in the registry.
-const KEPT: &str = "kept/";
-
 /// Starts a master and its allocator on `node`, and serves its pages at `/`.
 ///
 /// # Panics
@@ -164,7 +161,8 @@ pub async fn start_from(
 
 /// Lets frameworks store their state in the registry.
 fn keep_for_frameworks(node: &Node, state: &State, serving: Serving) -> Upid {
-    let keeping = state::remote::serve_as(node, election::VARIABLES, state, KEPT, serving);
+    let keeping =
+        state::remote::serve_as(node, election::VARIABLES, state, registry::KEPT, serving);
     keeping.upid().clone()
 }
 

@@ -14,7 +14,6 @@ use libproc::metrics::Timer;
 
 use crate::registry::{Operation, Registry, RegistryError};
 
-pub(crate) use recovery::EPOCH;
 pub use recovery::RecoveryError;
 pub(crate) use recovery::{Recovered, recover};
 pub(crate) use writer::Writer;

@@ -7,10 +7,8 @@ use state::State;
 use super::Registrar;
 use super::writer::{Features, Handles, Stored, Writer};
 use crate::Options;
-use crate::registry::{PREFIXES, Record, Registry, RegistryLimits};
+use crate::registry::{EPOCH, PREFIXES, Record, Registry, RegistryLimits};
 
-/// Variable that names the leading master.
-pub(crate) const EPOCH: &str = "registry";
 /// Features of the format that this version supports, beyond the first version.
 const UNDERSTOOD: &[&str] = &["secrets", "services", "access", "volumes", "grants"];
 /// Number of records after which other tasks of this thread run. Without its heartbeats, the replicated log elects another

@@ -173,6 +173,12 @@ pub(crate) enum RegistryError {
     TooManySecrets(usize),
 }
 
+/// Variable that names the leading master.
+pub(crate) const EPOCH: &str = "registry";
+
+/// Prefix of the variables that frameworks store in the registry.
+pub(crate) const KEPT: &str = "kept/";
+
 /// Maximum number of agents. No scheduler is known to work with more.
 pub(crate) const MAX_AGENTS: usize = 100_000;
 

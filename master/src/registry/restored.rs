@@ -9,8 +9,7 @@ use types::FrameworkId;
 use super::changes::ChangeRecord;
 use super::record::{self, ACCESS, AccessRecord, CHANGES, Presence, Record};
 use super::uploads::CatalogRecord;
-use crate::KEPT;
-use crate::registrar::EPOCH;
+use super::{EPOCH, KEPT};
 
 /// Decodes a record. `None`: this release does not know its kind.
 fn decoded(entry: &Entry) -> Option<Record> {

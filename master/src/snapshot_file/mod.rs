@@ -68,7 +68,7 @@ pub fn needed_uploads(entries: &[Entry]) -> Result<Vec<UploadInfo>, state::Error
 /// Returns the frameworks whose schedulers store their state among these entries of a cluster.
 pub fn frameworks_with_state(entries: &[Entry]) -> Vec<FrameworkId> {
     let id = |entry: &Entry| {
-        let (_, name) = entry.name.strip_prefix(crate::KEPT)?.split_once('/')?;
+        let (_, name) = entry.name.strip_prefix(crate::registry::KEPT)?.split_once('/')?;
         let variable: Variable<Encoded> = (name == FRAMEWORK_ID).then(|| entry.clone())?.into();
         variable.value()?.decode(&entry.name).ok()
     };
