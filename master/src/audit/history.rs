@@ -111,7 +111,7 @@ impl Handler<GetChanges> for MasterProcess {
 
 impl MasterProcess {
     /// Returns the changes with higher numbers than this one, oldest first: those that a client has made, those in
-    /// roles that it may see, and what has happened to machines, which all roles share.
+    /// roles that it may see, and the loss and return of machines, which all roles share.
     pub(crate) fn changes_after(&self, number: u64, viewer: &Requester) -> Vec<HistoryEntry> {
         let sees_all = viewer.sees_all();
         let sees_role = |role: &Role| viewer.sees(Permission::ViewRoles, &Object::of(role));
@@ -123,7 +123,7 @@ impl MasterProcess {
         let changes = changes.filter(|(_, entry)| {
             sees_all
                 || is_own(entry)
-                || MachineEvent::is(entry)
+                || MachineEvent::affects_tasks(entry)
                 || entry.role.as_ref().is_some_and(sees_role)
         });
         let changes = changes.map(|(number, entry)| HistoryEntry { number, entry: entry.clone() });

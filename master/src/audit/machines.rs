@@ -31,9 +31,9 @@ pub(crate) enum MachineEvent {
 }
 
 impl MachineEvent {
-    /// Returns whether an entry of the history is one of these events.
-    pub(super) fn is(entry: &Entry) -> bool {
-        let all = [Self::Joined, Self::Returned, Self::Lost, Self::Left];
+    /// Returns whether an entry of the history is an event that affects the tasks on a machine.
+    pub(super) fn affects_tasks(entry: &Entry) -> bool {
+        let all = [Self::Returned, Self::Lost, Self::Left];
         all.iter().any(|event| entry.action == event.name())
     }
 
@@ -125,6 +125,16 @@ impl MasterProcess {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_new_machine_affects_no_task() {
+        let affects = |name| {
+            let action = Action::change(name, "S1");
+            MachineEvent::affects_tasks(&Entry::new(Identity::default(), PROGRAM, action, Ok(())))
+        };
+        assert!(["agent_lost", "agent_left", "agent_returned"].into_iter().all(affects));
+        assert!(!affects("agent_joined") && !affects("set_quota"));
+    }
 
     #[test]
     fn many_machines_share_an_entry() {

@@ -93,7 +93,6 @@ fn teams_with_equal_names_are_told_apart() {
     operator("admin access grant shop-dev --role=shop --may=run --as=nobody");
     assert_eq!(check("use_schedulers shop-services"), Some(0));
     assert_eq!(check("use_schedulers data-services"), Some(1));
-    assert_contains!(member("changes").text(), "agent joined");
     assert_contains!(operator("admin token shop-deb --revoke").stderr, "no grant names shop-deb");
 }
 

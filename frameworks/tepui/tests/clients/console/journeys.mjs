@@ -153,7 +153,7 @@ const journeys = {
     await press('Scale', 'dialog button');
     await sees('running, 3 of 3');
     await press('Changes');
-    await sees('Today', `${member ?? 'root'} scaled shop/front 2 → 3 instances`, 'joined');
+    await sees('Today', `${member ?? 'root'} scaled shop/front 2 → 3 instances`, ...(member ? [] : ['joined']));
     await press('shop/front');
     await press('Definition');
     await sees('echo tick', 'Health checks');
