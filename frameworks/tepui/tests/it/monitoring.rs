@@ -238,7 +238,7 @@ fn prometheus_finds_all_processes_of_a_cluster_with_a_secret() {
     let token = place.path().join("token");
     let printed = place.run(&["keygen", "--http-token", &secret]);
     std::fs::write(&token, printed.text()).unwrap();
-    let [processes, tasks, _]: [String; 3] = configurations().try_into().unwrap();
+    let [processes, tasks, ..]: [String; 4] = configurations().try_into().unwrap();
     let configuration = processes + &tasks;
     let token = token.display().to_string();
     let configuration = configuration.replace("/etc/prometheus/tepui.token", &token);
@@ -261,7 +261,7 @@ fn every_named_metric_exists_in_a_running_cluster() {
     let flags = [("cert", "localhost"), ("key", "localhost-key"), ("ca", "ca")];
     let flags = flags.map(|(flag, file)| format!("--tls-{flag}={certs}/{file}.pem"));
     let mut cluster = Secured::start(place, flags.into());
-    let [_, _, configuration]: [String; 3] = configurations().try_into().unwrap();
+    let [.., configuration]: [String; 4] = configurations().try_into().unwrap();
     let configuration = configuration.replace("/etc/prometheus/tepui", &certs);
     let rules = "rule_files: [/usr/share/tepui/monitoring/tepui.rules.yml]\n";
     let prometheus = cluster.monitor(&(rules.to_owned() + &configuration), 5);
