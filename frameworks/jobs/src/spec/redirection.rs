@@ -12,11 +12,12 @@ const PATH_MAX: usize = 4_096;
 /// Changes to the directory `$1`.
 const CHDIR: &str = r#"cd "$1" || { echo "tepui: could not change to the directory $1: --chdir needs one that the agents have" >&2; exit 125; }; shift; "#;
 /// Empties the file `$1` in the first run that gets here, for the job that `JOB` stands for. That run creates a hidden marker beside the
-/// file, in place of those of earlier jobs. The others wait until the marker has content, for ten seconds at most. Clocks and locks would
-/// not do: file servers have their own time, and images may lack `flock`.
+/// file, and deletes those older than 30 days: jobs with newer ones may still have runs, which would empty the file again. The others
+/// wait until the marker has content, for ten seconds at most. Clocks and locks would not do: file servers have their own time, and
+/// images may lack `flock`.
 const EMPTY_ONCE: &str = r#"(all="${1%/*}/.${1##*/}.job-"; own=${all}JOB; set -C
 if [ -e "$1" ] && [ ! -f "$1" ]; then :
-elif true >"$own"; then true >|"$1"; echo "This job has emptied $1." >>"$own"; for it in "$all"*; do [ "$it" = "$own" ] || rm -f "$it"; done
+elif true >"$own"; then true >|"$1"; echo "This job has emptied $1." >>"$own"; find "$all"* -mtime +30 -exec rm -f {} +
 else for it in 0 1 2 3 4 5 6 7 8 9; do [ -e "$own" ] && [ ! -s "$own" ] && sleep 1; done
 fi) 2>/dev/null; "#;
 /// Exits if the preceding command could not open the file `$1`, and else sends all output there.
@@ -70,7 +71,7 @@ impl Spec {
         if let Some(pattern) = &self.output {
             let is_same = |job, index| expanded(pattern, 0, 0) == expanded(pattern, job, index);
             let is_shared = self.runs() > 1 && is_same(0, 1);
-            // A file with the number of the job is new, and its marker would never be replaced.
+            // A file with the number of the job is new, and its marker would never be deleted.
             if is_shared && is_same(1, 0) {
                 script.push_str(&EMPTY_ONCE.replace("JOB", &format!("{}-{submitted_ms}", run.job)));
             }
@@ -184,8 +185,14 @@ mod tests {
             });
             run_of(spec, 0, 1, submitted_ms);
             assert_eq!(fs::read_to_string(&file).unwrap(), "x\n".repeat(9));
-            assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 2, "file and marker");
         }
+        // A late run of the first job keeps the output of the second one.
+        run_of(&spec, 0, 2, 1);
+        assert_eq!(fs::read_to_string(&file).unwrap(), "x\n".repeat(10));
+        let marker = |submitted_ms| directory.path().join(format!(".a* $b.job-7-{submitted_ms}"));
+        fs::File::open(marker(1)).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+        run_of(&spec, 0, 0, 3);
+        assert_eq!([1, 2, 3].map(|job| marker(job).exists()), [false, true, true]);
     }
 
     #[test]
