@@ -369,9 +369,13 @@ fn of_request(
                 "there is room for {room} of {}, and they start together",
                 count(wanted, "task")
             );
-            let booking = facts.outlook.booking.as_ref().filter(|it| it.is_booked);
+            let booking = facts.outlook.booking.as_ref();
             let text = match booking.map_or(0, |it| it.agents.len() as u64) {
                 0 => text,
+                kept if booking.is_some_and(|it| !it.is_booked) => format!(
+                    "{text}; {} would be kept for them, except from tasks that get ahead in line",
+                    count(kept, "agent")
+                ),
                 kept => format!(
                     "{text}; {} {} kept for them until then",
                     count(kept, "agent"),

@@ -197,8 +197,10 @@ fn reasons_of_the_whole_request_come_first() {
     assert!(!explained.impossible);
     let introduction = "1 of 2 agents has room, but:";
     assert!(explained.introduction.ends_with(introduction));
-    gang.outlook.booking =
-        Some(Forecast { agents: vec!["n2".parse().unwrap()], within_ms: None, is_booked: true });
+    let unbooked = Forecast { agents: vec!["n2".parse().unwrap()], ..Forecast::default() };
+    gang.outlook.booking = Some(unbooked.clone());
+    assert!(reasons(&explain(&gang))[0].2.contains("; 1 agent would be kept for them, except"));
+    gang.outlook.booking = Some(Forecast { is_booked: true, ..unbooked });
     let text = "there is room for 2 of 6 tasks, and they start together; 1 agent is kept for them until then";
     assert_eq!(reasons(&explain(&gang))[0], ("GANG", 0, text));
     gang.outlook.is_in_vain = true;
