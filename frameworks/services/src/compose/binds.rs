@@ -23,6 +23,9 @@ const SECRETS: &str = "/run/secrets";
 const READABLE: u32 = 0o444;
 /// Bits of a mode that make a file executable.
 const EXECUTABLE: u32 = 0o111;
+/// End of the warning about a writable directory of the machines.
+const MAY_MOVE: &str = ". It does not tie the service to a machine: at each start, the service can move to one where the path is \
+    empty. A named volume prevents that, and so does `deploy: {placement: {constraints: [node.hostname==NAME]}}`";
 
 /// Where a secret or config comes from.
 enum Source {
@@ -63,6 +66,9 @@ impl Converter<'_> {
                     false => format!("{directory}/{target}"),
                 };
                 let source = self.source(key, &name, &at)?;
+                if let Source::File(path) = &source {
+                    self.warn_if_unshared(path, false, &at);
+                }
                 let mode = match key {
                     "configs" => self.executable_mode(reference, &source, &at)?,
                     _ => None,
@@ -191,6 +197,9 @@ impl Converter<'_> {
             );
             self.findings.warnings.push(Flaw::new(at, text));
         }
+        if is_here && !is_copy {
+            self.warn_if_unshared(path, !is_file, at);
+        }
         if volume.is_some() {
             self.note_inner_volumes(path, target, is_read_only);
         }
@@ -198,8 +207,11 @@ impl Converter<'_> {
             if is_here {
                 self.directories.extend((!exists).then(|| path.to_owned()));
             } else {
-                let text =
+                let mut text =
                     format!("{shown} is a path on the machines of the cluster, not on this one");
+                if !is_read_only && !is_file {
+                    text.push_str(MAY_MOVE);
+                }
                 self.findings.warnings.push(Flaw::new(at, text));
             }
             mounts.add_path(path, target, is_read_only);

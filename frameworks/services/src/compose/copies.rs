@@ -139,6 +139,33 @@ impl Converter<'_> {
         written
     }
 
+    /// Warns if a path leads into a written directory, but is not part of its volume. `may_share`: false if it is always copied.
+    pub(super) fn warn_if_unshared(&mut self, path: &Path, may_share: bool, at: &str) {
+        if self.target.is_local {
+            return;
+        }
+        let real = self.files.resolved(path);
+        let mut written = self.written_paths.keys();
+        let Some(directory) = written.find(|it| match path.starts_with(it) {
+            true => !may_share,
+            false => real.starts_with(self.files.resolved(it)),
+        }) else {
+            return;
+        };
+        let (shown, directory) = (path.display(), directory.display());
+        let text = match may_share {
+            true => format!(
+                "{shown} and {directory} are joined by a symbolic link, which volumes do not follow: the service does not see \
+                 what others write there. Use the path without the link in all mounts"
+            ),
+            false => format!(
+                "{shown} is copied from this machine: the service never sees what is written to {directory}. To share it, \
+                 mount that directory, or one inside it, in `volumes`. If no service changes it, move it out of there"
+            ),
+        };
+        self.findings.warnings.push(Flaw::new(at, text));
+    }
+
     pub(super) fn is_file(&self, path: &Path) -> bool {
         self.files.exists(path) && !self.files.is_directory(path)
     }

@@ -41,6 +41,11 @@ pub trait Files {
         false
     }
 
+    /// Returns a path without symbolic links, or the path itself if it leads nowhere.
+    fn resolved(&self, path: &Path) -> PathBuf {
+        path.to_owned()
+    }
+
     /// Returns the permissions of a file. `None`: they are unknown.
     fn mode(&self, _path: &Path) -> Option<u32> {
         None

@@ -31,6 +31,12 @@ impl Files for Memory {
         self.0.keys().any(|file| file != path && file.starts_with(path))
     }
 
+    /// A file with the content `-> PATH` is a symbolic link.
+    fn resolved(&self, path: &Path) -> PathBuf {
+        let target = self.0.get(path).and_then(|text| text.strip_prefix("-> "));
+        target.map_or(path, Path::new).to_owned()
+    }
+
     fn mode(&self, path: &Path) -> Option<u32> {
         Some(if self.0.get(path)?.starts_with("#!") { 0o755 } else { 0o644 })
     }
@@ -510,6 +516,53 @@ fn directory_with_files_leaves_its_volume_only_with_a_warning_or_a_choice() {
         assert_eq!(converted.apps[0].has_named_volumes(), has_volume, "{choice}");
         let warnings = converted.warnings.iter().map(|it| it.error.contains("volume shop_.d:"));
         assert_eq!(Vec::from_iter(warnings), Vec::from_iter(is_warned.then_some(true)), "{choice}");
+    }
+}
+
+/// Returns the warnings about a service with these fields, while another one writes to `./certs`.
+fn warnings_beside_writer(fields: &str) -> Vec<String> {
+    let text = format!(
+        "{{services: {{gen: {{image: a, volumes: ['./certs:/c']}}, web: {{image: a, {fields}}}}}, \
+         secrets: {{k: {{file: ./certs/f}}}}, configs: {{k: {{file: ./certs/f}}}}}}"
+    );
+    let files = [
+        ("compose.yaml", &*text),
+        ("certs/f", "old"),
+        ("certs/sub/f", "old"),
+        ("other", "old"),
+        ("key", "-> /shop/certs/f"),
+        ("current", "-> /shop/certs"),
+        ("current/f", "old"),
+    ];
+    let files = Memory(files.map(|(it, text)| (Path::new("/shop").join(it), text.into())).into());
+    shown(&converted(&files, &request("/shop", &[]), false).unwrap().warnings)
+}
+
+#[test]
+fn path_in_a_written_directory_is_shared_or_has_a_warning() {
+    let (copied, linked) = ("never sees what is written to /shop/certs", "symbolic link");
+    for (fields, expected) in [
+        ("volumes: ['./certs/f:/f:ro']", Some(copied)),
+        ("volumes: ['./key:/f:ro']", Some(copied)),
+        ("secrets: [k]", Some(copied)),
+        ("configs: [k]", Some(copied)),
+        ("volumes: ['./current:/c:ro']", Some(linked)),
+        ("volumes: ['./current:/c']", Some(linked)),
+        ("volumes: ['./certs/sub:/c:ro', './other:/f:ro']", None),
+        ("volumes: [{type: bind, source: ./certs/f, target: /f, x-tepui: copy}]", None),
+    ] {
+        let found = warnings_beside_writer(fields);
+        let own = found.iter().find(|it| it.starts_with("/services/web/"));
+        assert_eq!(own.is_some(), expected.is_some(), "{fields}: {found:?}");
+        assert!(own.zip(expected).is_none_or(|(own, it)| own.contains(it)), "{fields}: {found:?}");
+    }
+}
+
+#[test]
+fn writable_path_of_the_machines_has_a_warning_about_moves() {
+    for (mode, warns) in [("rw", true), ("ro", false)] {
+        let found = warnings_beside_writer(&format!("volumes: ['/srv/h:/data:{mode}']"));
+        assert_eq!(found[0].contains("node.hostname==NAME"), warns, "{found:?}");
     }
 }
 

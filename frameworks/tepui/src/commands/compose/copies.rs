@@ -18,6 +18,9 @@ use super::uploads::{Outgoing, temporary_failed};
 use crate::uploading::exceeds_upload;
 use crate::{copying, output};
 
+/// Maximum number of other projects' volumes that are named for a new one. Many projects have a `./data`.
+const LEFT_BEHIND_MAX: usize = 3;
+
 /// Record of the files with which a volume was filled.
 #[derive(Debug, Clone, Copy)]
 struct Filled {
@@ -52,6 +55,18 @@ fn had_files(volume: Option<Filled>, empty: UploadDigest) -> bool {
     volume.is_some_and(|it| it.from != Some(empty))
 }
 
+/// Returns the warning for the new volume of a directory. `None`: `other` is not for the same directory in another project.
+fn left_behind(name: &str, other: &str) -> Option<String> {
+    let ((_, directory), (project, same)) = (name.split_once("_.")?, other.split_once("_.")?);
+    (directory == same).then(|| {
+        format!(
+            "warning: the new volume {name} does not get the data of {other}. If this project was named {project}, run `tepui \
+             compose down`, and continue with `tepui compose -p {project} up`. Or move the data after `down`: `tepui volumes \
+             {name} --destroy`, `tepui volumes {other} --rename={name}`, and `x-tepui: keep` for the mount"
+        )
+    })
+}
+
 /// Adds the copies of a project to its apps. `deployed`: its apps in the cluster.
 ///
 /// # Errors
@@ -75,6 +90,12 @@ pub(super) async fn complete(
     let volumes = super::volumes::named(outgoing.master, &outgoing.role).await?;
     for (name, directory) in &converted.written {
         let volume = volumes.iter().find(|it| it.name() == name);
+        if volume.is_none() && !directory.is_mounted {
+            let mut others: Vec<_> = volumes.iter().filter(|it| it.has_data()).collect();
+            others.sort_by_key(|it| !it.tasks.is_empty());
+            let warnings = others.iter().filter_map(|it| left_behind(name, it.name()));
+            warnings.take(LEFT_BEHIND_MAX).for_each(|it| output::note(&it));
+        }
         let Some(digest) = filling_for((name, directory), volume, deployed, outgoing)? else {
             continue;
         };
@@ -220,6 +241,16 @@ mod tests {
             (None, volume(old, false), false, Ok(None)),
         ] {
             assert_eq!(filling(here, volume, keeps), expected, "{here:?} {volume:?}");
+        }
+    }
+
+    #[test]
+    fn volume_of_the_same_directory_in_another_project_is_named() {
+        let warning = left_behind("new_.a", "my_old_.a").unwrap();
+        assert!(warning.contains("`tepui volumes my_old_.a --rename=new_.a`"), "{warning}");
+        assert!(warning.contains("-p my_old up"), "{warning}");
+        for other in ["old_.b_a", "old_a", "new_.b"] {
+            assert_eq!(left_behind("new_.a", other), None, "{other}");
         }
     }
 

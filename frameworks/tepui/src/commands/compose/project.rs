@@ -71,6 +71,10 @@ impl Files for Disk {
         from(&mut std::fs::File::open(path)?)
     }
 
+    fn resolved(&self, path: &Path) -> PathBuf {
+        path.canonicalize().unwrap_or_else(|_| path.to_owned())
+    }
+
     fn is_empty_directory(&self, path: &Path) -> bool {
         std::fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_none())
     }
