@@ -11,21 +11,27 @@ use crate::app::{App, Flaw, Flaws};
 use crate::path::{PathId, entries_in};
 
 impl ServiceScheduler {
-    /// Checks that the present client may change and end these apps.
+    /// Checks that the present client may change and end these apps. A change without a defined app, such as that of an
+    /// empty group, needs the right to run tasks in the role of the scheduler.
     ///
     /// # Errors
-    /// Fails if the client may not act for the user of one of the apps.
+    /// Fails if the client may not act for the user of one of the apps, or lacks that right.
     pub(crate) fn check_owners<'a>(
         &self,
         apps: impl IntoIterator<Item = &'a PathId>,
         calls: &Calls,
     ) -> Result<(), Refused> {
         calls.check_access()?;
+        let mut has_owner = false;
         for app in apps {
             let wanted = self.service(app).and_then(|service| service.wanted.as_ref());
             if let Some(definition) = wanted {
                 calls.check_owner(definition.app.user.as_deref())?;
+                has_owner = true;
             }
+        }
+        if !has_owner {
+            calls.claim(&mut None)?;
         }
         Ok(())
     }

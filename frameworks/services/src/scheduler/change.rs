@@ -236,7 +236,13 @@ impl ServiceScheduler {
         let layers = graph::layers(&graph).map_err(Refused::Cycle)?;
         let version = Version((self.counters.version.0 + 1).max(calls.now_ms()));
         let plan = self.plan(change, apps, (&graph, layers), version);
-        self.check_owners(plan.apps.keys(), calls)?;
+        calls.check_access()?;
+        for (path, (new, _)) in &plan.apps {
+            // A new app has no owner yet: its user is checked instead.
+            if new.is_none() || self.service(path).is_some_and(|it| it.wanted.is_some()) {
+                self.check_owners([path], calls)?;
+            }
+        }
         for definition in change.back.values().flatten() {
             calls.check_user(definition.app.user.as_deref())?;
         }

@@ -56,7 +56,7 @@ impl ServiceScheduler {
         calls: &mut Calls,
     ) -> Result<(), Refused> {
         calls.audit([Action::change("remove_project", group)]);
-        calls.check_access()?;
+        self.check_owners([], calls)?;
         self.check_left_volumes(group, calls)?;
         calls.list_agents(); // its volumes were just deleted
         if self.services_in(group).next().is_none() && self.projects.remove(group).is_some() {
