@@ -44,10 +44,17 @@ impl Served for Queue {
     }
 }
 
-impl Answers<Submit> for Queue {
-    fn answer(&mut self, Submit { jobs }: Submit, calls: &mut Calls) -> Result<Vec<JobId>, String> {
-        let taken = self.submit(jobs, calls);
-        taken.map_err(|refused| refused.to_string())
+impl Handler<Submit> for ApiServer<Queue> {
+    type Result = Later<Result<Vec<JobId>, String>>;
+    fn handle(&mut self, message: Submit, ctx: &mut Context<Self>) -> Self::Result {
+        self.later(ctx, |handle| async move {
+            let mut bytes = Vec::new();
+            libproc::Wire::to_wire(&message, &mut bytes);
+            handle.check_room(bytes.len()).await?;
+            Queue::skip_used_numbers(&handle).await;
+            let taken = handle.ask(move |queue, calls| queue.submit(message.jobs, calls)).await?;
+            taken.map_err(|refused| refused.to_string())
+        })
     }
 }
 

@@ -21,6 +21,7 @@ mod embedded;
 mod ends;
 mod launch;
 mod leftovers;
+mod numbers;
 mod origin;
 mod pending;
 mod ranges;
@@ -122,6 +123,8 @@ pub struct Queue<O = Submitted> {
     keys: HashMap<String, JobId>,
     apps: BTreeMap<String, App>,
     next: u64,
+    /// True once the master was asked for the [numbers] that are in use.
+    has_listed_tasks: bool,
     pending: Pending,
     paging: Paging,
     shares: Shares,
@@ -162,6 +165,7 @@ impl<O> Default for Queue<O> {
             keys: HashMap::new(),
             apps: BTreeMap::new(),
             next: 0,
+            has_listed_tasks: false,
             pending: Pending::default(),
             paging: Paging::default(),
             shares: Shares::default(),
@@ -416,6 +420,7 @@ impl Framework for Queue {
     fn on_update(&mut self, update: TaskUpdate, calls: &mut Calls) {
         // Others are tasks of another program with the id of this framework.
         if let Some(attempt) = RunId::of_task(&update.task_id) {
+            self.skip_number(attempt.0.job);
             self.updated(attempt, &update, calls);
         }
     }

@@ -103,6 +103,7 @@ async fn submit(handle: &FrameworkHandle<Queue>, body: &Value) -> Page {
         let job = queue.submit(vec![spec], calls)?[0];
         Ok::<_, Refused>((job, queue.show(Target { job, index: None })))
     };
+    Queue::skip_used_numbers(handle).await;
     let (id, job) = handle.ask(submit).await??;
     let gone = || Refusal::bad(format!("job {id} has ended, and is no longer remembered"));
     let job = json_of_job(&job.ok_or_else(gone)?);

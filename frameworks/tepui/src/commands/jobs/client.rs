@@ -1,7 +1,15 @@
 //! The client of the job queue.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::ops::Deref;
+
+use anyhow::{Result, ensure};
 use client::{SchedulerClient, SchedulerOptions};
+use jobs::ids::{JobId, Target};
+use jobs::protocol::Show;
 use jobs::queue::Queue;
+use jobs::view::JobView;
 use types::Role;
 
 use crate::client::MasterFlag;
@@ -33,7 +41,61 @@ impl JobsFlag {
 }
 
 /// The client of the job queue.
-pub(super) type Client = SchedulerClient<Queue>;
+pub(super) struct Client {
+    queue: SchedulerClient<Queue>,
+    seen: SeenJobs,
+}
+
+impl Client {
+    pub(super) async fn new(options: impl Into<SchedulerOptions>) -> client::Result<Client> {
+        SchedulerClient::<Queue>::new(options).await.map(Client::from)
+    }
+
+    /// Returns a job without its first `skip` runs, and waits for a queue that restarts. Fails if another job has its number now.
+    pub(super) async fn poll(&self, target: Target, skip: u32) -> Result<JobView> {
+        let job = self.ask_patiently(Show { target, skip }).await?;
+        self.seen.check(job.id, job.submitted_ms)?;
+        Ok(job)
+    }
+
+    /// Records which job has a number now, for later [polls](Client::poll). They also report any error.
+    pub(super) async fn remember(&self, target: Target) {
+        if let Ok(job) = self.ask(Show { target, skip: u32::MAX }).await {
+            let _ = self.seen.check(job.id, job.submitted_ms);
+        }
+    }
+}
+
+impl From<SchedulerClient<Queue>> for Client {
+    fn from(queue: SchedulerClient<Queue>) -> Client {
+        Client { queue, seen: SeenJobs::default() }
+    }
+}
+
+impl Deref for Client {
+    type Target = SchedulerClient<Queue>;
+
+    fn deref(&self) -> &SchedulerClient<Queue> {
+        &self.queue
+    }
+}
+
+/// Times of submission, by job. After the restore of a snapshot, another job can have the same number.
+#[derive(Debug, Default)]
+struct SeenJobs(RefCell<BTreeMap<JobId, u64>>);
+
+impl SeenJobs {
+    /// Checks that a job is the first one that was seen with its number.
+    fn check(&self, id: JobId, submitted_ms: u64) -> Result<()> {
+        let first_ms = *self.0.borrow_mut().entry(id).or_insert(submitted_ms);
+        ensure!(
+            first_ms == submitted_ms,
+            "job {id} no longer exists, and another job has its number: the queue was restored from a snapshot, or has lost \
+             its state. Submit the job again"
+        );
+        Ok(())
+    }
+}
 
 impl From<&JobsFlag> for SchedulerOptions {
     fn from(flag: &JobsFlag) -> SchedulerOptions {
@@ -48,5 +110,22 @@ impl SchedulerFlag for JobsFlag {
 
     fn master(&self) -> &MasterFlag {
         &self.master
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn other_job_with_the_same_number_is_rejected() {
+        let seen = SeenJobs::default();
+        for (id, submitted_ms) in [(2, 1_000), (3, 2_000), (2, 1_000)] {
+            seen.check(JobId(id), submitted_ms).unwrap();
+        }
+        for _ in 0..2 {
+            let error = seen.check(JobId(2), 2_000).unwrap_err();
+            assert!(error.to_string().starts_with("job 2 no longer exists"), "{error}");
+        }
     }
 }

@@ -12,7 +12,7 @@ use api::executor::Exit;
 use api::session::Input;
 use client::Sandbox;
 use jobs::ids::{RunId, Target};
-use jobs::protocol::{Kill, Show};
+use jobs::protocol::Kill;
 use jobs::spec::{Command, Spec};
 use jobs::view::{JobView, Phase};
 use libproc::env::Instant;
@@ -106,6 +106,7 @@ impl Session {
                 false => ran.map(|()| ended),
             };
         }
+        client.poll(target, 0).await?; // never kill another job with this number
         client.ask_patiently(Kill { target }).await?;
         ran?;
         let ended = timeout(END, show::ended(client, target)).await;
@@ -141,7 +142,7 @@ impl Session {
 pub(super) async fn started(client: &Client, target: Target) -> Result<JobView> {
     let (since, mut is_told) = (Instant::now(), false);
     loop {
-        let job = client.ask_patiently(Show { target, skip: 0 }).await?;
+        let job = client.poll(target, 0).await?;
         if job.open == 0 || job.state == Phase::Started {
             return Ok(job);
         }

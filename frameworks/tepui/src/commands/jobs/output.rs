@@ -358,7 +358,7 @@ pub(super) async fn follow_array(
 ) -> Result<()> {
     let mut runs: BTreeMap<Target, (Followed, Marked)> = BTreeMap::new();
     loop {
-        let mut job = client.ask_patiently(Show { target, skip: 0 }).await?;
+        let mut job = client.poll(target, 0).await?;
         // Runs begin in order: the rest is waiting if all of the last ones are.
         let is_waiting = |run: &RunView| run.task_id.is_none() && run.outcome.is_none();
         let rest_waits = |job: &JobView| {
@@ -397,7 +397,7 @@ pub(super) async fn follow(
 ) -> Result<()> {
     let (mut followed, mut is_open) = (None, false);
     loop {
-        let job = client.ask_patiently(Show { target, skip: 0 }).await?;
+        let job = client.poll(target, 0).await?;
         let Some(run) = job.run.first() else {
             return Ok(());
         };

@@ -121,6 +121,7 @@ async fn cancel(client: &Client, target: Target, signals: &mut Signals) -> Resul
     output::note(&format!("tepui: ending job {target}"));
     let way_out = format!("job {target} may still run: check it with `tepui jobs show {target}`");
     let killed = async {
+        client.poll(target, 0).await?; // never kill another job with this number
         client.ask_patiently(Kill { target }).await?; // a second kill has no effect
         show::ended(client, target).await
     };

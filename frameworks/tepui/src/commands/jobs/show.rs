@@ -176,6 +176,14 @@ pub(super) fn kill(args: &KillArgs) -> Result<ExitCode> {
 pub(super) fn wait(args: &WaitArgs) -> Result<ExitCode> {
     commands::alone(async {
         let client = Client::new(&args.jobs).await?;
+        if args.named.len() > 1 {
+            // A number can change its job during the wait for the others.
+            for job in &args.named {
+                if let Ok(target) = job.find(&client).await {
+                    client.remember(target).await;
+                }
+            }
+        }
         let mut jobs = Vec::new();
         for job in &args.named {
             let target = job.find(&client).await?;
@@ -199,7 +207,7 @@ pub(super) fn wait(args: &WaitArgs) -> Result<ExitCode> {
 pub(super) async fn ended(client: &Client, target: Target) -> Result<JobView> {
     let mut wait = LOOKS.0;
     loop {
-        let mut job = client.ask_patiently(Show { target, skip: 0 }).await?;
+        let mut job = client.poll(target, 0).await?;
         let over = match target.index {
             Some(_) => job.run.iter().all(|run| run.outcome.is_some()),
             None => job.open == 0,
@@ -231,7 +239,7 @@ pub(super) async fn read_runs(
 ) -> Result<()> {
     while target.index.is_none() && job.run.len() < job.runs as usize && !is_enough(job) {
         let skip = job.run.len() as u32;
-        let next = client.ask_patiently(Show { target, skip }).await?.run;
+        let next = client.poll(target, skip).await?.run;
         let first = |runs: &[RunView]| runs.first().map(|run| run.id);
         if next.is_empty() || first(&next) == first(&job.run) {
             output::note(&format!(

@@ -95,7 +95,7 @@ async fn all_queues(flag: &JobsFlag) -> Result<Vec<Client>> {
                 info.name
             );
         };
-        queues.push(queue);
+        queues.push(Client::from(queue));
     }
     if queues.is_empty() {
         bail!("the master has no queue of jobs: start one with `tepui jobs start`");
