@@ -78,7 +78,11 @@ impl MasterProcess {
         match change {
             VolumeChange::Abandon => abandon(&mut volumes, unix_ms(), is_taken),
             VolumeChange::Use { host } => {
-                let chosen = choose(&volumes, &host)?;
+                let is_missing = |volume: &NamedVolume| {
+                    self.on_disk(&record_of(volume))
+                        .is_some_and(|it| it.state == VolumeState::Missing)
+                };
+                let chosen = choose(&volumes, &host, is_missing)?;
                 volumes.swap(0, chosen);
                 let disk = self.on_disk(&record_of(&volumes[0]));
                 if let Some(disk) = disk.filter(|disk| disk.state == VolumeState::Stale) {
@@ -161,23 +165,34 @@ fn check_deletion(volume: &NamedVolume, project: Option<String>) -> Result<(), R
     Ok(())
 }
 
-/// Returns the index of the volume on a machine.
-fn choose(volumes: &[NamedVolume], host: &str) -> Result<usize, Refusal> {
-    let is_there = |it: &NamedVolume| it.hostname == host || it.agent_id.as_str() == host;
-    let mut found = (0..volumes.len()).filter(|index| is_there(&volumes[*index]));
+/// Returns the index of the volume that a hostname, an agent id or a volume id selects. Of several, it is the one with files.
+fn choose(
+    volumes: &[NamedVolume],
+    host: &str,
+    is_missing: impl Fn(&NamedVolume) -> bool,
+) -> Result<usize, Refusal> {
+    let is_there =
+        |it: &NamedVolume| it.hostname == host || it.agent_id.as_str() == host || it.id == host;
+    let mut found: Vec<_> = volumes.iter().enumerate().filter(|(_, it)| is_there(it)).collect();
+    if found.iter().any(|(_, it)| !is_missing(it)) {
+        found.retain(|(_, it)| !is_missing(it));
+    }
     let name = volumes.first().map_or("", NamedVolume::name).to_owned();
-    match (found.next(), found.next()) {
-        (Some(index), None) => Ok(index),
-        (Some(_), Some(_)) => {
-            let ids: Vec<&str> = volumes.iter().map(|it| it.agent_id.as_str()).collect();
-            let ids = ids.join(" or ");
-            Err(Refusal::Denied(format!(
-                "several agents on {host} have a volume {name}: use {ids}"
-            )))
-        }
-        (None, _) => {
+    match found[..] {
+        [(index, _)] => Ok(index),
+        [] => {
             let hosts = volumes.iter().map(|it| it.hostname.clone()).collect();
             Err(Refusal::NotOnHost { name, host: host.to_owned(), hosts })
+        }
+        _ => {
+            let options = found.iter().map(|(_, it)| {
+                let has_copies = volumes.iter().filter(|other| other.id == it.id).count() > 1;
+                format!("--use={}", if has_copies { it.agent_id.as_str() } else { it.id.as_str() })
+            });
+            let options = Vec::from_iter(options).join(" or ");
+            Err(Refusal::Denied(format!(
+                "{host} matches several volumes with the name {name}: choose one with {options}"
+            )))
         }
     }
 }
@@ -197,5 +212,27 @@ fn abandon(volumes: &mut [NamedVolume], now_ms: u64, is_taken: impl Fn(&str) -> 
                 break name;
             }
         };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use types::VolumeLabel;
+
+    use super::*;
+
+    #[test]
+    fn each_volume_on_one_host_can_be_chosen() {
+        let volumes = [("a", "data-1"), ("a", "data-2"), ("b", "data-3"), ("c", "data-3")];
+        let volumes = volumes.map(|(agent, id)| {
+            let machine = (agent.parse().unwrap(), "n2".to_owned());
+            NamedVolume::new("shop".parse().unwrap(), id, machine, VolumeLabel::new("data"))
+        });
+        let refusal = choose(&volumes, "n2", |_| false).unwrap_err().to_string();
+        for (index, option) in ["data-1", "data-2", "b", "c"].into_iter().enumerate() {
+            assert!(refusal.contains(&format!("--use={option}")), "{refusal}");
+            assert_eq!(choose(&volumes, option, |_| true).ok(), Some(index));
+        }
+        assert_eq!(choose(&volumes, "n2", |it| it.id != "data-2").ok(), Some(1));
     }
 }

@@ -3,7 +3,7 @@
 //! The higher revision of a label is the valid one, wherever it is, so a rename reaches a machine that was away, and a disk
 //! corrects a restored registry. The higher number of starts is kept, so an older copy of a disk is noticed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api::claims::VolumeState;
 use types::{AgentId, AgentInfo, Holding, Resource, Scalar, VolumeFiles};
@@ -19,12 +19,14 @@ pub(super) struct OnDisk {
     pub(super) starts: u64,
     /// Size of the files. `None`: unknown.
     pub(super) used_bytes: Option<u64>,
+    /// False if the agent does not have the volume at all. True if only its files are missing.
+    pub(super) exists: bool,
 }
 
 impl OnDisk {
     /// Describes a volume that the agent is about to create or to label.
     pub(super) fn new(starts: u64) -> OnDisk {
-        OnDisk { state: VolumeState::Ready, starts, used_bytes: None }
+        OnDisk { state: VolumeState::Ready, starts, used_bytes: None, exists: true }
     }
 }
 
@@ -63,7 +65,8 @@ pub(super) fn compare(
     }
     for record in records.on(agent_id) {
         let starts = 0;
-        let missing = OnDisk { state: VolumeState::Missing, starts, used_bytes: None };
+        let missing =
+            OnDisk { state: VolumeState::Missing, starts, used_bytes: None, exists: false };
         if let std::collections::btree_map::Entry::Vacant(entry) =
             compared.disks.entry(record.volume_id())
         {
@@ -72,6 +75,31 @@ pub(super) fn compare(
         }
     }
     compared
+}
+
+/// Returns the records of deleted volumes whose name another volume has now, among the names on an agent. A restored registry
+/// has such records. If the volume returns after all, its label restores the record.
+///
+/// A volume with data is only superseded by one with data, and not by an older copy of itself.
+pub(super) fn superseded(
+    records: &VolumeRecords,
+    agent_id: &AgentId,
+    on_disk: impl Fn(&VolumeRecord) -> Option<OnDisk>,
+) -> Vec<VolumeRecord> {
+    let supersedes = |new: &VolumeRecord, old: &VolumeRecord| {
+        let starts_min = if new.id == old.id { old.label.starts } else { old.label.starts.min(1) };
+        on_disk(old).is_some_and(|it| !it.exists)
+            && on_disk(new).is_some_and(|it| it.state == VolumeState::Ready)
+            && new.label.starts >= starts_min
+    };
+    let names: BTreeSet<_> = records.on(agent_id).map(|it| (&it.role, &it.label.name)).collect();
+    let mut found = Vec::new();
+    for (role, name) in names {
+        let all = records.named(role, name);
+        let old = all.iter().filter(|old| all.iter().any(|new| supersedes(new, old)));
+        found.extend(old.map(|old| (*old).clone()));
+    }
+    found
 }
 
 impl Compared {
@@ -118,7 +146,7 @@ impl Compared {
             size,
             label,
         };
-        self.disks.insert(id, OnDisk { state, starts, used_bytes });
+        self.disks.insert(id, OnDisk { state, starts, used_bytes, exists: true });
         self.unlabelled.extend((!is_labelled).then(|| record.clone()));
         self.changes.removed.extend(others.into_iter().cloned());
         self.changes.changed.extend((own != Some(&record)).then_some(record));
@@ -205,6 +233,44 @@ mod tests {
         let (compared, _) = compared(&stored, Some(label("data", 1, 2)));
         assert_eq!(compared.changes.changed, [record("here", label("data", 1, 2))]);
         assert_eq!(compared.changes.removed, []);
+    }
+
+    #[test]
+    fn existing_volume_supersedes_a_deleted_one() {
+        let (report, _) = compared(&[record("here", label("data", 1, 4))], None);
+        let (deleted, ready) = (report.disks.into_values().next(), Some(OnDisk::new(1)));
+        let no_files = Some(OnDisk { state: VolumeState::Missing, ..OnDisk::new(1) });
+        // The report and the starts of the former volume, and the agent, id, report and starts of the other one.
+        for (former, other, is_superseded) in [
+            ((deleted, 4), ("here", "data-2", ready, 1), true),
+            ((deleted, 4), ("other", "data-2", ready, 1), true),
+            ((deleted, 0), ("here", "data-2", ready, 0), true),
+            ((deleted, 4), ("other", "data-1", ready, 4), true),
+            ((deleted, 4), ("other", "data-1", ready, 3), false),
+            ((deleted, 4), ("here", "data-2", ready, 0), false),
+            ((deleted, 4), ("here", "data-2", no_files, 1), false),
+            ((deleted, 4), ("other", "data-2", None, 1), false),
+            ((no_files, 4), ("here", "data-2", ready, 1), false),
+            ((None, 4), ("other", "data-2", ready, 1), false),
+            ((ready, 4), ("here", "data-2", ready, 1), false),
+        ] {
+            let old = record("here", label("data", 1, former.1));
+            let mut new = record(other.0, label("data", 1, other.3));
+            new.id = other.1.to_owned();
+            let mut records = VolumeRecords::default();
+            records.insert(old.clone());
+            records.insert(new.clone());
+            let on_disk = |it: &VolumeRecord| if *it == old { former.0 } else { other.2 };
+            // Either agent may be the last one to report.
+            for agent_id in [&old.agent_id, &new.agent_id] {
+                let expected = Vec::from_iter(is_superseded.then(|| old.clone()));
+                assert_eq!(
+                    superseded(&records, agent_id, on_disk),
+                    expected,
+                    "{former:?}, {other:?}"
+                );
+            }
+        }
     }
 
     #[test]

@@ -152,7 +152,7 @@ impl MasterProcess {
             return;
         };
         let is_removed = |other: &AgentId| self.presence_of(other) == Presence::Removed;
-        let compared =
+        let mut compared =
             disks::compare(self.volume_records(), (id, &agent.info), &agent.holdings, is_removed);
         let states = |disks: &BTreeMap<VolumeId, OnDisk>| -> Vec<_> {
             disks.values().map(|disk| disk.state).collect()
@@ -166,6 +166,14 @@ impl MasterProcess {
         }
         if compared.changes != VolumeChanges::default() {
             drop(self.store_volumes(compared.changes, ctx));
+        }
+        let removed = disks::superseded(self.volume_records(), id, |it| self.on_disk(it));
+        if !removed.is_empty() {
+            for VolumeRecord { agent_id, role, id, .. } in &removed {
+                tracing::info!(agent = %agent_id, %role, %id, "removed the record of a deleted volume, whose name another one has");
+            }
+            compared.uncreated.retain(|record| !removed.contains(record));
+            drop(self.store_volumes(VolumeChanges { removed, changed: Vec::new() }, ctx));
         }
         // The agent reports again after each operation.
         if !self.operations.has_pending(id) {

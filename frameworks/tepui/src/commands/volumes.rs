@@ -69,7 +69,7 @@ pub(crate) struct Args {
         conflicts_with = "size"
     )]
     rename: Option<String>,
-    /// Accept the files on this machine as the valid ones, if it has an older copy or others have the same name
+    /// Accept the files on this machine as the valid ones, if it has an older copy or others have the same name. Also takes the id of a volume
     #[arg(
         long = "use",
         value_name = "HOST",

@@ -94,6 +94,15 @@ pub(super) async fn change(
         volume.check_ready()?;
         return Err(Refusal::InUse { name, tasks: volume.tasks.clone() }.into());
     }
+    // The master selects by the name and `--use` alone, so it could choose another volume than the one with this id.
+    let is_by_id = args.volume.as_ref() == Some(&volume.id);
+    let is_here = |it: &String| it == host || it == volume.agent_id.as_str();
+    let change = match change {
+        VolumeChange::Use { host } if is_by_id && selected.len() == 1 && is_here(&host) => {
+            VolumeChange::Use { host: volume.id.clone() }
+        }
+        change => change,
+    };
     let message = ChangeVolume { role, name: name.clone(), change: change.clone() };
     let after = client.ask(message).await??;
     let host = &after.hostname;
@@ -158,9 +167,18 @@ pub(super) fn row(volume: &NamedVolume, since: Option<String>) -> Vec<String> {
 
 /// Returns a line for each volume that needs a decision.
 pub(super) fn notes(volumes: &[NamedVolume]) -> BTreeSet<String> {
+    let has_neighbor = |volume: &NamedVolume| {
+        let mut others = volumes.iter().filter(|it| it.id != volume.id && it.role == volume.role);
+        others.any(|it| it.name() == volume.name() && it.hostname == volume.hostname)
+    };
     let note = |volume: &NamedVolume| {
         let (name, host, starts) = (volume.name(), &volume.hostname, volume.label.starts);
         match volume.state {
+            VolumeState::Duplicate if has_neighbor(volume) => Some(format!(
+                "{name} exists several times on {host}, so no task starts with it. The one with the id {id} has had {starts} \
+                 starts: `tepui volumes {name} --use={id}` chooses it",
+                id = volume.id
+            )),
             VolumeState::Duplicate => Some(format!(
                 "{name} exists on several machines, so no task starts with it. The one on {host} has had {starts} starts: \
                  `tepui volumes {name} --use={host}` chooses it"
