@@ -62,6 +62,7 @@ impl From<Refused> for Refusal {
             | Refused::SeparateVolumes(..)
             | Refused::NowNamed(..)
             | Refused::EmptyVolume { .. }
+            | Refused::LeavesImageUser(_)
             | Refused::MountsNoVolume(_)
             | Refused::LacksVolume { .. }
             | Refused::LargerVolume { .. }

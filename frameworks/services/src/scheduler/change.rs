@@ -216,8 +216,9 @@ impl ServiceScheduler {
                 self.choose_ports(app, &mut free);
             }
         }
+        let written = self.written_for(change);
         for app in apps.values_mut().flatten() {
-            self.keep_digest(app);
+            self.keep_digest(app, &written);
             if self.runs_otherwise(app) {
                 calls.claim(&mut app.user)?;
             }
@@ -241,6 +242,13 @@ impl ServiceScheduler {
             // A new app has no owner yet: its user is checked instead.
             if new.is_none() || self.service(path).is_some_and(|it| it.wanted.is_some()) {
                 self.check_owners([path], calls)?;
+            }
+        }
+        for (path, (definition, _)) in plan.apps.iter().filter(|_| !change.force) {
+            if let Some(definition) =
+                definition.as_ref().filter(|_| !change.back.contains_key(path))
+            {
+                self.check_image_user(&definition.app)?;
             }
         }
         for definition in change.back.values().flatten() {

@@ -110,6 +110,11 @@ impl ServiceScheduler {
                 None => service.previous(),
             },
         };
+        // The return from an update that has not succeeded is never refused for its user.
+        if let Some(found) = found.as_ref().filter(|_| !force && self.in_service(service).is_none())
+        {
+            self.check_image_user(found)?;
+        }
         let force = force || self.changes_only(&[app].into());
         let missing = || match version {
             Some(version) => Refused::NoSuchVersion(app.clone(), version),

@@ -12,6 +12,7 @@ use crate::app::App;
 use crate::compose::earlier::{keys_by_name, plain};
 use crate::path::PathId;
 use crate::request::{Existing, Inspected, Note, Pull};
+use crate::written::Written;
 
 /// Beginning of the names of images that a client has built. No registry has them.
 const BUILT: &str = "built.invalid/";
@@ -94,16 +95,22 @@ impl ServiceScheduler {
         stored.has_image_of(app).then_some(&**stored)
     }
 
-    /// Gives an app with data its stored digest, if the client has sent none and asks for no pull. Clients of earlier releases
-    /// know no digests, and would start the data with whatever the tag refers to.
-    pub(super) fn keep_digest(&self, app: &mut App) {
+    /// Returns the stored definition of an app, or that of the removed app whose volumes it gets, if it has the same image.
+    fn last_with_same_image(&self, app: &App) -> Option<&App> {
+        self.last_writer(app).filter(|it| it.has_image_of(app))
+    }
+
+    /// Gives an app with data the digest that it or its data has had, if the client has sent none and asks for no pull.
+    /// Otherwise `services apply` and clients of earlier releases would start the data with whatever the tag refers to.
+    pub(super) fn keep_digest(&self, app: &mut App, written: &Written) {
         let is_open = app.docker().is_some_and(|it| !it.force_pull_image);
-        if is_open
-            && app.pinned_digest().is_none()
-            && app.has_data()
-            && let Some(stored) = self.with_same_image(app)
-        {
-            app.pin_like(stored);
+        if !is_open || app.pinned_digest().is_some() || !app.has_data() {
+            return;
+        }
+        if let Some(last) = self.last_with_same_image(app) {
+            app.pin_like(last);
+        } else if let Some(facts) = self.image_of_data(app, written, true) {
+            app.pin(&facts.digest);
         }
     }
 
@@ -125,7 +132,7 @@ impl ServiceScheduler {
         let had_data = stored.map_or(pinned.is_some_and(|it| it.has_data), App::has_data);
         let of_label = || {
             let mut facts = ImageFacts::default();
-            stored?.pinned_digest()?.clone_into(&mut facts.digest);
+            self.last_with_same_image(app)?.pinned_digest()?.clone_into(&mut facts.digest);
             Some(facts)
         };
         let pulled = || match draft.pulled.get(&app.id)? {
@@ -217,6 +224,8 @@ impl ServiceScheduler {
 
     fn pin_image(&self, app: &mut App, draft: &mut Draft) -> Result<(), String> {
         let Some((name, pull)) = self.policy(app, draft) else {
+            // The claim records the digest in the volumes.
+            self.keep_digest(app, &draft.written);
             // The client may know an image that no agent is asked about.
             let given = app.docker().and_then(|it| draft.request.images.get(&it.image));
             if let Some(Ok(facts)) = given.filter(|_| draft.request.existing != Existing::Kept) {

@@ -175,6 +175,13 @@ pub enum Refused {
         /// Path of both in the container.
         path: String,
     },
+    /// The app has written its data as the user of its image, and would run as the user of the machines.
+    #[error(
+        "{0} has written its volumes as the user of its image, and may be unable to read them as the user of the machines: keep \
+         --image-user (in a file: the parameter image-user). To change the user, first give all users access with `tepui exec \
+         {0} -- chmod -R a+rwX PATH`, and then add --force"
+    )]
+    LeavesImageUser(PathId),
     /// The app that would get volumes has no persistent ones in its definition.
     #[error("{0} has no persistent volumes: add them to its definition first")]
     MountsNoVolume(PathId),

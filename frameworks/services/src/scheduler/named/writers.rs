@@ -13,7 +13,7 @@ use crate::project::Pinned;
 use crate::request::{Existing, Note, Pull};
 use crate::scheduler::draft::Draft;
 use crate::scheduler::plan::Plan;
-use crate::scheduler::{Change, ServiceScheduler};
+use crate::scheduler::{Change, Refused, ServiceScheduler};
 use crate::written::Written;
 
 impl ServiceScheduler {
@@ -24,6 +24,64 @@ impl ServiceScheduler {
             true => Written::new(self.named.all()),
             false => Written::default(),
         }
+    }
+
+    /// Returns whether an app without a stored definition gets persistent volumes with data.
+    fn gets_left_volumes(&self, app: &App) -> bool {
+        self.service(&app.id).is_none_or(|it| it.wanted.is_none())
+            && !app.data_volumes().is_empty()
+            && self.slots.of_app(&app.id).any(|it| it.has_data)
+    }
+
+    /// Returns the stored definition of an app, or that of the removed app whose persistent volumes it gets.
+    pub(in crate::scheduler) fn last_writer(&self, app: &App) -> Option<&App> {
+        let stored = self.service(&app.id).and_then(|it| it.wanted.as_ref()).map(|it| &it.app);
+        let removed = || self.removed.last(&app.id).filter(|_| self.gets_left_volumes(app));
+        stored.or_else(removed).map(|it| &**it)
+    }
+
+    /// Checks that an app which has written its data as the user of its image keeps that user.
+    ///
+    /// # Errors
+    /// Fails if the app would run as the user of the machines.
+    pub(in crate::scheduler) fn check_image_user(&self, app: &App) -> Result<(), Refused> {
+        if app.docker().is_none() || !app.writes_as_submitter() {
+            return Ok(());
+        }
+        let has_files_of_image = match self.last_writer(app) {
+            Some(last) => last.has_image_user() && last.has_data(),
+            None => Written::new(self.named.all()).mounted_by(app).any(|volume| {
+                let mut writers = volume.label.writers.iter();
+                writers.any(|it| it.app == app.id.as_str() && !it.as_submitter)
+            }),
+        };
+        match has_files_of_image {
+            true => Err(Refused::LeavesImageUser(app.id.clone())),
+            false => Ok(()),
+        }
+    }
+
+    /// Returns a warning if an app returns to a tag that has changed, or gets persistent volumes of an unknown image.
+    fn doubt_about_image(&self, app: &App, image: &str) -> Option<String> {
+        let last = self.last_writer(app);
+        if self.gets_left_volumes(app) {
+            let is_known =
+                last.is_some_and(|it| it.pinned_digest().is_some() || !it.has_image_of(app));
+            return (!is_known).then(|| {
+                format!(
+                    "it is unknown which image has written the data in its persistent volumes: check that this version of {image} \
+                     can read it, or name the right one by its tag or digest"
+                )
+            });
+        }
+        last.filter(|it| app.has_data() && !it.has_image_of(app))?;
+        let mut history = self.service(&app.id)?.history.values().rev();
+        let earlier = history.find(|it| it.has_image_of(app))?.pinned_digest()?;
+        (app.pinned_digest() != Some(earlier)).then(|| {
+            format!(
+                "{image} has changed since it last ran with this data: to run that version, name the image {image}@{earlier}"
+            )
+        })
     }
 
     /// Returns the image that the project of an app has chosen for it.
@@ -77,6 +135,10 @@ impl ServiceScheduler {
                 continue;
             }
             let image = &docker.image;
+            if let Some(text) = self.doubt_about_image(app, image) {
+                draft.notes.push(Note::warning(&app.id, text));
+                continue;
+            }
             for volume in draft.written.mounted_by(app).filter(|it| !self.runs_with(app, it)) {
                 let name = volume.name();
                 let is_other = |it: &&VolumeWriter| {

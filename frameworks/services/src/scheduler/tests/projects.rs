@@ -254,3 +254,107 @@ fn no_change_without_a_claim_replaces_a_renamed_volume() {
         assert!(matches!(refused, Err(Refused::EmptyVolume { .. })), "{refused:?}");
     }
 }
+
+/// Returns the request of `services run` for an app whose tag has this digest.
+fn run(app: &App, digest: &str) -> Request {
+    let mut request = request(std::slice::from_ref(app), &image(digest));
+    (request.project, request.force) = (None, false);
+    request
+}
+
+fn plain(image: &str) -> App {
+    App { labels: Default::default(), ..service("db", image) }
+}
+
+fn named(image: &str) -> App {
+    let mut app = plain(image);
+    app.add_external(External::named("data"), "/db", false);
+    app
+}
+
+fn persistent(image: &str) -> App {
+    let (mut app, name, path) = (plain(image), "data".to_owned(), "/db".to_owned());
+    app.add_data(&DataVolume { name, path, size_mib: 10, disk: DiskChoice::default() });
+    app
+}
+
+fn settle(stage: &mut Staged) {
+    run_until(stage, |it| is_calm(it.framework()));
+}
+
+fn remove(stage: &mut Staged) {
+    let kept = Some(LeftVolumes::Kept);
+    stage.visit(|it, calls| it.remove_with_volumes(&path("/shop/db"), true, kept, calls)).unwrap();
+    settle(stage);
+}
+
+#[test]
+fn kept_persistent_volume_keeps_its_image_until_a_pull() {
+    let (mut stage, app) = (stage_with_disks(1), persistent("pg"));
+    up(&mut stage, run(&app, "16")).unwrap();
+    for (pull, expected) in [(Some(Pull::Newer), "16"), (None, "16"), (Some(Pull::Always), "17")] {
+        settle(&mut stage);
+        remove(&mut stage);
+        up(&mut stage, Request { pull, ..run(&app, "17") }).unwrap();
+        assert_eq!(digest(&stage, "/shop/db"), expected, "{pull:?}");
+    }
+}
+
+#[test]
+fn kept_persistent_volume_of_an_unknown_image_gets_a_warning() {
+    let (mut stage, app) = (stage_with_disks(1), persistent("pg"));
+    apply(&mut stage, app.to_json()).unwrap();
+    settle(&mut stage);
+    remove(&mut stage);
+    assert!(notes(&mut stage, run(&app, "17")).contains("it is unknown"));
+}
+
+#[test]
+fn applied_app_gets_the_image_of_its_named_volume() {
+    let wanted = up(&mut stage_with_disks(1), run(&named("pg"), "16")).unwrap();
+    let mut stage = stage_with_disks(2);
+    write(&mut stage, &mut Vec::new(), &wanted);
+    let claim = up(&mut stage, Request { pull: None, ..run(&named("pg"), "17") }).unwrap();
+    assert_eq!(digest(&stage, "/shop/db"), "16");
+    assert_eq!(claim.volumes[0].writers[0].digest, "16");
+}
+
+#[test]
+fn return_to_a_tag_that_has_changed_gets_a_warning() {
+    let mut stage = stage_with_disks(1);
+    for (tag, digest) in [("pg:x", "16"), ("pg:y", "15")] {
+        up(&mut stage, run(&persistent(tag), digest)).unwrap();
+        settle(&mut stage);
+    }
+    assert!(!notes(&mut stage, run(&persistent("pg:x"), "16")).contains("pg:x@16"));
+    assert!(notes(&mut stage, run(&persistent("pg:x"), "17")).contains("pg:x@16"));
+}
+
+#[test]
+fn data_keeps_the_user_of_its_image_unless_the_change_is_forced() {
+    let (mut stage, without, db) = (stage_with_disks(1), persistent("pg"), path("/shop/db"));
+    let mut with = without.clone();
+    with.use_image_user();
+    for app in [&without, &with] {
+        up(&mut stage, run(app, "16")).unwrap();
+        settle(&mut stage);
+    }
+    let refused = Refused::LeavesImageUser(db.clone());
+    assert_eq!(up(&mut stage, run(&without, "16")).unwrap_err(), refused.to_string());
+    let back = stage.visit(|it, calls| it.bring_back(&db, None, false, calls));
+    assert_eq!(back.unwrap_err(), refused);
+    remove(&mut stage);
+    assert_eq!(up(&mut stage, run(&without, "16")).unwrap_err(), refused.to_string());
+    up(&mut stage, Request { force: true, ..run(&without, "16") }).unwrap();
+}
+
+#[test]
+fn named_volume_keeps_the_user_of_the_image_of_a_removed_app() {
+    let mut with = named("pg");
+    with.use_image_user();
+    let wanted = up(&mut stage_with_disks(1), run(&with, "16")).unwrap();
+    let mut stage = stage_with_disks(2);
+    write(&mut stage, &mut Vec::new(), &wanted);
+    assert!(up(&mut stage, run(&named("pg"), "16")).unwrap_err().contains("--image-user"));
+    up(&mut stage, run(&with, "16")).unwrap();
+}

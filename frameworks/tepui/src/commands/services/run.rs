@@ -97,6 +97,7 @@ pub(super) fn run(args: Args) -> Result<ExitCode> {
         published::note_separate_data(&args.app, args.instances, port);
     }
     let pull = match args.task.pull.as_deref() {
+        Some("always") => Pull::Always,
         Some("missing") => Pull::Missing,
         Some(_) | None => Pull::Newer,
     };
