@@ -24,7 +24,7 @@ const READABLE: u32 = 0o444;
 /// Bits of a mode that make a file executable.
 const EXECUTABLE: u32 = 0o111;
 /// End of the warning about a writable directory of the machines.
-const MAY_MOVE: &str = ". It does not tie the service to a machine: at each start, the service can move to one where the path is \
+const MAY_MOVE: &str = ". It does not tie the service to a machine: the service can move to one where the path is \
     empty. A named volume prevents that, and so does `deploy: {placement: {constraints: [node.hostname==NAME]}}`";
 
 /// Where a secret or config comes from.
