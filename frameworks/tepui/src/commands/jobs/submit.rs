@@ -197,7 +197,15 @@ pub(super) async fn submit(
     let tasks = jobs.iter_mut().map(|job| &mut job.task).collect();
     crate::schedulers::place_with_volumes(client, tasks).await?;
     let has_no_cpus = jobs.iter().any(|job| job.task.need.total_cpus().is_zero());
+    let mut keys = jobs.iter().filter_map(|job| job.key.as_ref());
+    let numeric_key = keys.find(|key| key.parse::<jobs::ids::Target>().is_ok()).cloned();
     let ids = client.ask(Submit { jobs }).await?;
+    if let Some(key) = numeric_key {
+        output::note(&format!(
+            "warning: the key {key} looks like the number of a job, so it only prevents a second submission: `--after={key}` \
+             and commands mean the job with that number. Use a key with a letter, such as k{key}"
+        ));
+    }
     if has_no_cpus {
         output::note(NO_CPUS);
     }
