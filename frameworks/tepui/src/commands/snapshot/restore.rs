@@ -68,6 +68,9 @@ enum CronJobs {
     Disabled,
 }
 
+const REPEATS: &str = "warning: jobs and scheduled runs that had not ended when the snapshot was saved can run again, also if they \
+    have ended or were killed since, and with --at-most-once. Jobs submitted since then are ended and forgotten: see `tepui jobs list`";
+
 /// Restores the snapshot.
 ///
 /// # Errors
@@ -104,6 +107,9 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
         };
         output::line(&format!("restored {}, saved {taken}", content.text()))?;
         output::line(&advice)?;
+        if content.schedulers.values().any(|it| it.jobs + it.cron_jobs > 0) {
+            output::note(REPEATS);
+        }
         Ok(ExitCode::SUCCESS)
     })
 }
