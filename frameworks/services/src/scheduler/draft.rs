@@ -117,6 +117,7 @@ impl ServiceScheduler {
             return self.check_owners(draft.change.apps.keys(), calls).map_err(in_words);
         }
         self.complete_volumes(draft);
+        self.check_kept_images(draft)?;
         self.note_other_writers(draft);
         self.note_left_volumes(draft);
         draft.preview = self.preview(&draft.change, calls).map_err(in_words)?;

@@ -3,6 +3,7 @@
 
 mod abandoning;
 mod leaving;
+mod outdated;
 mod requesting;
 mod wanted;
 mod writers;
@@ -53,6 +54,16 @@ pub(super) enum Unmountable {
     Apart(String, String, String, String),
     #[error("waits, because its named volumes are not on {0}, which has its persistent ones")]
     Elsewhere(String),
+    #[error(
+        "waits, because the volume {name} was last written with {last}, which its stored definition does not have: repeat \
+         `tepui compose up` or `tepui services run` to continue with that image, or name the image {own} to go back"
+    )]
+    OtherImage { name: String, last: String, own: String },
+    #[error(
+        "waits, because its volume {name} was renamed to {now}, and another one with data has that name: repeat `tepui compose \
+         up` or `tepui services run` to continue with the present {name}, or name the volume {now} to go back"
+    )]
+    Renamed { name: String, now: String },
 }
 
 impl From<Refusal> for Unmountable {
@@ -245,7 +256,11 @@ impl ServiceScheduler {
         };
         let open = self.definitions().map(|app| (app, unbound(app)));
         let mut open: Vec<(&App, Vec<String>)> = open
-            .filter(|it| !it.1.is_empty() || self.named.unrecorded.contains(&it.0.id))
+            // The claim of an outdated app would replace the record of the last image.
+            .filter(|(app, names)| {
+                self.named.unrecorded.contains(&app.id)
+                    || !names.is_empty() && !self.is_outdated(app)
+            })
             .collect();
         let Some(first) = open.iter().position(|it| !self.named.tried.contains(&it.0.id)) else {
             return;

@@ -107,7 +107,7 @@ impl ServiceScheduler {
         if !is_open || app.pinned_digest().is_some() || !app.has_data() {
             return;
         }
-        if let Some(last) = self.last_with_same_image(app) {
+        if let Some(last) = self.last_with_same_image(app).filter(|_| !self.is_outdated(app)) {
             app.pin_like(last);
         } else if let Some(facts) = self.image_of_data(app, written, true) {
             app.pin(&facts.digest);
@@ -122,7 +122,7 @@ impl ServiceScheduler {
         let pinned = pinned.filter(|(id, _)| **id == app.id || stored.is_none()).map(|it| it.1);
         // A single task runs what its service runs, also after a pull.
         let pinned = pinned.filter(|it| !(it.is_pulled && draft.is_task && stored.is_some()));
-        if !pinned.is_some_and(|it| it.is_pulled)
+        if (!pinned.is_some_and(|it| it.is_pulled) || self.is_outdated(app))
             && let Some(facts) =
                 self.image_of_data(app, &draft.written, pinned.is_some() || stored.is_some())
         {

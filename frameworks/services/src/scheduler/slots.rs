@@ -339,6 +339,7 @@ impl ServiceScheduler {
     /// Fails if the slot cannot mount its named volumes.
     fn machine_for(&self, app: &App, slot: u32) -> Result<Option<&AgentId>, Unmountable> {
         let named = self.named.check(app, slot)?;
+        self.check_current(app, slot)?;
         let Some(home) = self.slots.home(&app.id, slot).filter(|home| home.has_data) else {
             return Ok(named);
         };

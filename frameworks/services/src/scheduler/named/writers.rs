@@ -90,9 +90,10 @@ impl ServiceScheduler {
         pinned.filter(|it| app.has_image(&it.image))
     }
 
-    /// Returns whether the stored definition of an app has the same image, and mounts a volume.
+    /// Returns whether the stored definition of an app has the same image, mounts a volume, and is not older than its data.
     fn runs_with(&self, app: &App, volume: &NamedVolume) -> bool {
         let stored = self.service(&app.id).and_then(|it| it.wanted.as_ref());
+        let stored = stored.filter(|_| self.unknown_writer(app, volume).is_none());
         stored.filter(|it| it.app.has_image_of(app)).is_some_and(|it| {
             names_of(&it.app).any(|name| self.named.bound.get(&name) == Some(&volume.id))
         })
@@ -107,7 +108,15 @@ impl ServiceScheduler {
         is_known: bool,
     ) -> Option<ImageFacts> {
         let pinned = self.own_pin(app);
-        let own = if is_known { Vec::new() } else { written.of_first_instance(app) };
+        let mut own = written.of_first_instance(app);
+        own.retain(|volume| match self.service(&app.id).and_then(|it| it.wanted.as_ref()) {
+            _ if !is_known => true,
+            Some(stored) => {
+                self.unknown_writer(app, volume).is_some()
+                    && names_of(&stored.app).any(|it| it == volume.name())
+            }
+            None => pinned.is_some_and(|it| it.data.contains(&volume.id)),
+        });
         let mut volumes = written.mounted_by(app).chain(own);
         let writer = volumes.find_map(|volume| {
             let writer = app.writer_with_image(volume)?;

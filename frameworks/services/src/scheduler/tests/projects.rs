@@ -358,3 +358,67 @@ fn named_volume_keeps_the_user_of_the_image_of_a_removed_app() {
     assert!(up(&mut stage, run(&named("pg"), "16")).unwrap_err().contains("--image-user"));
     up(&mut stage, run(&with, "16")).unwrap();
 }
+
+/// Returns a scheduler whose app has the image 16, while its volume was written with 17.
+fn restored(app: &App) -> (Staged, Vec<NamedVolume>) {
+    let (mut stage, mut listed) = (stage_with_disks(1), Vec::new());
+    let mut wanted = up(&mut stage, request(std::slice::from_ref(app), &image("16"))).unwrap();
+    write(&mut stage, &mut listed, &wanted);
+    assert_eq!(obstacle(&stage), None);
+    wanted.volumes[0].writers[0].digest = "17".to_owned();
+    write(&mut stage, &mut listed, &wanted);
+    (stage, listed)
+}
+
+fn obstacle(stage: &Staged) -> Option<String> {
+    let app = stage.framework().wanted(&path("/shop/db")).unwrap();
+    stage.framework().check_current(&app, 1).err().map(|it| it.to_string())
+}
+
+#[test]
+fn restored_app_waits_until_it_gets_the_image_of_its_volume() {
+    for app in [with_data(service("db", "pg")), service("db", "pg")] {
+        for is_removed in [false, true] {
+            let (mut stage, mut listed) = restored(&app);
+            stage.run(MINUTE);
+            assert_eq!(members(stage.framework(), "/shop/db"), 0);
+            assert!(obstacle(&stage).unwrap().contains("@17"));
+            let again = request(std::slice::from_ref(&app), &image("18"));
+            let kept = Request { existing: crate::request::Existing::Kept, ..again.clone() };
+            assert!(up(&mut stage, kept).unwrap_err().contains("@17"));
+            if is_removed {
+                remove(&mut stage);
+            }
+            let wanted = up(&mut stage, again).unwrap();
+            write(&mut stage, &mut listed, &wanted);
+            assert_eq!((digest(&stage, "/shop/db"), obstacle(&stage)), ("17".to_owned(), None));
+        }
+    }
+}
+
+#[test]
+fn rollback_to_an_earlier_image_does_not_wait() {
+    let app = with_data(service("db", "pg"));
+    let (mut stage, mut listed) = restored(&app);
+    let wanted = up(&mut stage, request(&[app], &image("17"))).unwrap();
+    write(&mut stage, &mut listed, &wanted);
+    let first = stage.framework().services["/shop/db"].history.values().next().unwrap().to_json();
+    apply(&mut stage, first).unwrap();
+    assert_eq!((digest(&stage, "/shop/db"), obstacle(&stage)), ("16".to_owned(), None));
+}
+
+#[test]
+fn app_waits_if_other_data_has_the_name_of_its_volume() {
+    let (mut stage, mut listed) = (stage_with_disks(1), Vec::new());
+    let apps = [with_data(service("db", "pg"))];
+    let wanted = up(&mut stage, request(&apps, &image("16"))).unwrap();
+    write(&mut stage, &mut listed, &wanted);
+    (listed[0].label.name, listed[0].label.is_renamed) = ("old".to_owned(), true);
+    stage.visit(|it, calls| it.see_volumes(listed.clone(), calls));
+    assert_eq!(obstacle(&stage), None);
+    listed.push(volume("shop_data", "new"));
+    write(&mut stage, &mut listed, &wanted);
+    assert!(obstacle(&stage).unwrap().contains("renamed to old"));
+    up(&mut stage, request(&apps, &image("16"))).unwrap();
+    assert_eq!(obstacle(&stage), None);
+}
