@@ -41,12 +41,22 @@ pub struct Request {
     pub is_dry_run: bool,
     /// Rules for the named volumes of the project.
     pub volumes: VolumeOptions,
+    /// Apps that were selected only because others depend on them. For these, [`Pull::Always`] means [`Pull::Newer`].
+    pub dependencies: BTreeSet<PathId>,
 }
 
 impl Request {
     /// Creates a request for the definitions in this JSON.
     pub fn new(json: String, force: bool, impossible: Impossibles) -> Request {
         Request { json, force, impossible, ..Request::default() }
+    }
+
+    /// Returns [`Request::pull`] as it applies to one app.
+    pub(crate) fn pull_of(&self, app: &PathId) -> Option<Pull> {
+        match self.pull? {
+            Pull::Always if self.dependencies.contains(app) => Some(Pull::Newer),
+            pull => Some(pull),
+        }
     }
 }
 

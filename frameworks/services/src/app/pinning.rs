@@ -65,7 +65,7 @@ impl App {
     }
 
     /// Returns whether the app can write to a volume or a directory that outlives its instances.
-    pub(crate) fn has_data(&self) -> bool {
+    pub fn has_data(&self) -> bool {
         let mut writable = self.volumes().iter().filter(|it| it.mode != "RO");
         self.keeps_data()
             || writable.any(|it| it.host_path.as_ref().is_some_and(|path| path.starts_with('/')))

@@ -55,6 +55,7 @@ impl From<Refused> for Refusal {
             | Refused::OtherVolumes(_)
             | Refused::RenamedVolume { .. }
             | Refused::NoVolumes(_)
+            | Refused::OnlyNamedVolumes(_)
             | Refused::Volume(_)
             | Refused::NoVolumeList
             | Refused::SeveralVolumes { .. }

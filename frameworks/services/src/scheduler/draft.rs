@@ -122,6 +122,7 @@ impl ServiceScheduler {
         self.note_left_volumes(draft);
         draft.preview = self.preview(&draft.change, calls).map_err(in_words)?;
         self.note_ports(draft);
+        self.note_images(draft);
         self.check_files_in_containers(draft)?;
         self.check_renamed_volumes(draft)
     }

@@ -24,6 +24,7 @@ mod draft;
 mod fixed_ports;
 mod format;
 mod graph;
+mod image_notes;
 mod launch;
 mod named;
 mod orders;

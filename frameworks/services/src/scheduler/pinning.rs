@@ -80,7 +80,7 @@ impl ServiceScheduler {
         if draft.request.existing == Existing::Kept && self.service(&app.id).is_some() {
             return None;
         }
-        Some(match draft.request.pull? {
+        Some(match draft.request.pull_of(&app.id)? {
             Pull::Newer if docker.force_pull_image => (&docker.image, Pull::Always),
             Pull::Newer if draft.request.pull_if_missing.contains(&app.id) => {
                 (&docker.image, Pull::Missing)
@@ -319,7 +319,7 @@ impl ServiceScheduler {
     fn leave_to_agents(&self, app: &mut App, draft: &mut Draft) {
         let stored = self.with_same_image(app).filter(|it| it.pinned_digest().is_none());
         let pulled = stored.and_then(App::docker).is_some_and(|it| it.force_pull_image);
-        let is_asked = draft.request.pull == Some(Pull::Always);
+        let is_asked = draft.request.pull_of(&app.id) == Some(Pull::Always);
         let is_renewed = is_asked
             || self.policy(app, draft).is_some_and(|it| it.1 == Pull::Always) && !app.has_data();
         if is_renewed && draft.group.is_some() {

@@ -109,6 +109,13 @@ pub enum Refused {
          `tepui services remove {0} --keep-volumes`: then the data waits until the volumes return to the definition"
     )]
     NoVolumes(PathId),
+    /// The app has persistent volumes, and its definition has only named ones.
+    #[error(
+        "{0} has data in persistent volumes, which a named volume does not take over. Keep them in the definition, with \
+         their sizes. Or save the files with `tepui cp` while the app runs with them, delete them with `tepui services remove \
+         {0} --delete-volumes --wait`, and then repeat this change"
+    )]
+    OnlyNamedVolumes(PathId),
     /// The master has refused a claim for named volumes, or a change of one.
     #[error(transparent)]
     Volume(#[from] Box<api::claims::Refusal>),

@@ -132,7 +132,7 @@ impl ServiceScheduler {
 
     /// Warns about apps that get data from an unknown image, or from another version of theirs, without a request for it.
     pub(in crate::scheduler) fn note_other_writers(&self, draft: &mut Draft) {
-        if draft.request.pull.is_none_or(|it| it == Pull::Always) {
+        if draft.request.pull.is_none() {
             return;
         }
         for app in draft.change.apps.values().flatten() {
@@ -140,7 +140,8 @@ impl ServiceScheduler {
             let is_stored = self.service(&app.id).is_some();
             let is_kept = is_stored && draft.request.existing == Existing::Kept;
             let is_chosen = docker.force_pull_image || docker.image.contains('@');
-            if is_kept || is_chosen || pinned.is_some_and(|it| it.is_pulled) {
+            let is_asked = draft.request.pull_of(&app.id) == Some(Pull::Always);
+            if is_kept || is_chosen || is_asked || pinned.is_some_and(|it| it.is_pulled) {
                 continue;
             }
             let image = &docker.image;

@@ -29,7 +29,10 @@ impl ServiceScheduler {
         let is_claimed = app.has_named_volumes() && app.labels.contains_key(PROJECT);
         let mut homes = self.slots.of_app(&app.id);
         if volumes.is_empty() && !is_claimed && homes.any(|it| !it.volumes.is_empty()) {
-            return Err(Refused::NoVolumes(app.id.clone()));
+            return Err(match app.has_named_volumes() {
+                true => Refused::OnlyNamedVolumes(app.id.clone()),
+                false => Refused::NoVolumes(app.id.clone()),
+            });
         }
         for home in self.slots.of_app(&app.id) {
             self.check_names(home, app)?;

@@ -103,6 +103,31 @@ fn service_with_data_gets_a_new_image_only_on_request() {
 }
 
 #[test]
+fn dependency_with_data_keeps_its_image_and_an_update_is_noted() {
+    let mut stage = stage(5, 1, 4.0);
+    send(&mut stage, shop(Pull::Newer, facts("1"))).unwrap();
+    let mut only_web = shop(Pull::Always, facts("2"));
+    only_web.dependencies.insert(path("/my-shop/db"));
+    let notes = send(&mut stage, only_web).unwrap();
+    assert!(notes.starts_with("/my-shop/db: keeps its image, because it has data"), "{notes}");
+    assert_eq!(running(&stage), ["@1", "@2"]);
+    let notes = send(&mut stage, shop(Pull::Always, facts("3"))).unwrap();
+    assert_eq!(notes, "/my-shop/db: has data, and gets another version of shop:1");
+    assert_eq!(send(&mut stage, shop(Pull::Always, facts("3"))).unwrap(), "");
+}
+
+#[test]
+fn volume_of_an_image_without_a_mount_gets_a_warning() {
+    let mut image = facts("1").unwrap();
+    image.volumes = vec!["/data/db".to_owned()];
+    let mut request = shop(Pull::Newer, Ok(image));
+    request.project = None;
+    let notes = send(&mut stage(6, 1, 4.0), request).unwrap();
+    assert!(notes.starts_with("/my-shop/web: its image has data in /data/db,"), "{notes}");
+    assert_eq!(notes.lines().count(), 1, "{notes}");
+}
+
+#[test]
 fn digests_are_kept_while_the_registry_fails() {
     let mut stage = stage(2, 1, 4.0);
     let refused = send(&mut stage, shop(Pull::Newer, problem(true))).unwrap_err();

@@ -51,6 +51,21 @@ fn list(stage: &mut Staged, volumes: &BTreeMap<String, AgentId>) {
 }
 
 #[test]
+fn named_volume_replaces_persistent_ones_only_after_their_deletion() {
+    let mut stage = stage_with_disks(1);
+    deploy(&mut stage, &["a"]);
+    let mut named = read_app(db(&[]), &PathId::root()).unwrap();
+    named.add_external(crate::app::External::named("a"), "/a", false);
+    let check = |stage: &Staged| stage.framework().check_volumes(&named);
+    let why = check(&stage).unwrap_err().to_string();
+    assert!(why.contains("remove /db --delete-volumes"), "{why}");
+    let all = Some(LeftVolumes::Deleted);
+    stage.visit(|it, calls| it.remove_with_volumes(&path("/db"), true, all, calls)).unwrap();
+    run_until(&mut stage, |it| it.framework().volumes().is_empty());
+    check(&stage).unwrap();
+}
+
+#[test]
 fn added_volumes_are_created_and_dropped_ones_return() {
     for is_removed in [false, true] {
         let mut stage = stage_with_disks(1);

@@ -39,6 +39,14 @@ pub(super) enum Building {
 }
 
 impl Building {
+    /// Returns the choice for an image that only dependencies of the named services use, and one of them with data.
+    fn for_dependency(self) -> Building {
+        match self {
+            Building::All | Building::Unpullable => Building::Usual,
+            Building::Usual | Building::Missing | Building::Nothing => self,
+        }
+    }
+
     /// Returns whether a service gets a built image, and not that of a registry. `is_deployed`: it has one now.
     fn replaces(self, image: &Buildable, is_deployed: bool) -> bool {
         match self {
@@ -93,20 +101,28 @@ impl Image {
     }
 }
 
-/// Builds images, and gives them to the apps that use them. `deployed`: the apps of the project in the cluster. Returns
-/// the facts of each image by its name.
+/// Builds images, and gives them to the apps that use them. `deployed`: the apps of the project in the cluster.
+/// `named`: the services on the command line. Returns the facts of each image by its name.
 ///
 /// # Errors
 /// Fails if a build fails, an image is missing, or the master does not answer.
 pub(super) async fn complete(
     (project, apps): (&Project, &mut [App]),
     (client, deployed): (Option<&Client>, &[&App]),
-    building: Building,
+    (building, named): (Building, &[String]),
     outgoing: &mut Outgoing<'_>,
 ) -> Result<BTreeMap<String, ImageFacts>> {
     let mut earlier: Vec<Image> = deployed.iter().filter_map(|app| Image::of(app)).collect();
+    let named: Vec<String> = named.iter().map(|name| project.app_of(name)).collect();
+    let is_spared = |tag: &str| {
+        let mut users = apps.iter().filter(|app| app.docker().is_some_and(|it| it.image == tag));
+        !named.is_empty()
+            && !users.clone().any(|app| named.iter().any(|id| id == app.id.as_str()))
+            && users.any(|app| deployed.iter().any(|it| it.id == app.id && it.has_data()))
+    };
     let (mut wanted, mut pulled): (Vec<_>, Vec<_>) =
         project.buildable().into_iter().partition(|image| {
+            let building = if is_spared(&image.tag) { building.for_dependency() } else { building };
             building.replaces(image, earlier.iter().any(|it| it.summary.tag == image.tag))
         });
     if let Some(client) = client.filter(|_| !pulled.is_empty()) {

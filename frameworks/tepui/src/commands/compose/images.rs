@@ -24,7 +24,7 @@ use crate::schedulers::SchedulerFlag as _;
 /// When services get the images that their tags refer to now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum When {
-    /// Now, also services with volumes
+    /// Now, also services with volumes, unless they are only dependencies of the named ones
     Always,
     /// Only services that have never had an image of this name
     #[value(alias = "never")]
@@ -33,8 +33,11 @@ pub(super) enum When {
     Policy,
 }
 
-/// Sets in a request which of its apps get new images.
-pub(super) fn set_policy(request: &mut Request, project: &Project, when: When) {
+/// Sets in a request which of its apps get new images. `named`: the services on the command line.
+pub(super) fn set_policy(request: &mut Request, project: &Project, named: &[String], when: When) {
+    let others = project.services().filter(|(name, _)| !named.is_empty() && !named.contains(name));
+    request.dependencies =
+        others.filter_map(|(name, _)| project.app_of(name).parse().ok()).collect();
     request.pull = Some(match when {
         When::Always => Pull::Always,
         When::Missing => Pull::Missing,

@@ -120,7 +120,7 @@ pub(super) fn run(flags: &ProjectFlags, args: Args) -> Result<ExitCode> {
             (&master, &role),
             files,
             (client.as_ref().ok(), &state.views),
-            building,
+            (building, service),
         )
         .await?;
         let mut apps = std::mem::take(&mut converted.apps);

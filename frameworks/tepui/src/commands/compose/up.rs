@@ -248,9 +248,9 @@ async fn start(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<Sta
     warn(&converted, args.strict)?;
     converted.store_in(&role);
     let files = (&project, &mut converted);
+    let building = (args.building(), &args.services[..]);
     let uploads =
-        Outgoing::prepare((&master, &role), files, (Some(client), &state.views), args.building())
-            .await?;
+        Outgoing::prepare((&master, &role), files, (Some(client), &state.views), building).await?;
     let mut apps = std::mem::take(&mut converted.apps);
     args.run_as.apply(&mut apps, &state, &project);
     for (name, instances) in &args.scale {
@@ -286,7 +286,7 @@ async fn start(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<Sta
         (_, true) => Existing::Kept,
         _ => Existing::Updated,
     };
-    images::set_policy(&mut request, &project, args.pull.unwrap_or(When::Policy));
+    images::set_policy(&mut request, &project, &args.services, args.pull.unwrap_or(When::Policy));
     // A change that is refused must leave no directories or secrets behind.
     let rehearsed = client.ask(Rehearse { request: request.clone() }).await?;
     print_notes(&rehearsed.notes);

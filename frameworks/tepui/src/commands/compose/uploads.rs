@@ -38,7 +38,8 @@ pub(super) fn temporary_failed() -> String {
 
 impl<'a> Outgoing<'a> {
     /// Packs the files of a project, builds its images, and adds both to its apps. Nothing changes in the cluster.
-    /// `client`: the scheduler, if one runs. `deployed`: the apps of the project there.
+    /// `client`: the scheduler, if one runs. `deployed`: the apps of the project there. `building`: also the services
+    /// on the command line.
     ///
     /// # Errors
     /// Fails if a file cannot be read or differs from its volume, or a build fails.
@@ -46,7 +47,7 @@ impl<'a> Outgoing<'a> {
         (master, role): (&'a Master, &Role),
         (project, converted): (&Project, &mut Converted),
         (client, deployed): (Option<&Client>, &[AppView]),
-        building: Building,
+        building: (Building, &[String]),
     ) -> Result<Outgoing<'a>> {
         let (contents, images) = Default::default();
         let mut outgoing = Outgoing { master, role: role.clone(), contents, images };
