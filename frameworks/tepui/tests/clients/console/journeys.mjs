@@ -195,7 +195,7 @@ const journeys = {
     await sees('command');
     await page.keyboard.press('Enter');
     await sees('Restart shop/front?');
-    await press('Cancel');
+    await press('Cancel', 'dialog button'); // keys have no effect until the dialog is gone
     await page.keyboard.press('l'); // the logs of the service
     await sees('3 running tasks');
     await page.keyboard.press('/');
