@@ -53,15 +53,14 @@ fn check_successors<'a, 'b>(
     left: impl Iterator<Item = (&'a str, &'a str)>,
     new: impl Iterator<Item = (&'b str, &'b str)>,
 ) -> Result<(), Refusal> {
-    let left: BTreeMap<_, _> = left.map(|(name, entry)| (path_and_part(entry), name)).collect();
+    let (left, new) = (by_place(left), by_place(new));
     let mut renamed = None;
-    for (name, entry) in new {
-        let (path, part) = path_and_part(entry);
+    for (&(path, part), names) in &new {
         let other = left.range((path, "")..).next().filter(|(key, _)| key.0 == path);
-        if let Some(old) = left.get(&(path, part)) {
-            let (name, old, path) = (name.to_owned(), (*old).to_owned(), path.to_owned());
-            renamed.get_or_insert(Refusal::LeavesData { name, old, path });
-        } else if let Some(((_, before), old)) = other {
+        if let Some(olds) = left.get(&(path, part)) {
+            renamed.get_or_insert_with(|| advise_rename(path, olds, names));
+        } else if let Some(((_, before), olds)) = other {
+            let (name, old) = (listed(names), listed(olds));
             // After a rename, the service would see another directory of the volume.
             return Err(Refusal::Denied(format!(
                 "{path} would be the empty directory /{part} of the new volume {name}, while its data is in /{before} of {old}: \
@@ -73,9 +72,54 @@ fn check_successors<'a, 'b>(
     renamed.map_or(Ok(()), Err)
 }
 
+/// Returns the names of volumes by their path and the part of them that is mounted there.
+fn by_place<'a>(
+    volumes: impl Iterator<Item = (&'a str, &'a str)>,
+) -> BTreeMap<(&'a str, &'a str), BTreeSet<&'a str>> {
+    let mut places: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+    for (name, entry) in volumes {
+        places.entry(path_and_part(entry)).or_default().insert(name);
+    }
+    places
+}
+
+/// Returns the refusal for new volumes at the path of old ones. It only names a rename if there is one of each: many images use
+/// the same path, such as `/data`, so a guess could give a service the data of another one.
+fn advise_rename(path: &str, olds: &BTreeSet<&str>, names: &BTreeSet<&str>) -> Refusal {
+    let (name, old, path) = (listed(names), listed(olds), path.to_owned());
+    if (olds.len(), names.len()) == (1, 1) {
+        return Refusal::LeavesData { name, old, path };
+    }
+    Refusal::Denied(format!(
+        "at {path}, new volumes would be empty ({name}), while others have data and would no longer be used ({old}): give each \
+         volume that you need the new name of the same service and instance with `tepui volumes OLD --rename=NEW`, or start \
+         without its data with `tepui compose up --new-volumes`"
+    ))
+}
+
+fn listed(names: &BTreeSet<&str>) -> String {
+    Vec::from_iter(names.iter().copied()).join(", ")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn rename_is_not_guessed_among_several_volumes() {
+        let at_data = |names: &'static str| names.split(", ").map(|name| (name, "/data"));
+        for (olds, names) in
+            [("pg, redis", "pg2, redis2"), ("db.1, db.2", "pg.1"), ("db", "cache, pg")]
+        {
+            let text = check_successors(at_data(olds), at_data(names)).unwrap_err().to_string();
+            assert!(
+                text.contains(&format!("empty ({names})"))
+                    && text.contains(&format!("used ({olds})")),
+                "{text}"
+            );
+            assert!(text.contains("OLD --rename=NEW"), "{text}");
+        }
+    }
 
     #[test]
     fn rename_is_only_advised_if_the_same_part_is_mounted() {
