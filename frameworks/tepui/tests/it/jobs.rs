@@ -143,6 +143,9 @@ fn impossible_jobs_are_rejected_and_waiting_jobs_give_a_reason() {
     std::fs::write(&flow, json!([job("a", "b"), job("b", "a")]).to_string()).unwrap();
     let from = format!("--from={}", flow.display());
     assert!(refuse(&[&from]).contains("in a circle"));
+    for option in ["--after=once", "--timeout=1m", "--cpus=2", "--env=A=1"] {
+        assert_contains!(queue.run(&["submit", &from, option]).stderr, "cannot be used with");
+    }
 
     let first = queue.submit(&["--cpus=2", "sleep 1000"]);
     let second = queue.submit(&["--cpus=2", "true"]);

@@ -45,8 +45,9 @@ Examples:
 pub(super) struct Args {
     #[command(flatten)]
     job: JobFlags,
-    /// File with a job or a list of jobs, in JSON or YAML. All of them are submitted, or none
-    #[arg(long, value_name = "FILE", conflicts_with = "command")]
+    /// File with a job or a list of jobs, in JSON or YAML. All of them are submitted, or none. Their options belong in the file, except
+    /// --hold, --role, --user, --chdir and --output
+    #[arg(long, value_name = "FILE", conflicts_with = "command", conflicts_with_all = options_of_files())]
     from: Option<PathBuf>,
     /// Do not start before `tepui jobs release`
     #[arg(long)]
@@ -129,6 +130,14 @@ pub(super) struct JobFlags {
     /// number of the job, and %a the index of the run [default: files in the sandbox, which `tepui jobs logs` prints]
     #[arg(long, short, value_name = "FILE")]
     output: Option<String>,
+}
+
+/// Returns the options that a file of jobs has to contain itself.
+fn options_of_files() -> Vec<clap::Id> {
+    let flags = <JobFlags as clap::Args>::augment_args(clap::Command::new("submit"));
+    // Variables are defaults for all commands, so they must not prevent this one.
+    let ids = flags.get_arguments().filter(|it| it.get_env().is_none()).map(clap::Arg::get_id);
+    ids.filter(|id| !["role", "user", "chdir", "output"].contains(&id.as_str())).cloned().collect()
 }
 
 impl Args {
