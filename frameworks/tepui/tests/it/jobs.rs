@@ -136,7 +136,9 @@ fn impossible_jobs_are_rejected_and_waiting_jobs_give_a_reason() {
     assert!(refuse(&["--after=99", "true"]).contains("no job 99"));
     assert!(refuse(&["--app=nowhere", "true"]).contains("no application"));
     queue.submit(&["--key=once", "true"]);
-    assert_contains!(queue.run(&["submit", "--key=1", "true"]).stderr, "looks like the number");
+    for key in ["--key=1", "--key=once:any", "--key=2 "] {
+        assert_contains!(queue.run(&["submit", key, "true"]).stderr, "can mean another job");
+    }
     assert!(refuse(&["--key=once", "true"]).contains("already"));
     let flow = queue.path().join("flow.json");
     let job = |key: &str, after: &str| json!({"key": key, "command": {"Shell": "true"}, "after": [{"job": after}]});

@@ -207,18 +207,26 @@ pub(super) async fn submit(
     crate::schedulers::place_with_volumes(client, tasks).await?;
     let has_no_cpus = jobs.iter().any(|job| job.task.need.total_cpus().is_zero());
     let mut keys = jobs.iter().filter_map(|job| job.key.as_ref());
-    let numeric_key = keys.find(|key| key.parse::<jobs::ids::Target>().is_ok()).cloned();
+    let ambiguous_key = keys.find(|key| is_ambiguous(key)).cloned();
     let ids = client.ask(Submit { jobs }).await?;
-    if let Some(key) = numeric_key {
+    if let Some(key) = ambiguous_key {
         output::note(&format!(
-            "warning: the key {key} looks like the number of a job, so it only prevents a second submission: `--after={key}` \
-             and commands mean the job with that number. Use a key with a letter, such as k{key}"
+            "warning: the key `{key}` looks like the number of a job, or has a condition or spaces around it. It prevents a second \
+             submission, but can mean another job in `after` and in commands: use a key such as `build-17`"
         ));
     }
     if has_no_cpus {
         output::note(NO_CPUS);
     }
     Ok(ids)
+}
+
+/// Returns whether commands would read a key as something else.
+fn is_ambiguous(key: &str) -> bool {
+    let condition = key.rsplit_once(':').map(|(_, condition)| condition);
+    key != key.trim()
+        || key.parse::<jobs::ids::Target>().is_ok()
+        || matches!(condition, Some("any" | "failure" | "success"))
 }
 
 /// Gives jobs without a role that of `TEPUI_ROLE`, and checks that the queue would not ignore a role or a user.
