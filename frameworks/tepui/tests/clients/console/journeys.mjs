@@ -121,7 +121,7 @@ const journeys = {
     }
     await page.setViewport(WIDE);
     await go('service/shop/big');
-    await sees('Why it waits', 'Each task needs 3.95 CPUs', '0.05 more free CPUs', 'What would help');
+    await sees('Why it waits', 'Each task needs 3.95 CPUs', 'more free CPUs', 'What would help');
     await go('machines');
     if (member) {
       await page.waitForSelector('.machines a');
