@@ -145,6 +145,15 @@ fn impossible_jobs_are_rejected_and_waiting_jobs_give_a_reason() {
     std::fs::write(&flow, json!([job("a", "b"), job("b", "a")]).to_string()).unwrap();
     let from = format!("--from={}", flow.display());
     assert!(refuse(&[&from]).contains("in a circle"));
+    let own = queue.path().join("own.json");
+    std::fs::write(&own, r#"{"command": "true", "output": "/a", "chdir": "/a", "user": "a"}"#)
+        .unwrap();
+    for option in ["--output=/b", "--chdir=/b", "--user=b"] {
+        assert_contains!(
+            refuse(&[&format!("--from={}", own.display()), option]),
+            "a job of the file has"
+        );
+    }
     for option in ["--after=once", "--timeout=1m", "--cpus=2", "--env=A=1"] {
         assert_contains!(queue.run(&["submit", &from, option]).stderr, "cannot be used with");
     }

@@ -152,6 +152,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
     let (mut specs, upload) = match &args.from {
         Some(path) => {
             let mut specs = file::read(path)?;
+            specs.iter().try_for_each(|spec| args.job.check_agrees(spec))?;
             specs.iter_mut().try_for_each(|spec| args.job.set_paths(spec))?;
             (specs, None)
         }
@@ -259,6 +260,27 @@ async fn settle_roles(client: &Client, jobs: &mut [Spec]) -> Result<()> {
 }
 
 impl JobFlags {
+    /// Checks that a job of a file has no other value for an option that is given.
+    fn check_agrees(&self, spec: &Spec) -> Result<()> {
+        // The variable is only a default.
+        let default_chdir = std::env::var("TEPUI_JOBS_CHDIR").ok();
+        let chdir = self.chdir.as_deref().filter(|_| self.chdir != default_chdir);
+        let user = (!spec.has_default_user).then_some(spec.user.as_str());
+        for (name, given, own) in [
+            ("chdir", chdir, spec.chdir.as_deref()),
+            ("output", self.output.as_deref(), spec.output.as_deref()),
+            ("role", self.role.as_ref().map(Role::as_str), spec.role.as_ref().map(Role::as_str)),
+            ("user", self.user.as_deref(), user),
+        ] {
+            if let Some((given, own)) = given.zip(own).filter(|(given, own)| given != own) {
+                bail!(
+                    "--{name} is `{given}`, but a job of the file has `{own}`: remove the option or the field"
+                );
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the job, and the upload that it needs.
     pub(super) fn spec(&self, words: &[String]) -> Result<(Spec, Option<Content>)> {
         self.spec_of(match self.chdir() {
