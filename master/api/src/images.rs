@@ -60,8 +60,8 @@ pub struct PlannedTask {
     pub task: types::TaskInfo,
     /// Ports at which all machines would publish it.
     pub published: Vec<u16>,
-    /// Ports of its own machine that must be free, each with its address. `None`: all addresses. Excludes the ports of the
-    /// tasks that it replaces.
+    /// Ports that must be free on the machine of the task, each with its IP address (`None`: all addresses). Ports of the
+    /// tasks that are being replaced are not listed.
     #[serde(default)]
     pub fixed: Vec<(Option<Ipv4Addr>, PortOfMachines)>,
 }

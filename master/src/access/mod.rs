@@ -99,7 +99,7 @@ impl MasterProcess {
         }
     }
 
-    /// Returns the rules for a message: without the grants, if it contains their changes.
+    /// Returns the access rules to send. The list of grants is left out if `changes` are sent instead.
     fn rules_beside(&self, changes: Option<&GrantChanges>) -> Rules {
         let rules = self.options.grants.rules();
         let grants = if changes.is_some() { Vec::new() } else { rules.grants.clone() };

@@ -19,7 +19,7 @@ const TOGETHER_MAX: usize = 100;
 #[derive(Debug, Default)]
 pub(super) struct SeparateGrants {
     all: BTreeMap<(String, Role), Grant>,
-    /// Their size as JSON. It is limited like that of a record, because agents receive them in one message.
+    /// Size of all grants as JSON. It has the same limit as a single record, because agents receive all grants in one message.
     bytes: usize,
 }
 

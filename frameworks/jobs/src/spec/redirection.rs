@@ -11,10 +11,11 @@ const PATH_MAX: usize = 4_096;
 
 /// Changes to the directory `$1`.
 const CHDIR: &str = r#"cd "$1" || { echo "tepui: could not change to the directory $1: --chdir needs one that the agents have" >&2; exit 125; }; shift; "#;
-/// Empties the file `$1` in the first run that gets here, for the job that `JOB` stands for. That run creates a hidden marker beside the
-/// file, and deletes those older than 30 days: jobs with newer ones may still have runs, which would empty the file again. The others
-/// wait until the marker has content, for ten seconds at most. Clocks and locks would not do: file servers have their own time, and
-/// images may lack `flock`.
+/// Shell code that empties the file `$1` once per job. `JOB` is a placeholder for the job.
+///
+/// The first run creates a hidden marker file, empties the output, and then writes to the marker. Other runs wait for that write,
+/// for at most ten seconds. Markers of other jobs are only deleted after 30 days, because those jobs may still be running. Timestamps
+/// and locks cannot replace the marker: file servers have their own clocks, and images may lack `flock`.
 const EMPTY_ONCE: &str = r#"(all="${1%/*}/.${1##*/}.job-"; own=${all}JOB; set -C
 if [ -e "$1" ] && [ ! -f "$1" ]; then :
 elif true >"$own"; then true >|"$1"; echo "This job has emptied $1." >>"$own"; find "$all"* -mtime +30 -exec rm -f {} +

@@ -167,7 +167,7 @@ pub enum Refused {
          0.1.5 or later"
     )]
     NowNamed(PathId, String),
-    /// A change without a claim would create a volume in place of one with data.
+    /// A change such as a rollback would mount a new, empty volume where a volume with data was mounted before.
     #[error(
         "{app} would start with the new, empty volume {name}, while {old}, which was mounted at {path} too, has data: keep the \
          data with `tepui volumes {old} --rename={name}`, or start without it after `tepui volumes {name} --create`"

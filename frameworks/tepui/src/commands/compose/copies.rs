@@ -55,7 +55,8 @@ fn had_files(volume: Option<Filled>, empty: UploadDigest) -> bool {
     volume.is_some_and(|it| it.from != Some(empty))
 }
 
-/// Returns the warning for the new volume of a directory. `None`: `other` is not for the same directory in another project.
+/// Returns a warning that the new volume `name` does not get the data of the volume `other`. Returns `None` unless both
+/// volumes stand for the same directory in their projects.
 fn left_behind(name: &str, other: &str) -> Option<String> {
     let ((_, directory), (project, same)) = (name.split_once("_.")?, other.split_once("_.")?);
     (directory == same).then(|| {
