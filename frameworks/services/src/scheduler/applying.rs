@@ -72,7 +72,9 @@ async fn attempt(
     asking_agents::check(handle, candidates, &mut draft).await?;
     wanted.dry_run = mode == Mode::Rehearse;
     draft.volumes = claiming::claim(handle, wanted).await?;
-    if !draft.volumes.is_empty() {
+    // `compose up` rehearses first. Other claims can change the machines of its new volumes until it deploys.
+    let is_repeated = mode == Mode::Rehearse && draft.group.is_some() && !draft.request.is_dry_run;
+    if !draft.volumes.is_empty() && !is_repeated {
         let describe = move |it: &mut ServiceScheduler, _: &mut Calls| {
             it.describe_volumes(&mut draft);
             draft

@@ -320,7 +320,9 @@ async fn start(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<Sta
         output::note(&format!("removing {}. Their volumes are kept", listed(&request.remove)));
     }
     request.images = rehearsed.images;
-    let applied = client.ask(Deploy { request }).await?;
+    let mut applied = client.ask(Deploy { request }).await?;
+    applied.notes.retain(|it| !rehearsed.notes.contains(it));
+    print_notes(&applied.notes);
     let last = applied.deployed.context("the scheduler has started no deployment")?;
     let views = deployed::views(client, &project, &[]).await?;
     let applied = views.iter().filter(|it| ids.contains(it.app.id.as_str()));
