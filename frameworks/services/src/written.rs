@@ -36,6 +36,13 @@ impl Written {
         names.filter_map(|name| self.0.get(&name))
     }
 
+    /// Returns whether an app mounts a volume that was last written with another version of its image.
+    pub(crate) fn has_other_version(&self, app: &App) -> bool {
+        let mut writers = self.mounted_by(app).filter_map(|it| app.writer_with_image(it));
+        let own = app.pinned_digest();
+        own.is_some_and(|own| writers.any(|it| !it.digest.is_empty() && it.digest != own))
+    }
+
     /// Returns the volumes of the first instance of a Compose service. Its definition lacks those of its image until that is known.
     pub fn of_first_instance<'a>(&'a self, app: &App) -> Vec<&'a NamedVolume> {
         let Some((project, service)) = app.labels.get(PROJECT).zip(app.labels.get(SERVICE)) else {

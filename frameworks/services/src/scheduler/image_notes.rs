@@ -40,6 +40,9 @@ impl ServiceScheduler {
                     false => format!("has data, and gets another image: {name}"),
                 };
                 draft.notes.push(Note::info(&app.id, text));
+            } else if before.is_none() && draft.written.has_other_version(app) {
+                let text = format!("has data, and gets another version of {name}");
+                draft.notes.push(Note::info(&app.id, text));
             }
             // The services of a project get a volume for each one of their images.
             if draft.group.is_some() {
