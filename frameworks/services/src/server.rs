@@ -208,9 +208,20 @@ async fn explain_views(handle: &FrameworkHandle<ServiceScheduler>, views: &mut [
     }
 }
 
-impl Answers<Scale> for ServiceScheduler {
-    fn answer(&mut self, message: Scale, calls: &mut Calls) -> TextResult<Deployed> {
-        in_words(self.scale(&message.app, message.instances, message.force, calls))
+impl Handler<Scale> for ApiServer<ServiceScheduler> {
+    type Result = Later<TextResult<Deployed>>;
+    fn handle(
+        &mut self,
+        Scale { app, instances, force }: Scale,
+        ctx: &mut Context<Self>,
+    ) -> Self::Result {
+        self.later(ctx, move |handle| async move {
+            let scaled = app.clone();
+            if handle.ask(move |it, _| it.needs_other_volumes(&scaled, instances)).await? {
+                refresh_known_volumes(&handle).await?;
+            }
+            in_words(handle.ask(move |it, calls| it.scale(&app, instances, force, calls)).await?)
+        })
     }
 }
 

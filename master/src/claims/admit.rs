@@ -63,6 +63,7 @@ pub(super) fn admit(
         let mut label = VolumeLabel::new(&one.name);
         (label.project, label.user) = (wanted.project.clone(), wanted.user.clone());
         (label.paths, label.origin) = (one.paths.clone(), one.origin.clone());
+        label.services.clone_from(&one.services);
         (label.is_limited, label.revision) = (one.size.is_some(), 1);
         label.creator = creator.map(str::to_owned);
         one.writers.iter().for_each(|writer| label.add_writer(writer));
@@ -145,6 +146,7 @@ fn check_volumes(wanted: &Wanted) -> Result<(), Refusal> {
     for one in &wanted.volumes {
         check_volume_name(&one.name)?;
         let texts = one.paths.iter().chain(&one.origin).chain(&wanted.project).chain(&wanted.user);
+        let services = one.services.iter().map(|it| it.name.len() + 1);
         let is_long = |it: &VolumeWriter| {
             let texts = [&it.app, &it.image, &it.digest].into_iter().chain(&it.volumes);
             texts.map(|it| it.len() + 1).sum::<usize>() > LABEL_BYTES_MAX
@@ -157,7 +159,7 @@ fn check_volumes(wanted: &Wanted) -> Result<(), Refusal> {
             "is claimed twice"
         } else if one.size.is_some_and(Scalar::is_zero) {
             "has the size 0: choose a larger one, or none"
-        } else if texts.map(String::len).sum::<usize>() > LABEL_BYTES_MAX
+        } else if texts.map(String::len).chain(services).sum::<usize>() > LABEL_BYTES_MAX
             || one.writers.iter().any(is_long)
         {
             "has too many or too long paths"
@@ -252,6 +254,7 @@ impl Admitted {
         let is_own = is_declared && volume.label.project == wanted.project;
         if is_own && !one.paths.is_empty() {
             volume.label.paths.clone_from(&one.paths);
+            volume.label.services.clone_from(&one.services);
         }
         volume.label.is_limited |= is_own && one.size.is_some();
         if let Some(size) = one.size.filter(|size| is_own && *size > volume.size)

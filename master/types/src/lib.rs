@@ -102,7 +102,8 @@ pub use labels::{Label, Labels, MAX_LABELS, MAX_LABELS_BYTES};
 pub use maintenance::{InverseOffer, MachineId, Unavailability};
 pub use master::MasterInfo;
 pub use named_volume::{
-    InvalidMount, MAX_VOLUME_NAME_BYTES, VolumeLabel, VolumeMount, VolumeWriter, check_volume_name,
+    InvalidMount, MAX_VOLUME_NAME_BYTES, VolumeLabel, VolumeMount, VolumeService, VolumeWriter,
+    check_volume_name,
 };
 pub use offer::{DEFAULT_REFUSE, Filters, MAX_REFUSE, Offer};
 pub use opaque::{MAX_OPAQUE_BYTES, Opaque};

@@ -1,5 +1,6 @@
 //! Volumes with a name in a role, which any number of tasks on their machine can mount.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::path::{Component, Path};
 use std::str::FromStr;
@@ -34,6 +35,9 @@ pub struct VolumeLabel {
     pub creator: Option<String>,
     /// Paths at which its project mounts the volume.
     pub paths: Vec<String>,
+    /// Services with which its project has mounted it last. Of many, only some are listed.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub services: BTreeSet<VolumeService>,
     /// Source of the first content, as its creator has described it. `None`: the image.
     pub origin: Option<String>,
     /// True if the size of the volume limits its files. Otherwise the size follows them.
@@ -61,6 +65,31 @@ pub struct VolumeWriter {
     pub volumes: Vec<String>,
     /// True if it runs as the user of its task, and not as that of its image.
     pub as_submitter: bool,
+}
+
+/// A service that mounts a volume. Its text is `db`, or `db.2` for the volume of an instance.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct VolumeService {
+    /// Name of the service in its Compose file, or else the ID of its app.
+    pub name: String,
+    /// Number of the instance that has the volume for itself. `None`: all instances mount it.
+    pub instance: Option<u32>,
+}
+
+impl VolumeService {
+    /// Describes a service, or one of its instances.
+    pub fn new(name: impl Into<String>, instance: Option<u32>) -> VolumeService {
+        VolumeService { name: name.into(), instance }
+    }
+}
+
+impl fmt::Display for VolumeService {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.name)?;
+        self.instance.map_or(Ok(()), |number| write!(f, ".{number}"))
+    }
 }
 
 impl VolumeLabel {

@@ -160,6 +160,13 @@ impl ServiceScheduler {
         })
     }
 
+    /// Returns whether an app would mount other named volumes than now with this number of instances.
+    pub(crate) fn needs_other_volumes(&self, app: &PathId, instances: u32) -> bool {
+        self.wanted(app).is_ok_and(|app| {
+            instances > app.instances && app.externals().any(|(_, it)| it.is_per_instance())
+        })
+    }
+
     /// Returns the ID of the volume of the role that has a name.
     pub(super) fn volume_id(&self, name: &str) -> Option<String> {
         let role = self.slot_role();

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use api::claims::LeftData;
 use sdk::placement::Impossible;
 
 use super::APPS_MAX;
@@ -168,19 +169,14 @@ pub enum Refused {
     )]
     NowNamed(PathId, String),
     /// A change such as a rollback would mount a new, empty volume where a volume with data was mounted before.
-    #[error(
-        "{app} would start with the new, empty volume {name}, while {old}, which was mounted at {path} too, has data: keep the \
-         data with `tepui volumes {old} --rename={name}`, or start without it after `tepui volumes {name} --create`"
-    )]
+    #[error("{app} is not changed, because {left}, or start without the data {}", without_data(left, *instances))]
     EmptyVolume {
         /// ID of the app.
         app: PathId,
-        /// Name of the new volume.
-        name: String,
-        /// Name of the volume with data.
-        old: String,
-        /// Path of both in the container.
-        path: String,
+        /// The new volumes, and those with data.
+        left: Box<LeftData>,
+        /// New number of instances of a Compose service that keeps its mounts. `None`: this is another change.
+        instances: Option<u32>,
     },
     /// The app has written its data as the user of its image, and would run as the user of the machines.
     #[error(
@@ -319,4 +315,12 @@ fn relative(app: &PathId, missing: &PathId) -> String {
 fn circle(apps: &[PathId]) -> impl fmt::Display {
     let names = apps.iter().chain(apps.first()).map(PathId::as_str);
     names.collect::<Vec<_>>().join(" → ")
+}
+
+/// Says how an app gets empty volumes in place of those with data.
+fn without_data(left: &LeftData, instances: Option<u32>) -> String {
+    match instances {
+        Some(_) => format!("with `{}`", left.command_for_new_volumes(instances)),
+        None => format!("after `tepui volumes {} --create`", left.new_name()),
+    }
 }

@@ -6,12 +6,15 @@
 mod refusal;
 mod successors;
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 use types::{AgentId, Constraint, FrameworkId, Resources, Role, Scalar, TaskId};
-use types::{VolumeLabel, VolumeMount, VolumeWriter};
+use types::{VolumeLabel, VolumeMount, VolumeService, VolumeWriter};
 
 pub use crate::services::PortOfMachines;
 pub use refusal::Refusal;
+pub use successors::LeftData;
 
 /// The content of a claim.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,6 +63,8 @@ pub struct WantedVolume {
     pub size: Option<Scalar>,
     /// Paths at which the project mounts the volume.
     pub paths: Vec<String>,
+    /// Value of [`VolumeLabel::services`].
+    pub services: BTreeSet<VolumeService>,
     /// Value of [`VolumeLabel::origin`] for a new volume.
     pub origin: Option<String>,
     /// Services that will write to the volume, for [`VolumeLabel::writers`].

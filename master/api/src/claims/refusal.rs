@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use types::{InvalidMount, ResourceName, Role, Scalar, TaskId};
 
-use super::VolumeState;
+use super::{LeftData, VolumeState};
 use crate::services::{PortOfMachines, PortUser};
 
 /// The reason why a claim, a change of a volume, or a mount is refused.
@@ -46,12 +46,8 @@ pub enum Refusal {
     )]
     NotAdoptable { name: String, id: String },
     /// A new volume would take the place of one with data.
-    #[error(
-        "the new volume {name} would be empty, while {old}, which was mounted at {path} too, has data and would no longer be \
-         used: keep the data with `tepui volumes {old} --rename={name}`, or start without it with `tepui compose up \
-         --new-volumes`"
-    )]
-    LeavesData { name: String, old: String, path: String },
+    #[error("{0}, or start without the data with `{command}`", command = .0.command_for_new_volumes(None))]
+    LeavesData(LeftData),
     /// Tasks cannot start with the volume.
     #[error("{}", not_ready(name, host, *state))]
     NotReady { name: String, host: String, state: VolumeState },

@@ -80,6 +80,7 @@ fn project(services: &[(&str, &str, &str)]) -> Wanted {
             if wanted.volumes.iter().all(|one| one.name != *name) {
                 let mut one = WantedVolume::new(name);
                 one.paths = vec!["/data".to_owned()];
+                one.services.insert(types::VolumeService::new(*service, None));
                 wanted.volumes.push(one);
             }
         }

@@ -10,7 +10,7 @@ use crate::path::PathId;
 use crate::request::Note;
 use crate::scheduler::draft::Draft;
 use crate::scheduler::plan::Plan;
-use crate::scheduler::{Refused, ServiceScheduler};
+use crate::scheduler::{Change, Refused, ServiceScheduler};
 
 impl ServiceScheduler {
     /// Applies the rule of claims to a change without one: no new volume takes the place of one with data.
@@ -48,23 +48,36 @@ impl ServiceScheduler {
         let new = new.filter(|it| !self.named.bound.contains_key(&it.name));
         let new: Vec<_> =
             new.filter(|it| self.named.all().all(|one| one.name() != it.name)).collect();
-        // The volumes that an app had left when it got its mounts are no reason against more instances.
+        // An app that only gets more instances has left the data of its present ones on purpose, but not that of the new ones.
         let has_mounts = stored.is_some_and(|it| it.externals().eq(app.externals()));
+        let added = new.iter().flat_map(|it| &it.services).filter_map(|it| it.instance);
+        let added: HashSet<u32> = added.collect();
+        let is_of_added = |volume: &NamedVolume| {
+            volume.label.services.iter().filter_map(|it| it.instance).any(|it| added.contains(&it))
+        };
         let mounted = stored.into_iter().flat_map(names_of);
         let mounted: Vec<&String> = mounted.filter_map(|it| self.named.bound.get(&it)).collect();
         // Outside of projects, only a rename takes data away from a name.
         let is_left = |it: &&NamedVolume| match &wanted.project {
-            Some(_) if !has_mounts => it.label.project == wanted.project,
-            Some(_) => it.label.is_renamed && it.label.project == wanted.project,
+            Some(_) if it.label.project != wanted.project => false,
+            Some(_) => !has_mounts || it.label.is_renamed || is_of_added(it),
             None => it.label.is_renamed && mounted.contains(&&it.id),
         };
         let left = self.named.all().filter(|it| it.role == role).filter(is_left);
         wanted.check_successors(&new, left).map_err(|refusal| match refusal {
-            Refusal::LeavesData { name, old, path } => {
-                Refused::EmptyVolume { app: app.id.clone(), name, old, path }
+            Refusal::LeavesData(left) => {
+                let instances = (has_mounts && wanted.project.is_some()).then_some(app.instances);
+                Refused::EmptyVolume { app: app.id.clone(), left: Box::new(left), instances }
             }
             refusal => Box::new(refusal).into(),
         })
+    }
+
+    /// Returns an app that mounts a volume after a change.
+    fn mounter_after<'a>(&'a self, change: &'a Change, name: &str) -> Option<&'a PathId> {
+        let unchanged = self.definitions().filter(|it| !change.apps.contains_key(&it.id));
+        let mut apps = change.apps.values().flatten().chain(unchanged);
+        apps.find(|app| names_of(app).any(|it| it == name)).map(|app| &app.id)
     }
 
     /// Names the volumes with data that apps no longer mount after a request.
@@ -82,10 +95,17 @@ impl ServiceScheduler {
                 }
                 told.push(&volume.id);
                 let (name, path) = (volume.name(), &mount.container_path);
-                let text = format!(
-                    "no longer has the data at {path}, which is kept in the volume {name}: undo the change to use it again, or \
-                     delete it with `tepui volumes {name} --destroy`"
-                );
+                let text = match self.mounter_after(&draft.change, name) {
+                    Some(other) => {
+                        format!(
+                            "no longer has the data at {path}, which is in the volume {name} of {other}"
+                        )
+                    }
+                    None => format!(
+                        "no longer has the data at {path}, which is kept in the volume {name}: undo the change to use it again, \
+                         or delete it with `tepui volumes {name} --destroy`"
+                    ),
+                };
                 // The image can drop the volume of an instance, without a change of the file.
                 let is_unasked = external.is_per_instance() && !draft.request.volumes.allows_new;
                 let note = if is_unasked {

@@ -4,13 +4,16 @@ use std::collections::{BTreeMap, HashSet};
 
 use api::claims::{Mounter, NamedVolume, VolumeSource, Wanted, WantedVolume};
 use sdk::Calls;
-use types::{Constraint, Role, Scalar};
+use types::{Constraint, Role, Scalar, VolumeService};
 
 use super::names_of;
 use crate::app::{App, External, Volume};
-use crate::compose::PROJECT;
+use crate::compose::{PROJECT, SERVICE};
 use crate::path::PathId;
 use crate::scheduler::{Change, Refused, ServiceScheduler};
+
+/// Maximum number of services in the label of a volume. Bounds the list of all volumes, which is one message.
+const SERVICES_MAX: usize = 8;
 
 /// Information of a client about the volumes of a project that the apps do not contain.
 #[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -29,8 +32,17 @@ pub struct VolumeOptions {
     pub orphans: Vec<PathId>,
 }
 
-/// Notes where a volume is mounted: `PATH`, or `PATH:subpath=PART` as in [`types::VolumeMount`].
-fn add_path(volume: &mut WantedVolume, mount: &Volume, external: &External) {
+/// Notes which instance mounts a volume, and where: `PATH`, or `PATH:subpath=PART` as in [`types::VolumeMount`].
+fn add_mount(
+    volume: &mut WantedVolume,
+    (app, slot): (&App, u32),
+    (mount, external): (&Volume, &External),
+) {
+    let service = app.labels.get(SERVICE).map_or(app.id.as_str(), String::as_str);
+    volume.services.insert(VolumeService::new(service, external.is_per_instance().then_some(slot)));
+    if volume.services.len() > SERVICES_MAX {
+        volume.services.pop_last();
+    }
     let path = match &external.subpath {
         Some(part) => format!("{}:subpath={part}", mount.container_path),
         None => mount.container_path.clone(),
@@ -62,7 +74,7 @@ pub fn claim_for(role: &Role, apps: &[&App]) -> Wanted {
                 }
                 volume.size = volume.size.max(external.size.map(Scalar::from_units));
                 volume.origin = volume.origin.take().or_else(|| external.upload.clone());
-                add_path(volume, mount, external);
+                add_mount(volume, (app, slot), (mount, external));
                 let is_added = writer.is_some() && volume.writers.last() == writer.as_ref();
                 if mount.mode != "RO" && !is_added {
                     volume.writers.extend(writer.clone());
@@ -147,10 +159,11 @@ impl ServiceScheduler {
         let changed: HashSet<&PathId> = changed.iter().copied().collect();
         let stored = self.services.values().filter(|it| !changed.contains(&it.path));
         let stored: Vec<&App> = stored.filter_map(|it| Some(&*it.wanted.as_ref()?.app)).collect();
-        for (mount, external) in stored.iter().flat_map(|app| app.externals()) {
-            let same = wanted.volumes.iter_mut().find(|it| it.name == external.name);
-            if let Some(same) = same {
-                add_path(same, mount, external);
+        for app in &stored {
+            for mount in app.externals() {
+                if let Some(same) = wanted.volumes.iter_mut().find(|it| it.name == mount.1.name) {
+                    add_mount(same, (app, 1), mount);
+                }
             }
         }
         let stored: Vec<&App> =

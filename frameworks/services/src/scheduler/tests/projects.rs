@@ -176,6 +176,7 @@ fn write(stage: &mut Staged, listed: &mut Vec<NamedVolume>, wanted: &Wanted) {
         }
         let label = &mut listed.iter_mut().find(|it| it.name() == one.name).unwrap().label;
         (label.starts, label.paths) = (1, one.paths.clone());
+        label.services.clone_from(&one.services);
         label.project.clone_from(&wanted.project);
         one.writers.iter().for_each(|it| label.add_writer(it));
     }
@@ -252,6 +253,49 @@ fn no_change_without_a_claim_replaces_a_renamed_volume() {
         apply(&mut stage, with_data(service("db", "pg")).to_json()),
     ] {
         assert!(matches!(refused, Err(Refused::EmptyVolume { .. })), "{refused:?}");
+    }
+}
+
+#[test]
+fn more_instances_do_not_start_beside_their_data_under_a_former_name() {
+    let (mut stage, mut listed) = (stage_with_disks(1), Vec::new());
+    let with_instances = |name: &str, instances: u32| App { instances, ..service(name, "pg") };
+    let wanted = up(&mut stage, request(&[with_instances("db", 3)], &image("16"))).unwrap();
+    write(&mut stage, &mut listed, &wanted);
+    let mut renamed = request(&[with_instances("pg", 1)], &image("16"));
+    (renamed.remove, renamed.volumes.allows_new) = (vec![path("/shop/db")], true);
+    let wanted = up(&mut stage, renamed).unwrap();
+    listed.retain(|it| it.name() != "shop_db.2_db");
+    write(&mut stage, &mut listed, &wanted);
+    let mut scale =
+        |count| stage.visit(|it, calls| it.scale(&path("/shop/pg"), count, true, calls));
+    let refused = scale(3).unwrap_err().to_string();
+    assert!(refused.contains("the data in shop_db.3_db (of db.3) would"), "{refused}");
+    assert!(refused.ends_with("`tepui compose up --new-volumes --scale=pg=3 pg`"), "{refused}");
+    scale(2).unwrap();
+}
+
+#[test]
+fn deletion_is_not_advised_for_a_volume_that_another_service_mounts() {
+    let (mut stage, mut listed) = (stage_with_disks(1), Vec::new());
+    let wanted = up(&mut stage, request(&[with_data(service("db", "pg"))], &image("16"))).unwrap();
+    write(&mut stage, &mut listed, &wanted);
+    let apps = [service("db", "pg"), with_data(service("pg", "pg"))];
+    let text = notes(&mut stage, request(&apps, &image("16")));
+    assert!(text.contains("shop_data of /shop/pg") && !text.contains("--destroy"), "{text}");
+}
+
+#[test]
+fn new_service_is_told_that_its_data_gets_another_version() {
+    let (mut stage, mut listed) = (stage_with_disks(1), Vec::new());
+    let apps = [with_data(service("db", "pg"))];
+    let wanted = up(&mut stage, request(&apps, &image("16"))).unwrap();
+    let mut stage = stage_with_disks(2);
+    write(&mut stage, &mut listed, &wanted);
+    for (digest, expected) in [("16", ""), ("17", "has data, and gets another version of pg")] {
+        let mut pulling = request(&apps, &image(digest));
+        pulling.pull = Some(Pull::Always);
+        assert_eq!(notes(&mut stage, pulling), expected);
     }
 }
 
