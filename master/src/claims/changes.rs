@@ -99,7 +99,8 @@ impl MasterProcess {
                 let is_return =
                     first.label.is_abandoned && name.starts_with(&format!("{new}.abandoned-"));
                 volumes[0].label.is_renamed |= !is_return;
-                (volumes[0].label.name, volumes[0].label.is_abandoned) = (new, false);
+                volumes[0].label.is_abandoned = false;
+                volumes[0].label.rename(new);
             }
             VolumeChange::Resize(size) => {
                 first.check_ready()?;

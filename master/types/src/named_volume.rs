@@ -13,6 +13,8 @@ use crate::Role;
 pub const MAX_VOLUME_NAME_BYTES: usize = 255;
 /// Maximum number of writers in a label. Bounds the list of all volumes, which is one message.
 const WRITERS_MAX: usize = 8;
+/// Maximum number of former names in a label, for the same reason.
+const FORMER_NAMES_MAX: usize = 4;
 
 /// The name and history of a volume. Its agent stores them with the files, and the masters keep a copy.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +28,9 @@ pub struct VolumeLabel {
     /// True from a rename until a project declares the new name. That project then owns the volume.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_renamed: bool,
+    /// The last names that the volume had before a rename, the oldest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub former_names: Vec<String>,
     /// The services that have last written the files, one for each name of an image, the oldest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub writers: Vec<VolumeWriter>,
@@ -96,6 +101,13 @@ impl VolumeLabel {
     /// Creates the label of a volume without a limit.
     pub fn new(name: impl Into<String>) -> VolumeLabel {
         VolumeLabel { name: name.into(), ..VolumeLabel::default() }
+    }
+
+    /// Gives the volume another name, and records the present one.
+    pub fn rename(&mut self, name: String) {
+        self.former_names.retain(|it| *it != name);
+        self.former_names.push(std::mem::replace(&mut self.name, name));
+        self.former_names.drain(..self.former_names.len().saturating_sub(FORMER_NAMES_MAX));
     }
 
     /// Records a writer in place of those with the same app or image. Keeps only the latest ones.

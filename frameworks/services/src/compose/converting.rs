@@ -127,6 +127,19 @@ impl Project {
         files: &dyn Files,
         existing: &BTreeSet<String>,
     ) -> Result<Converted, Flaws> {
+        match self.convert_valid(target, files, existing) {
+            (converted, errors) if errors.is_empty() => Ok(converted),
+            (_, errors) => Err(Flaws(errors)),
+        }
+    }
+
+    /// Converts the services that are valid. Also returns all keys that are invalid or not supported.
+    pub(super) fn convert_valid(
+        &self,
+        target: Target,
+        files: &dyn Files,
+        existing: &BTreeSet<String>,
+    ) -> (Converted, Vec<Flaw>) {
         let mut findings = Findings { warnings: self.warnings.clone(), ..Findings::default() };
         findings.check(&self.content);
         let mut converter = Converter {
@@ -169,21 +182,19 @@ impl Project {
                 true => "expected `services:` with their names",
                 false => "no service is active: add --profile",
             };
-            return Err(Flaw::new("/services", error).into());
+            converter.findings.errors.push(Flaw::new("/services", error));
         }
         let Findings { errors, warnings } = converter.findings;
-        match errors.is_empty() {
-            true => Ok(Converted {
-                apps,
-                files: converter.stored,
-                builds: builds.unwrap_or_default(),
-                copies: converter.copies,
-                written: converter.written,
-                directories: converter.directories.into_iter().collect(),
-                warnings,
-            }),
-            false => Err(Flaws(errors)),
-        }
+        let converted = Converted {
+            apps,
+            files: converter.stored,
+            builds: builds.unwrap_or_default(),
+            copies: converter.copies,
+            written: converter.written,
+            directories: converter.directories.into_iter().collect(),
+            warnings,
+        };
+        (converted, errors)
     }
 
     /// Returns whether the files contain the service of an app, whatever its profiles are.

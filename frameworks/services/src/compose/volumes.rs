@@ -2,13 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
+use serde_json::{Value, json};
+use types::Role;
 
 use super::earlier::{keys_by_name, plain};
 use super::project::Project;
+use super::{Files, Target};
 use crate::app::App;
 use crate::path::PathId;
-use crate::scheduler::VolumeOptions;
+use crate::scheduler::{VolumeOptions, claim_for};
 
 /// A service that the file no longer contains writes to the volume of a new one.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -33,16 +35,30 @@ fn written_by(app: &App) -> impl Iterator<Item = &String> {
 
 impl Project {
     /// Describes the volumes of the services that are not selected. `existing`: the names of all volumes in the role.
-    pub fn volume_options<'a>(&self, existing: impl Iterator<Item = &'a str>) -> VolumeOptions {
+    pub fn volume_options(
+        &self,
+        target: Target,
+        files: &dyn Files,
+        existing: &BTreeSet<String>,
+    ) -> VolumeOptions {
         let selected: BTreeSet<&String> = self.services().map(|(name, _)| name).collect();
         let others: Vec<(&String, &Value)> =
             self.all.iter().filter(|(name, _)| !selected.contains(name)).collect();
         let names: BTreeSet<String> = others.iter().flat_map(|it| self.names_in(it.1)).collect();
-        let mut mounts = others.iter().filter_map(|(_, it)| it["volumes"].as_array()).flatten();
-        let has_directories = mounts.any(|it| it["type"] == "bind");
-        let is_used = |name: &&str| {
+        // A flaw in another key of these services must not hide their mounts.
+        let only_mounts = |(name, it): &(&String, &Value)| {
+            Some(((*name).clone(), json!({"image": "none", "volumes": it.get("volumes")?})))
+        };
+        let mut rest = self.clone();
+        rest.content.insert("services".to_owned(), others.iter().filter_map(only_mounts).collect());
+        let apps = rest.convert_valid(target, files, existing).0.apps;
+        let mounted = claim_for(&Role::any(), &Vec::from_iter(&apps)).volumes;
+        let (present, missing): (Vec<_>, _) =
+            mounted.into_iter().partition(|it| existing.contains(&it.name));
+        let present: BTreeSet<String> = present.into_iter().map(|it| it.name).collect();
+        let is_used = |name: &&String| {
             names.contains(*name)
-                || has_directories && self.is_volume_of_path(name)
+                || present.contains(*name)
                 || others.iter().any(|(service, _)| self.is_own_volume(service, name))
         };
         let mut connected: Vec<BTreeSet<String>> = Vec::new();
@@ -54,7 +70,8 @@ impl Project {
         }
         let connected = connected.into_iter().filter(|it| it.len() > 1 && !it.is_disjoint(&names));
         VolumeOptions {
-            retained: existing.filter(is_used).map(str::to_owned).collect(),
+            retained: existing.iter().filter(is_used).cloned().collect(),
+            missing,
             connected: connected.map(Vec::from_iter).collect(),
             declared: names.iter().cloned().collect(),
             ..VolumeOptions::default()
@@ -98,28 +115,63 @@ impl Project {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use std::io;
+    use std::path::Path;
 
     use super::*;
+    use crate::compose::Request;
+
+    /// A project whose only file has this text.
+    struct OneFile(String);
+
+    impl Files for OneFile {
+        fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
+            self.exists(path).then(|| self.0.clone().into()).ok_or(io::ErrorKind::NotFound.into())
+        }
+
+        fn exists(&self, path: &Path) -> bool {
+            path == Path::new("/p/compose.yaml")
+        }
+
+        fn is_directory(&self, _: &Path) -> bool {
+            false
+        }
+    }
+
+    /// Returns the options for the service `db`. Each service has a list of mounts.
+    fn options(mounts: &[(&str, &[&str])], existing: &[&str]) -> VolumeOptions {
+        let service = |(name, mounts): &(&str, &[&str])| {
+            (name.to_string(), json!({"image": "x", "volumes": mounts, "cpus": "invalid"}))
+        };
+        let services: Value = mounts.iter().map(service).collect();
+        let file = json!({"services": services, "volumes": {"a": {}, "b": {}, "c": {}, "d": {}}});
+        let (files, here) = (OneFile(file.to_string()), "/p".into());
+        let mut project = Project::load(&Request { here, ..Request::default() }, &files).unwrap();
+        project.select(&["db".to_owned()], true).unwrap();
+        let existing = existing.iter().map(ToString::to_string).collect();
+        project.volume_options(Target::default(), &files, &existing)
+    }
 
     #[test]
     fn services_that_are_not_selected_keep_their_volumes_together() {
-        let service = |keys: &[&str]| {
-            let mounts = keys.iter().map(|key| json!({"type": "volume", "source": key}));
-            json!({"volumes": mounts.collect::<Vec<_>>()})
-        };
-        let all = json!({
-            "db": service(&["a"]), "backup": service(&["a", "b"]), "web": service(&["b", "c"]), "log": service(&["d"]),
-        });
-        let project = Project {
-            name: "p".to_owned(),
-            content: json!({"services": {"db": all["db"]}}).as_object().unwrap().clone(),
-            all: all.as_object().unwrap().clone(),
-            ..Project::default()
-        };
-        let existing = ["p_b", "p_old", "p_web.2_tmp", "p_db.1_tmp", "q_d"];
-        let options = project.volume_options(existing.into_iter());
+        let mounts: [(_, &[_]); 4] = [
+            ("db", &["a:/a"]),
+            ("backup", &["a:/a", "b:/b"]),
+            ("web", &["b:/b", "c:/c"]),
+            ("log", &["d:/d"]),
+        ];
+        let options = options(&mounts, &["p_b", "p_old", "p_web.2_tmp", "p_db.1_tmp", "q_d"]);
         assert_eq!(options.retained, ["p_b", "p_web.2_tmp"]);
         assert_eq!(options.connected, [["p_a", "p_b", "p_c"]]);
+    }
+
+    #[test]
+    fn other_services_only_retain_the_directories_that_they_mount() {
+        let mounts: [(_, &[_]); 2] =
+            [("db", &["./new:/data"]), ("web", &["./logs:/logs", "./new:/backup:ro"])];
+        let options = options(&mounts, &["p_.logs", "p_.old"]);
+        assert_eq!(options.retained, ["p_.logs"]);
+        let missing = options.missing.iter().map(|it| (it.name.as_str(), it.paths.join(" ")));
+        assert_eq!(Vec::from_iter(missing), [("p_.new", "/backup".to_owned())]);
     }
 }

@@ -169,14 +169,12 @@ pub enum Refused {
     )]
     NowNamed(PathId, String),
     /// A change such as a rollback would mount a new, empty volume where a volume with data was mounted before.
-    #[error("{app} is not changed, because {left}, or start without the data {}", without_data(left, *instances))]
+    #[error("{app} is not changed, because {left}. To start without the data, first run {}", left.command_to_create())]
     EmptyVolume {
         /// ID of the app.
         app: PathId,
         /// The new volumes, and those with data.
-        left: Box<LeftData>,
-        /// New number of instances of a Compose service that keeps its mounts. `None`: this is another change.
-        instances: Option<u32>,
+        left: LeftData,
     },
     /// The app has written its data as the user of its image, and would run as the user of the machines.
     #[error(
@@ -315,12 +313,4 @@ fn relative(app: &PathId, missing: &PathId) -> String {
 fn circle(apps: &[PathId]) -> impl fmt::Display {
     let names = apps.iter().chain(apps.first()).map(PathId::as_str);
     names.collect::<Vec<_>>().join(" → ")
-}
-
-/// Says how an app gets empty volumes in place of those with data.
-fn without_data(left: &LeftData, instances: Option<u32>) -> String {
-    match instances {
-        Some(_) => format!("with `{}`", left.command_for_new_volumes(instances)),
-        None => format!("after `tepui volumes {} --create`", left.new_name()),
-    }
 }

@@ -11,21 +11,24 @@ use super::{NamedVolume, Refusal, Wanted, WantedVolume};
 /// Names of volumes, with the services that mount each.
 type Volumes = BTreeMap<String, BTreeSet<VolumeService>>;
 
-/// New volumes that would be mounted at the path of others with data. Its text says how to keep the data.
+/// All new volumes of a claim that would take the place of others with data. Its text says how to keep the data.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
-pub struct LeftData {
-    path: String,
+pub struct LeftData(Vec<Replacement>);
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct Replacement {
+    /// Path at which all of them are mounted. `None`: the old ones had the name of the new one.
+    path: Option<String>,
     new: Volumes,
     old: Volumes,
 }
 
 impl Wanted {
-    /// Checks that none of the `new` volumes is mounted where the project leaves one with data behind. `existing`: the volumes
-    /// of the role.
+    /// Checks that none of the `new` volumes takes the place of one of the project with data. `existing`: the volumes of the role.
     ///
     /// # Errors
-    /// Fails with the first such volume, unless the claim allows new volumes.
+    /// Fails with all such volumes, unless the claim allows new volumes.
     pub fn check_left_data<'a>(
         &self,
         new: &[&WantedVolume],
@@ -37,11 +40,11 @@ impl Wanted {
         self.check_successors(new, existing.filter(|it| it.label.project == self.project))
     }
 
-    /// Checks that none of the `new` volumes is mounted at a path of one of the `former` ones that has data, and that the claim
-    /// does not keep.
+    /// Checks that none of the `new` volumes takes the place of one of the `former` ones with data: it does if it gets a former
+    /// name of that volume, or is mounted at its path while the claim does not keep it.
     ///
     /// # Errors
-    /// Fails with the first such volume.
+    /// Fails with all such volumes.
     pub fn check_successors<'a>(
         &self,
         new: &[&WantedVolume],
@@ -49,38 +52,65 @@ impl Wanted {
     ) -> Result<(), Refusal> {
         let kept = self.volumes.iter().map(|one| &one.name).chain(&self.retained);
         let kept: BTreeSet<&str> = kept.map(String::as_str).collect();
-        let left = former.filter(|it| it.has_data());
-        let left = left.filter(|it| !it.label.is_abandoned && !kept.contains(it.name()));
-        let left = by_place(left.map(|it| (it.name(), &it.label.paths, &it.label.services)));
-        let new = by_place(new.iter().map(|one| (&*one.name, &one.paths, &one.services)));
-        let mut first = None;
-        for ((path, part), new) in new {
+        let mut left = Vec::from_iter(former.filter(|it| it.has_data() && !it.label.is_abandoned));
+        let mut renamed: BTreeMap<&String, Volumes> = BTreeMap::new();
+        for label in left.iter().map(|it| &it.label) {
+            for name in &label.former_names {
+                renamed.entry(name).or_default().insert(label.name.clone(), label.services.clone());
+            }
+        }
+        let (mut found, mut others) = (Vec::new(), Vec::new());
+        for one in new {
+            match renamed.remove(&one.name) {
+                Some(old) => {
+                    let new = Volumes::from([(one.name.clone(), one.services.clone())]);
+                    found.push(Replacement { path: None, new, old });
+                }
+                None => others.push((&*one.name, &one.paths, &one.services)),
+            }
+        }
+        left.retain(|it| !kept.contains(it.name()));
+        let left = by_place(left.iter().map(|it| (it.name(), &it.label.paths, &it.label.services)));
+        for ((path, part), new) in by_place(others.into_iter()) {
             let other = left.range((path, "")..).next().filter(|(key, _)| key.0 == path);
             if let Some(old) = left.get(&(path, part)) {
-                first.get_or_insert_with(|| LeftData {
-                    path: path.to_owned(),
-                    new,
-                    old: old.clone(),
-                });
+                found.push(Replacement { path: Some(path.to_owned()), new, old: old.clone() });
             } else if let Some(((_, before), old)) = other {
                 // After a rename, the service would see another directory of the volume.
                 return Err(Refusal::Denied(format!(
                     "{path} would be the empty directory /{part} of the new volume {}, while its data is in /{before} of {}: undo \
-                     the change of the mount, or save the data with `tepui compose cp`, and start without it with `tepui compose \
-                     up --new-volumes`",
+                     the change of the mount, or save the data with `tepui compose cp`, and repeat `tepui compose up` with \
+                     --new-volumes",
                     listed(&new),
                     listed(old)
                 )));
             }
         }
-        first.map_or(Ok(()), |it| Err(Refusal::LeavesData(it)))
+        if found.is_empty() { Ok(()) } else { Err(Refusal::LeavesData(LeftData(found))) }
     }
 }
 
 impl LeftData {
-    /// Returns the names of the old and the new volume, if it is certain that they belong together: there is one of each, for the
-    /// same service and instance. Many images use the same path, such as `/data`, so a guess could mix up their data.
-    fn rename(&self) -> Option<(&String, &String)> {
+    /// Returns the command that creates the new volumes nevertheless, for a message.
+    pub fn command_to_create(&self) -> String {
+        let names: BTreeSet<&String> = self.0.iter().flat_map(|it| it.new.keys()).collect();
+        match Vec::from_iter(names)[..] {
+            [name] => format!("`tepui volumes {name} --create`"),
+            _ => "`tepui volumes NEW --create` for each new volume".to_owned(),
+        }
+    }
+}
+
+impl fmt::Display for LeftData {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&Vec::from_iter(self.0.iter().map(ToString::to_string)).join(". Also, "))
+    }
+}
+
+impl Replacement {
+    /// Returns the names of the old and the new volume, if it is certain that they belong together: there is one of each, with
+    /// the same former name, or service and instance. Many images use the same path, such as `/data`, so a guess could mix up data.
+    fn pair(&self) -> Option<(&String, &String)> {
         let ([(old, before)], [(new, now)]) =
             (&Vec::from_iter(&self.old)[..], &Vec::from_iter(&self.new)[..])
         else {
@@ -88,41 +118,30 @@ impl LeftData {
         };
         let key = |it: &VolumeService| (it.name.clone(), it.instance.unwrap_or(1));
         let is_same = before.iter().any(|one| now.iter().any(|other| key(one) == key(other)));
-        is_same.then_some((*old, *new))
-    }
-
-    /// Returns the command that creates the new volumes nevertheless. It names their services, so that other services keep their
-    /// data. `instances`: their number, if it is not that of the file.
-    pub fn command_for_new_volumes(&self, instances: Option<u32>) -> String {
-        let services: BTreeSet<&String> = self.new.values().flatten().map(|it| &it.name).collect();
-        let words = services.into_iter().map(|name| match instances {
-            Some(count) => format!(" --scale={name}={count} {name}"),
-            None => format!(" {name}"),
-        });
-        format!("tepui compose up --new-volumes{}", words.collect::<String>())
-    }
-
-    /// Returns the name of the new volume, or `NEW` if there are several.
-    pub fn new_name(&self) -> &str {
-        self.new.keys().next().filter(|_| self.new.len() == 1).map_or("NEW", String::as_str)
+        (is_same || self.path.is_none()).then_some((*old, *new))
     }
 }
 
-impl fmt::Display for LeftData {
+impl fmt::Display for Replacement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let LeftData { path, new, old } = self;
-        match self.rename() {
-            Some((old, new)) => write!(
+        let (new, old) = (listed(&self.new), listed(&self.old));
+        let (from, to) = self.pair().map_or(("OLD", "NEW"), |(old, new)| (old, new));
+        let rename = format!("`tepui volumes {from} --rename={to}`");
+        match (&self.path, self.pair()) {
+            (None, _) => write!(
                 f,
-                "the new volume {new} would be empty, while {old}, which was mounted at {path} too, has data and would no longer \
-                 be used: keep the data with `tepui volumes {old} --rename={new}`"
+                "the new volume {new} would be empty, while the data of that name is now in {old}: to go back to it, end other \
+                 services that mount it, and run {rename}"
             ),
-            None => write!(
+            (Some(path), Some(_)) => write!(
                 f,
-                "at {path}, {} would be new and empty, while the data in {} would no longer be used: if it is meant for one of \
-                 the new volumes, keep it with `tepui volumes OLD --rename=NEW`",
-                listed(new),
-                listed(old)
+                "the new volume {to} would be empty, while {from}, which was mounted at {path} too, has data and would no longer \
+                 be used: keep the data with {rename}"
+            ),
+            (Some(path), None) => write!(
+                f,
+                "at {path}, {new} would be new and empty, while the data in {old} would no longer be used: if it is meant for a \
+                 new volume, keep it with {rename}"
             ),
         }
     }
@@ -182,12 +201,13 @@ mod tests {
         words.split(' ').map(volume).collect()
     }
 
+    fn with_data(one: WantedVolume) -> NamedVolume {
+        let mut label = VolumeLabel::new(&one.name);
+        (label.paths, label.services, label.starts) = (one.paths, one.services, 1);
+        NamedVolume::new(Role::default(), one.name, ("a".parse().unwrap(), "n1".into()), label)
+    }
+
     fn refusal(old: Vec<WantedVolume>, new: &[WantedVolume]) -> Refusal {
-        let with_data = |one: WantedVolume| {
-            let mut label = VolumeLabel::new(&one.name);
-            (label.paths, label.services, label.starts) = (one.paths, one.services, 1);
-            NamedVolume::new(Role::default(), one.name, ("a".parse().unwrap(), "n1".into()), label)
-        };
         let old = Vec::from_iter(old.into_iter().map(with_data));
         Wanted::default().check_successors(&Vec::from_iter(new), old.iter()).unwrap_err()
     }
@@ -215,12 +235,27 @@ mod tests {
     }
 
     #[test]
-    fn refusal_names_the_services_and_allows_new_volumes_only_for_the_new_ones() {
-        let text = refusal(volumes("a=db.2", "/d"), &volumes("b=pg.1 c=pg.2", "/d")).to_string();
-        for part in ["b (of pg.1), c (of pg.2) would be new", "in a (of db.2)", "--new-volumes pg`"]
-        {
+    fn refusal_names_all_volumes_that_the_option_would_replace() {
+        let old = [volumes("a=db.2", "/data"), volumes("x=web", "/cache")].concat();
+        let new = [volumes("b=pg.1 c=pg.2", "/data"), volumes("y=web", "/cache")].concat();
+        let text = refusal(old, &new).to_string();
+        for part in ["b (of pg.1), c (of pg.2) would be new", "in a (of db.2)", "x --rename=y"] {
             assert!(text.contains(part), "{text}");
         }
+    }
+
+    #[test]
+    fn former_name_is_not_created_even_if_its_data_is_in_use_at_another_path() {
+        let mut old = with_data(volumes("a=pg", "/other").remove(0));
+        ["b", "c"].into_iter().for_each(|name| old.label.rename(name.to_owned()));
+        let wanted = Wanted { retained: vec!["c".to_owned()], ..Wanted::default() };
+        let check = |name: &str| {
+            let new = volumes(&format!("{name}=db"), "/data");
+            wanted.check_successors(&[&new[0]], [&old].into_iter()).map_err(|it| it.to_string())
+        };
+        assert!(check("a").unwrap_err().contains("now in c (of pg)"));
+        assert!(check("b").unwrap_err().contains("`tepui volumes c --rename=b`"));
+        check("d").unwrap();
     }
 
     #[test]

@@ -220,6 +220,19 @@ fn renamed_volume_belongs_to_the_first_project_that_declares_it() {
 }
 
 #[test]
+fn project_owns_an_empty_volume_that_was_created_under_its_name() {
+    for (name, starts, is_owned) in [("shop_a", 0, true), ("shop_a", 1, false), ("a", 0, false)] {
+        let (mut cluster, wanted) = (Cluster::new(), project(&[("db", name, "")]));
+        let mut by_name = wanted.clone();
+        by_name.project = None;
+        cluster.claim(&by_name).unwrap();
+        cluster.volumes[0].label.starts = starts;
+        cluster.claim(&wanted).unwrap();
+        assert_eq!(cluster.volumes[0].label.project.is_some(), is_owned, "{name} {starts}");
+    }
+}
+
+#[test]
 fn every_claim_records_its_writers() {
     let mut cluster = Cluster::new();
     for (app, image, digest, expected) in [

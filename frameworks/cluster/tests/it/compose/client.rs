@@ -203,7 +203,11 @@ impl Client {
         apps.retain(|app| app.id.as_str() == project.app_of(service));
         apps[0].leave_volumes_of_instances(false);
         project.select(&[service.to_owned()], true).unwrap();
-        let options = project.volume_options(self.volumes().await.iter().map(NamedVolume::name));
+        let existing = self.volumes().await.iter().map(|it| it.name().to_owned()).collect();
+        let files = Text(file.json().to_string());
+        let mut options = project.volume_options(Target::default(), &files, &existing);
+        // The apps have relative paths.
+        options.missing.iter_mut().flat_map(|it| &mut it.paths).for_each(|it| _ = it.remove(0));
         Ok(self.ask(ClaimVolumes { json: json_of(&apps), options }).await?.volumes)
     }
 

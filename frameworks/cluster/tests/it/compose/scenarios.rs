@@ -102,6 +102,29 @@ fn data_of_an_earlier_release_is_not_left_or_chosen_unasked() {
 }
 
 #[test]
+fn one_service_does_not_create_the_volume_that_would_replace_the_data_of_another() {
+    for (path, is_down) in [("a", false), ("b", false), ("b", true)] {
+        simulate(1, shape(), async move |cluster| {
+            start_agents(&cluster).await;
+            let (team, mut file) = (Team::new(&cluster, "shop", &[]), first_file("shop", 1));
+            team.client.up(&file, Up::default(), false).await.unwrap();
+            team.settled().await.unwrap();
+            if is_down {
+                team.client.down(&file, false).await.unwrap();
+            }
+            let mut tool = file.services["db"].clone();
+            tool.mounts = [(path, Some("files"))].into();
+            file.services.insert("tool", tool);
+            let mut renamed = file.clone();
+            renamed.services.get_mut("db").unwrap().mounts.insert("a", Some("files"));
+            let refused = team.client.run(&renamed, "tool").await.unwrap_err();
+            assert!(refused.contains("shop_data --rename=shop_files"), "{refused}");
+            team.client.run(&file, "tool").await.unwrap();
+        });
+    }
+}
+
+#[test]
 fn instances_with_volumes_of_their_own_are_spread() {
     simulate(1, shape(), async |cluster| {
         start_agents(&cluster).await;
@@ -178,7 +201,7 @@ fn renamed_volume_is_neither_replaced_by_a_rollback_nor_deleted_by_its_former_pr
 
         team.client.down(&file, false).await.unwrap();
         team.client.rename("shop_data", "blog_data").await;
-        assert!(team.client.ask(back).await.unwrap_err().contains("empty volume shop_data"));
+        assert!(team.client.ask(back).await.unwrap_err().contains("is now in blog_data"));
         team.client.down(&file, true).await.unwrap();
         let blog = first_file("blog", 1);
         team.client.up(&blog, Up::default(), false).await.unwrap();

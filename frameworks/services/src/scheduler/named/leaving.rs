@@ -55,20 +55,20 @@ impl ServiceScheduler {
         let is_of_added = |volume: &NamedVolume| {
             volume.label.services.iter().filter_map(|it| it.instance).any(|it| added.contains(&it))
         };
+        let had_name = |it: &NamedVolume| {
+            it.label.former_names.iter().any(|it| new.iter().any(|one| one.name == *it))
+        };
         let mounted = stored.into_iter().flat_map(names_of);
         let mounted: Vec<&String> = mounted.filter_map(|it| self.named.bound.get(&it)).collect();
         // Outside of projects, only a rename takes data away from a name.
         let is_left = |it: &&NamedVolume| match &wanted.project {
             Some(_) if it.label.project != wanted.project => false,
-            Some(_) => !has_mounts || it.label.is_renamed || is_of_added(it),
-            None => it.label.is_renamed && mounted.contains(&&it.id),
+            Some(_) => !has_mounts || had_name(it) || is_of_added(it),
+            None => has_run && had_name(it) || it.label.is_renamed && mounted.contains(&&it.id),
         };
         let left = self.named.all().filter(|it| it.role == role).filter(is_left);
         wanted.check_successors(&new, left).map_err(|refusal| match refusal {
-            Refusal::LeavesData(left) => {
-                let instances = (has_mounts && wanted.project.is_some()).then_some(app.instances);
-                Refused::EmptyVolume { app: app.id.clone(), left: Box::new(left), instances }
-            }
+            Refusal::LeavesData(left) => Refused::EmptyVolume { app: app.id.clone(), left },
             refusal => Box::new(refusal).into(),
         })
     }

@@ -28,8 +28,41 @@ pub struct VolumeOptions {
     pub connected: Vec<Vec<String>>,
     /// Names of the named volumes of these other services, also of those that do not exist under that name yet.
     pub declared: Vec<String>,
+    /// Volumes of these other services that do not exist yet, with their paths.
+    pub missing: Vec<WantedVolume>,
     /// Apps of the project that its file does not contain. Their volumes count as left behind.
     pub orphans: Vec<PathId>,
+}
+
+impl VolumeOptions {
+    /// Adds the other services of the file to a claim. A volume is created only once, so the claim has to check their paths too.
+    /// Returns whether it creates a volume of theirs.
+    pub fn complete(&self, wanted: &mut Wanted) -> bool {
+        wanted.retained.extend_from_slice(&self.retained);
+        let missing = BTreeMap::from_iter(self.missing.iter().map(|it| (&it.name, it)));
+        let mut is_shared = false;
+        for volume in &mut wanted.volumes {
+            if let Some(other) = missing.get(&volume.name) {
+                other.paths.iter().for_each(|path| add_path(volume, path.clone()));
+                other.services.iter().for_each(|service| add_service(volume, service.clone()));
+                is_shared = true;
+            }
+        }
+        is_shared
+    }
+}
+
+fn add_path(volume: &mut WantedVolume, path: String) {
+    if !volume.paths.contains(&path) {
+        volume.paths.push(path);
+    }
+}
+
+fn add_service(volume: &mut WantedVolume, service: VolumeService) {
+    volume.services.insert(service);
+    if volume.services.len() > SERVICES_MAX {
+        volume.services.pop_last();
+    }
 }
 
 /// Notes which instance mounts a volume, and where: `PATH`, or `PATH:subpath=PART` as in [`types::VolumeMount`].
@@ -39,17 +72,12 @@ fn add_mount(
     (mount, external): (&Volume, &External),
 ) {
     let service = app.labels.get(SERVICE).map_or(app.id.as_str(), String::as_str);
-    volume.services.insert(VolumeService::new(service, external.is_per_instance().then_some(slot)));
-    if volume.services.len() > SERVICES_MAX {
-        volume.services.pop_last();
-    }
+    add_service(volume, VolumeService::new(service, external.is_per_instance().then_some(slot)));
     let path = match &external.subpath {
         Some(part) => format!("{}:subpath={part}", mount.container_path),
         None => mount.container_path.clone(),
     };
-    if !volume.paths.contains(&path) {
-        volume.paths.push(path);
-    }
+    add_path(volume, path);
 }
 
 /// Returns the claim for the named volumes of apps in a role. New volumes belong to the project and the user of the first app.
@@ -133,8 +161,14 @@ impl ServiceScheduler {
         // An app that had a volume does not get an empty one because that was deleted or renamed.
         let is_new_allowed = options.allows_new && !changed.is_empty();
         let listed: HashSet<&str> = self.named.all().map(NamedVolume::name).collect();
+        // The master refuses a former name of the project itself, and says where the data is.
+        let own = self.named.all().filter(|it| it.has_data() && !it.label.is_abandoned);
+        let own = own.filter(|it| wanted.project.is_some() && it.label.project == wanted.project);
+        let former: HashSet<&String> = own.flat_map(|it| &it.label.former_names).collect();
         let had = |it: &&mut WantedVolume| {
-            self.named.bound.contains_key(&it.name) && !listed.contains(it.name.as_str())
+            self.named.bound.contains_key(&it.name)
+                && !listed.contains(it.name.as_str())
+                && (options.allows_new || !former.contains(&it.name))
         };
         for volume in wanted.volumes.iter_mut().filter(had).filter(|_| !is_new_allowed) {
             volume.source = VolumeSource::Existing;
@@ -166,9 +200,13 @@ impl ServiceScheduler {
                 }
             }
         }
-        let stored: Vec<&App> =
-            stored.into_iter().filter(|it| !options.orphans.contains(&it.id)).collect();
-        wanted.retained = options.retained.clone();
+        // Other services would get a new volume unchecked with their next `up`, so only their mounts in the file count.
+        let is_shared = options.complete(&mut wanted);
+        let is_leaving = |app: &App| {
+            options.orphans.contains(&app.id)
+                || is_shared && app.labels.get(PROJECT) == wanted.project.as_ref()
+        };
+        let stored: Vec<&App> = stored.into_iter().filter(|it| !is_leaving(it)).collect();
         wanted.retained.extend(stored.iter().flat_map(|app| names_of(app)));
         // Instances beyond the present number keep their volumes.
         let own = apps.iter().chain(&stored).flat_map(|app| app.externals());

@@ -245,7 +245,7 @@ fn no_change_without_a_claim_replaces_a_renamed_volume() {
     let db = path("/shop/db");
     stage.visit(|it, calls| it.scale(&db, 0, true, calls)).unwrap();
     run_until(&mut stage, |it| is_calm(it.framework()));
-    (listed[0].label.name, listed[0].label.is_renamed) = ("saved".to_owned(), true);
+    listed[0].label.rename("saved".to_owned());
     stage.visit(|it, calls| it.see_volumes(listed, calls));
     for refused in [
         stage.visit(|it, calls| it.scale(&db, 1, true, calls)),
@@ -271,7 +271,7 @@ fn more_instances_do_not_start_beside_their_data_under_a_former_name() {
         |count| stage.visit(|it, calls| it.scale(&path("/shop/pg"), count, true, calls));
     let refused = scale(3).unwrap_err().to_string();
     assert!(refused.contains("the data in shop_db.3_db (of db.3) would"), "{refused}");
-    assert!(refused.ends_with("`tepui compose up --new-volumes --scale=pg=3 pg`"), "{refused}");
+    assert!(refused.ends_with("for each new volume"), "{refused}");
     scale(2).unwrap();
 }
 

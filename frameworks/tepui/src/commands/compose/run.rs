@@ -205,7 +205,8 @@ async fn claim(
         return Ok(client.ask(ClaimVolumes { json, options }).await?);
     }
     let mut wanted = claim_for(role, &[&app]);
-    (wanted.user, wanted.retained) = (app.user.or_else(|| master.submitter()), options.retained);
+    wanted.user = app.user.or_else(|| master.submitter());
+    options.complete(&mut wanted);
     let mut claimed = Claimed::default();
     claimed.volumes = master.ask(Claim { wanted }).await??;
     Ok(claimed)

@@ -116,7 +116,7 @@ pub(super) async fn check(
     allowed: Allowed,
 ) -> Result<VolumeOptions> {
     let existing = named(master, role).await?;
-    let names: BTreeSet<&str> = existing.iter().map(NamedVolume::name).collect();
+    let names: BTreeSet<String> = existing.iter().map(|it| it.name().to_owned()).collect();
     let present: Vec<&App> = state.views.iter().map(|view| &view.app).collect();
     if !allowed.new_volumes {
         let own = project.volumes_directory().filter(|_| target.is_local);
@@ -134,7 +134,7 @@ pub(super) async fn check(
     if !allowed.orphans {
         project.check_orphans(apps, &present).context("nothing was changed")?;
     }
-    let mut options = project.volume_options(names.into_iter());
+    let mut options = project.volume_options(target, &Disk, &names);
     options.allows_new = allowed.new_volumes;
     let orphans = present.iter().filter(|it| !project.has_app(it.id.as_str()));
     options.orphans = orphans.map(|it| it.id.clone()).collect();
