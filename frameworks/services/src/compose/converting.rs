@@ -10,6 +10,7 @@ use super::copies::{Copied, InnerMount, WrittenDirectory};
 use super::findings::{Findings, ignored};
 use super::loading::Files;
 use super::mentions::Mentions;
+use super::names::Names;
 use super::project::Project;
 use super::values::text_of;
 pub(super) use crate::app::AwaitedState as Awaited;
@@ -94,6 +95,7 @@ pub(super) struct Converter<'a> {
     /// Id of each service of the project within the group.
     pub(super) ids: BTreeMap<String, String>,
     pub(super) mentions: Mentions,
+    pub(super) names: Names,
     /// For each service, the strictest condition that others await.
     pub(super) awaited: BTreeMap<String, Awaited>,
 }
@@ -156,6 +158,7 @@ impl Project {
             directories: BTreeSet::new(),
             ids: BTreeMap::new(),
             mentions: Mentions::of(self),
+            names: Names::of(self),
             awaited: BTreeMap::new(),
         };
         converter.written_paths = converter.find_written_paths();
@@ -163,6 +166,7 @@ impl Project {
         built.retain(|image| !image.may_be_pulled);
         let builds = self.builds(&built).map_err(|flaw| converter.findings.errors.push(flaw));
         converter.name_services();
+        converter.names.check(self, &mut converter.findings);
         converter.await_services();
         converter.check_networks();
         let mut apps = Vec::new();

@@ -1,4 +1,4 @@
-//! Names and ports by which the services of a project refer to each other.
+//! Ports at which the services of a project connect to each other.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -10,8 +10,6 @@ use super::values::{Fields, text_of, texts};
 /// An index of these references, so that a project is read once, and not once for each service.
 #[derive(Debug, Default)]
 pub(super) struct Mentions {
-    /// For each service, its names in the `links` of others.
-    aliases: HashMap<String, Vec<String>>,
     /// For each host name in variables and commands, its ports, as in `db:5432`.
     ports: HashMap<String, BTreeSet<u16>>,
 }
@@ -23,11 +21,6 @@ impl Mentions {
         for service in project.all.values() {
             let list =
                 |key: &str| service.get(key).and_then(|it| texts(it, "").ok()).unwrap_or_default();
-            for link in list("links") {
-                if let Some((name, alias)) = link.split_once(':') {
-                    mentions.aliases.entry(name.to_owned()).or_default().push(alias.to_owned());
-                }
-            }
             let environment = service.get("environment").and_then(Value::as_object);
             let values = environment.into_iter().flat_map(Fields::values).filter_map(text_of);
             for text in values.chain(list("command")).chain(list("entrypoint")) {
@@ -37,11 +30,6 @@ impl Mentions {
             }
         }
         mentions
-    }
-
-    /// Returns the names that `links` give to a service.
-    pub(super) fn aliases(&self, service: &str) -> impl Iterator<Item = String> {
-        self.aliases.get(service).into_iter().flatten().cloned()
     }
 
     /// Returns the ports that follow a host name.

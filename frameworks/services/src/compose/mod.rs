@@ -23,6 +23,7 @@ mod mentions;
 mod merging;
 mod mounts;
 mod named;
+mod names;
 mod placement;
 mod ports;
 mod project;

@@ -240,16 +240,16 @@ impl Converter<'_> {
 
     /// Returns the names of a service besides its id.
     fn names(&self, service: Service<'_>) -> Result<Vec<String>, Flaw> {
-        let mut names = BTreeSet::from([service.name.to_owned()]);
-        names.extend(service.read(&["container_name"], text)?);
-        names.extend(service.read(&["hostname"], text)?.filter(|name| name_error(name).is_none()));
+        service.read(&["container_name"], text)?;
+        service.read(&["hostname"], text)?;
+        service.texts("links")?;
         let networks = service.get("networks").and_then(Value::as_object);
         for (name, network) in networks.into_iter().flatten() {
-            let aliases = network.get("aliases").unwrap_or(&Value::Null);
-            names.extend(texts(aliases, &service.at(&format!("networks/{name}/aliases")))?);
+            texts(&network["aliases"], &service.at(&format!("networks/{name}/aliases")))?;
         }
-        service.texts("links")?;
-        names.extend(self.mentions.aliases(service.name));
+        let (given, hostname) = self.names.of_service(service.name);
+        let hostname = hostname.filter(|name| name_error(name).is_none());
+        let mut names: BTreeSet<String> = given.chain(hostname).cloned().collect();
         names.remove(&self.ids[service.name]);
         Ok(names.into_iter().collect())
     }

@@ -651,3 +651,29 @@ fn linked_services_are_started_first() {
     assert_eq!(app(&converted, "web").dependencies.len(), 2);
     assert_eq!(app(&converted, "cache").labels["tepui.names"], "store");
 }
+
+#[test]
+fn name_of_two_services_is_refused() {
+    let file = |a: &str, b: &str| {
+        one(&format!("services: {{a: {{image: x, {a}}}, b: {{image: x, {b}}}}}"))
+    };
+    let on = |network: &str| format!("networks: {{{network}: {{aliases: [db]}}}}");
+    for (a, b) in [
+        (on("default"), on("default")),
+        (on("front"), on("back")),
+        ("networks: {default: {aliases: [B]}}".to_owned(), String::new()),
+        ("container_name: db".to_owned(), on("default")),
+        ("links: ['b:db']".to_owned(), "container_name: a".to_owned()),
+        (on("default") + ", links: ['b:db']", String::new()),
+    ] {
+        let errors = shown(&file(&a, &b).unwrap_err().0).concat();
+        assert!(errors.contains("a name leads to one service"), "{a} {b}: {errors}");
+    }
+    file(&on("default"), &(on("default") + ", profiles: [other]")).unwrap();
+
+    let names = |converted: &Converted| app(converted, "a").service().unwrap().names;
+    assert_eq!(names(&file("hostname: b", "").unwrap()), ["a", "shop-a-1"]);
+    let same = file("hostname: h", "hostname: h").unwrap();
+    assert_eq!(names(&same), ["a", "h", "shop-a-1"]);
+    assert!(shown(&same.warnings).concat().contains("only one of them"));
+}

@@ -1,0 +1,85 @@
+//! The names by which services find each other. A name leads to one service of a project.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use super::findings::Findings;
+use super::project::Project;
+use super::values::{text_of, texts};
+use crate::app::Flaw;
+
+/// The names in a file. Invalid values are reported when their service is converted.
+#[derive(Debug, Default)]
+pub(super) struct Names {
+    /// For each service, its key, `container_name`, aliases, and names in the `links` of others.
+    given: BTreeMap<String, BTreeSet<String>>,
+    /// For each service, its `hostname`, unless another service has been given that name.
+    hostnames: BTreeMap<String, String>,
+}
+
+impl Names {
+    /// Reads all services, so that the names of one do not depend on the selection.
+    pub(super) fn of(project: &Project) -> Names {
+        let mut names = Names::default();
+        let list = |value: &Value| texts(value, "").unwrap_or_default();
+        for (name, service) in &project.all {
+            let networks = service["networks"].as_object().into_iter().flat_map(|it| it.values());
+            let own = names.given.entry(name.clone()).or_default();
+            own.insert(name.clone());
+            own.extend(text_of(&service["container_name"]));
+            own.extend(networks.flat_map(|it| list(&it["aliases"])));
+            for link in list(&service["links"]) {
+                if let Some((other, alias)) = link.split_once(':') {
+                    names.given.entry(other.to_owned()).or_default().insert(alias.to_owned());
+                }
+            }
+        }
+        let taken = BTreeSet::from_iter(names.given.values().flatten().map(|it| it.to_lowercase()));
+        for (name, service) in &project.all {
+            let hostname = text_of(&service["hostname"]);
+            if let Some(hostname) = hostname.filter(|it| !taken.contains(&it.to_lowercase())) {
+                names.hostnames.insert(name.clone(), hostname);
+            }
+        }
+        names
+    }
+
+    /// Returns the names that the file gives to a service, and its `hostname` if that leads to it.
+    pub(super) fn of_service(
+        &self,
+        service: &str,
+    ) -> (impl Iterator<Item = &String>, Option<&String>) {
+        (self.given.get(service).into_iter().flatten(), self.hostnames.get(service))
+    }
+
+    /// Reports the names of several services that run together. Services of other profiles may be alternatives with one name.
+    pub(super) fn check(&self, project: &Project, findings: &mut Findings) {
+        let selected: BTreeSet<&String> = project.services().map(|(name, _)| name).collect();
+        let is_active =
+            |(name, it): &(&String, &Value)| selected.contains(name) || it["profiles"].is_null();
+        let mut holders: BTreeMap<String, &String> = BTreeMap::new();
+        for (service, _) in project.all.iter().filter(is_active) {
+            let (given, hostname) = self.of_service(service);
+            for name in given.chain(hostname) {
+                let other = *holders.entry(name.to_lowercase()).or_insert(service);
+                if other == service {
+                    continue;
+                }
+                let at = format!("/services/{service}");
+                if hostname == Some(name) {
+                    let text = format!(
+                        "{other} has the host name {name} too, which leads to only one of them"
+                    );
+                    findings.warnings.push(Flaw::new(format!("{at}/hostname"), text));
+                } else {
+                    let text = format!(
+                        "{other} has the name {name} too, but a name leads to one service, whatever the networks and links are: \
+                         give them different names, or make them instances of one service"
+                    );
+                    findings.errors.push(Flaw::new(at, text));
+                }
+            }
+        }
+    }
+}
