@@ -48,8 +48,23 @@ pub(crate) fn check(
             Err(command.clone().bin_name(path).error(ErrorKind::UnknownArgument, text))
         }
         Some(Misplaced::Noted(text)) => Ok(Some(text)),
+        None if path == "tepui compose run" => {
+            let service = matches.try_get_one::<String>("service").ok().flatten();
+            Ok(service.and_then(|it| after_service(&line[..line.len() - words.len()], it)))
+        }
         None => Ok(None),
     }
+}
+
+/// Notes an option between the service and the command of `compose run`, which Docker would pass to the container. `before`: the
+/// words before the command.
+fn after_service(before: &[OsString], service: &str) -> Option<String> {
+    let place = before.iter().rposition(|word| word == service)?;
+    let option = before.get(place + 1).filter(|word| *word != "--")?.display();
+    Some(format!(
+        "warning: {option} is taken as an option of `tepui compose run`: put it before {service}, or after `--` if it is meant for \
+         the container"
+    ))
 }
 
 /// Returns the name of the option of a command that a word sets.
@@ -144,6 +159,19 @@ mod tests {
         ] {
             let error = checked(words).unwrap_err();
             assert!(error.contains(&format!("{option} comes after")), "{error}");
+        }
+    }
+
+    #[test]
+    fn option_after_the_service_of_a_task_is_noted() {
+        let note = |line: &str| {
+            checked(&Vec::from_iter(format!("tepui compose {line}").split(' '))).unwrap()
+        };
+        for line in ["run web -u 5 env", "run web -u 5", "run web -u 5 -- env"] {
+            assert!(note(line).unwrap().starts_with("warning: -u is taken"), "{line}");
+        }
+        for line in ["run -u 5 web", "run web -- -u 5", "run web env -u 5", "run web -c web"] {
+            assert_eq!(note(line), None, "{line}");
         }
     }
 

@@ -93,7 +93,10 @@ impl Converter<'_> {
                 &mut self.findings,
             )?,
             networks: Network::only(if own_network { BRIDGED } else { HOST }),
-            entrypoint: service.read(&["entrypoint"], texts)?,
+            // As in Docker, `[""]` is no program, and only clears the entrypoint of the image.
+            entrypoint: service
+                .read(&["entrypoint"], texts)?
+                .map(|it| if it == [""] { Vec::new() } else { it }),
             args: Some(service.texts("command")?).filter(|words| !words.is_empty()),
             task_kill_grace_period_seconds: service.read(&["stop_grace_period"], seconds)?,
             backoff_seconds: delay.unwrap_or(mounts.app.backoff_seconds),

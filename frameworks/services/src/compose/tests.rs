@@ -677,3 +677,12 @@ fn name_of_two_services_is_refused() {
     assert_eq!(names(&same), ["a", "h", "shop-a-1"]);
     assert!(shown(&same.warnings).concat().contains("only one of them"));
 }
+
+#[test]
+fn each_form_of_an_empty_entrypoint_clears_that_of_the_image() {
+    for form in ["[]", "''", "['']"] {
+        let file = format!("services: {{a: {{image: x, command: env, entrypoint: {form}}}}}");
+        let command = app(&one(&file).unwrap(), "a").command();
+        assert_eq!(command, sdk::Command::Argv(vec!["env".to_owned()]), "{form}");
+    }
+}

@@ -51,13 +51,13 @@ pub(super) struct Args {
     /// Service whose container is used
     #[arg(value_name = "SERVICE")]
     service: String,
-    /// Command to run [default: that of the service]
-    #[arg(value_name = "COMMAND", trailing_var_arg = true)]
+    /// Command to run. Put `--` before one that begins with an option of this command, such as --help [default: that of the service]
+    #[arg(value_name = "COMMAND", trailing_var_arg = true, allow_hyphen_values = true)]
     command: Vec<String>,
     /// Use no terminal
     #[arg(long, short = 'T')]
     no_tty: bool,
-    /// Program that gets the command as its arguments [default: the entrypoint of the service]
+    /// Program and first arguments before the command, or '' for none [default: the entrypoint of the service]
     #[arg(long, value_name = "PROGRAM")]
     entrypoint: Option<String>,
     #[command(flatten)]
@@ -232,16 +232,16 @@ fn mount(spec: &mut TaskSpec, app: &App, claimed: &[NamedVolume]) -> Result<()> 
 fn work(args: &Args, app: &App, attachments: &Attachments) -> Result<RunSpec> {
     let mut spec = app.task_spec();
     spec.env.extend(args.env.all()?);
-    let own = app.entrypoint.clone().unwrap_or_default();
     let words = match (args.command.is_empty(), &args.entrypoint) {
         (true, None) => app.args.clone().unwrap_or_default(),
         _ => args.command.clone(),
     };
-    let command = match &args.entrypoint {
-        Some(program) => Command::Argv([vec![program.clone()], words].concat()),
-        None if !own.is_empty() => Command::Argv([own, words].concat()),
-        None => Command::Image(words),
-    };
+    let split = |line| shlex::split(line).context("--entrypoint has a quote that is not closed");
+    let command =
+        match args.entrypoint.as_deref().map(split).transpose()?.or(app.entrypoint.clone()) {
+            Some(entrypoint) => Command::Argv([entrypoint, words].concat()),
+            None => Command::Image(words),
+        };
     for (name, value) in [("user", &args.user), ("workdir", &args.workdir)] {
         if let Some(value) = value {
             spec.options.set_container(name, value);
@@ -311,6 +311,22 @@ mod tests {
             "id": "/shop/web", "args": ["serve"], "env": {"A": "1", "B": "1"},
             "container": {"type": "MESOS", "docker": docker, "volumes": volumes},
         })
+    }
+
+    #[test]
+    fn entrypoint_can_be_empty_or_have_arguments() {
+        let mut cleared = app(json!([]));
+        cleared["entrypoint"] = json!([]);
+        for (words, app, expected) in [
+            (&["web"][..], cleared.clone(), "serve"),
+            (&["web", "env"], cleared, "env"),
+            (&["--entrypoint=", "web", "env"], app(json!([])), "env"),
+            (&["--entrypoint=sh -c", "web", "a b"], app(json!([])), "sh,-c,a b"),
+            (&["--entrypoint=sh", "web", "-c", "a b"], app(json!([])), "sh,-c,a b"),
+        ] {
+            let expected = Command::Argv(expected.split(',').map(str::to_owned).collect());
+            assert_eq!(work_of(words, app).unwrap().command, expected);
+        }
     }
 
     #[test]
