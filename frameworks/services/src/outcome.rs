@@ -70,6 +70,8 @@ pub fn mark_away(view: &mut AppView, agents: &BTreeSet<String>) -> bool {
 pub struct Observer {
     /// Failed instances of each app, and the time of the first failure.
     failed: BTreeMap<PathId, (BTreeSet<String>, Duration)>,
+    /// Apps that have worked since their last failure.
+    recovered: BTreeSet<PathId>,
     /// Instances of each app, and the time since which they have been the same.
     steady: BTreeMap<PathId, (BTreeSet<String>, Duration)>,
     /// Time at which the deployment was complete.
@@ -100,7 +102,8 @@ impl Observer {
             let works = self.is_steady(view, is_complete, now);
             all_work &= works;
             if works {
-                self.failed.remove(id);
+                // Its failures still count if it fails again: a program can run for a while each time.
+                self.recovered.insert(id.clone());
                 continue;
             }
             is_open |= !is_late || has_away(view);
@@ -114,12 +117,15 @@ impl Observer {
             let Some(failure) = failure else { continue };
             let first = || (BTreeSet::new(), now);
             let (ids, since) = self.failed.entry(id.clone()).or_insert_with(first);
-            ids.insert(failure.task_id.clone());
+            if ids.insert(failure.task_id.clone()) {
+                self.recovered.remove(id);
+            }
             // Other apps do not help if a program cannot be started at all.
             let is_certain = is_complete || failure.is_unstarted || now - *since >= FAILING;
             let is_launch = failure.reason == Some(Reason::ContainerLaunchFailed);
             let was_slow = is_launch && failure.at_ms >= failure.launched_ms + SLOW_LAUNCH_MS;
-            if ids.len() >= FAILURES && is_certain || is_late || was_slow {
+            let is_repeated = ids.len() >= FAILURES && !self.recovered.contains(id);
+            if is_repeated && is_certain || is_late || was_slow {
                 let how = if is_launch { "does not start" } else { "fails again and again" };
                 failing.get_or_insert(Outcome::Fails(
                     id.clone(),
@@ -307,6 +313,22 @@ mod tests {
         assert_eq!(look("2", 2.0), Outcome::Open);
         assert_eq!(look("3", 30.0), Outcome::Open);
         assert!(matches!(look("4", 62.0), Outcome::Fails(..)));
+    }
+
+    #[test]
+    fn program_that_runs_for_a_while_before_each_failure_ends_the_wait() {
+        let mut observer = Observer::default();
+        let mut look = |view, now| observer.look(&[view], VERSION, false, seconds(now));
+        for (id, start) in [("1", 0.0), ("2", 10.0), ("3", 20.0), ("4", 70.0)] {
+            assert_eq!(look(view(&[id], None, false), start), Outcome::Open);
+            assert_eq!(look(view(&[id], None, false), start + 3.0), Outcome::Open);
+            if id == "4" {
+                let replaced = look(view(&[], Some("3"), false), start + 3.5);
+                assert_eq!(replaced, Outcome::Open, "it has not failed since it worked");
+            }
+            let outcome = look(view(&[], Some(id), false), start + 4.0);
+            assert_eq!(matches!(outcome, Outcome::Fails(..)), id == "4");
+        }
     }
 
     #[test]
