@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, anyhow};
 use api::master::{GetSecrets, RemoveSecret};
-use api::secrets::SecretValue;
+use api::secrets::{SecretName, SecretValue};
 use services::app::App;
 use services::compose::{StoredFile, is_stored_by, is_stored_in};
 use types::Role;
@@ -30,23 +30,33 @@ pub(super) async fn store(client: &Client, files: &[StoredFile]) -> Result<()> {
     Ok(())
 }
 
-/// Warns about secrets of apps that the cluster does not have. The files of the project must have been stored.
-pub(super) async fn warn_about_missing(client: &Client, apps: &[App]) {
+/// Warns about external secrets of apps that the client does not find for a role. `files`: those that the project stores. Returns
+/// whether there are any.
+pub(super) async fn warn_about_missing(
+    (client, role): (&Client, &Role),
+    apps: &[App],
+    files: &[StoredFile],
+) -> bool {
     let secrets = apps.iter().flat_map(|app| app.secrets.values());
-    let wanted: BTreeSet<&str> = secrets.map(|it| it.source.as_str()).collect();
+    let mut wanted: BTreeSet<&str> = secrets.map(|it| it.source.as_str()).collect();
+    files.iter().for_each(|file| _ = wanted.remove(file.name.as_str()));
     if wanted.is_empty() {
-        return;
+        return false;
     }
     // The tasks report other problems with secrets.
     let Ok(known) = names(client).await else {
-        return;
+        return false;
     };
-    for name in wanted.into_iter().filter(|name| !known.contains(*name)) {
+    let exists =
+        |name: SecretName| name.meanings(role).iter().any(|it| known.contains(it.as_str()));
+    wanted.retain(|name| !name.parse().is_ok_and(exists));
+    for name in &wanted {
         output::note(&format!(
-            "warning: the external secret {name} was not found. `tepui secrets set {name}` creates it, which needs the right \
-             `manage`. Without that right, ask somebody who has it, or use `file` in place of `external`"
+            "warning: the external secret {name} does not exist, or you may not list it. `tepui secrets set {name}` creates it, \
+             which needs the right `manage`. Without that right, ask somebody who has it, or use `file` in place of `external`"
         ));
     }
+    !wanted.is_empty()
 }
 
 /// Removes all files of a project in a role, also those that earlier versions have stored without a role.

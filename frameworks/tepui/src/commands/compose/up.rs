@@ -290,7 +290,8 @@ async fn start(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<Sta
     // A change that is refused must leave no directories or secrets behind.
     let rehearsed = client.ask(Rehearse { request: request.clone() }).await?;
     print_notes(&rehearsed.notes);
-    if args.strict && rehearsed.notes.iter().any(|it| it.is_warning) {
+    let lacks_secret = secrets::warn_about_missing((&master, &role), &apps, &converted.files).await;
+    if args.strict && (lacks_secret || rehearsed.notes.iter().any(|it| it.is_warning)) {
         bail!("nothing was changed: --strict allows no warnings");
     }
     let preview = &rehearsed.preview;
@@ -314,7 +315,6 @@ async fn start(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<Sta
     volumes::make_directories(&converted)?;
     uploads.send().await?;
     secrets::store(&master, &converted.files).await?;
-    secrets::warn_about_missing(&master, &apps).await;
     args.timeout.set(client, &replaced).await?;
     if !request.remove.is_empty() {
         output::note(&format!("removing {}. Their volumes are kept", listed(&request.remove)));
