@@ -63,7 +63,12 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
         let all = views.into_iter().map(|it| it.app.id).collect();
         match restarted.or(resumed) {
             Some(last) => finish_apps(&client, last, all, &flags).await,
-            None => Ok(ExitCode::SUCCESS),
+            None => {
+                crate::output::note(
+                    "the project has no services on the cluster: `tepui compose up` starts them",
+                );
+                Ok(ExitCode::SUCCESS)
+            }
         }
     })
 }
