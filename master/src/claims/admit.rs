@@ -248,14 +248,7 @@ impl Admitted {
         let mut volume = before.clone();
         one.writers.iter().for_each(|writer| volume.label.add_writer(writer));
         let is_declared = one.source == VolumeSource::Create;
-        // A user has created it in advance, under the name that the project gives to its own volumes.
-        let is_prepared = |project: &String| {
-            before.label.project.is_none()
-                && !before.has_data()
-                && one.name.starts_with(&format!("{project}_"))
-        };
-        let is_free = |project| before.label.is_renamed || is_prepared(project);
-        if is_declared && wanted.project.as_ref().is_some_and(is_free) {
+        if is_declared && volume.label.is_renamed && wanted.project.is_some() {
             (volume.label.project, volume.label.is_renamed) = (wanted.project.clone(), false);
         }
         let is_own = is_declared && volume.label.project == wanted.project;

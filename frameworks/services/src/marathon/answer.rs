@@ -63,6 +63,7 @@ impl From<Refused> for Refusal {
             | Refused::SeparateVolumes(..)
             | Refused::NowNamed(..)
             | Refused::EmptyVolume { .. }
+            | Refused::ReusedName { .. }
             | Refused::LeavesImageUser(_)
             | Refused::MountsNoVolume(_)
             | Refused::LacksVolume { .. }

@@ -17,6 +17,7 @@ use types::{AgentId, VolumeMount};
 use super::service::variable;
 use super::{AppVolume, ServiceScheduler, Unused};
 use crate::app::App;
+use crate::compose::SERVICE;
 use crate::path::PathId;
 
 pub(crate) use abandoning::{abandon, reattach};
@@ -78,6 +79,11 @@ fn names_of(app: &App) -> impl Iterator<Item = String> {
         let instances = if volume.is_per_instance() { app.instances } else { 1 };
         (1..=instances).map(|slot| volume.name_for(slot))
     })
+}
+
+/// Returns the name by which the labels of volumes know an app.
+fn service_of(app: &App) -> &str {
+    app.labels.get(SERVICE).map_or(app.id.as_str(), String::as_str)
 }
 
 impl NamedVolumes {

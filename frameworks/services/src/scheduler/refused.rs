@@ -169,12 +169,25 @@ pub enum Refused {
     )]
     NowNamed(PathId, String),
     /// A change such as a rollback would mount a new, empty volume where a volume with data was mounted before.
-    #[error("{app} is not changed, because {left}. To start without the data, first run {}", left.command_to_create())]
+    #[error("{app} is not changed, because {left}")]
     EmptyVolume {
         /// ID of the app.
         app: PathId,
         /// The new volumes, and those with data.
         left: LeftData,
+    },
+    /// An earlier definition of an app would mount the data of another service, because a name has passed to another volume.
+    #[error(
+        "{app} is not changed, because the volume that it had as {name} is now called {now}, and {name} has other data: deploy it \
+         with the volume that you mean, by `tepui compose up` or `tepui services run`"
+    )]
+    ReusedName {
+        /// ID of the app.
+        app: PathId,
+        /// Name in the definition.
+        name: String,
+        /// Present name of the volume that had it.
+        now: String,
     },
     /// The app has written its data as the user of its image, and would run as the user of the machines.
     #[error(

@@ -37,7 +37,7 @@ pub struct Wanted {
     pub mounters: Vec<Mounter>,
     /// Names of other volumes that the project still has. All its remaining volumes count as left behind.
     pub retained: Vec<String>,
-    /// Allows a new volume at a path at which the project leaves one with data behind.
+    /// Allows a new volume in place of one with data: under its former name, or at a path at which the project leaves it behind.
     pub allows_new_volumes: bool,
     /// Returns the result without a change. New volumes then have an empty id.
     pub dry_run: bool,

@@ -46,7 +46,7 @@ pub enum Refusal {
     )]
     NotAdoptable { name: String, id: String },
     /// A new volume would take the place of one with data.
-    #[error("{0}. To start without the data, repeat `tepui compose up` with --new-volumes, or before another command run {command}", command = .0.command_to_create())]
+    #[error("{0}")]
     LeavesData(LeftData),
     /// Tasks cannot start with the volume.
     #[error("{}", not_ready(name, host, *state))]

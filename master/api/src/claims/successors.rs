@@ -11,10 +11,14 @@ use super::{NamedVolume, Refusal, Wanted, WantedVolume};
 /// Names of volumes, with the services that mount each.
 type Volumes = BTreeMap<String, BTreeSet<VolumeService>>;
 
-/// All new volumes of a claim that would take the place of others with data. Its text says how to keep the data.
+/// All new volumes of a claim that would take the place of others with data. Its text has the ways out.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
-pub struct LeftData(Vec<Replacement>);
+pub struct LeftData {
+    replacements: Vec<Replacement>,
+    /// True if the claim is of a Compose project.
+    is_of_project: bool,
+}
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Replacement {
@@ -25,7 +29,7 @@ struct Replacement {
 }
 
 impl Wanted {
-    /// Checks that none of the `new` volumes takes the place of one of the project with data. `existing`: the volumes of the role.
+    /// Checks that none of the `new` volumes takes the place of one with data. `existing`: the volumes of the role.
     ///
     /// # Errors
     /// Fails with all such volumes, unless the claim allows new volumes.
@@ -34,25 +38,29 @@ impl Wanted {
         new: &[&WantedVolume],
         existing: impl Iterator<Item = &'a NamedVolume>,
     ) -> Result<(), Refusal> {
-        if self.allows_new_volumes || self.project.is_none() {
+        if self.allows_new_volumes {
             return Ok(());
         }
-        self.check_successors(new, existing.filter(|it| it.label.project == self.project))
+        self.check_successors(new, existing, |it| {
+            self.project.is_some() && it.label.project == self.project
+        })
     }
 
-    /// Checks that none of the `new` volumes takes the place of one of the `former` ones with data: it does if it gets a former
-    /// name of that volume, or is mounted at its path while the claim does not keep it.
+    /// Checks that none of the `new` volumes takes the place of an `existing` one with data. It does if it gets a former name of
+    /// that volume. It also does if it is mounted at the path of one that `may_be_left`, and that the claim does not keep.
     ///
     /// # Errors
     /// Fails with all such volumes.
     pub fn check_successors<'a>(
         &self,
         new: &[&WantedVolume],
-        former: impl Iterator<Item = &'a NamedVolume>,
+        existing: impl Iterator<Item = &'a NamedVolume>,
+        may_be_left: impl Fn(&NamedVolume) -> bool,
     ) -> Result<(), Refusal> {
         let kept = self.volumes.iter().map(|one| &one.name).chain(&self.retained);
         let kept: BTreeSet<&str> = kept.map(String::as_str).collect();
-        let mut left = Vec::from_iter(former.filter(|it| it.has_data() && !it.label.is_abandoned));
+        let mut left =
+            Vec::from_iter(existing.filter(|it| it.has_data() && !it.label.is_abandoned));
         let mut renamed: BTreeMap<&String, Volumes> = BTreeMap::new();
         for label in left.iter().map(|it| &it.label) {
             for name in &label.former_names {
@@ -69,12 +77,15 @@ impl Wanted {
                 None => others.push((&*one.name, &one.paths, &one.services)),
             }
         }
-        left.retain(|it| !kept.contains(it.name()));
+        left.retain(|it| may_be_left(it) && !kept.contains(it.name()));
         let left = by_place(left.iter().map(|it| (it.name(), &it.label.paths, &it.label.services)));
         for ((path, part), new) in by_place(others.into_iter()) {
             let other = left.range((path, "")..).next().filter(|(key, _)| key.0 == path);
             if let Some(old) = left.get(&(path, part)) {
-                found.push(Replacement { path: Some(path.to_owned()), new, old: old.clone() });
+                // Services can mount one volume at several paths.
+                if !found.iter().any(|it| (&it.new, &it.old) == (&new, old)) {
+                    found.push(Replacement { path: Some(path.to_owned()), new, old: old.clone() });
+                }
             } else if let Some(((_, before), old)) = other {
                 // After a rename, the service would see another directory of the volume.
                 return Err(Refusal::Denied(format!(
@@ -86,24 +97,32 @@ impl Wanted {
                 )));
             }
         }
-        if found.is_empty() { Ok(()) } else { Err(Refusal::LeavesData(LeftData(found))) }
-    }
-}
-
-impl LeftData {
-    /// Returns the command that creates the new volumes nevertheless, for a message.
-    pub fn command_to_create(&self) -> String {
-        let names: BTreeSet<&String> = self.0.iter().flat_map(|it| it.new.keys()).collect();
-        match Vec::from_iter(names)[..] {
-            [name] => format!("`tepui volumes {name} --create`"),
-            _ => "`tepui volumes NEW --create` for each new volume".to_owned(),
+        if found.is_empty() {
+            return Ok(());
         }
+        Err(Refusal::LeavesData(LeftData {
+            replacements: found,
+            is_of_project: self.project.is_some(),
+        }))
     }
 }
 
 impl fmt::Display for LeftData {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&Vec::from_iter(self.0.iter().map(ToString::to_string)).join(". Also, "))
+        let all = Vec::from_iter(self.replacements.iter().map(ToString::to_string));
+        write!(f, "{}. To start without the data, ", all.join(". Also, "))?;
+        if self.is_of_project {
+            return f.write_str(
+                "make this change with `tepui compose up` or `run`, and add --new-volumes",
+            );
+        }
+        let names = BTreeSet::from_iter(self.replacements.iter().flat_map(|it| it.new.keys()));
+        let commands = names.into_iter().map(|name| format!("`tepui volumes {name} --create`"));
+        let commands = Vec::from_iter(commands).join(" and ");
+        write!(
+            f,
+            "first run {commands}, with --on and --size if the service needs a certain machine or size"
+        )
     }
 }
 
@@ -209,7 +228,7 @@ mod tests {
 
     fn refusal(old: Vec<WantedVolume>, new: &[WantedVolume]) -> Refusal {
         let old = Vec::from_iter(old.into_iter().map(with_data));
-        Wanted::default().check_successors(&Vec::from_iter(new), old.iter()).unwrap_err()
+        Wanted::default().check_successors(&Vec::from_iter(new), old.iter(), |_| true).unwrap_err()
     }
 
     #[test]
@@ -251,7 +270,9 @@ mod tests {
         let wanted = Wanted { retained: vec!["c".to_owned()], ..Wanted::default() };
         let check = |name: &str| {
             let new = volumes(&format!("{name}=db"), "/data");
-            wanted.check_successors(&[&new[0]], [&old].into_iter()).map_err(|it| it.to_string())
+            wanted
+                .check_successors(&[&new[0]], [&old].into_iter(), |_| true)
+                .map_err(|it| it.to_string())
         };
         assert!(check("a").unwrap_err().contains("now in c (of pg)"));
         assert!(check("b").unwrap_err().contains("`tepui volumes c --rename=b`"));

@@ -220,15 +220,17 @@ fn renamed_volume_belongs_to_the_first_project_that_declares_it() {
 }
 
 #[test]
-fn project_owns_an_empty_volume_that_was_created_under_its_name() {
-    for (name, starts, is_owned) in [("shop_a", 0, true), ("shop_a", 1, false), ("a", 0, false)] {
-        let (mut cluster, wanted) = (Cluster::new(), project(&[("db", name, "")]));
-        let mut by_name = wanted.clone();
-        by_name.project = None;
-        cluster.claim(&by_name).unwrap();
-        cluster.volumes[0].label.starts = starts;
+fn former_name_is_only_created_on_request_whoever_claims_it() {
+    for name in [Some("shop"), Some("blog"), None] {
+        let (mut cluster, mut wanted) = (Cluster::new(), project(&[("db", "a", "")]));
         cluster.claim(&wanted).unwrap();
-        assert_eq!(cluster.volumes[0].label.project.is_some(), is_owned, "{name} {starts}");
+        cluster.volumes[0].label.rename("b".to_owned());
+        wanted.project = name.map(str::to_owned);
+        let refused = cluster.claim(&wanted).unwrap_err().to_string();
+        let way_out = if name.is_some() { "--new-volumes" } else { "`tepui volumes a --create`" };
+        assert!(refused.contains("b --rename=a") && refused.contains(way_out), "{refused}");
+        wanted.allows_new_volumes = true;
+        cluster.claim(&wanted).unwrap();
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use api::claims::{NamedVolume, Refusal, Wanted};
 
-use super::{VolumeOptions, names_of};
+use super::{VolumeOptions, names_of, service_of};
 use crate::app::App;
 use crate::path::PathId;
 use crate::request::Note;
@@ -20,6 +20,7 @@ impl ServiceScheduler {
     pub(in crate::scheduler) fn check_unclaimed(&self, plan: &Plan) -> Result<(), Refused> {
         let apps = plan.apps.values().filter_map(|(it, _)| Some(&*it.as_ref()?.app));
         let apps: Vec<&App> = apps.filter(|app| app.keeps_data()).collect();
+        apps.iter().try_for_each(|app| self.check_reused_names(app))?;
         let is_unbound = |app: &&&App| names_of(app).any(|it| !self.named.bound.contains_key(&it));
         let changed: Vec<&PathId> = plan.apps.keys().collect();
         let groups: HashSet<PathId> =
@@ -31,6 +32,35 @@ impl ServiceScheduler {
             own.iter()
                 .filter(is_unbound)
                 .try_for_each(|app| self.check_successors(app, &wanted))?;
+        }
+        Ok(())
+    }
+
+    /// Checks that an app does not return to a name that has passed to the data of others since.
+    fn check_reused_names(&self, app: &App) -> Result<(), Refused> {
+        let role = self.slot_role();
+        let with_data = || self.named.all().filter(|it| it.role == role && it.has_data());
+        let service = self.service(&app.id);
+        let stored = service.and_then(|it| it.wanted.as_ref()).map(|it| &*it.app);
+        let had = |name: &String| {
+            let history = service.into_iter().flat_map(|it| it.history.values());
+            let mut earlier = history.chain(self.removed.last(&app.id));
+            earlier.any(|it| names_of(it).any(|it| it == *name))
+                && stored.is_none_or(|it| names_of(it).all(|it| it != *name))
+        };
+        let names = HashSet::<String>::from_iter(names_of(app));
+        for renamed in with_data().filter(|it| !it.label.is_abandoned) {
+            for name in
+                renamed.label.former_names.iter().filter(|it| names.contains(*it) && had(it))
+            {
+                let is_of_others = |it: &NamedVolume| {
+                    it.label.services.iter().all(|it| it.name != service_of(app))
+                };
+                if with_data().any(|it| it.name() == name && is_of_others(it)) {
+                    let (name, now) = (name.clone(), renamed.name().to_owned());
+                    return Err(Refused::ReusedName { app: app.id.clone(), name, now });
+                }
+            }
         }
         Ok(())
     }
@@ -55,19 +85,15 @@ impl ServiceScheduler {
         let is_of_added = |volume: &NamedVolume| {
             volume.label.services.iter().filter_map(|it| it.instance).any(|it| added.contains(&it))
         };
-        let had_name = |it: &NamedVolume| {
-            it.label.former_names.iter().any(|it| new.iter().any(|one| one.name == *it))
-        };
         let mounted = stored.into_iter().flat_map(names_of);
         let mounted: Vec<&String> = mounted.filter_map(|it| self.named.bound.get(&it)).collect();
         // Outside of projects, only a rename takes data away from a name.
-        let is_left = |it: &&NamedVolume| match &wanted.project {
-            Some(_) if it.label.project != wanted.project => false,
-            Some(_) => !has_mounts || had_name(it) || is_of_added(it),
-            None => has_run && had_name(it) || it.label.is_renamed && mounted.contains(&&it.id),
+        let is_left = |it: &NamedVolume| match &wanted.project {
+            Some(_) => it.label.project == wanted.project && (!has_mounts || is_of_added(it)),
+            None => it.label.is_renamed && mounted.contains(&&it.id),
         };
-        let left = self.named.all().filter(|it| it.role == role).filter(is_left);
-        wanted.check_successors(&new, left).map_err(|refusal| match refusal {
+        let existing = self.named.all().filter(|it| it.role == role);
+        wanted.check_successors(&new, existing, is_left).map_err(|refusal| match refusal {
             Refusal::LeavesData(left) => Refused::EmptyVolume { app: app.id.clone(), left },
             refusal => Box::new(refusal).into(),
         })
@@ -89,7 +115,11 @@ impl ServiceScheduler {
             };
             let mut told: Vec<&String> = draft.written.mounted_by(app).map(|it| &it.id).collect();
             for (mount, external) in last.externals() {
-                let Some(volume) = draft.written.get(&external.name_for(1)) else { continue };
+                // The volume may have been renamed since.
+                let name = external.name_for(1);
+                let bound = stored.and_then(|_| self.named.bound_to(&name).ok());
+                let name = bound.map_or(name.as_str(), NamedVolume::name);
+                let Some(volume) = draft.written.get(name) else { continue };
                 if told.contains(&&volume.id) {
                     continue;
                 }

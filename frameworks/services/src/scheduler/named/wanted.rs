@@ -6,9 +6,9 @@ use api::claims::{Mounter, NamedVolume, VolumeSource, Wanted, WantedVolume};
 use sdk::Calls;
 use types::{Constraint, Role, Scalar, VolumeService};
 
-use super::names_of;
+use super::{names_of, service_of};
 use crate::app::{App, External, Volume};
-use crate::compose::{PROJECT, SERVICE};
+use crate::compose::PROJECT;
 use crate::path::PathId;
 use crate::scheduler::{Change, Refused, ServiceScheduler};
 
@@ -20,7 +20,7 @@ const SERVICES_MAX: usize = 8;
 #[serde(default)]
 #[non_exhaustive]
 pub struct VolumeOptions {
-    /// Allows a new volume at a path at which the project leaves one with data behind.
+    /// Allows a new volume in place of one with data.
     pub allows_new: bool,
     /// Names of volumes that other services of the project mount, which may not exist on the cluster.
     pub retained: Vec<String>,
@@ -71,8 +71,10 @@ fn add_mount(
     (app, slot): (&App, u32),
     (mount, external): (&Volume, &External),
 ) {
-    let service = app.labels.get(SERVICE).map_or(app.id.as_str(), String::as_str);
-    add_service(volume, VolumeService::new(service, external.is_per_instance().then_some(slot)));
+    add_service(
+        volume,
+        VolumeService::new(service_of(app), external.is_per_instance().then_some(slot)),
+    );
     let path = match &external.subpath {
         Some(part) => format!("{}:subpath={part}", mount.container_path),
         None => mount.container_path.clone(),
@@ -161,9 +163,12 @@ impl ServiceScheduler {
         // An app that had a volume does not get an empty one because that was deleted or renamed.
         let is_new_allowed = options.allows_new && !changed.is_empty();
         let listed: HashSet<&str> = self.named.all().map(NamedVolume::name).collect();
-        // The master refuses a former name of the project itself, and says where the data is.
-        let own = self.named.all().filter(|it| it.has_data() && !it.label.is_abandoned);
-        let own = own.filter(|it| wanted.project.is_some() && it.label.project == wanted.project);
+        // The master refuses a former name itself, and says where the data is.
+        let role = self.slot_role();
+        let own = self
+            .named
+            .all()
+            .filter(|it| it.role == role && it.has_data() && !it.label.is_abandoned);
         let former: HashSet<&String> = own.flat_map(|it| &it.label.former_names).collect();
         let had = |it: &&mut WantedVolume| {
             self.named.bound.contains_key(&it.name)

@@ -76,6 +76,9 @@ pub(super) struct Args {
     /// Run without the named volumes of the service, on any machine
     #[arg(long)]
     no_volumes: bool,
+    /// Create volumes that take the place of others with data, as with `up`
+    #[arg(long, conflicts_with = "no_volumes")]
+    new_volumes: bool,
     /// Has no effect: the command always gets standard input
     #[arg(long, short, hide = true)]
     interactive: bool,
@@ -131,7 +134,7 @@ pub(super) fn run(flags: &ProjectFlags, args: Args) -> Result<ExitCode> {
         app.validate()?;
         app.leave_volumes_of_instances(args.no_volumes);
         let apps = (&project, std::slice::from_ref(&app));
-        let allowed = volumes::Allowed { new_volumes: false, orphans: true };
+        let allowed = volumes::Allowed { new_volumes: args.new_volumes, orphans: true };
         let options = volumes::check((&master, &role), apps, (&state, target), allowed).await?;
         let attachments = args.attachments();
         let mut work = work(&args, &app, &attachments)?;
@@ -206,6 +209,7 @@ async fn claim(
     }
     let mut wanted = claim_for(role, &[&app]);
     wanted.user = app.user.or_else(|| master.submitter());
+    wanted.allows_new_volumes = options.allows_new;
     options.complete(&mut wanted);
     let mut claimed = Claimed::default();
     claimed.volumes = master.ask(Claim { wanted }).await??;

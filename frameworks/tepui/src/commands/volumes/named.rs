@@ -52,6 +52,7 @@ pub(super) async fn create(args: &Args, name: &str, client: &Client) -> Result<(
         mounter.constraints.push(Constraint::new("hostname", "IS", Some(host))?);
         wanted.mounters.push(mounter);
     }
+    wanted.allows_new_volumes = true;
     for volume in client.ask(Claim { wanted }).await?? {
         let (host, role) = (&volume.hostname, &volume.role);
         output::line(&if before.iter().any(|it| it.id == volume.id) {
