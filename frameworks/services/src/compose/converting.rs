@@ -166,7 +166,6 @@ impl Project {
         built.retain(|image| !image.may_be_pulled);
         let builds = self.builds(&built).map_err(|flaw| converter.findings.errors.push(flaw));
         converter.name_services();
-        converter.names.check(self, &mut converter.findings);
         converter.await_services();
         converter.check_networks();
         let mut apps = Vec::new();

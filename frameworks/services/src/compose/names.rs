@@ -1,20 +1,18 @@
-//! The names by which services find each other. A name leads to one service of a project.
+//! The names by which services find each other.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::findings::Findings;
 use super::project::Project;
 use super::values::{text_of, texts};
-use crate::app::Flaw;
 
 /// The names in a file. Invalid values are reported when their service is converted.
 #[derive(Debug, Default)]
 pub(super) struct Names {
     /// For each service, its key, `container_name`, aliases, and names in the `links` of others.
     given: BTreeMap<String, BTreeSet<String>>,
-    /// For each service, its `hostname`, unless another service has been given that name.
+    /// For each service, its `hostname`, unless another service has that name too, and comes first.
     hostnames: BTreeMap<String, String>,
 }
 
@@ -35,10 +33,11 @@ impl Names {
                 }
             }
         }
-        let taken = BTreeSet::from_iter(names.given.values().flatten().map(|it| it.to_lowercase()));
+        let mut taken =
+            BTreeSet::from_iter(names.given.values().flatten().map(|it| it.to_lowercase()));
         for (name, service) in &project.all {
             let hostname = text_of(&service["hostname"]);
-            if let Some(hostname) = hostname.filter(|it| !taken.contains(&it.to_lowercase())) {
+            if let Some(hostname) = hostname.filter(|it| taken.insert(it.to_lowercase())) {
                 names.hostnames.insert(name.clone(), hostname);
             }
         }
@@ -51,35 +50,5 @@ impl Names {
         service: &str,
     ) -> (impl Iterator<Item = &String>, Option<&String>) {
         (self.given.get(service).into_iter().flatten(), self.hostnames.get(service))
-    }
-
-    /// Reports the names of several services that run together. Services of other profiles may be alternatives with one name.
-    pub(super) fn check(&self, project: &Project, findings: &mut Findings) {
-        let selected: BTreeSet<&String> = project.services().map(|(name, _)| name).collect();
-        let is_active =
-            |(name, it): &(&String, &Value)| selected.contains(name) || it["profiles"].is_null();
-        let mut holders: BTreeMap<String, &String> = BTreeMap::new();
-        for (service, _) in project.all.iter().filter(is_active) {
-            let (given, hostname) = self.of_service(service);
-            for name in given.chain(hostname) {
-                let other = *holders.entry(name.to_lowercase()).or_insert(service);
-                if other == service {
-                    continue;
-                }
-                let at = format!("/services/{service}");
-                if hostname == Some(name) {
-                    let text = format!(
-                        "{other} has the host name {name} too, which leads to only one of them"
-                    );
-                    findings.warnings.push(Flaw::new(format!("{at}/hostname"), text));
-                } else {
-                    let text = format!(
-                        "{other} has the name {name} too, but a name leads to one service, whatever the networks and links are: \
-                         give them different names, or make them instances of one service"
-                    );
-                    findings.errors.push(Flaw::new(at, text));
-                }
-            }
-        }
     }
 }

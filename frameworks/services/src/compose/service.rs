@@ -242,9 +242,9 @@ impl Converter<'_> {
     }
 
     /// Returns the names of a service besides its id.
-    fn names(&self, service: Service<'_>) -> Result<Vec<String>, Flaw> {
+    fn names(&mut self, service: Service<'_>) -> Result<Vec<String>, Flaw> {
         service.read(&["container_name"], text)?;
-        service.read(&["hostname"], text)?;
+        let written = service.read(&["hostname"], text)?;
         service.texts("links")?;
         let networks = service.get("networks").and_then(Value::as_object);
         for (name, network) in networks.into_iter().flatten() {
@@ -253,6 +253,15 @@ impl Converter<'_> {
         let (given, hostname) = self.names.of_service(service.name);
         let hostname = hostname.filter(|name| name_error(name).is_none());
         let mut names: BTreeSet<String> = given.chain(hostname).cloned().collect();
+        let is_taken = |it: &String| {
+            name_error(it).is_none() && !names.iter().any(|name| name.eq_ignore_ascii_case(it))
+        };
+        if let Some(name) = written.filter(is_taken) {
+            let text = format!(
+                "another service has the name {name} too, and gets the connections of others"
+            );
+            self.findings.warnings.push(Flaw::new(service.at("hostname"), text));
+        }
         names.remove(&self.ids[service.name]);
         Ok(names.into_iter().collect())
     }

@@ -653,29 +653,17 @@ fn linked_services_are_started_first() {
 }
 
 #[test]
-fn name_of_two_services_is_refused() {
-    let file = |a: &str, b: &str| {
-        one(&format!("services: {{a: {{image: x, {a}}}, b: {{image: x, {b}}}}}"))
-    };
-    let on = |network: &str| format!("networks: {{{network}: {{aliases: [db]}}}}");
-    for (a, b) in [
-        (on("default"), on("default")),
-        (on("front"), on("back")),
-        ("networks: {default: {aliases: [B]}}".to_owned(), String::new()),
-        ("container_name: db".to_owned(), on("default")),
-        ("links: ['b:db']".to_owned(), "container_name: a".to_owned()),
-        (on("default") + ", links: ['b:db']", String::new()),
-    ] {
-        let errors = shown(&file(&a, &b).unwrap_err().0).concat();
-        assert!(errors.contains("a name leads to one service"), "{a} {b}: {errors}");
+fn hostname_does_not_take_the_name_of_another_service() {
+    for (a, b, expected) in
+        [("b", "c", "a,shop-a-1 b,c,shop-b-1"), ("h", "H", "a,h,shop-a-1 b,shop-b-1")]
+    {
+        let file =
+            format!("services: {{a: {{image: x, hostname: {a}}}, b: {{image: x, hostname: {b}}}}}");
+        let converted = one(&file).unwrap();
+        let names = ["a", "b"].map(|it| app(&converted, it).service().unwrap().names.join(","));
+        assert_eq!(names.join(" "), expected);
+        assert_eq!(shown(&converted.warnings).concat().matches("another service has").count(), 1);
     }
-    file(&on("default"), &(on("default") + ", profiles: [other]")).unwrap();
-
-    let names = |converted: &Converted| app(converted, "a").service().unwrap().names;
-    assert_eq!(names(&file("hostname: b", "").unwrap()), ["a", "shop-a-1"]);
-    let same = file("hostname: h", "hostname: h").unwrap();
-    assert_eq!(names(&same), ["a", "h", "shop-a-1"]);
-    assert!(shown(&same.warnings).concat().contains("only one of them"));
 }
 
 #[test]

@@ -116,6 +116,8 @@ impl ServiceScheduler {
         if draft.request.only_pull {
             return self.check_owners(draft.change.apps.keys(), calls).map_err(in_words);
         }
+        let changed = draft.change.apps.iter().map(|(id, app)| (id, app.as_ref()));
+        self.check_shared_names(changed, draft.group.is_some()).map_err(in_words)?;
         self.complete_volumes(draft);
         self.check_kept_images(draft)?;
         self.note_other_writers(draft);

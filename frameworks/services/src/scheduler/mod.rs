@@ -41,6 +41,7 @@ mod refused;
 mod removed;
 mod requests;
 mod service;
+mod shared_names;
 mod slots;
 mod starting;
 mod status;

@@ -176,6 +176,19 @@ pub enum Refused {
         /// The new volumes, and those with data.
         left: LeftData,
     },
+    /// Two services of a Compose project would have the same name.
+    #[error(
+        "{app} and {other} would both have the name {name}, which can lead to only one of them, whatever their networks are: give \
+         them different names and run `tepui compose up` for both, or first remove {other} with `tepui services remove {other}`"
+    )]
+    SharedName {
+        /// The name.
+        name: String,
+        /// ID of the app that changes.
+        app: PathId,
+        /// ID of the other app.
+        other: PathId,
+    },
     /// An earlier definition of an app would mount the data of another service, because a name has passed to another volume.
     #[error(
         "{app} is not changed, because the volume that it had as {name} is now called {now}, and {name} has other data: deploy it \

@@ -295,6 +295,33 @@ fn earlier_definition_does_not_get_the_data_that_has_its_name_now() {
 }
 
 #[test]
+fn name_of_another_service_of_the_project_is_refused() {
+    let with_names = |name: &str, names: &str| {
+        let mut app = service(name, "pg");
+        app.labels.insert(crate::app::NAMES.to_owned(), names.to_owned());
+        app
+    };
+    let mut stage = stage_with_disks(1);
+    let (dev, prod) = (with_names("dev", "db"), with_names("prod", "DB"));
+    up(&mut stage, request(std::slice::from_ref(&dev), &image("1"))).unwrap();
+    for apps in [
+        vec![prod.clone()],
+        vec![with_names("db", "")],
+        vec![with_names("a", "shop-dev-1")],
+        vec![with_names("a", "x"), with_names("b", "x")],
+    ] {
+        let refused = up(&mut stage, request(&apps, &image("1"))).unwrap_err();
+        assert!(refused.contains("would both have the name"), "{refused}");
+    }
+    up(&mut stage, request(&[with_names("dev", ""), prod], &image("1"))).unwrap();
+    let refused = apply(&mut stage, dev.to_json());
+    assert!(matches!(refused, Err(Refused::SharedName { .. })), "{refused:?}");
+    let mut replacing = request(&[dev], &image("1"));
+    replacing.remove = vec![path("/shop/prod")];
+    up(&mut stage, replacing).unwrap();
+}
+
+#[test]
 fn deletion_is_not_advised_for_a_volume_that_another_service_mounts() {
     let (mut stage, mut listed) = (stage_with_disks(1), Vec::new());
     let wanted = up(&mut stage, request(&[with_data(service("db", "pg"))], &image("16"))).unwrap();
