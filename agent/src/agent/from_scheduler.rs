@@ -106,6 +106,7 @@ async fn inspect(request: Request) -> Result<ImageFacts, ImageProblem> {
 
 fn facts(Inspected { digest, run, .. }: Inspected) -> ImageFacts {
     let mut facts = ImageFacts::default();
+    facts.lacks_health_check = run.health_line().is_none();
     facts.digest = digest.map(String::from).unwrap_or_default();
     facts.volumes = run.volumes.into_keys().collect();
     facts.user = Some(run.user).filter(|user| !user.is_empty());

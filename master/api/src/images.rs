@@ -20,6 +20,8 @@ pub struct ImageFacts {
     pub user: Option<String>,
     /// Ports that it exposes, such as `80/tcp`.
     pub ports: Vec<String>,
+    /// True if it is known to have no health check.
+    pub lacks_health_check: bool,
 }
 
 /// The reason why an agent could not look up an image.

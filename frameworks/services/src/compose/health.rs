@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::values::{Fields, flag, seconds, texts, whole};
-use crate::app::{Flaw, HealthCheck};
+use crate::app::{App, Flaw, HealthCheck};
 
 /// Shell line that stands for the health check of an image. Agents replace it.
 pub const IMAGE_CHECK: &str = "eval \"${TEPUI_HEALTHCHECK:?the image has no health check}\"";
@@ -85,6 +85,15 @@ pub(super) fn check(
         check: HealthCheck::of_image(IMAGE_CHECK),
         variables: vec![(as_line, line), (as_json, config.to_string())],
     }))
+}
+
+impl App {
+    /// Returns whether instances fail to start unless their image has a health check.
+    pub(crate) fn needs_check_of_image(&self) -> bool {
+        let command = self.health_checks.first().and_then(|it| it.command.as_ref());
+        command.is_some_and(|it| it.value == IMAGE_CHECK)
+            && !self.env.contains_key(CHECK_VARIABLES[1])
+    }
 }
 
 /// Returns the check of the image with other times, as far as they are set. `is_needed`: an image without a check is an

@@ -136,6 +136,9 @@ impl Converter<'_> {
             app.upgrade_strategy = update.unwrap_or_default();
         }
         app.labels = self.labels(service, own_network)?;
+        if awaited == Some(Awaited::Healthy) && app.completes == Some(Completes::May) {
+            app.labels.insert(super::AWAITED_HEALTHY.to_owned(), "true".to_owned());
+        }
         if !mounts.names.is_empty() {
             let names = json!(mounts.names).to_string();
             app.labels.insert(VOLUMES.to_owned(), names);

@@ -305,6 +305,16 @@ impl ServiceScheduler {
             draft.uninspected.insert(id.clone());
         }
         if let Some(facts) = facts {
+            if facts.lacks_health_check
+                && app.needs_check_of_image()
+                && !draft.is_task
+                && !draft.request.only_pull
+            {
+                return Err(format!(
+                    "nothing was changed: {id} needs the health check of its image, but {name} has none: give it a `healthcheck` \
+                     with a `test`, or let no service wait for it with `service_healthy`"
+                ));
+            }
             app.pin(&facts.digest);
             draft.images.insert(id, facts);
         }

@@ -10,6 +10,7 @@ use types::{AgentId, Reason, TaskState};
 use super::ServiceScheduler;
 use super::service::{Failure, variable};
 use super::slots::is_connected;
+use crate::compose::AWAITED_HEALTHY;
 use crate::instance::{Instance, InstanceId};
 
 /// Pause between two requests for all tasks, for each 1,000 instances, in milliseconds. Each task causes an update.
@@ -149,7 +150,12 @@ impl ServiceScheduler {
         instance.is_some_and(|instance| {
             let service = self.services.get(&instance.app);
             let app = service.and_then(|service| service.definition_of(instance));
-            app.is_some_and(|app| app.completes.is_some())
+            let was_healthy =
+                instance.healthy == Some(true) || instance.health.first_success_ms.is_some();
+            app.is_some_and(|app| {
+                app.completes.is_some()
+                    && (was_healthy || !app.labels.contains_key(AWAITED_HEALTHY))
+            })
         })
     }
 

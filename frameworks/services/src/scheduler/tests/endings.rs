@@ -77,6 +77,21 @@ fn instances_that_may_complete_are_in_service_before() {
 }
 
 #[test]
+fn instance_that_others_need_healthy_is_only_complete_after_that() {
+    for is_healed in [false, true] {
+        let mut stage = endings(4);
+        let checks = json!([{"protocol": "COMMAND", "command": {"value": "x"}}]);
+        let labels = json!({crate::compose::AWAITED_HEALTHY: "true"});
+        let more =
+            json!({"cmd": "migrate", "completes": "MAY", "healthChecks": checks, "labels": labels});
+        apply(&mut stage, with(app("/db", 1), more)).unwrap();
+        assert!(!is_healed || heal(&mut stage));
+        stage.run(MINUTE);
+        assert_eq!(complete(stage.framework(), "/db") == 1, is_healed);
+    }
+}
+
+#[test]
 fn failed_instance_is_not_complete() {
     let mut stage = endings(3);
     let fails = json!({"cmd": "fail", "completes": "MUST"});

@@ -322,6 +322,18 @@ fn name_of_another_service_of_the_project_is_refused() {
 }
 
 #[test]
+fn missing_health_check_of_an_image_is_refused_before_the_change() {
+    let mut db = service("db", "pg");
+    db.health_checks = vec![crate::app::HealthCheck::of_image(crate::compose::IMAGE_CHECK)];
+    for lacks in [true, false] {
+        let mut facts = image("1").unwrap();
+        facts.lacks_health_check = lacks;
+        let result = up(&mut stage_with_disks(1), request(std::slice::from_ref(&db), &Ok(facts)));
+        assert_eq!(result.is_err_and(|it| it.contains("but pg has none")), lacks);
+    }
+}
+
+#[test]
 fn deletion_is_not_advised_for_a_volume_that_another_service_mounts() {
     let (mut stage, mut listed) = (stage_with_disks(1), Vec::new());
     let wanted = up(&mut stage, request(&[with_data(service("db", "pg"))], &image("16"))).unwrap();
