@@ -428,7 +428,9 @@ impl Converter<'_> {
             ("hostname", "hostname"),
             ("stop_signal", "stop-signal"),
         ] {
-            all.extend(service.read(&[key], text)?.map(|value| (option, value)));
+            // An empty text, as from an unset variable, keeps the default.
+            let value = service.read(&[key], text)?.filter(|it| !it.is_empty());
+            all.extend(value.map(|value| (option, value)));
         }
         for (key, option) in [("init", "init"), ("read_only", "read-only")] {
             let is_set = service.read(&[key], flag)?.unwrap_or_default();

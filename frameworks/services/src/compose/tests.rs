@@ -674,3 +674,12 @@ fn each_form_of_an_empty_entrypoint_clears_that_of_the_image() {
         assert_eq!(command, sdk::Command::Argv(vec!["env".to_owned()]), "{form}");
     }
 }
+
+#[test]
+fn empty_option_of_a_container_keeps_its_default() {
+    let plain = app(&one("services: {a: {image: x}}").unwrap(), "a");
+    for key in ["working_dir", "user", "hostname", "stop_signal"] {
+        let converted = one(&format!("services: {{a: {{image: x, {key}: ''}}}}")).unwrap();
+        assert_eq!(app(&converted, "a"), plain, "{key}");
+    }
+}

@@ -247,7 +247,7 @@ fn work(args: &Args, app: &App, attachments: &Attachments) -> Result<RunSpec> {
             None => Command::Image(words),
         };
     for (name, value) in [("user", &args.user), ("workdir", &args.workdir)] {
-        if let Some(value) = value {
+        if let Some(value) = value.as_ref().filter(|it| !it.is_empty()) {
             spec.options.set_container(name, value);
         }
     }
