@@ -64,6 +64,7 @@ impl From<Refused> for Refusal {
             | Refused::NowNamed(..)
             | Refused::EmptyVolume { .. }
             | Refused::ReusedName { .. }
+            | Refused::HeldName { .. }
             | Refused::SharedName { .. }
             | Refused::LeavesImageUser(_)
             | Refused::MountsNoVolume(_)

@@ -189,6 +189,19 @@ pub enum Refused {
         /// ID of the other app.
         other: PathId,
     },
+    /// A change would give other data to an app that it does not contain.
+    #[error(
+        "{app} still mounts the volume {now} by its former name {name}, and would lose it: first deploy {app} with the name {now}, \
+         or remove it. To give it the other volume too, deploy it in the same command"
+    )]
+    HeldName {
+        /// ID of that app.
+        app: PathId,
+        /// Name in its definition.
+        name: String,
+        /// Present name of its volume.
+        now: String,
+    },
     /// An earlier definition of an app would mount the data of another service, because a name has passed to another volume.
     #[error(
         "{app} is not changed, because the volume that it had as {name} is now called {now}, and {name} has other data: deploy it \

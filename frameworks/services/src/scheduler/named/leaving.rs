@@ -39,6 +39,26 @@ impl ServiceScheduler {
         Ok(())
     }
 
+    /// Checks that a claim takes no renamed volume from an app that the change does not contain. A name stands for the same volume
+    /// in all apps, so that app would change to the volume that has the name now.
+    ///
+    /// # Errors
+    /// Fails with the first such app.
+    pub(super) fn check_bystanders(&self, wanted: &Wanted, change: &Change) -> Result<(), Refused> {
+        for name in wanted.volumes.iter().map(|it| &it.name) {
+            let bound = self.named.bound_to(name).ok();
+            let Some(renamed) = bound.filter(|it| it.name() != name && it.has_data()) else {
+                continue;
+            };
+            let mut others = self.definitions().filter(|it| !change.apps.contains_key(&it.id));
+            if let Some(app) = others.find(|app| names_of(app).any(|it| it == *name)) {
+                let (app, now) = (app.id.clone(), renamed.name().to_owned());
+                return Err(Refused::HeldName { app, name: name.clone(), now });
+            }
+        }
+        Ok(())
+    }
+
     /// Checks that an app does not return to a name that has passed to the data of others since.
     fn check_reused_names(&self, app: &App) -> Result<(), Refused> {
         let role = self.slot_role();

@@ -143,6 +143,7 @@ impl ServiceScheduler {
         let changed: Vec<&PathId> = change.apps.keys().collect();
         let wanted = self.claim_of(&apps.iter().collect::<Vec<_>>(), &changed, options)?;
         self.check_adopter(&wanted, calls)?;
+        self.check_bystanders(&wanted, change)?;
         Ok(wanted)
     }
 

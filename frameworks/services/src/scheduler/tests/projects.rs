@@ -334,6 +334,21 @@ fn missing_health_check_of_an_image_is_refused_before_the_change() {
 }
 
 #[test]
+fn change_of_one_app_does_not_take_the_renamed_volume_of_another() {
+    let (mut stage, mut listed) = (stage_with_disks(1), Vec::new());
+    let apps = ["db", "mq"].map(|name| with_data(service(name, "pg")));
+    let wanted = up(&mut stage, request(&apps[..1], &image("16"))).unwrap();
+    write(&mut stage, &mut listed, &wanted);
+    listed[0].label.rename("saved".to_owned());
+    listed.push(volume("shop_data", "other"));
+    stage.visit(|it, calls| it.see_volumes(listed, calls));
+    let refused = up(&mut stage, request(&apps[1..], &image("16"))).unwrap_err();
+    assert!(refused.contains("/shop/db still mounts the volume saved"), "{refused}");
+    assert!(notes(&mut stage, request(&apps, &image("16"))).contains("kept in the volume saved"));
+    up(&mut stage, request(&apps, &image("16"))).unwrap();
+}
+
+#[test]
 fn deletion_is_not_advised_for_a_volume_that_another_service_mounts() {
     let (mut stage, mut listed) = (stage_with_disks(1), Vec::new());
     let wanted = up(&mut stage, request(&[with_data(service("db", "pg"))], &image("16"))).unwrap();
