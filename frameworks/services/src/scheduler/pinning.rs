@@ -73,6 +73,19 @@ fn choose(Situation { known, stays, answer }: Situation<'_>) -> Choice {
     }
 }
 
+/// Checks that the chosen image of an app has the health check that its instances need in order to start.
+fn check_health_of_image(app: &App, draft: &Draft) -> Result<(), String> {
+    let lacks = draft.images.get(&app.id).is_some_and(|it| it.lacks_health_check);
+    if !lacks || !app.needs_check_of_image() || draft.is_task || draft.request.only_pull {
+        return Ok(());
+    }
+    Err(format!(
+        "nothing was changed: {} needs the health check of its image, which has none: give it a `healthcheck` with a `test`, update \
+         the image with --pull=always, or let no service of any profile wait for it with `service_healthy`",
+        app.id
+    ))
+}
+
 impl ServiceScheduler {
     /// Returns the name of an app's image, and its policy. `None`: the request does not resolve it.
     fn policy<'a>(&self, app: &'a App, draft: &Draft) -> Option<(&'a String, Pull)> {
@@ -217,7 +230,10 @@ impl ServiceScheduler {
     /// Sets the digests of the apps in a draft.
     pub(super) fn pin_images(&self, draft: &mut Draft) -> Result<(), String> {
         let mut apps = std::mem::take(&mut draft.change.apps);
-        let pinned = apps.values_mut().flatten().try_for_each(|app| self.pin_image(app, draft));
+        let pinned = apps.values_mut().flatten().try_for_each(|app| {
+            self.pin_image(app, draft)?;
+            check_health_of_image(app, draft)
+        });
         draft.change.apps = apps;
         pinned
     }
@@ -305,16 +321,6 @@ impl ServiceScheduler {
             draft.uninspected.insert(id.clone());
         }
         if let Some(facts) = facts {
-            if facts.lacks_health_check
-                && app.needs_check_of_image()
-                && !draft.is_task
-                && !draft.request.only_pull
-            {
-                return Err(format!(
-                    "nothing was changed: {id} needs the health check of its image, but {name} has none: give it a `healthcheck` \
-                     with a `test`, or let no service wait for it with `service_healthy`"
-                ));
-            }
             app.pin(&facts.digest);
             draft.images.insert(id, facts);
         }

@@ -179,7 +179,8 @@ pub enum Refused {
     /// Two services of a Compose project would have the same name.
     #[error(
         "{app} and {other} would both have the name {name}, which can lead to only one of them, whatever their networks are: give \
-         them different names and run `tepui compose up` for both, or first remove {other} with `tepui services remove {other}`"
+         the name to one of them in the file, and run `tepui compose up` for both. If {other} is no longer needed, end it with \
+         `tepui compose down SERVICE` or `up --remove-orphans`"
     )]
     SharedName {
         /// The name.

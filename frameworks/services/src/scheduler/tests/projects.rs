@@ -329,7 +329,7 @@ fn missing_health_check_of_an_image_is_refused_before_the_change() {
         let mut facts = image("1").unwrap();
         facts.lacks_health_check = lacks;
         let result = up(&mut stage_with_disks(1), request(std::slice::from_ref(&db), &Ok(facts)));
-        assert_eq!(result.is_err_and(|it| it.contains("but pg has none")), lacks);
+        assert_eq!(result.is_err_and(|it| it.contains("image, which has none")), lacks);
     }
 }
 

@@ -226,6 +226,7 @@ fn export(
 
 fn facts_of(saved: &Saved) -> ImageFacts {
     let (mut facts, run) = (ImageFacts::default(), &saved.config.config);
+    facts.lacks_health_check = run.health_line().is_none();
     facts.volumes = run.volumes.keys().cloned().collect();
     facts.user = Some(run.user.clone()).filter(|user| !user.is_empty());
     facts.ports = run.exposed_ports.keys().cloned().collect();
