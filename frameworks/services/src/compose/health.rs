@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::values::{Fields, flag, seconds, texts, whole};
-use crate::app::{App, Flaw, HealthCheck};
+use crate::app::{App, AwaitedState, Completes, Flaw, HealthCheck};
 
 /// Shell line that stands for the health check of an image. Agents replace it.
 pub const IMAGE_CHECK: &str = "eval \"${TEPUI_HEALTHCHECK:?the image has no health check}\"";
@@ -88,6 +88,17 @@ pub(super) fn check(
 }
 
 impl App {
+    /// Returns whether a Compose service reports the state for which another one waits. One that was deployed before the file had
+    /// this condition may not: it would count as healthy without a check.
+    pub fn can_be_awaited(&self, state: AwaitedState) -> bool {
+        let mut commands = self.health_checks.iter().filter_map(|it| it.command.as_ref());
+        match state {
+            AwaitedState::Started => true,
+            AwaitedState::Healthy => commands.any(|it| it.value != OPTIONAL_IMAGE_CHECK),
+            AwaitedState::Complete => self.completes == Some(Completes::Must),
+        }
+    }
+
     /// Returns whether instances fail to start unless their image has a health check.
     pub(crate) fn needs_check_of_image(&self) -> bool {
         let command = self.health_checks.first().and_then(|it| it.command.as_ref());

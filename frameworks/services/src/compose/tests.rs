@@ -683,3 +683,20 @@ fn empty_option_of_a_container_keeps_its_default() {
         assert_eq!(app(&converted, "a"), plain, "{key}");
     }
 }
+
+#[test]
+fn service_only_reports_the_states_that_its_file_waits_for() {
+    use crate::app::AwaitedState::{Complete, Healthy};
+    for (db, condition, expected) in [
+        ("ports: ['80:80']", "started", [false, false]),
+        ("healthcheck: {retries: 3}", "started", [false, false]),
+        ("healthcheck: {test: 'true'}", "started", [true, false]),
+        ("", "healthy", [true, false]),
+        ("", "completed_successfully", [false, true]),
+    ] {
+        let web = format!("{{image: x, depends_on: {{db: {{condition: service_{condition}}}}}}}");
+        let db =
+            app(&one(&format!("services: {{db: {{image: x, {db}}}, web: {web}}}")).unwrap(), "db");
+        assert_eq!([Healthy, Complete].map(|it| db.can_be_awaited(it)), expected, "{condition}");
+    }
+}

@@ -12,7 +12,7 @@ use libproc::env;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use rand::Rng as _;
 use sdk::{Command, TaskSpec};
-use services::app::App;
+use services::app::{App, AwaitedState};
 use services::compose::Project;
 use services::protocol::ClaimVolumes;
 use services::request::Claimed;
@@ -138,7 +138,7 @@ pub(super) fn run(flags: &ProjectFlags, args: Args) -> Result<ExitCode> {
         let options = volumes::check((&master, &role), apps, (&state, target), allowed).await?;
         let attachments = args.attachments();
         let mut work = work(&args, &app, &attachments)?;
-        let needs = unready_needs(&args, &project, &state);
+        let needs = unready_needs(&args, &app, &project, &state);
         if !needs.is_empty() && !args.no_deps {
             let client = client.as_ref().map_err(|error| anyhow!("{error:#}"))?;
             up::up_services(client, flags, needs, (&args.scheduler, &args.run_as)).await?;
@@ -177,15 +177,28 @@ fn has_input() -> bool {
     stdin.is_terminal() || is_stream && !has_ended
 }
 
-/// Returns the services that a service depends on, or none if all of them are ready.
-fn unready_needs(args: &Args, project: &Project, state: &deployed::State) -> Vec<String> {
+/// Returns the services that a service depends on, or none if all of them are ready, and meet its conditions.
+fn unready_needs(
+    args: &Args,
+    waiting: &App,
+    project: &Project,
+    state: &deployed::State,
+) -> Vec<String> {
     let mut services = project.services().filter(|(name, _)| **name == args.service);
     let needs = services.find_map(|(_, service)| service.get("depends_on")?.as_object());
     let needs: Vec<String> = needs.into_iter().flat_map(|it| it.keys().cloned()).collect();
     let is_ready = |need: &String| {
         let app = project.app_of(need);
         let mut views = state.views.iter().filter(|view| view.app.id.as_str() == app);
-        views.any(|view| view.app.instances > 0 && !view.lacks_instances())
+        views.any(|view| {
+            let condition = waiting.start_conditions.get(&view.app.id);
+            let state = condition.map_or(AwaitedState::Started, |it| it.state);
+            let is_met = state != AwaitedState::Complete || view.complete >= view.app.instances;
+            view.app.instances > 0
+                && !view.lacks_instances()
+                && view.app.can_be_awaited(state)
+                && is_met
+        })
     };
     match needs.iter().all(is_ready) {
         true => Vec::new(),

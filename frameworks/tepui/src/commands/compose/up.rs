@@ -1,6 +1,6 @@
 //! `tepui compose up`: starts or updates the services of a project, and waits until they are ready.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -270,6 +270,9 @@ async fn start(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<Sta
             app.start_conditions.retain(|need, _| is_known(need));
         }
     }
+    if args.no_recreate {
+        check_kept_dependencies(&apps, &state.views)?;
+    }
     // A list, not a group, so that other apps in the group stay.
     let json: Value = apps.iter().map(App::to_json).collect();
     let json = for_submitter(client, json.to_string()).await;
@@ -331,6 +334,23 @@ async fn start(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<Sta
     let own = state.views.iter().map(|it| it.version).chain([last.version]).max();
     let deploying = Deploying { group, apps: ids, last, own };
     Ok(Started::Deployment(deploying, Box::new((project, master))))
+}
+
+/// Checks that the services that exist, and stay as they are, report the states for which new ones wait.
+fn check_kept_dependencies(apps: &[App], views: &[AppView]) -> Result<()> {
+    let kept = BTreeMap::from_iter(views.iter().map(|view| (&view.app.id, &view.app)));
+    for app in apps.iter().filter(|app| !kept.contains_key(&app.id)) {
+        for (need, condition) in &app.start_conditions {
+            if kept.get(need).is_some_and(|it| !it.can_be_awaited(condition.state)) {
+                bail!(
+                    "nothing was changed: {need} was started before {} had its condition in `depends_on`, and cannot meet it: \
+                     leave out --no-recreate",
+                    app.id
+                );
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Returns the apps of a project that its file does not contain, if they are to be removed. Otherwise warns about them.
