@@ -63,7 +63,8 @@ impl From<Refused> for Refusal {
             | Refused::SeparateVolumes(..)
             | Refused::NowNamed(..)
             | Refused::EmptyVolume { .. }
-            | Refused::ReusedName { .. }
+            | Refused::ReusedName(..)
+            | Refused::AbandonsRenamed { .. }
             | Refused::HeldName { .. }
             | Refused::SharedName { .. }
             | Refused::LeavesImageUser(_)

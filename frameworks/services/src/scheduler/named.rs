@@ -173,10 +173,15 @@ impl ServiceScheduler {
         })
     }
 
+    /// Returns the volume of the role that has a name.
+    fn with_name(&self, name: &str) -> Option<&NamedVolume> {
+        let role = self.slot_role();
+        self.named.all().find(|it| it.name() == name && it.role == role)
+    }
+
     /// Returns the ID of the volume of the role that has a name.
     pub(super) fn volume_id(&self, name: &str) -> Option<String> {
-        let role = self.slot_role();
-        Some(self.named.all().find(|it| it.name() == name && it.role == role)?.id.clone())
+        Some(self.with_name(name)?.id.clone())
     }
 
     /// Returns the named volumes that apps mount, or that removed apps have mounted, once for each app.

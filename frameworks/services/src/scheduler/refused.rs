@@ -203,19 +203,24 @@ pub enum Refused {
         /// Present name of its volume.
         now: String,
     },
-    /// An earlier definition of an app would mount the data of another service, because a name has passed to another volume.
+    /// The volume to abandon has been renamed since its app was deployed.
     #[error(
-        "{app} is not changed, because the volume that it had as {name} is now called {now}, and {name} has other data: deploy it \
-         with the volume that you mean, by `tepui compose up` or `tepui services run`"
+        "{app} mounts the volume {now} by its former name {name}: first deploy it with the name {now}, or undo the rename"
     )]
-    ReusedName {
+    AbandonsRenamed {
         /// ID of the app.
         app: PathId,
-        /// Name in the definition.
+        /// Name in its definition.
         name: String,
-        /// Present name of the volume that had it.
+        /// Present name of its volume.
         now: String,
     },
+    /// An earlier definition of an app would mount the data of another service, because a name has passed to another volume.
+    #[error(
+        "{0} is not changed, because the volume {1} now has the data of other services: see `tepui volumes`, and deploy it with \
+         the volume that you mean, by `tepui compose up` or `tepui services run`"
+    )]
+    ReusedName(PathId, String),
     /// The app has written its data as the user of its image, and would run as the user of the machines.
     #[error(
         "{0} has written its volumes as the user of its image, and may be unable to read them as the user of the machines: keep \

@@ -125,6 +125,30 @@ fn one_service_does_not_create_the_volume_that_would_replace_the_data_of_another
 }
 
 #[test]
+fn stopped_instance_abandons_its_volume_unless_that_was_renamed() {
+    simulate(1, shape(), async |cluster| {
+        start_agents(&cluster).await;
+        let (team, mut file) = (Team::new(&cluster, "shop", &[]), first_file("shop", 2));
+        file.services.get_mut("db").unwrap().mounts.insert("a", None);
+        team.client.up(&file, Up::default(), false).await.unwrap();
+        let before = team.settled().await.unwrap();
+        let abandon =
+            |slot| team.client.ask(AbandonSlot { app: "/shop/db".parse().unwrap(), slot });
+        team.client.set_running(&file, false).await.unwrap();
+        team.settled().await.unwrap();
+        cluster.sleep(15 * SECOND).await;
+        abandon(2).await.unwrap();
+        team.client.set_running(&file, true).await.unwrap();
+        let after = team.settled().await.unwrap();
+        assert_eq!(after["shop/db.1"], before["shop/db.1"]);
+        assert_ne!(after["shop/db.2"], before["shop/db.2"]);
+        team.client.rename("shop_db.1_a", "saved").await;
+        let refused = abandon(1).await.unwrap_err();
+        assert!(refused.contains("first deploy it with the name saved"), "{refused}");
+    });
+}
+
+#[test]
 fn instances_with_volumes_of_their_own_are_spread() {
     simulate(1, shape(), async |cluster| {
         start_agents(&cluster).await;

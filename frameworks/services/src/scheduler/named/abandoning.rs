@@ -156,16 +156,36 @@ impl ServiceScheduler {
         slot: u32,
         calls: &Calls,
     ) -> Result<Vec<(String, Option<NamedVolume>)>, Refused> {
-        let wanted = self.wanted(app).ok().filter(|it| (1..=it.instances.max(1)).contains(&slot));
-        let names = wanted.iter().flat_map(|app| app.externals()).map(|(_, it)| it.name_for(slot));
-        let names: BTreeSet<String> = names.collect();
+        // An instance that is stopped or scaled away has no record of its volumes.
+        let volume_of = |name: &str| {
+            let by_name = || self.with_name(name).filter(|_| !self.named.bound.contains_key(name));
+            self.named.bound_to(name).ok().or_else(by_name)
+        };
+        let mut names = BTreeSet::new();
+        if let Ok(wanted) = self.wanted(app) {
+            let is_present = (1..=wanted.instances.max(1)).contains(&slot);
+            for (_, external) in wanted.externals() {
+                let name = external.name_for(slot);
+                if is_present || external.is_per_instance() && volume_of(&name).is_some() {
+                    names.insert(name);
+                }
+            }
+        }
+        self.check_owners([app], calls)?;
+        for name in &names {
+            // The new volume would get the former name, which may be taken, and to which `reattach` could not return.
+            if let Some(renamed) = volume_of(name).filter(|it| it.name() != name) {
+                let (name, now) = (name.clone(), renamed.name().to_owned());
+                return Err(Refused::AbandonsRenamed { app: app.clone(), name, now });
+            }
+        }
         self.check_mounters(&names, calls)?;
         let mut running = self.mounters(&names).map(|(_, it)| it);
         if let Some(it) = running.find(|it| it.unseen_ms.is_none() && !self.is_missing(it)) {
             let name = format!("{}.{}", it.app.joined("_"), it.slot.unwrap_or(slot));
             return Err(Refused::SlotInUse(name, it.place.hostname.clone()));
         }
-        let with_volume = |name: &String| (name.clone(), self.named.bound_to(name).ok().cloned());
+        let with_volume = |name: &String| (name.clone(), volume_of(name).cloned());
         Ok(names.iter().map(with_volume).collect())
     }
 

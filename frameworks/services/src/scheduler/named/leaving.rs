@@ -1,6 +1,6 @@
 //! No app leaves a volume with data unnoticed, whichever request changes it.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 
 use api::claims::{NamedVolume, Refusal, Wanted};
 
@@ -61,28 +61,25 @@ impl ServiceScheduler {
 
     /// Checks that an app does not return to a name that has passed to the data of others since.
     fn check_reused_names(&self, app: &App) -> Result<(), Refused> {
-        let role = self.slot_role();
-        let with_data = || self.named.all().filter(|it| it.role == role && it.has_data());
         let service = self.service(&app.id);
         let stored = service.and_then(|it| it.wanted.as_ref()).map(|it| &*it.app);
-        let had = |name: &String| {
+        let before = HashSet::<String>::from_iter(stored.into_iter().flat_map(names_of));
+        let after = BTreeSet::from_iter(names_of(app));
+        let leaves_volume = before.iter().any(|it| !after.contains(it));
+        let had = |name: &&String| {
             let history = service.into_iter().flat_map(|it| it.history.values());
             let mut earlier = history.chain(self.removed.last(&app.id));
-            earlier.any(|it| names_of(it).any(|it| it == *name))
-                && stored.is_none_or(|it| names_of(it).all(|it| it != *name))
+            earlier.any(|it| names_of(it).any(|it| it == **name))
         };
-        let names = HashSet::<String>::from_iter(names_of(app));
-        for renamed in with_data().filter(|it| !it.label.is_abandoned) {
-            for name in
-                renamed.label.former_names.iter().filter(|it| names.contains(*it) && had(it))
-            {
-                let is_of_others = |it: &NamedVolume| {
-                    it.label.services.iter().all(|it| it.name != service_of(app))
-                };
-                if with_data().any(|it| it.name() == name && is_of_others(it)) {
-                    let (name, now) = (name.clone(), renamed.name().to_owned());
-                    return Err(Refused::ReusedName { app: app.id.clone(), name, now });
-                }
+        for name in after.iter().filter(|it| !before.contains(*it)).filter(had) {
+            let Some(volume) = self.with_name(name).filter(|it| it.has_data()) else { continue };
+            let (services, mut all) = (&volume.label.services, self.named.all());
+            let was_renamed =
+                all.any(|it| it.role == volume.role && it.label.former_names.contains(name));
+            // Otherwise the app may only return to a volume that it has shared with these services.
+            let is_doubtful = was_renamed || leaves_volume && !services.is_empty();
+            if is_doubtful && services.iter().all(|it| it.name != service_of(app)) {
+                return Err(Refused::ReusedName(app.id.clone(), name.clone()));
             }
         }
         Ok(())

@@ -277,21 +277,26 @@ fn more_instances_do_not_start_beside_their_data_under_a_former_name() {
 
 #[test]
 fn earlier_definition_does_not_get_the_data_that_has_its_name_now() {
-    let (mut stage, mut listed) = (stage_with_disks(1), Vec::new());
-    let (first, mut second) = (with_data(service("db", "pg")), service("db", "pg"));
-    second.add_external(External::named("shop_new"), "/db", false);
-    let wanted = up(&mut stage, request(std::slice::from_ref(&first), &image("16"))).unwrap();
-    write(&mut stage, &mut listed, &wanted);
-    listed[0].label.rename("shop_new".to_owned());
-    listed.push(volume("shop_data", "other"));
-    stage.visit(|it, calls| it.see_volumes(listed.clone(), calls));
-    let renamed = request(&[second, with_data(service("mq", "pg"))], &image("16"));
-    assert!(!notes(&mut stage, renamed.clone()).contains("no longer has"));
-    let wanted = up(&mut stage, renamed).unwrap();
-    write(&mut stage, &mut listed, &wanted);
-    let refused = apply(&mut stage, first.to_json());
-    assert!(matches!(refused, Err(Refused::ReusedName { .. })), "{refused:?}");
-    up(&mut stage, request(&[first], &image("16"))).unwrap();
+    for is_renamed in [true, false] {
+        let (mut stage, mut listed) = (stage_with_disks(1), Vec::new());
+        let (first, mut second) = (with_data(service("db", "pg")), service("db", "pg"));
+        second.add_external(External::named("shop_new"), "/db", false);
+        let wanted = up(&mut stage, request(std::slice::from_ref(&first), &image("16"))).unwrap();
+        write(&mut stage, &mut listed, &wanted);
+        match is_renamed {
+            true => listed[0].label.rename("shop_new".to_owned()),
+            false => listed = vec![volume("shop_new", "new")],
+        }
+        listed.push(volume("shop_data", "other"));
+        stage.visit(|it, calls| it.see_volumes(listed.clone(), calls));
+        let renamed = request(&[second, with_data(service("mq", "pg"))], &image("16"));
+        assert!(!is_renamed || !notes(&mut stage, renamed.clone()).contains("no longer has"));
+        let wanted = up(&mut stage, renamed).unwrap();
+        write(&mut stage, &mut listed, &wanted);
+        let refused = apply(&mut stage, first.to_json());
+        assert!(matches!(refused, Err(Refused::ReusedName(..))), "{refused:?}");
+        up(&mut stage, request(&[first], &image("16"))).unwrap();
+    }
 }
 
 #[test]
