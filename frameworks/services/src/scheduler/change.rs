@@ -207,6 +207,14 @@ impl ServiceScheduler {
         Ok(plan.steps)
     }
 
+    /// Makes the checks for a change that has no draft and no claim, such as scaling or a rollback.
+    fn check_unclaimed(&self, plan: &Plan) -> Result<(), Refused> {
+        let changed = plan.apps.iter().map(|(id, (it, _))| (id, it.as_ref().map(|it| &*it.app)));
+        self.check_shared_names(changed, false)?;
+        self.check_awaited(plan)?;
+        self.check_unclaimed_volumes(plan)
+    }
+
     pub(super) fn prepare(&self, change: &Change, calls: &Calls) -> Result<Plan, Refused> {
         let mut apps = change.apps.clone();
         let leaves = |app: &mut App| app.service_ports_mut().iter().any(|port| **port == 0);

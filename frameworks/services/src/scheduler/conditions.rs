@@ -3,7 +3,8 @@
 
 use sdk::Calls;
 
-use super::{Service, ServiceScheduler};
+use super::plan::Plan;
+use super::{Refused, Service, ServiceScheduler};
 use crate::app::{AwaitedState, StartCondition};
 use crate::deployment::{ActionKind, Deployment, Turn};
 use crate::instance::Instance;
@@ -67,6 +68,35 @@ impl ServiceScheduler {
                 }
             }
         }
+    }
+
+    /// Checks that a plan ends no app for whose health or completion another one waits. That one would start, because an app
+    /// without instances meets every condition.
+    ///
+    /// # Errors
+    /// Fails with the first such app.
+    pub(super) fn check_awaited(&self, plan: &Plan) -> Result<(), Refused> {
+        let ended = plan
+            .apps
+            .iter()
+            .filter(|(_, (it, _))| it.as_ref().is_none_or(|it| it.app.instances == 0));
+        for dependency in ended.filter_map(|(id, _)| self.services.get(id)) {
+            let is_unmet = |it: &StartCondition| {
+                it.state != AwaitedState::Started && !it.optional && !self.meets(dependency, *it)
+            };
+            let waits = |service: &&Service| {
+                let app = service.wanted.as_ref().map(|it| &it.app).filter(|it| it.instances > 0);
+                app.and_then(|it| it.start_conditions.get(&dependency.path)).is_some_and(is_unmet)
+                    && service.members.is_empty()
+                    && !plan.apps.contains_key(&service.path)
+            };
+            if let Some(waiting) =
+                dependency.awaited_by.iter().filter_map(|it| self.services.get(it)).find(waits)
+            {
+                return Err(Refused::Awaited(dependency.path.clone(), waiting.path.clone()));
+            }
+        }
+        Ok(())
     }
 
     /// Reconciles the apps that wait for this one.

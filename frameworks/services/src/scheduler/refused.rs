@@ -176,6 +176,11 @@ pub enum Refused {
         /// The new volumes, and those with data.
         left: LeftData,
     },
+    /// The first app is to end while the second one waits until it is healthy or complete.
+    #[error(
+        "{1} waits for {0}, and would start without it: end both, for example with one `tepui compose stop`, or end {1} first"
+    )]
+    Awaited(PathId, PathId),
     /// Two services of a Compose project would have the same name.
     #[error(
         "{app} and {other} would both have the name {name}, which can lead to only one of them, whatever their networks are: give \

@@ -13,14 +13,11 @@ use crate::scheduler::plan::Plan;
 use crate::scheduler::{Change, Refused, ServiceScheduler};
 
 impl ServiceScheduler {
-    /// Applies the rules of projects to a change without a claim: no new volume takes the place of one with data, and no app
-    /// gets the name of another.
+    /// Applies the rule of claims to a change without one: no other volume takes the place of one with data.
     ///
     /// # Errors
-    /// Fails with the first such volume or name.
-    pub(in crate::scheduler) fn check_unclaimed(&self, plan: &Plan) -> Result<(), Refused> {
-        let changed = plan.apps.iter().map(|(id, (it, _))| (id, it.as_ref().map(|it| &*it.app)));
-        self.check_shared_names(changed, false)?;
+    /// Fails with the first such volume.
+    pub(in crate::scheduler) fn check_unclaimed_volumes(&self, plan: &Plan) -> Result<(), Refused> {
         let apps = plan.apps.values().filter_map(|(it, _)| Some(&*it.as_ref()?.app));
         let apps: Vec<&App> = apps.filter(|app| app.keeps_data()).collect();
         apps.iter().try_for_each(|app| self.check_reused_names(app))?;

@@ -43,6 +43,23 @@ fn apps_wait_only_for_the_state_that_they_name() {
 }
 
 #[test]
+fn dependency_does_not_end_while_another_app_waits_for_it() {
+    for state in ["HEALTHY", "COMPLETE"] {
+        let mut stage = stage(4, 2, 4.0);
+        let db = with(checked("/db"), json!({"completes": "MUST"}));
+        apply(&mut stage, json!([db, after("/web", "/db", &json!({"state": state}))])).unwrap();
+        stage.run(Duration::from_secs(10));
+        let removed =
+            stage.visit(|it, calls| it.remove_with_volumes(&path("/db"), true, None, calls));
+        assert!(matches!(removed, Err(Refused::Awaited(..))), "{removed:?}");
+        let mut stop = |app: &str| stage.visit(|it, calls| it.scale(&path(app), 0, true, calls));
+        assert!(matches!(stop("/db"), Err(Refused::Awaited(..))));
+        stop("/web").unwrap();
+        stop("/db").unwrap();
+    }
+}
+
+#[test]
 fn update_waits_until_the_dependency_is_ready() {
     let mut stage = stage(2, 2, 4.0);
     let apps = |version: &str| {
