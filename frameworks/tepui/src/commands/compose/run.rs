@@ -29,6 +29,7 @@ use crate::commands;
 use crate::commands::run::FAILOVER;
 use crate::commands::services::{Client, ServicesFlag, for_submitter, print_notes};
 use crate::exit;
+use crate::output;
 use crate::run::attachments::{Attachments, holding};
 use crate::run::printer::Style;
 use crate::run::runner::RunSpec;
@@ -138,10 +139,28 @@ pub(super) fn run(flags: &ProjectFlags, args: Args) -> Result<ExitCode> {
         let options = volumes::check((&master, &role), apps, (&state, target), allowed).await?;
         let attachments = args.attachments();
         let mut work = work(&args, &app, &attachments)?;
-        let needs = unready_needs(&args, &app, &project, &state);
-        if !needs.is_empty() && !args.no_deps {
-            let client = client.as_ref().map_err(|error| anyhow!("{error:#}"))?;
-            up::up_services(client, flags, needs, (&args.scheduler, &args.run_as)).await?;
+        if !args.no_deps {
+            note_complete_needs(&app, &state);
+            let is_optional = |need: &String| {
+                let mut conditions = app.start_conditions.iter();
+                conditions.any(|(id, it)| it.optional && id.as_str() == project.app_of(need))
+            };
+            let needs = unready_needs(&args, &app, &project, &state);
+            let (optional, required): (Vec<_>, Vec<_>) = needs.into_iter().partition(is_optional);
+            let start = async |needs| {
+                let client = client.as_ref().map_err(|error| anyhow!("{error:#}"))?;
+                up::up_services(client, flags, needs, (&args.scheduler, &args.run_as)).await
+            };
+            if !required.is_empty() {
+                start(required).await?;
+            }
+            if !optional.is_empty()
+                && let Err(error) = start(optional).await
+            {
+                output::note(&format!(
+                    "warning: the command runs without an optional dependency: {error:#}"
+                ));
+            }
         }
         if app.has_named_volumes() {
             let claimed = claim(client.as_ref().ok(), (&master, &role), &app, options).await?;
@@ -203,6 +222,17 @@ fn unready_needs(
     match needs.iter().all(is_ready) {
         true => Vec::new(),
         false => needs,
+    }
+}
+
+/// Names the dependencies that have completed earlier. They may have changed in the file since, which only `up` applies.
+fn note_complete_needs(app: &App, state: &deployed::State) {
+    let needs = state.views.iter().filter(|view| app.start_conditions.contains_key(&view.app.id));
+    for view in needs.filter(|view| view.complete >= view.app.instances.max(1)) {
+        let name = super::stop::name(view);
+        output::note(&format!(
+            "{name} has completed earlier: if it has changed since, `tepui compose up {name}` runs it again"
+        ));
     }
 }
 
