@@ -148,6 +148,56 @@ fn stopped_instance_abandons_its_volume_unless_that_was_renamed() {
     });
 }
 
+/// Returns the request that brings back the abandoned volume of a name.
+async fn reattach(team: &Team, name: &str) -> ReattachVolume {
+    let (volumes, start) = (team.client.volumes().await, format!("{name}.abandoned"));
+    let volume = volumes.iter().find(|it| it.name().starts_with(&start)).unwrap().name().to_owned();
+    ReattachVolume { volume, to: None, host: None }
+}
+
+#[test]
+fn volumes_that_were_abandoned_together_return_together() {
+    for (keys, first) in [([None, None], "shop_db.1_a"), ([Some("data"), Some("log")], "shop_data")]
+    {
+        simulate(1, shape(), async move |cluster| {
+            start_agents(&cluster).await;
+            let (team, mut file) = (Team::new(&cluster, "shop", &[]), first_file("shop", 1));
+            file.services.get_mut("db").unwrap().mounts = [("a", keys[0]), ("b", keys[1])].into();
+            team.client.up(&file, Up::default(), false).await.unwrap();
+            let before = team.settled().await.unwrap();
+            team.client.set_running(&file, false).await.unwrap();
+            team.settled().await.unwrap();
+            team.client
+                .ask(AbandonSlot { app: "/shop/db".parse().unwrap(), slot: 1 })
+                .await
+                .unwrap();
+            cluster.sleep(15 * SECOND).await;
+            team.client.ask(reattach(&team, first).await).await.unwrap();
+            team.client.set_running(&file, true).await.unwrap();
+            assert_eq!(team.settled().await.unwrap(), before);
+        });
+    }
+}
+
+#[test]
+fn abandoned_volume_does_not_return_to_a_name_of_another_service() {
+    simulate(1, shape(), async |cluster| {
+        start_agents(&cluster).await;
+        let (team, mut file) = (Team::new(&cluster, "shop", &[]), first_file("shop", 1));
+        team.client.up(&file, Up::default(), false).await.unwrap();
+        team.settled().await.unwrap();
+        team.client.set_running(&file, false).await.unwrap();
+        team.settled().await.unwrap();
+        team.client.ask(AbandonSlot { app: "/shop/db".parse().unwrap(), slot: 1 }).await.unwrap();
+        let service = file.services.remove("db").unwrap();
+        file.services.insert("mq", service);
+        team.client.up(&file, Up { remove_orphans: true, ..Up::default() }, false).await.unwrap();
+        team.settled().await.unwrap();
+        let refused = team.client.ask(reattach(&team, "shop_data").await).await.unwrap_err();
+        assert!(refused.contains("shop_data now has the data of mq"), "{refused}");
+    });
+}
+
 #[test]
 fn instances_with_volumes_of_their_own_are_spread() {
     simulate(1, shape(), async |cluster| {

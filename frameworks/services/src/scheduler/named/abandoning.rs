@@ -199,7 +199,23 @@ impl ServiceScheduler {
         };
         found.check_ready().map_err(Box::new)?;
         calls.check_owner(found.label.user.as_deref())?;
-        let slots = self.definitions().flat_map(|app| (1..=app.instances).map(move |it| (app, it)));
+        let services = &found.label.services;
+        if let Some(present) = own().find(|it| it.name() == name && it.has_data()) {
+            let others = &present.label.services;
+            let is_common = others.iter().any(|one| services.iter().any(|it| it.name == one.name));
+            if let Some(other) = others.first().filter(|_| !services.is_empty() && !is_common) {
+                let text = format!(
+                    "{name} now has the data of {other}, which did not mount {volume}: give that one another name with `tepui \
+                     volumes {volume} --rename=NEW`, and mount it by that name"
+                );
+                return Err(Box::new(Refusal::Denied(text)).into());
+            }
+        }
+        // The instance of the volume may be stopped.
+        let last = services.iter().filter_map(|it| it.instance).max().unwrap_or(1);
+        let slots = self
+            .definitions()
+            .flat_map(|app| (1..=app.instances.max(last)).map(move |it| (app, it)));
         let mounts = slots.map(|(app, slot)| app.externals().map(move |(_, it)| it.name_for(slot)));
         let mounts: Vec<Vec<String>> = mounts.map(Iterator::collect).collect();
         let (mut returns, mut seen) = (Vec::new(), BTreeSet::new());
@@ -222,7 +238,14 @@ impl ServiceScheduler {
                         Box::new(Refusal::Apart { services, one, other })
                     })?
                 }
-                Some(_) | None => continue,
+                // Volumes that were abandoned together have the same ending.
+                Some(_) | None => {
+                    let together = format!("{next}{}", &volume[name.len()..]);
+                    let found = own()
+                        .find(|it| it.label.is_abandoned && is_there(it) && it.name() == together);
+                    let Some(found) = found else { continue };
+                    found
+                }
             };
             open.extend(mounts.iter().filter(|it| it.contains(&next)).flatten().cloned());
             returns.push(Return { name: next, abandoned: abandoned.clone(), present });
