@@ -210,8 +210,8 @@ impl ServiceScheduler {
     /// Makes the checks for a change that has no draft and no claim, such as scaling or a rollback.
     fn check_unclaimed(&self, plan: &Plan) -> Result<(), Refused> {
         let changed = plan.apps.iter().map(|(id, (it, _))| (id, it.as_ref().map(|it| &*it.app)));
-        self.check_shared_names(changed, false)?;
-        self.check_awaited(plan)?;
+        self.check_shared_names(changed.clone(), false)?;
+        self.check_awaited(changed)?;
         self.check_unclaimed_volumes(plan)
     }
 

@@ -3,9 +3,8 @@
 
 use sdk::Calls;
 
-use super::plan::Plan;
 use super::{Refused, Service, ServiceScheduler};
-use crate::app::{AwaitedState, StartCondition};
+use crate::app::{App, AwaitedState, StartCondition};
 use crate::deployment::{ActionKind, Deployment, Turn};
 use crate::instance::Instance;
 use crate::path::PathId;
@@ -70,16 +69,16 @@ impl ServiceScheduler {
         }
     }
 
-    /// Checks that a plan ends no app for whose health or completion another one waits. That one would start, because an app
+    /// Checks that a change ends no app for whose health or completion another one waits. That one would start, because an app
     /// without instances meets every condition.
     ///
     /// # Errors
     /// Fails with the first such app.
-    pub(super) fn check_awaited(&self, plan: &Plan) -> Result<(), Refused> {
-        let ended = plan
-            .apps
-            .iter()
-            .filter(|(_, (it, _))| it.as_ref().is_none_or(|it| it.app.instances == 0));
+    pub(super) fn check_awaited<'a>(
+        &self,
+        changed: impl Iterator<Item = (&'a PathId, Option<&'a App>)> + Clone,
+    ) -> Result<(), Refused> {
+        let ended = changed.clone().filter(|(_, it)| it.is_none_or(|it| it.instances == 0));
         for dependency in ended.filter_map(|(id, _)| self.services.get(id)) {
             let is_unmet = |it: &StartCondition| {
                 it.state != AwaitedState::Started && !it.optional && !self.meets(dependency, *it)
@@ -88,7 +87,7 @@ impl ServiceScheduler {
                 let app = service.wanted.as_ref().map(|it| &it.app).filter(|it| it.instances > 0);
                 app.and_then(|it| it.start_conditions.get(&dependency.path)).is_some_and(is_unmet)
                     && service.members.is_empty()
-                    && !plan.apps.contains_key(&service.path)
+                    && changed.clone().all(|(id, _)| *id != service.path)
             };
             if let Some(waiting) =
                 dependency.awaited_by.iter().filter_map(|it| self.services.get(it)).find(waits)

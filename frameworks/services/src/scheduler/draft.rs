@@ -117,6 +117,7 @@ impl ServiceScheduler {
             return self.check_owners(draft.change.apps.keys(), calls).map_err(in_words);
         }
         let changed = draft.change.apps.iter().map(|(id, app)| (id, app.as_ref()));
+        self.check_awaited(changed.clone()).map_err(in_words)?;
         self.check_shared_names(changed, draft.group.is_some()).map_err(in_words)?;
         self.complete_volumes(draft);
         self.check_kept_images(draft)?;

@@ -178,7 +178,7 @@ pub enum Refused {
     },
     /// The first app is to end while the second one waits until it is healthy or complete.
     #[error(
-        "{1} waits for {0}, and would start without it: end both, for example with one `tepui compose stop`, or end {1} first"
+        "{1} waits for {0}, and would start without it: name both in the command, or end {1} first"
     )]
     Awaited(PathId, PathId),
     /// Two services of a Compose project would have the same name.

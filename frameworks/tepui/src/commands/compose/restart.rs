@@ -60,6 +60,9 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
             Err(apps) if apps.is_empty() => None,
             Err(apps) => Some(client.ask(RestartAll { apps, force }).await?),
         };
+        let is_started = |id: &PathId| views.iter().any(|it| it.app.id == *id);
+        super::waiting::warn_about_absent_needs(&client, &project.group().parse()?, is_started)
+            .await?;
         let all = views.into_iter().map(|it| it.app.id).collect();
         match restarted.or(resumed) {
             Some(last) => finish_apps(&client, last, all, &flags).await,

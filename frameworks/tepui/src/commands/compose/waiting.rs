@@ -9,7 +9,7 @@ use api::work::Wait;
 use client::earlier;
 use libproc::env::Instant;
 use serde_json::Value;
-use services::app::{HealthCheck, Variable};
+use services::app::{App, AwaitedState, HealthCheck, Variable};
 use services::compose::{CHECK_VARIABLES, IMAGE_CHECK};
 use services::outcome::{Observer, Outcome, mark_away};
 use services::path::PathId;
@@ -86,6 +86,7 @@ pub(super) async fn wait(
     let names = apps.iter().map(|id| short(id, group).len());
     let width = names.max().unwrap_or(0);
     let mut away = away_agents(scheduler).await;
+    warn_about_absent_needs(client, group, |id| apps.contains(id.as_str())).await?;
     loop {
         let deployments = client.ask_patiently(Deployments {}).await?;
         let is_complete = !deployments.iter().any(|deployment| deployment.id == last.id);
@@ -162,6 +163,37 @@ pub(super) async fn wait(
     }
 }
 
+/// Warns about started services that do not wait for the health or completion of a dependency, because it has no instances.
+///
+/// # Errors
+/// Fails if the scheduler does not answer.
+pub(super) async fn warn_about_absent_needs(
+    client: &Client,
+    group: &PathId,
+    is_started: impl Fn(&PathId) -> bool,
+) -> Result<()> {
+    let views = client.ask_patiently(List { group: group.clone() }).await?;
+    let apps = Vec::from_iter(views.iter().map(|view| &view.app));
+    for (app, need) in absent_needs(&apps).into_iter().filter(|(app, _)| is_started(app)) {
+        let [app, need] = [app, need].map(|id| short(id.as_str(), group));
+        output::note(&format!(
+            "warning: {app} does not wait for {need}, which has no instances: `tepui compose up {need}` starts it"
+        ));
+    }
+    Ok(())
+}
+
+/// Returns the apps with instances, each with a dependency without any that has to be healthy or complete.
+fn absent_needs<'a>(apps: &[&'a App]) -> Vec<(&'a PathId, &'a PathId)> {
+    let running = || apps.iter().filter(|app| app.instances > 0);
+    let ids = BTreeSet::from_iter(running().map(|app| &app.id));
+    let needs = running().flat_map(|app| app.start_conditions.iter().map(|it| (&app.id, it)));
+    let absent = needs.filter(|(_, (need, it))| {
+        it.state != AwaitedState::Started && !it.optional && !ids.contains(need)
+    });
+    absent.map(|(app, (need, _))| (app, need)).collect()
+}
+
 /// Returns why a new instance has failed all retries of the health check in the file. Its agent ends it only minutes later,
 /// because it may be starting slowly.
 fn unhealthy(view: &AppView) -> Option<&str> {
@@ -218,6 +250,21 @@ fn state(view: &AppView, works: bool, is_late: bool) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn stopped_and_removed_dependencies_are_absent() {
+        let conditions = serde_json::json!({
+            "/db": {"state": "HEALTHY"}, "/stopped": {"state": "COMPLETE"}, "/removed": {"state": "HEALTHY"},
+            "/optional": {"state": "HEALTHY", "optional": true}, "/plain": {"state": "STARTED"},
+        });
+        let app =
+            |id: &str, instances| App { id: id.parse().unwrap(), instances, ..App::default() };
+        let web =
+            App { start_conditions: serde_json::from_value(conditions).unwrap(), ..app("/web", 1) };
+        let (db, stopped) = (app("/db", 1), app("/stopped", 0));
+        let absent = absent_needs(&[&web, &db, &stopped]);
+        assert_eq!(Vec::from_iter(absent.iter().map(|it| it.1.as_str())), ["/removed", "/stopped"]);
+    }
 
     #[test]
     fn notes_follow_codes_whatever_the_texts_are() {
