@@ -265,7 +265,7 @@ fn volume_action(ChangedVolume { name, change, .. }: &ChangedVolume) -> audit::A
     let action = |what| audit::Action::change(what, format!("{name:.255}"));
     match change {
         VolumeChange::Rename(new) => action("rename_volume").with(format!("to {new:.255}")),
-        VolumeChange::Abandon => action("abandon_volume"),
+        VolumeChange::Abandon(_) => action("abandon_volume"),
         VolumeChange::Use { host } => action("use_volume").with(format!("on {host:.255}")),
         VolumeChange::Resize(size) => action("resize_volume").with(format!("to {size} MiB")),
         VolumeChange::Delete { .. } => action("delete_volume"),

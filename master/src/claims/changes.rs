@@ -76,7 +76,11 @@ impl MasterProcess {
         let is_taken = |name: &str| !self.volume_records().named(&role, name).is_empty();
         let (mut operations, mut is_deleted) = (Vec::new(), false);
         match change {
-            VolumeChange::Abandon => abandon(&mut volumes, unix_ms(), is_taken),
+            VolumeChange::Abandon(time) => {
+                // The time has to be short, and valid in a name.
+                check_volume_name(&format!("{:a<200}{time}", ""))?;
+                abandon(&mut volumes, &time, is_taken);
+            }
             VolumeChange::Use { host } => {
                 let is_missing = |volume: &NamedVolume| {
                     self.on_disk(&record_of(volume))
@@ -88,7 +92,7 @@ impl MasterProcess {
                 if let Some(disk) = disk.filter(|disk| disk.state == VolumeState::Stale) {
                     volumes[0].label.starts = disk.starts;
                 }
-                abandon(&mut volumes[1..], unix_ms(), is_taken);
+                abandon(&mut volumes[1..], &api::clock::date(unix_ms()), is_taken);
             }
             _ if volumes.len() > 1 => first.check_ready()?,
             VolumeChange::Rename(new) => {
@@ -199,8 +203,8 @@ fn choose(
 }
 
 /// Gives volumes names such as `data.abandoned-2026-12-24`, with a number behind it if that is taken.
-fn abandon(volumes: &mut [NamedVolume], now_ms: u64, is_taken: impl Fn(&str) -> bool) {
-    let (date, mut number) = (api::clock::date(now_ms), 0);
+fn abandon(volumes: &mut [NamedVolume], date: &str, is_taken: impl Fn(&str) -> bool) {
+    let mut number = 0;
     for volume in volumes {
         volume.label.is_abandoned = true;
         volume.label.name = loop {

@@ -40,6 +40,8 @@ pub(super) struct NamedVolumes {
     tried: HashSet<PathId>,
     /// Apps with an image or a user that no claim has recorded in their volumes yet.
     unrecorded: HashSet<PathId>,
+    /// Time that was last chosen for the names of abandoned volumes, in seconds since 1970.
+    abandoned_second: u64,
 }
 
 /// The reason why an instance cannot mount its named volumes.

@@ -124,8 +124,9 @@ impl Mounter {
 pub enum VolumeChange {
     /// Gives the volume another name, also while its machine is away. An abandoned volume is usable again.
     Rename(String),
-    /// Renames the volume to `NAME.abandoned-DATE`, so that a new one can take its place.
-    Abandon,
+    /// Renames the volume to `NAME.abandoned-TIME`, so that a new one can take its place. Volumes that belong together get the
+    /// same text for the time.
+    Abandon(String),
     /// Accepts the files on one machine as the valid ones, and abandons all other volumes with the name.
     Use {
         /// Host name or id of the agent.

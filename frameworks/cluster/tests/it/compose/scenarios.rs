@@ -172,8 +172,9 @@ fn volumes_that_were_abandoned_together_return_together() {
                 .await
                 .unwrap();
             cluster.sleep(15 * SECOND).await;
+            team.client.down(&file, false).await.unwrap();
             team.client.ask(reattach(&team, first).await).await.unwrap();
-            team.client.set_running(&file, true).await.unwrap();
+            team.client.up(&file, Up::default(), false).await.unwrap();
             assert_eq!(team.settled().await.unwrap(), before);
         });
     }

@@ -1,6 +1,6 @@
 //! Users let services continue without their named volumes, and return to them later.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use api::claims::{NamedVolume, Refusal, VolumeChange};
@@ -44,6 +44,25 @@ async fn change(
     answer.map_err(|refusal| refusal.to_string())
 }
 
+/// Returns the end of the names of volumes that are abandoned together, such as `2026-12-26T205301`. No other volume has it.
+async fn unused_time(handle: &Handle) -> Result<String, String> {
+    let choose = |it: &mut ServiceScheduler, calls: &mut Calls| {
+        // A concurrent request may not have renamed its volumes yet.
+        let mut second = (calls.now_ms() / 1_000).max(it.named.abandoned_second + 1);
+        loop {
+            let (date, of_day) = (api::clock::date(second * 1_000), second % 86_400);
+            let time =
+                format!("{date}T{:02}{:02}{:02}", of_day / 3_600, of_day / 60 % 60, of_day % 60);
+            if it.named.all().all(|volume| !volume.name().ends_with(&time)) {
+                it.named.abandoned_second = second;
+                return time;
+            }
+            second += 1;
+        }
+    };
+    Ok(handle.ask(choose).await?)
+}
+
 /// Starts a slot without its data, on any machine. Other apps that mount its named volumes get the new ones, too.
 ///
 /// # Errors
@@ -53,9 +72,9 @@ pub(crate) async fn abandon(handle: &Handle, app: PathId, slot: u32) -> Result<(
     let path = app.clone();
     let names = handle.ask(move |it, calls| it.to_abandon(&path, slot, calls)).await?;
     let names = names.map_err(|refused| refused.to_string())?;
-    let mut abandoned = Vec::new();
+    let (mut abandoned, time) = (Vec::new(), unused_time(handle).await?);
     for volume in names.iter().filter_map(|(_, volume)| volume.as_ref()) {
-        abandoned.push(change(handle, volume, VolumeChange::Abandon).await?);
+        abandoned.push(change(handle, volume, VolumeChange::Abandon(time.clone())).await?);
     }
     let names: BTreeSet<String> = names.into_iter().map(|(name, _)| name).collect();
     let done = handle.ask(move |it, calls| {
@@ -76,8 +95,8 @@ pub(crate) async fn abandon(handle: &Handle, app: PathId, slot: u32) -> Result<(
     done.await?.map_err(|refused: Refused| refused.to_string())
 }
 
-/// Gives an abandoned volume its name back, and the apps that mount it their other volumes on its machine. Returns the name
-/// and the machine. `None`: no abandoned volume has this name.
+/// Gives an abandoned volume its name back, and the apps that mount it their other volumes on its machine. Returns the
+/// names and the machine. `None`: no abandoned volume has this name.
 ///
 /// # Errors
 /// Fails if the apps could not start with the volume, or the master refuses.
@@ -90,12 +109,14 @@ pub(crate) async fn reattach(
     let returns = handle.ask(move |it, calls| it.to_reattach(&name, calls)).await?;
     let returns = returns.map_err(|refused| refused.to_string())?;
     let (mut abandoned, mut returned) = (Vec::new(), Vec::new());
+    let time = unused_time(handle).await?;
     for it in &returns {
         if let Some(present) = &it.present {
-            abandoned.push(change(handle, present, VolumeChange::Abandon).await?);
+            abandoned.push(change(handle, present, VolumeChange::Abandon(time.clone())).await?);
         }
         returned.push(change(handle, &it.abandoned, VolumeChange::Rename(it.name.clone())).await?);
     }
+    let others = Vec::from_iter(returns.iter().skip(1).map(|it| it.name.as_str())).join(", ");
     let Some(first) = returns.into_iter().next() else {
         return Ok(None);
     };
@@ -107,7 +128,26 @@ pub(crate) async fn reattach(
         Ok(())
     });
     done.await?.map_err(|refused: Refused| refused.to_string())?;
-    Ok(Some((first.name, first.abandoned.hostname)))
+    let names =
+        if others.is_empty() { first.name } else { format!("{} (with {others})", first.name) };
+    Ok(Some((names, first.abandoned.hostname)))
+}
+
+/// Checks that an abandoned volume would not replace the data of a service that has never mounted it.
+fn check_services(
+    abandoned: &NamedVolume,
+    present: Option<&NamedVolume>,
+) -> Result<(), Box<Refusal>> {
+    let Some(present) = present.filter(|it| it.has_data()) else { return Ok(()) };
+    let (own, name, volume) = (&abandoned.label.services, present.name(), abandoned.name());
+    let mut others = present.label.services.iter();
+    match others.find(|other| !own.is_empty() && own.iter().all(|it| it.name != other.name)) {
+        Some(other) => Err(Box::new(Refusal::Denied(format!(
+            "{name} now has the data of {other}, which did not mount {volume}: give that volume, and those whose names end alike, \
+             other names with `tepui volumes {volume} --rename=NEW`, and mount them by these"
+        )))),
+        None => Ok(()),
+    }
 }
 
 impl ServiceScheduler {
@@ -199,27 +239,18 @@ impl ServiceScheduler {
         };
         found.check_ready().map_err(Box::new)?;
         calls.check_owner(found.label.user.as_deref())?;
-        let services = &found.label.services;
-        if let Some(present) = own().find(|it| it.name() == name && it.has_data()) {
-            let others = &present.label.services;
-            let is_common = others.iter().any(|one| services.iter().any(|it| it.name == one.name));
-            if let Some(other) = others.first().filter(|_| !services.is_empty() && !is_common) {
-                let text = format!(
-                    "{name} now has the data of {other}, which did not mount {volume}: give that one another name with `tepui \
-                     volumes {volume} --rename=NEW`, and mount it by that name"
-                );
-                return Err(Box::new(Refusal::Denied(text)).into());
-            }
-        }
-        // The instance of the volume may be stopped.
-        let last = services.iter().filter_map(|it| it.instance).max().unwrap_or(1);
-        let slots = self
-            .definitions()
-            .flat_map(|app| (1..=app.instances.max(last)).map(move |it| (app, it)));
+        let slots = self.definitions().flat_map(|app| (1..=app.instances).map(move |it| (app, it)));
         let mounts = slots.map(|(app, slot)| app.externals().map(move |(_, it)| it.name_for(slot)));
         let mounts: Vec<Vec<String>> = mounts.map(Iterator::collect).collect();
         let (mut returns, mut seen) = (Vec::new(), BTreeSet::new());
-        let mut open = vec![name.to_owned()];
+        // Copies that `tepui volumes --use` has abandoned only have a date, which does not show that they belong together.
+        let ending = &volume[name.len()..];
+        let together = own().filter(|it| {
+            it.label.is_abandoned && it.agent_id == found.agent_id && ending.contains('T')
+        });
+        let together: BTreeMap<&str, &NamedVolume> =
+            together.filter_map(|it| Some((it.name().strip_suffix(ending)?, it))).collect();
+        let mut open = Vec::from_iter(together.keys().chain([&name]).map(ToString::to_string));
         while let Some(next) = open.pop() {
             if !seen.insert(next.clone()) {
                 continue;
@@ -228,6 +259,7 @@ impl ServiceScheduler {
             let is_there = |it: &NamedVolume| it.agent_id == found.agent_id;
             let abandoned = match &present {
                 _ if next == name => found,
+                _ if together.contains_key(next.as_str()) => together[next.as_str()],
                 Some(present) if !is_there(present) => {
                     let is_its = |it: &str| External::before_abandonment(it) == Some(next.as_str());
                     let there = own().filter(|it| is_there(it) && is_its(it.name()));
@@ -238,15 +270,9 @@ impl ServiceScheduler {
                         Box::new(Refusal::Apart { services, one, other })
                     })?
                 }
-                // Volumes that were abandoned together have the same ending.
-                Some(_) | None => {
-                    let together = format!("{next}{}", &volume[name.len()..]);
-                    let found = own()
-                        .find(|it| it.label.is_abandoned && is_there(it) && it.name() == together);
-                    let Some(found) = found else { continue };
-                    found
-                }
+                Some(_) | None => continue,
             };
+            check_services(abandoned, present.as_ref())?;
             open.extend(mounts.iter().filter(|it| it.contains(&next)).flatten().cloned());
             returns.push(Return { name: next, abandoned: abandoned.clone(), present });
         }
