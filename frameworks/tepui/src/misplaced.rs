@@ -116,7 +116,7 @@ fn misplaced(
 }
 
 /// Returns whether a word is a line for a shell, not the path of a program with a space.
-fn is_line(word: &str) -> bool {
+pub(crate) fn is_line(word: &str) -> bool {
     let has_space = |text: &str| text.contains(char::is_whitespace);
     let is_path = word.starts_with(['/', '.']) && !word.contains(" /") && !word.contains(" -");
     let path = Path::new(word);

@@ -29,6 +29,7 @@ use crate::commands;
 use crate::commands::run::FAILOVER;
 use crate::commands::services::{Client, ServicesFlag, for_submitter, print_notes};
 use crate::exit;
+use crate::misplaced::is_line;
 use crate::output;
 use crate::run::attachments::{Attachments, holding};
 use crate::run::printer::Style;
@@ -283,12 +284,17 @@ fn work(args: &Args, app: &App, attachments: &Attachments) -> Result<RunSpec> {
         (true, None) => app.args.clone().unwrap_or_default(),
         _ => args.command.clone(),
     };
-    let split = |line| shlex::split(line).context("--entrypoint has a quote that is not closed");
-    let command =
-        match args.entrypoint.as_deref().map(split).transpose()?.or(app.entrypoint.clone()) {
-            Some(entrypoint) => Command::Argv([entrypoint, words].concat()),
-            None => Command::Image(words),
-        };
+    let entrypoint = match &args.entrypoint {
+        Some(line) if line.is_empty() || is_line(line) => {
+            Some(shlex::split(line).context("--entrypoint has a quote that is not closed")?)
+        }
+        Some(program) => Some(vec![program.clone()]),
+        None => app.entrypoint.clone(),
+    };
+    let command = match entrypoint {
+        Some(entrypoint) => Command::Argv([entrypoint, words].concat()),
+        None => Command::Image(words),
+    };
     for (name, value) in [("user", &args.user), ("workdir", &args.workdir)] {
         if let Some(value) = value.as_ref().filter(|it| !it.is_empty()) {
             spec.options.set_container(name, value);
@@ -369,6 +375,8 @@ mod tests {
             (&["web", "env"], cleared, "env"),
             (&["--entrypoint=", "web", "env"], app(json!([])), "env"),
             (&["--entrypoint=sh -c", "web", "a b"], app(json!([])), "sh,-c,a b"),
+            (&["--entrypoint=/bin/sh -c", "web", "a"], app(json!([])), "/bin/sh,-c,a"),
+            (&["--entrypoint=/opt/My App/run", "web"], app(json!([])), "/opt/My App/run"),
             (&["--entrypoint=sh", "web", "-c", "a b"], app(json!([])), "sh,-c,a b"),
         ] {
             let expected = Command::Argv(expected.split(',').map(str::to_owned).collect());
