@@ -13,7 +13,7 @@ use crate::Role;
 pub const MAX_VOLUME_NAME_BYTES: usize = 255;
 /// Maximum number of writers in a label. Bounds the list of all volumes, which is one message.
 const WRITERS_MAX: usize = 8;
-/// Maximum number of former names in a label, for the same reason.
+/// Maximum number of former names in a label. Bounds the size of the list of all volumes.
 const FORMER_NAMES_MAX: usize = 4;
 
 /// The name and history of a volume. Its agent stores them with the files, and the masters keep a copy.

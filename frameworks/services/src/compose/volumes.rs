@@ -45,7 +45,7 @@ impl Project {
         let others: Vec<(&String, &Value)> =
             self.all.iter().filter(|(name, _)| !selected.contains(name)).collect();
         let names: BTreeSet<String> = others.iter().flat_map(|it| self.names_in(it.1)).collect();
-        // A flaw in another key of these services must not hide their mounts.
+        // Only the mounts are converted, so that an error in another key does not drop the service.
         let only_mounts = |(name, it): &(&String, &Value)| {
             Some(((*name).clone(), json!({"image": "none", "volumes": it.get("volumes")?})))
         };

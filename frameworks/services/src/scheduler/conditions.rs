@@ -69,11 +69,11 @@ impl ServiceScheduler {
         }
     }
 
-    /// Checks that a change ends no app for whose health or completion another one waits. That one would start, because an app
-    /// without instances meets every condition.
+    /// Checks that a change does not end a dependency while another app waits until it is healthy or complete. The waiting app
+    /// would start, because a dependency without instances meets every condition.
     ///
     /// # Errors
-    /// Fails with the first such app.
+    /// The change ends such a dependency, and does not contain the waiting app.
     pub(super) fn check_awaited<'a>(
         &self,
         changed: impl Iterator<Item = (&'a PathId, Option<&'a App>)> + Clone,

@@ -168,7 +168,7 @@ impl ServiceScheduler {
         })
     }
 
-    /// Returns whether an app would mount other named volumes than now with this number of instances.
+    /// Returns whether scaling an app to `instances` adds instances that each have their own named volume.
     pub(crate) fn needs_other_volumes(&self, app: &PathId, instances: u32) -> bool {
         self.wanted(app).is_ok_and(|app| {
             instances > app.instances && app.externals().any(|(_, it)| it.is_per_instance())

@@ -127,8 +127,9 @@ impl fmt::Display for LeftData {
 }
 
 impl Replacement {
-    /// Returns the names of the old and the new volume, if it is certain that they belong together: there is one of each, with
-    /// the same former name, or service and instance. Many images use the same path, such as `/data`, so a guess could mix up data.
+    /// Returns the names of the old and the new volume, if there is one of each and they certainly belong together: the old one
+    /// had the name of the new one, or both are of the same service and instance. An equal path is not sufficient, because many
+    /// images use `/data`.
     fn pair(&self) -> Option<(&String, &String)> {
         let ([(old, before)], [(new, now)]) =
             (&Vec::from_iter(&self.old)[..], &Vec::from_iter(&self.new)[..])

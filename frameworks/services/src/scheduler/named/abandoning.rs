@@ -44,7 +44,7 @@ async fn change(
     answer.map_err(|refusal| refusal.to_string())
 }
 
-/// Returns the end of the names of volumes that are abandoned together, such as `2026-12-26T205301`. No other volume has it.
+/// Returns an unused timestamp, such as `2026-12-26T205301`. It is the name suffix of volumes that are abandoned together.
 async fn unused_time(handle: &Handle) -> Result<String, String> {
     let choose = |it: &mut ServiceScheduler, calls: &mut Calls| {
         // A concurrent request may not have renamed its volumes yet.

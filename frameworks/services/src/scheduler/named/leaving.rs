@@ -40,7 +40,7 @@ impl ServiceScheduler {
     /// in all apps, so that app would change to the volume that has the name now.
     ///
     /// # Errors
-    /// Fails with the first such app.
+    /// An unchanged app still mounts a renamed volume by a name in the claim.
     pub(super) fn check_bystanders(&self, wanted: &Wanted, change: &Change) -> Result<(), Refused> {
         for name in wanted.volumes.iter().map(|it| &it.name) {
             let bound = self.named.bound_to(name).ok();

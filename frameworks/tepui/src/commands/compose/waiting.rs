@@ -183,7 +183,7 @@ pub(super) async fn warn_about_absent_needs(
     Ok(())
 }
 
-/// Returns the apps with instances, each with a dependency without any that has to be healthy or complete.
+/// Returns pairs of a running app and a dependency that has to be healthy or complete, but has no instances.
 fn absent_needs<'a>(apps: &[&'a App]) -> Vec<(&'a PathId, &'a PathId)> {
     let running = || apps.iter().filter(|app| app.instances > 0);
     let ids = BTreeSet::from_iter(running().map(|app| &app.id));
