@@ -217,7 +217,7 @@ impl Handler<Scale> for ApiServer<ServiceScheduler> {
     ) -> Self::Result {
         self.later(ctx, move |handle| async move {
             let scaled = app.clone();
-            if handle.ask(move |it, _| it.needs_other_volumes(&scaled, instances)).await? {
+            if handle.ask(move |it, _| it.adds_mounters(&scaled, instances)).await? {
                 refresh_known_volumes(&handle).await?;
             }
             in_words(handle.ask(move |it, calls| it.scale(&app, instances, force, calls)).await?)
@@ -225,15 +225,21 @@ impl Handler<Scale> for ApiServer<ServiceScheduler> {
     }
 }
 
-impl Answers<Restart> for ServiceScheduler {
-    fn answer(&mut self, message: Restart, calls: &mut Calls) -> TextResult<Deployed> {
-        in_words(self.restart(&[message.app], message.force, calls))
+impl Handler<Restart> for ApiServer<ServiceScheduler> {
+    type Result = Later<TextResult<Deployed>>;
+    fn handle(&mut self, Restart { app, force }: Restart, ctx: &mut Context<Self>) -> Self::Result {
+        Handler::handle(self, RestartAll { apps: vec![app], force }, ctx)
     }
 }
 
-impl Answers<RestartAll> for ServiceScheduler {
-    fn answer(&mut self, message: RestartAll, calls: &mut Calls) -> TextResult<Deployed> {
-        in_words(self.restart(&message.apps, message.force, calls))
+impl Handler<RestartAll> for ApiServer<ServiceScheduler> {
+    type Result = Later<TextResult<Deployed>>;
+    fn handle(&mut self, message: RestartAll, ctx: &mut Context<Self>) -> Self::Result {
+        let RestartAll { apps, force } = message;
+        self.later(ctx, move |handle| async move {
+            refresh_known_volumes(&handle).await?;
+            in_words(handle.ask(move |it, calls| it.restart(&apps, force, calls)).await?)
+        })
     }
 }
 

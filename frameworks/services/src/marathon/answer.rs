@@ -64,6 +64,7 @@ impl From<Refused> for Refusal {
             | Refused::NowNamed(..)
             | Refused::EmptyVolume { .. }
             | Refused::ReusedName(..)
+            | Refused::Unmountable(..)
             | Refused::Awaited(..)
             | Refused::AbandonsRenamed { .. }
             | Refused::HeldName { .. }

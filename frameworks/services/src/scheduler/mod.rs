@@ -83,7 +83,7 @@ use crate::version::Version;
 
 pub(crate) use applying::{Mode, apply};
 pub use change::{APPS_MAX, Change, Deployed, Impossibles};
-pub use named::{VolumeOptions, claim_for};
+pub use named::{Unmountable, VolumeOptions, claim_for};
 pub(crate) use named::{abandon, claim_for_tasks, reattach, refresh_known_volumes};
 pub use preview::{AppChange, GroupChange, Preview};
 pub use refused::Refused;

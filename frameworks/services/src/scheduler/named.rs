@@ -10,7 +10,7 @@ mod writers;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use api::claims::{NamedVolume, Refusal, Wanted};
+use api::claims::{NamedVolume, Refusal, VolumeSource, Wanted};
 use sdk::{Calls, Kept};
 use types::{AgentId, VolumeMount};
 
@@ -46,25 +46,28 @@ pub(super) struct NamedVolumes {
 
 /// The reason why an instance cannot mount its named volumes.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Unmountable {
-    #[error("waits for the master to grant the volume {0}")]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the messages explain the variants")]
+pub enum Unmountable {
+    #[error("the master has not granted the volume {0} yet")]
     Unclaimed(String),
-    #[error("waits: {0}")]
+    #[error("{0}")]
     Refused(Box<Refusal>),
     #[error(
-        "waits, because its volumes are on different machines: {0} is on {1}, and {2} is on {3}"
+        "its volume {0} is on {1}, and {2} is on {3}: move one of them (see \"Moving a volume\" in docs/VOLUMES.md), or do not \
+         mount both"
     )]
     Apart(String, String, String, String),
-    #[error("waits, because its named volumes are not on {0}, which has its persistent ones")]
+    #[error("its named volumes are not on {0}, which has its persistent ones")]
     Elsewhere(String),
     #[error(
-        "waits, because the volume {name} was last written with {last}, which its stored definition does not have: repeat \
-         `tepui compose up` or `tepui services run` to continue with that image, or name the image {own} to go back"
+        "the volume {name} was last written with {last}, which its stored definition does not have: repeat `tepui compose up` or \
+         `tepui services run` to continue with that image, or name the image {own} to go back"
     )]
     OtherImage { name: String, last: String, own: String },
     #[error(
-        "waits, because its volume {name} was renamed to {now}, and another one with data has that name: repeat `tepui compose \
-         up` or `tepui services run` to continue with the present {name}, or name the volume {now} to go back"
+        "its volume {name} was renamed to {now}, and another one with data has that name: repeat `tepui compose up` or `tepui \
+         services run` to continue with the present {name}, or name the volume {now} to go back"
     )]
     Renamed { name: String, now: String },
 }
@@ -81,6 +84,17 @@ fn names_of(app: &App) -> impl Iterator<Item = String> {
         let instances = if volume.is_per_instance() { app.instances } else { 1 };
         (1..=instances).map(|slot| volume.name_for(slot))
     })
+}
+
+/// Returns the machine of volumes that one instance mounts. `None`: it has none.
+fn common_machine<'a>(volumes: &[&'a NamedVolume]) -> Result<Option<&'a AgentId>, Unmountable> {
+    let Some(first) = volumes.first() else { return Ok(None) };
+    let Some(other) = volumes.iter().find(|it| it.agent_id != first.agent_id) else {
+        return Ok(Some(&first.agent_id));
+    };
+    let [(one, here), (other, there)] =
+        [first, other].map(|it| (it.name().to_owned(), it.hostname.clone()));
+    Err(Unmountable::Apart(one, here, other, there))
 }
 
 /// Returns the name by which the labels of volumes know an app.
@@ -133,18 +147,36 @@ impl NamedVolumes {
 
     /// Checks that an instance can mount its named volumes. Returns their machine. `None`: it has none.
     pub(super) fn check(&self, app: &App, slot: u32) -> Result<Option<&AgentId>, Unmountable> {
-        let mut first: Option<&NamedVolume> = None;
+        let mut volumes = Vec::new();
         for (_, external) in app.externals() {
             let volume = self.bound_to(&external.name_for(slot))?;
             volume.check_ready()?;
-            let first = *first.get_or_insert(volume);
-            if first.agent_id != volume.agent_id {
-                let [(one, here), (other, there)] =
-                    [first, volume].map(|it| (it.name().to_owned(), it.hostname.clone()));
-                return Err(Unmountable::Apart(one, here, other, there));
+            volumes.push(volume);
+        }
+        common_machine(&volumes)
+    }
+
+    /// Returns the volume that apps get for a name, if it has another name now.
+    fn renamed(&self, name: &str) -> Option<&NamedVolume> {
+        self.bound_to(name).ok().filter(|it| it.name() != name)
+    }
+
+    /// Gives the volumes in a claim of stored apps their present names. The former ones may be free, or belong to others.
+    fn follow_renames(&self, wanted: &mut Wanted) {
+        let mounted = wanted.mounters.iter_mut().flat_map(|it| &mut it.volumes);
+        for name in mounted {
+            if let Some(volume) = self.renamed(name) {
+                volume.name().clone_into(name);
             }
         }
-        Ok(first.map(|it| &it.agent_id))
+        for one in &mut wanted.volumes {
+            if let Some(volume) = self.renamed(&one.name) {
+                (one.name, one.source) = (volume.name().to_owned(), VolumeSource::Existing);
+            }
+        }
+        // An app can mount a volume by both names.
+        let mut seen = HashSet::new();
+        wanted.volumes.retain(|it| seen.insert(it.name.clone()));
     }
 
     /// Returns the mounts of an instance, with the IDs of their volumes.
@@ -168,11 +200,9 @@ impl ServiceScheduler {
         })
     }
 
-    /// Returns whether scaling an app to `instances` adds instances that each have their own named volume.
-    pub(crate) fn needs_other_volumes(&self, app: &PathId, instances: u32) -> bool {
-        self.wanted(app).is_ok_and(|app| {
-            instances > app.instances && app.externals().any(|(_, it)| it.is_per_instance())
-        })
+    /// Returns whether scaling an app to `instances` adds instances that mount named volumes.
+    pub(crate) fn adds_mounters(&self, app: &PathId, instances: u32) -> bool {
+        self.wanted(app).is_ok_and(|app| instances > app.instances && app.has_named_volumes())
     }
 
     /// Returns the volume of the role that has a name.
@@ -298,7 +328,16 @@ impl ServiceScheduler {
         apps.iter().for_each(|app| _ = self.named.unrecorded.remove(&app.id));
         self.named.tried.extend(apps.into_iter().map(|app| app.id));
         match wanted {
-            Ok(wanted) => {
+            Ok(mut wanted) => {
+                // No check has covered the first instance of a stopped app.
+                let is_needed = |name: &String| {
+                    names.contains(name)
+                        || self.named.bound.contains_key(name)
+                        || self.with_name(name).is_some()
+                };
+                wanted.volumes.retain(|it| is_needed(&it.name));
+                wanted.mounters.iter_mut().for_each(|it| it.volumes.retain(is_needed));
+                self.named.follow_renames(&mut wanted);
                 self.named.is_claiming = true;
                 calls.claim_volumes(wanted);
             }

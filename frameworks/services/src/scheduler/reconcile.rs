@@ -149,7 +149,10 @@ impl ServiceScheduler {
         match self.aim(app) {
             Some((aim, definition)) if definition.app.keeps_data() => {
                 let mut occupants = self.occupants(definition, aim.replace);
-                occupants.retain(|it| counts(&it.id));
+                let is_abandoned = |it: &Instance| it.slot.is_none() && self.is_missing(it);
+                occupants.retain(|it| {
+                    counts(&it.id) && !self.instances.get(&it.id).is_some_and(is_abandoned)
+                });
                 slots::is_reached(aim.instances, &occupants)
             }
             Some((aim, definition)) => {

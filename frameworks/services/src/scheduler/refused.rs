@@ -5,7 +5,7 @@ use std::fmt;
 use api::claims::LeftData;
 use sdk::placement::Impossible;
 
-use super::APPS_MAX;
+use super::{APPS_MAX, Unmountable};
 use crate::app::Flaws;
 use crate::deployment::DeploymentId;
 use crate::path::PathId;
@@ -176,6 +176,9 @@ pub enum Refused {
         /// The new volumes, and those with data.
         left: LeftData,
     },
+    /// The instance with this number could not mount its named volumes after the change.
+    #[error("{0} is not changed, because instance {1} could not start: {2}")]
+    Unmountable(PathId, u32, Box<Unmountable>),
     /// The first app is to end while the second one waits until it is healthy or complete.
     #[error(
         "{1} waits for {0}, and would start without it: name both in the command, or end {1} first"
@@ -326,7 +329,9 @@ pub enum Refused {
     )]
     HomeAway(String, String),
     /// The instance in the slot may be running.
-    #[error("{0} runs on {1}, with its data: end it first")]
+    #[error(
+        "{0} runs on {1}, with its data: end it first. If {1} has just failed, repeat this in 20 seconds"
+    )]
     SlotInUse(String, String),
     /// The client must not run tasks as this user.
     #[error(transparent)]

@@ -184,8 +184,9 @@ impl Client {
         request.volumes.allows_new =
             up.new_volumes || self.planted == Some(Planted::IgnoresLeftData);
         let orphans = present.iter().filter(|it| !project.has_app(it.id.as_str()));
+        request.volumes.orphans = orphans.map(|it| it.id.clone()).collect();
         match up.remove_orphans {
-            true => request.remove = orphans.map(|it| it.id.clone()).collect(),
+            true => request.remove.clone_from(&request.volumes.orphans),
             false => project
                 .check_orphans(&apps, &Vec::from_iter(&present))
                 .map_err(|it| it.to_string())?,

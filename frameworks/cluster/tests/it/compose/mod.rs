@@ -3,6 +3,7 @@
 
 mod client;
 mod docker;
+mod histories;
 mod scenarios;
 
 use std::cell::RefCell;

@@ -189,6 +189,23 @@ impl ServiceScheduler {
         self.check_owners(apps.map(|app| &app.id), calls)
     }
 
+    /// Checks that all apps mount these volumes by their present names. New volumes only take the place of abandoned ones by name.
+    fn check_present_names<'a>(
+        &self,
+        volumes: impl Iterator<Item = &'a NamedVolume>,
+    ) -> Result<(), Refused> {
+        let ids = BTreeSet::from_iter(volumes.map(|it| &it.id));
+        for app in self.definitions() {
+            for name in names_of(app) {
+                if let Some(volume) = self.named.renamed(&name).filter(|it| ids.contains(&it.id)) {
+                    let (app, now) = (app.id.clone(), volume.name().to_owned());
+                    return Err(Refused::AbandonsRenamed { app, name, now });
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the names that a slot mounts, each with its volume, unless that was abandoned or deleted.
     fn to_abandon(
         &self,
@@ -212,13 +229,7 @@ impl ServiceScheduler {
             }
         }
         self.check_owners([app], calls)?;
-        for name in &names {
-            // The new volume would get the former name, which may be taken, and to which `reattach` could not return.
-            if let Some(renamed) = volume_of(name).filter(|it| it.name() != name) {
-                let (name, now) = (name.clone(), renamed.name().to_owned());
-                return Err(Refused::AbandonsRenamed { app: app.clone(), name, now });
-            }
-        }
+        self.check_present_names(names.iter().filter_map(|it| volume_of(it)))?;
         self.check_mounters(&names, calls)?;
         let mut running = self.mounters(&names).map(|(_, it)| it);
         if let Some(it) = running.find(|it| it.unseen_ms.is_none() && !self.is_missing(it)) {
@@ -277,6 +288,7 @@ impl ServiceScheduler {
             returns.push(Return { name: next, abandoned: abandoned.clone(), present });
         }
         self.check_mounters(&seen, calls)?;
+        self.check_present_names(returns.iter().flat_map(|it| &it.present))?;
         Ok(returns)
     }
 }

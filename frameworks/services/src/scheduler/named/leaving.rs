@@ -6,6 +6,7 @@ use api::claims::{NamedVolume, Refusal, Wanted};
 
 use super::{VolumeOptions, names_of, service_of};
 use crate::app::App;
+use crate::compose::PROJECT;
 use crate::path::PathId;
 use crate::request::Note;
 use crate::scheduler::draft::Draft;
@@ -13,10 +14,11 @@ use crate::scheduler::plan::Plan;
 use crate::scheduler::{Change, Refused, ServiceScheduler};
 
 impl ServiceScheduler {
-    /// Applies the rule of claims to a change without one: no other volume takes the place of one with data.
+    /// Applies the rule of claims to a change without one: no other volume takes the place of one with data. Also checks that
+    /// the new instances can mount their volumes.
     ///
     /// # Errors
-    /// Fails with the first such volume.
+    /// Fails with the first volume that prevents the change.
     pub(in crate::scheduler) fn check_unclaimed_volumes(&self, plan: &Plan) -> Result<(), Refused> {
         let apps = plan.apps.values().filter_map(|(it, _)| Some(&*it.as_ref()?.app));
         let apps: Vec<&App> = apps.filter(|app| app.keeps_data()).collect();
@@ -33,6 +35,11 @@ impl ServiceScheduler {
                 .filter(is_unbound)
                 .try_for_each(|app| self.check_successors(app, &wanted))?;
         }
+        for (definition, kind) in plan.apps.values().filter(|_| self.slots.knows_disks) {
+            if let Some(definition) = definition.as_ref().filter(|it| it.app.has_named_volumes()) {
+                self.check_startable(&definition.app, *kind)?;
+            }
+        }
         Ok(())
     }
 
@@ -43,8 +50,7 @@ impl ServiceScheduler {
     /// An unchanged app still mounts a renamed volume by a name in the claim.
     pub(super) fn check_bystanders(&self, wanted: &Wanted, change: &Change) -> Result<(), Refused> {
         for name in wanted.volumes.iter().map(|it| &it.name) {
-            let bound = self.named.bound_to(name).ok();
-            let Some(renamed) = bound.filter(|it| it.name() != name && it.has_data()) else {
+            let Some(renamed) = self.named.renamed(name).filter(|it| it.has_data()) else {
                 continue;
             };
             let mut others = self.definitions().filter(|it| !change.apps.contains_key(&it.id));
@@ -75,7 +81,9 @@ impl ServiceScheduler {
                 all.any(|it| it.role == volume.role && it.label.former_names.contains(name));
             // Otherwise the app may only return to a volume that it has shared with these services.
             let is_doubtful = was_renamed || leaves_volume && !services.is_empty();
-            if is_doubtful && services.iter().all(|it| it.name != service_of(app)) {
+            let is_own = volume.label.project.as_ref() == app.labels.get(PROJECT)
+                && services.iter().any(|it| it.name == service_of(app));
+            if is_doubtful && !is_own {
                 return Err(Refused::ReusedName(app.id.clone(), name.clone()));
             }
         }

@@ -1,13 +1,14 @@
-//! Finds stored apps that are older than what their volumes record, as after a snapshot was restored. Pure.
+//! Finds stored apps that no longer match their volumes, as after a rename or the restore of a snapshot. Pure.
 
 use api::claims::NamedVolume;
 use types::VolumeWriter;
 
-use super::{Unmountable, names_of};
+use super::{Unmountable, common_machine, names_of};
 use crate::app::App;
+use crate::deployment::ActionKind;
 use crate::request::Existing;
-use crate::scheduler::ServiceScheduler;
 use crate::scheduler::draft::Draft;
+use crate::scheduler::{Refused, ServiceScheduler};
 
 impl ServiceScheduler {
     /// Returns the image with which a stored app has written a volume, if none of its versions has that image.
@@ -55,15 +56,52 @@ impl ServiceScheduler {
     ) -> Result<(), Unmountable> {
         for (_, external) in app.externals() {
             let name = external.name_for(slot);
-            let volume = self.named.bound_to(&name)?;
-            let is_successor =
-                |it: &NamedVolume| it.name() == name && it.role == volume.role && it.has_data();
-            if volume.name() != name && self.named.all().any(is_successor) {
-                return Err(Unmountable::Renamed { name, now: volume.name().to_owned() });
-            }
+            self.check_name(&name)?;
             self.check_writer(app, &name)?;
         }
         Ok(())
+    }
+
+    /// Checks that a name of stored apps has not passed from their volume to another one with data.
+    fn check_name(&self, name: &str) -> Result<(), Unmountable> {
+        let Some(volume) = self.named.renamed(name) else { return Ok(()) };
+        let is_successor =
+            |it: &NamedVolume| it.name() == name && it.role == volume.role && it.has_data();
+        if self.named.all().any(is_successor) {
+            let (name, now) = (name.to_owned(), volume.name().to_owned());
+            return Err(Unmountable::Renamed { name, now });
+        }
+        Ok(())
+    }
+
+    /// Checks that the instances which a change without a claim starts would not wait for a decision of the user. They may wait for
+    /// a machine or a claim.
+    ///
+    /// # Errors
+    /// Fails with the first such instance.
+    pub(super) fn check_startable(&self, app: &App, kind: ActionKind) -> Result<(), Refused> {
+        let stored = self.service(&app.id).and_then(|it| it.wanted.as_ref()).map(|it| &*it.app);
+        let kept = stored.filter(|_| kind == ActionKind::Scale).map_or(0, |it| it.instances);
+        // The claim that follows the change records another image.
+        let keeps_image = stored.is_some_and(|it| it.as_writer() == app.as_writer());
+        let check = |slot: u32| {
+            let mut volumes = Vec::new();
+            for name in app.externals().map(|(_, it)| it.name_for(slot)) {
+                if !self.named.bound.contains_key(&name) {
+                    volumes.extend(self.with_name(&name));
+                    continue;
+                }
+                volumes.push(self.named.bound_to(&name)?);
+                self.check_name(&name)?;
+                if keeps_image {
+                    self.check_writer(app, &name)?;
+                }
+            }
+            common_machine(&volumes).map(drop)
+        };
+        (kept + 1..=app.instances).try_for_each(|slot| {
+            check(slot).map_err(|why| Refused::Unmountable(app.id.clone(), slot, Box::new(why)))
+        })
     }
 
     /// Checks that a request which chooses no images does not record an outdated one in the volumes.
@@ -78,7 +116,7 @@ impl ServiceScheduler {
             if self.wanted(&app.id).is_ok_and(|it| it.as_writer() == app.as_writer()) {
                 names_of(app)
                     .try_for_each(|name| self.check_writer(app, &name))
-                    .map_err(|why| format!("nothing was changed: {} {why}", app.id))?;
+                    .map_err(|why| format!("{} is not changed, because {why}", app.id))?;
             }
         }
         Ok(())

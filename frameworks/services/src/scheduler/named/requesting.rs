@@ -46,7 +46,7 @@ pub(in crate::scheduler) async fn refresh_volumes(
     Ok(())
 }
 
-/// Updates the list of volumes before earlier definitions return, if it has any: one may have been renamed since the last survey.
+/// Updates the list of volumes before a change without a claim, if it has any: one may have been renamed since the last survey.
 ///
 /// # Errors
 /// Fails if the scheduler has ended.
@@ -202,10 +202,7 @@ impl ServiceScheduler {
         let orphans = draft.request.volumes.orphans.iter();
         let orphans = orphans.filter(|it| !draft.change.apps.contains_key(*it));
         for orphan in orphans.filter_map(|it| self.wanted(it).ok()).filter(|it| it.instances > 0) {
-            let renamed = names_of(&orphan).filter_map(|name| {
-                Some(self.named.bound_to(&name).ok()?.name()).filter(|now| *now != name)
-            });
-            for volume in renamed {
+            for volume in names_of(&orphan).filter_map(|it| Some(self.named.renamed(&it)?.name())) {
                 let mut new = draft.change.apps.values().flatten();
                 let is_writer = |app: &&App| {
                     self.service(&app.id).is_none() && names_of(app).any(|it| it == volume)

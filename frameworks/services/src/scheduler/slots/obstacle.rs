@@ -190,7 +190,7 @@ impl ServiceScheduler {
                 "{}.{slot} waits for the agents to report their volumes",
                 path.joined("_")
             )),
-            Obstacle::Named(why) => Some(format!("{}.{slot} {why}", path.joined("_"))),
+            Obstacle::Named(why) => Some(format!("{}.{slot} waits: {why}", path.joined("_"))),
             obstacle => waits_for(self.slots.home(path, slot)?, &obstacle, calls.steady_ms()),
         }));
         let stuck = occupants.iter().filter(|it| it.stuck && !it.ending);
@@ -219,7 +219,7 @@ fn waits_for(home: &Home, obstacle: &Obstacle, now_ms: u64) -> Option<String> {
         Obstacle::NoListing | Obstacle::Undecided | Obstacle::Room(_) | Obstacle::Limit(..) => {
             return None;
         }
-        Obstacle::Named(why) => format!("{name} {why}"),
+        Obstacle::Named(why) => format!("{name} waits: {why}"),
         Obstacle::Restored(away) => format!(
             "{name} waits for {away}, which may have newer data than the restored snapshot names. Start its agent, or continue \
              with the data on {host}: `tepui admin gone {away}`"
@@ -248,7 +248,7 @@ fn keeps_version(home: &Home, obstacle: &Obstacle) -> Option<String> {
     let (name, host) = (home.name(), &home.hostname);
     let until = match obstacle {
         Obstacle::NoListing | Obstacle::Undecided => return None,
-        Obstacle::Named(why) => return Some(format!("{name} keeps its former version, and {why}")),
+        Obstacle::Named(why) => return Some(format!("{name} keeps its former version: {why}")),
         Obstacle::Restored(away) => {
             format!("is known to have the newest data: {away} is away since the restore")
         }
