@@ -168,6 +168,15 @@ impl Init {
     pub(crate) fn child(&self) -> u32 {
         self.parent.unwrap_or(self.pid).as_raw() as u32
     }
+
+    /// Kills the process, unless it runs a program or was created by another process. Returns whether it did.
+    pub(crate) fn kill(&self) -> bool {
+        if self.ours {
+            // Fails if it has exited. Its id may then be reused if it is not a child of this process.
+            let _ = process::pidfd_send_signal(&self.process, process::Signal::KILL);
+        }
+        self.ours
+    }
 }
 
 impl AsFd for Init {
@@ -178,9 +187,7 @@ impl AsFd for Init {
 
 impl Drop for Init {
     fn drop(&mut self) {
-        if self.ours {
-            // Fails if it has exited. Its id may then be reused if it is not a child of this process.
-            let _ = process::pidfd_send_signal(&self.process, process::Signal::KILL);
+        if self.kill() {
             let _ = waitpid(self.parent.unwrap_or(self.pid), None); // may have been reaped
         }
     }

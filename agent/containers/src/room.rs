@@ -10,7 +10,10 @@ use std::{
     ffi::OsString,
     fs::{self, File},
     io::{self, ErrorKind, Read, Write},
-    os::{fd::AsFd as _, unix::process::CommandExt},
+    os::{
+        fd::{AsFd as _, OwnedFd},
+        unix::process::CommandExt,
+    },
     process::Command,
     sync::atomic::{AtomicI32, Ordering},
 };
@@ -223,7 +226,14 @@ impl Room {
         members.any(|pid| pid != group.as_raw() as u32)
     }
 
-    /// Kills all processes in a container that has its own process namespace.
+    /// Kills the init process without waiting. Returns a file descriptor that becomes readable when it has exited. `None`: the
+    /// container has no such process.
+    pub fn kill_init(&self) -> Option<OwnedFd> {
+        self.init.as_ref().filter(|it| it.kill())?.as_fd().try_clone_to_owned().ok()
+    }
+
+    /// Kills all processes in a container that has its own process namespace. Blocks until their parents have reaped them, so a
+    /// caller with other children in it has to await [`Room::kill_init`] first.
     pub fn end(&mut self) {
         self.init = None;
         self.connection = None;

@@ -252,21 +252,15 @@ impl TaskProcess {
     /// # Errors
     /// The exit status cannot be read.
     pub async fn wait(&mut self) -> io::Result<Ended> {
-        if let Some(ended) = self.result {
+        if let Some(ended) = self.result.filter(|_| self.room.is_none()) {
             return Ok(ended);
         }
-        self.leader_ended().await;
-        // The leader has not been reaped, so the group id cannot have been reused.
-        kill_group(self.pid);
-        let status = reap(self.pid)?;
-        let cause = |signal| self.room.as_ref().map_or(signal, |it| it.cause_of(signal));
-        let ended = Ended {
-            exit_code: status.code(),
-            signal: status.signal().map(cause),
-            out_of_memory: self.room.as_ref().and_then(Room::out_of_memory),
-        };
+        let ended = self.reap_leader().await?;
+        // The init process only exits after this thread has reaped its other children in the container, such as a health check.
+        if let Some(Ok(init)) = self.room.as_ref().and_then(Room::kill_init).map(watch) {
+            let _ = init.readable().await; // fails only if the runtime is ending
+        }
         self.leave_room();
-        self.result = Some(ended);
         if let Some(Terminal { input, copying }) = &mut self.terminal {
             input.close();
             // A process outside the group may keep the terminal open.
@@ -292,6 +286,24 @@ impl TaskProcess {
             }
         }
         self.wait().await
+    }
+
+    /// Waits for the first process of the task to exit, kills the rest of its group, and records the result.
+    async fn reap_leader(&mut self) -> io::Result<Ended> {
+        if let Some(ended) = self.result {
+            return Ok(ended);
+        }
+        self.leader_ended().await;
+        // The leader has not been reaped, so the group id cannot have been reused.
+        kill_group(self.pid);
+        let status = reap(self.pid)?;
+        let cause = |signal| self.room.as_ref().map_or(signal, |it| it.cause_of(signal));
+        let ended = Ended {
+            exit_code: status.code(),
+            signal: status.signal().map(cause),
+            out_of_memory: self.room.as_ref().and_then(Room::out_of_memory),
+        };
+        Ok(*self.result.insert(ended))
     }
 
     async fn leader_ended(&self) {
@@ -376,8 +388,8 @@ impl Drop for TaskProcess {
         if self.result.is_none() {
             self.signal(Signal::SIGKILL);
             let _ = reap(self.pid); // returns at once after SIGKILL
-            self.leave_room();
         }
+        self.leave_room();
     }
 }
 

@@ -43,8 +43,12 @@ fn alone(task: TaskInfo) -> TaskInfo {
 
 /// Adds the health check of the image, so that an executor starts the task.
 fn checked(task: TaskInfo) -> TaskInfo {
+    checked_by(task, "eval \"$TEPUI_HEALTHCHECK\"")
+}
+
+fn checked_by(task: TaskInfo, line: &str) -> TaskInfo {
     let mut message = v1::TaskInfo::from(&task);
-    let check = json!({"type": "COMMAND", "delay_seconds": 0.0, "command": {"value": "eval \"$TEPUI_HEALTHCHECK\""}});
+    let check = json!({"type": "COMMAND", "delay_seconds": 0.0, "command": {"value": line}});
     let check = v1::HealthCheck::from_json(check.to_string().as_bytes());
     message.health_check = Some(Box::new(check.unwrap()));
     message.try_into().unwrap()
@@ -127,6 +131,20 @@ pub(crate) fn health_check_of_an_image_can_be_used() {
         while cluster.next_update().await.healthy != Some(true) {}
         cluster.kill_within("a", Duration::ZERO);
         cluster.ends(1).await;
+    });
+}
+
+pub(crate) fn task_ends_while_its_health_check_runs() {
+    with_agent(ISOLATION, async |cluster: &mut Cluster| {
+        if !save_shell(&cluster.archives()) {
+            return;
+        }
+        for (id, init) in [("first", "false"), ("with-init", "true")] {
+            let script = "until test -e $MESOS_SANDBOX/checking; do sleep 0.01; done";
+            let task = with_options(id, script, &json!([{"key": "init", "value": init}]));
+            let task = checked_by(task, "touch $MESOS_SANDBOX/checking; sleep 1000");
+            assert_finished(&cluster.end_of(task).await);
+        }
     });
 }
 

@@ -80,6 +80,7 @@ fn main() {
         first::first_process_without_handler_ends_after_its_children,
         first::first_process_that_ignores_signals_is_killed,
         first::health_check_of_an_image_can_be_used,
+        first::task_ends_while_its_health_check_runs,
         first::options_of_docker_run_change_the_container,
         usual::programs_of_usual_images_find_what_they_expect,
         usual::image_with_an_invalid_entrypoint_says_how_to_repair_it,
