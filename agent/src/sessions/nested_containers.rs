@@ -9,7 +9,7 @@ use types::ContainerId;
 use super::{Kind, Started, files};
 use crate::agent::Agent;
 use crate::agent_state::Phase;
-use crate::launcher::Destroy;
+use crate::launcher::{Destroy, Limit};
 use crate::nested::{Name, Nested, Record};
 
 /// A container in which others can be started.
@@ -18,6 +18,8 @@ pub(super) struct Outer {
     /// Used to start processes in it.
     pub(super) place: ProcessPlacement,
     pub(super) sandbox: PathBuf,
+    /// Resource limits of its processes.
+    pub(super) limits: Vec<Limit>,
 }
 
 impl Agent {
@@ -38,6 +40,7 @@ impl Agent {
                 leader,
                 place: around.map_or(ProcessPlacement::Here, |around| around.place),
                 sandbox: record.sandbox.clone(),
+                limits: Vec::new(),
             });
         }
         let container_id = ContainerId::new(name.as_str()).ok()?;
@@ -47,6 +50,7 @@ impl Agent {
             leader: executor.os_pid.filter(|_| running)?,
             place: self.inside(executor)?,
             sandbox: executor.sandbox.clone(),
+            limits: executor.settings.own().map_or_else(Vec::new, |it| it.limits.clone()),
         })
     }
 

@@ -192,6 +192,10 @@ impl Agent {
             inside.container.user = None;
             inside.container.changes.user = of_image;
         }
+        let limits = match (&outer, kind, &copy) {
+            (Some(outer), Kind::Session(_), None) => outer.limits.clone(),
+            _ => Vec::new(),
+        };
         let (sandbox, own) = self.sandbox_beside(&name, outer, kind);
         if own {
             let made = Sandbox::at(&sandbox).make(user.as_deref());
@@ -242,7 +246,7 @@ impl Agent {
             sandbox,
             user,
             environment,
-            limits: Vec::new(),
+            limits,
             outlives_agent: ends.is_none() && self.outlasts(&name),
             grace: Some(KILL_GRACE),
             io: ends.as_ref().map_or(Io::Files, |ends| io_of(&ends.far)),

@@ -31,6 +31,7 @@ services:
     image: shop:1
     command: httpd -f -p 8000 -h /db
     volumes: ["data:/data"]
+    ulimits: { nofile: 777 }
     healthcheck:
       test: wget -qO- http://localhost:8000/cgi-bin/entries
 volumes:
@@ -97,6 +98,7 @@ fn use_project(identity: Identity) {
     let listed = compose("ps").text();
     assert_contains!(listed, "complete", "running");
     assert_eq!(compose("exec db cat /data/entries").text(), "created\nsecond\n");
+    assert_eq!(compose("exec db sh -c 'ulimit -n'").text(), "777\n");
 
     eventually("the volume is listed with its files", || {
         let volumes = finish(cluster.shell(&project, "tepui volumes --json")).json();
