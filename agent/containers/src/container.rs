@@ -231,6 +231,26 @@ pub struct ImageChanges {
     pub filled_volumes: Vec<PathBuf>,
 }
 
+impl ImageChanges {
+    /// Checks that a container with these namespaces can set its kernel parameters.
+    ///
+    /// # Errors
+    /// One of them applies to the whole machine. The text says how to set it there.
+    pub fn check_kernel_parameters(&self, namespaces: Namespaces) -> Result<(), String> {
+        let of_ipc = ["kernel.msg", "kernel.sem", "kernel.shm", "fs.mqueue."];
+        let is_own = |name: &str| match name.starts_with(SYSCTLS_OF_NETWORK) {
+            true => namespaces.net,
+            false => namespaces.ipc && of_ipc.iter().any(|prefix| name.starts_with(prefix)),
+        };
+        match self.sysctls.iter().find(|(name, _)| !is_own(name)) {
+            Some((name, value)) => Err(format!(
+                "the kernel parameter {name} belongs to the machine: set it there with `sysctl -w {name}={value}`"
+            )),
+            None => Ok(()),
+        }
+    }
+}
+
 /// A directory in memory.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tmpfs {

@@ -322,26 +322,11 @@ fn set_kernel_parameters(container: &Container) -> Result<(), String> {
 /// Returns the kernel parameters that the container has to set. Those of the network that it joins were set with
 /// [`Container::common`].
 fn own_kernel_parameters(container: &Container) -> Result<Vec<&(String, String)>, String> {
-    let Namespaces { net, ipc, .. } = container.namespaces;
-    let mut own = Vec::new();
-    for parameter in &container.changes.sysctls {
-        let (name, value) = parameter;
-        let of_ipc = ["kernel.msg", "kernel.sem", "kernel.shm", "fs.mqueue."];
-        let is_of_network = name.starts_with(SYSCTLS_OF_NETWORK);
-        let is_of_container = match is_of_network {
-            true => net,
-            false => ipc && of_ipc.iter().any(|prefix| name.starts_with(prefix)),
-        };
-        if !is_of_container {
-            return Err(format!(
-                "the kernel parameter {name} belongs to the machine: set it there with `sysctl -w {name}={value}`"
-            ));
-        }
-        if !is_of_network || container.beside.is_none() {
-            own.push(parameter);
-        }
-    }
-    Ok(own)
+    container.changes.check_kernel_parameters(container.namespaces)?;
+    let is_own = |(name, _): &&(String, String)| {
+        !name.starts_with(SYSCTLS_OF_NETWORK) || container.beside.is_none()
+    };
+    Ok(container.changes.sysctls.iter().filter(is_own).collect())
 }
 
 /// Gives the sandbox to the user of the image, unless the task has a user of its own.

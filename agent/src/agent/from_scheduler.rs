@@ -9,6 +9,7 @@ use api::images::{ImageFacts, ImageProblem, PlannedTask, Verdict};
 use api::master::FetchLentSecret;
 use api::secrets::{Recipient, Sealed};
 use api::services::{PortOfMachines, Protocol};
+use containers::Namespaces;
 use images::{Credentials, Inspected, Request};
 use libproc::prelude::*;
 use libproc::text::Chain;
@@ -18,7 +19,7 @@ use types::{ResourceName, Scalar};
 
 use crate::agent::Agent;
 use crate::agent_state::RejectReason;
-use crate::containerizer::remedy;
+use crate::containerizer::{ContainerRequest, remedy};
 
 /// Maximum time for the master to send the secret for a registry.
 const SECRET: Duration = Duration::from_secs(2);
@@ -135,7 +136,11 @@ impl Agent {
         let files = task.command.iter().flat_map(|command| &command.uris);
         let home = self.options.fetcher.ways().home;
         let mut missing = files.filter_map(|uri| crate::fetcher::refusal(uri, home.as_deref()));
+        let changes = ContainerRequest::of_task(&task.opaque).unwrap_or_default().changes;
+        // Whether the container has these namespaces is decided at its launch.
+        let namespaces = Namespaces { net: true, ipc: true, ..Namespaces::default() };
         verdict.refusal = unsupported
+            .or_else(|| changes.check_kernel_parameters(namespaces).err())
             .or_else(|| missing.next())
             .or_else(|| planned.fixed.iter().find_map(|(ip, port)| self.port_in_use(*ip, *port)));
         verdict.warnings.extend(closed.map(|port| {

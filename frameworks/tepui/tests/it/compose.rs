@@ -138,6 +138,7 @@ fn use_project(identity: Identity) {
     for (service, why) in [
         ("{image: 'none:1'}", "/shop/web cannot get the image none:1"),
         ("{image: 'shop:1', cap_add: [NET_ADMIN]}", "no agent can run /shop/web"),
+        ("{image: 'shop:1', sysctls: [vm.max_map_count=262144]}", "belongs to the machine"),
     ] {
         fs::write(project.join("compose.yaml"), format!("services: {{web: {service}}}")).unwrap();
         for (line, code) in [("tepui compose up -d", 1), ("tepui compose up --dry-run", 2)] {
