@@ -159,11 +159,20 @@ impl Survey {
     /// Returns how many of `count` tasks would find a place without one agent, if all others were idle. Only
     /// constraints limit the number of tasks on an agent.
     pub fn placeable(&self, need: Need<'_>, count: u32, without: &AgentId) -> u32 {
+        self.place(need, count, Some(without))
+    }
+
+    /// Like [`Survey::placeable`], with all agents.
+    pub fn placeable_on_all(&self, need: Need<'_>, count: u32) -> u32 {
+        self.place(need, count, None)
+    }
+
+    fn place(&self, need: Need<'_>, count: u32, without: Option<&AgentId>) -> u32 {
         let (of_agent, among): (Vec<&Constraint>, Vec<&Constraint>) =
             need.testable_constraints().partition(|it| it.is_of_agent());
         let is_suitable = |agent: &&Offer| {
             let mut constraints = of_agent.iter();
-            agent.agent_id != *without
+            Some(&agent.agent_id) != without
                 && has(&agent.resources, need, &agent.role)
                 && constraints.all(|it| it.fits(agent, &Siblings::default()))
         };
@@ -172,12 +181,14 @@ impl Survey {
             return count;
         }
         let mut siblings: Vec<Siblings> = among.iter().map(|_| Siblings::default()).collect();
+        // Each search continues after the last agent, because those before it are likely to be full.
+        let mut next = agents.iter().cycle();
         for placed in 0..count {
             let fits = |agent: &&&Offer| {
                 let mut constraints = among.iter().zip(&siblings);
                 constraints.all(|(constraint, siblings)| constraint.fits(agent, siblings))
             };
-            let Some(agent) = agents.iter().find(fits) else {
+            let Some(agent) = next.by_ref().take(agents.len()).find(fits) else {
                 return placed;
             };
             for (constraint, siblings) in among.iter().zip(&mut siblings) {

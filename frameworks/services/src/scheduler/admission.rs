@@ -147,6 +147,27 @@ impl ServiceScheduler {
         };
         self.survey.check(need).err()
     }
+
+    /// Returns a warning if the agents could run only some instances of an app, even if they were idle.
+    pub(super) fn lack_of_machines(&self, app: &App) -> Option<String> {
+        let (spec, wanted) = (app.task_spec(), app.instances);
+        let constraints = Vec::from_iter(spec.constraints().cloned());
+        let need =
+            Need { resources: &spec.need, ports: self.ports_of(app), constraints: &constraints };
+        let mut placed = self.survey.placeable_on_all(need, wanted);
+        let mut why = "its constraints allow no more: add agents, or change them".to_owned();
+        if let Some((_, port)) = app.fixed_ports().first()
+            && let Ok(machines) = u32::try_from(self.survey.suitable(need))
+            && machines <= placed
+        {
+            placed = machines;
+            why = format!(
+                "each needs port {port} of its machine: add agents, or publish the port on all machines"
+            );
+        }
+        let text = format!("only {placed} of {wanted} instances can start, because {why}");
+        (1..wanted).contains(&placed).then_some(text)
+    }
 }
 
 /// Returns whether a change removes an app.

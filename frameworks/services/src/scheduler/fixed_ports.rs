@@ -128,7 +128,7 @@ impl ServiceScheduler {
         ending.flat_map(|it| it.ports.iter().copied()).collect()
     }
 
-    /// Warns about ports that will not be as the apps of a draft ask.
+    /// Warns about ports and numbers of instances that will not be as the apps of a draft ask.
     pub(super) fn note_ports(&self, draft: &mut Draft) {
         for app in draft.change.apps.values().flatten() {
             let mut warn = |text: String| draft.notes.push(Note::warning(&app.id, text));
@@ -136,15 +136,8 @@ impl ServiceScheduler {
             for ip in app.replaced_addresses().into_iter().filter(|_| draft.group.is_none()) {
                 warn(format!("machines listen on 127.0.0.1, not on {ip}"));
             }
-            if let Some((_, port)) = app.fixed_ports().first() {
-                let wanted = app.instances as usize;
-                let machines = self.agents_for(app, wanted).len();
-                if (1..wanted).contains(&machines) {
-                    warn(format!(
-                        "only {machines} of {wanted} instances can start, because each needs port {port} of its machine: \
-                         add agents, or publish the port on all machines"
-                    ));
-                }
+            if let Some(text) = self.lack_of_machines(app) {
+                warn(text);
             }
         }
     }

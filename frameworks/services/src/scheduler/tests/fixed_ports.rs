@@ -69,6 +69,12 @@ fn fixed_port_with_a_machine_is_accepted() {
 fn ports_that_differ_from_the_request_get_a_warning() {
     let notes = outcome(&[], &[fixed("/a", 3)]).unwrap();
     assert!(notes.starts_with("only 2 of 3 instances"), "{notes}");
+    let limited = |instances| {
+        let app = with(app("/a", instances), json!({"constraints": [["@agent", "MAX_PER", "2"]]}));
+        outcome(&[], &[app]).unwrap()
+    };
+    assert!(limited(5).starts_with("only 4 of 5 instances"), "{}", limited(5));
+    assert_eq!(limited(4), "");
     let notes = outcome(&[], &[published("/a", "127.0.4.1:8000")]).unwrap();
     assert_eq!(notes, "machines listen on 127.0.0.1, not on 127.0.4.1");
 }
