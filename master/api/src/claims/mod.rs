@@ -287,12 +287,17 @@ pub fn find<'a>(
         Some(id) => volume.id == *id && !volume.label.is_abandoned,
         None => volume.label.name == mount.name,
     };
-    let found = volumes.into_iter().filter(|it| role.is_within(&it.role)).filter(is_meant);
+    let own = Vec::from_iter(volumes.into_iter().filter(|it| role.is_within(&it.role)));
     let name = mount.name.clone();
-    match found.max_by_key(|volume| volume.role.as_str().len()) {
+    let had_name =
+        |it: &&NamedVolume| !it.label.is_abandoned && it.label.former_names.contains(&name);
+    match own.iter().copied().filter(is_meant).max_by_key(|volume| volume.role.as_str().len()) {
         Some(volume) => Ok(volume),
         None if mount.id.is_some() => Err(Refusal::Replaced { name }),
-        None => Err(Refusal::Unknown { role, name }),
+        None => match own.into_iter().find(had_name) {
+            Some(renamed) => Err(Refusal::Renamed { now: renamed.name().to_owned(), name }),
+            None => Err(Refusal::Unknown { role, name }),
+        },
     }
 }
 
@@ -325,5 +330,8 @@ mod tests {
         assert_eq!(found("shop/dev", Some("1")), Some("1"));
         assert_eq!(found("shop", Some("2")), None);
         assert_eq!(found("shop", Some("4")), None);
+        volumes[0].label.rename("files".to_owned());
+        let renamed = find(&volumes, &volumes[0].role, &VolumeMount::new("data", "/data"));
+        assert!(matches!(renamed, Err(Refusal::Renamed { now, .. }) if now == "files"));
     }
 }

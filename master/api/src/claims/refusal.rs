@@ -29,6 +29,11 @@ pub enum Refusal {
         "the role {role} has no volume {name}: create it with `tepui volumes {name} --create --role={role}`"
     )]
     Unknown { role: Role, name: String },
+    /// No volume has the name, but one has had it.
+    #[error(
+        "the volume {name} was renamed to {now}: use that name, or create an empty volume with `tepui volumes {name} --create`"
+    )]
+    Renamed { name: String, now: String },
     /// The volume with the id of a mount no longer has a place in its role.
     #[error(
         "the volume {name} was abandoned or deleted: see `tepui volumes`, and deploy again to use the one that has the name now"
