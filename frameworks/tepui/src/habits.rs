@@ -231,7 +231,7 @@ const OPTIONS: &[(&[&str], &[&str], &str)] = &[
     (
         &["compose up"],
         &["-V", "--renew-anon-volumes"],
-        "`tepui compose down -v` deletes the volumes of the project, and `tepui volumes` lists them by name",
+        "after `tepui compose down SERVICE`, delete the volumes of its instances with `tepui volumes NAME --destroy`",
     ),
     (
         &["compose up"],

@@ -211,6 +211,10 @@ impl Converter<'_> {
                     format!("{shown} is a path on the machines of the cluster, not on this one");
                 if !is_read_only && !is_file {
                     text.push_str(MAY_MOVE);
+                } else if exists {
+                    text.push_str(
+                        ". To copy it from here, mount it in the long form, with `x-tepui: copy`",
+                    );
                 }
                 self.findings.warnings.push(Flaw::new(at, text));
             }

@@ -172,7 +172,11 @@ impl Converter<'_> {
         match policy.as_str() {
             "" | "missing" | "if_not_present" | "always" => {}
             "never" | "build" if service.get("build").is_some() => {}
-            "never" | "build" => warn("pull_policy", "agents pull images that they do not have"),
+            "never" => self.findings.warnings.push(Flaw::new(
+                service.at("pull_policy"),
+                "acts as `missing`: agents pull images that they do not have",
+            )),
+            "build" => warn("pull_policy", "the service has no `build`"),
             _ => warn("pull_policy", "set always, to pull the image at each start"),
         }
         Ok((image, policy == "always"))

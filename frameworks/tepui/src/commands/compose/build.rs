@@ -80,6 +80,11 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
                 ));
             }
         }
+        if !args.build_arg.is_empty() {
+            output::note(
+                "`tepui compose up` builds again, with the `args` of the file: `up --no-build` runs this result",
+            );
+        }
         Ok(ExitCode::SUCCESS)
     })
 }

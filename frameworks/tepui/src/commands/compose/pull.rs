@@ -31,7 +31,7 @@ pub(super) struct Args {
     /// Include the services that they depend on
     #[arg(long)]
     include_deps: bool,
-    /// Leave out services with `build`
+    /// Leave out images that the project builds
     #[arg(long)]
     ignore_buildable: bool,
     /// Exit with 0 even if an image cannot be looked up
@@ -77,9 +77,11 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
     project
         .select(&args.services, !args.include_deps)
         .map_err(|flaw| services::app::Flaws(vec![flaw]))?;
+    // A service can use the image that another one builds.
+    let built = project.buildable();
     let chosen = project.services().filter_map(|(name, service)| {
-        let is_buildable = service.get("build").is_some();
         let image = service.get("image")?.as_str()?;
+        let is_buildable = built.iter().any(|it| it.tag == image);
         (!is_buildable || !args.ignore_buildable).then_some((name, image, is_buildable))
     });
     let chosen: Vec<_> = chosen.collect();
