@@ -6,10 +6,12 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{Result, bail};
+use api::master::TaskSummary;
+use types::TaskState;
 
 use crate::client::{Client, MasterFlag};
 use crate::commands::exec::agent_of;
-use crate::commands::kill::{find_all, newest_running};
+use crate::commands::kill::{find_all, is_called, newest_running};
 use crate::{copying, ids};
 
 /// Copies files and directories to and from a task. The task may have ended.
@@ -102,6 +104,18 @@ fn end(text: &OsStr) -> End {
 /// # Errors
 /// Fails if the master or the agent does not answer, or a file cannot be read or written.
 pub(crate) fn run(args: &Args) -> Result<ExitCode> {
+    copy(args, Targets::Newest)
+}
+
+/// Which of several running tasks with the same name get a copy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Targets {
+    Newest,
+    All,
+}
+
+/// Like [`run`], with a choice among the instances of a service.
+pub(super) fn copy(args: &Args, targets: Targets) -> Result<ExitCode> {
     let (mut from, mut to) = (end(&args.from), end(&args.to));
     match (&from, &to) {
         (End::Task(..), End::Here(_)) | (End::Here(_), End::Task(..)) => {}
@@ -123,19 +137,30 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
         let ((End::Task(task, _), _) | (_, End::Task(task, _))) = (&from, &to) else {
             bail!("neither path is in a task: write TASK:PATH for a file of a task")
         };
-        // Several tasks can have had this name.
-        let found = newest_running(task, &tasks)
-            .or_else(|_| ids::find("task", task, &tasks, |one| one.task.task_id.as_str()))?;
-        let (agent, task) = (agent_of(found)?.upid().address(), &found.task);
-        let sandbox = client.sandbox(agent, task.framework_id.clone(), task.task_id.clone());
-        match (from, to) {
-            (End::Task(_, path), End::Here(to)) => {
-                copying::download(&sandbox, path.as_bytes(), &to).await?;
+        let is_running = |one: &&TaskSummary| one.task.state == TaskState::Running;
+        let mut found = match (&from, targets) {
+            (End::Here(path), Targets::All) if path != "-" => {
+                tasks.iter().filter(|one| is_called(&one.task, task)).filter(is_running).collect()
             }
-            (End::Here(from), End::Task(_, path)) => {
-                copying::upload(&sandbox, &from, path.as_bytes()).await?;
+            _ => Vec::new(),
+        };
+        if found.is_empty() {
+            // Several tasks can have had this name.
+            let by_id = |_| ids::find("task", task, &tasks, |one| one.task.task_id.as_str());
+            found.push(newest_running(task, &tasks).or_else(by_id)?);
+        }
+        for one in found {
+            let (agent, task) = (agent_of(one)?.upid().address(), &one.task);
+            let sandbox = client.sandbox(agent, task.framework_id.clone(), task.task_id.clone());
+            match (&from, &to) {
+                (End::Task(_, path), End::Here(to)) => {
+                    copying::download(&sandbox, path.as_bytes(), to).await?;
+                }
+                (End::Here(from), End::Task(_, path)) => {
+                    copying::upload(&sandbox, from, path.as_bytes()).await?;
+                }
+                _ => unreachable!("refused above"),
             }
-            _ => unreachable!("refused above"),
         }
         Ok(ExitCode::SUCCESS)
     })

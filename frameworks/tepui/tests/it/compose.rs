@@ -118,6 +118,10 @@ fn use_project(identity: Identity) {
 
     // Stopped services start as they were, whatever the file contains by then.
     compose("scale web=2");
+    compose("cp first.txt web:/dev/shm/copy");
+    let copies = "for id in $(tepui compose ps -q web); do tepui exec $id cat /dev/shm/copy; done";
+    let copies = finish(cluster.shell(&project, copies)).text();
+    assert_eq!(copies.matches("created").count(), 2, "{copies}");
     compose("stop -t 0 web");
     fs::write(project.join("compose.yaml"), PROJECT.replace("-h /web", "-h /none")).unwrap();
     compose("start");

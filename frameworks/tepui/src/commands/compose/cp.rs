@@ -1,4 +1,4 @@
-//! `tepui compose cp`: copies files to and from an instance of a service.
+//! `tepui compose cp`: copies files to and from the instances of a service.
 
 use std::process::ExitCode;
 
@@ -9,7 +9,7 @@ use super::deployed;
 use super::project::ProjectFlags;
 use crate::commands::{self, cp};
 
-/// Copies files and directories to and from the container of a service.
+/// Copies files and directories to all instances of a service, or from its newest one.
 #[derive(Debug, clap::Args)]
 #[group(skip)]
 #[command(after_help = "\
@@ -29,5 +29,5 @@ pub(super) fn run(flags: &ProjectFlags, args: Args) -> Result<ExitCode> {
         Some(app.reversed("."))
     };
     let framework = commands::alone(deployed::framework_of_tasks(args.cp.scope(), &project))?;
-    cp::run(&args.cp.with_tasks(task).in_framework(framework))
+    cp::copy(&args.cp.with_tasks(task).in_framework(framework), cp::Targets::All)
 }
