@@ -1,6 +1,6 @@
 //! Fixed sequences: the volumes of an earlier release, instances with volumes of their own, and a lost machine.
 
-use services::protocol::{AbandonSlot, ReattachVolume, RollBack, Scale};
+use services::protocol::{AbandonSlot, Deployments, ReattachVolume, RollBack, Scale};
 
 use super::*;
 
@@ -283,5 +283,63 @@ fn renamed_volume_is_neither_replaced_by_a_rollback_nor_deleted_by_its_former_pr
         assert_eq!(team.settled().await.unwrap()["blog/db.1"], data);
         team.client.down(&blog, true).await.unwrap();
         assert_eq!(team.client.volumes().await, []);
+    });
+}
+
+#[test]
+fn update_does_not_wait_for_an_abandoned_instance() {
+    simulate(1, shape(), async |cluster| {
+        start_agents(&cluster).await;
+        let (team, mut file) = (Team::new(&cluster, "shop", &[]), first_file("shop", 1));
+        team.client.up(&file, Up::default(), false).await.unwrap();
+        cluster.crash(&team.settled().await.unwrap()["shop/db.1"]["a"].0).await;
+        let abandon = AbandonSlot { app: "/shop/db".parse().unwrap(), slot: 1 };
+        while team.client.ask(abandon.clone()).await.is_err() {
+            cluster.sleep(SECOND).await;
+        }
+        file.services.get_mut("db").unwrap().revision += 1;
+        team.client.up(&file, Up::default(), false).await.unwrap();
+        // Less than the time after which the master reports the machine as unreachable.
+        cluster.sleep(15 * SECOND).await;
+        assert!(team.client.ask(Deployments {}).await.unwrap().is_empty());
+    });
+}
+
+#[test]
+fn rollback_does_not_take_the_data_of_a_service_with_the_same_name_in_another_project() {
+    simulate(1, shape(), async |cluster| {
+        start_agents(&cluster).await;
+        let team = Team::new(&cluster, "shop", &[]);
+        let named =
+            |project, name| File { names: [("data", name)].into(), ..first_file(project, 1) };
+        let up = async |file: File, new_volumes| {
+            team.client.up(&file, Up { new_volumes, ..Up::default() }, false).await.unwrap();
+            team.settled().await.unwrap();
+        };
+        up(named("blog", "common"), false).await;
+        team.client.rename("common", "posts").await;
+        up(named("blog", "posts"), false).await;
+        up(named("shop", "common"), true).await;
+        let back = RollBack { app: "/blog/db".parse().unwrap(), version: None, force: false };
+        let refused = team.client.ask(back).await.unwrap_err();
+        assert!(refused.contains("common now has the data of other services"), "{refused}");
+    });
+}
+
+#[test]
+fn claim_for_a_stopped_service_creates_no_volume_of_an_instance() {
+    simulate(1, shape(), async |cluster| {
+        start_agents(&cluster).await;
+        let (team, mut file) = (Team::new(&cluster, "shop", &[]), first_file("shop", 1));
+        file.services.get_mut("db").unwrap().mounts.insert("b", None);
+        team.client.up(&file, Up::default(), false).await.unwrap();
+        team.settled().await.unwrap();
+        team.client.set_running(&file, false).await.unwrap();
+        team.settled().await.unwrap();
+        team.client.rename("shop_db.1_b", "saved").await;
+        team.client.ask(AbandonSlot { app: "/shop/db".parse().unwrap(), slot: 1 }).await.unwrap();
+        cluster.sleep(15 * SECOND).await;
+        let refused = team.client.set_running(&file, true).await.unwrap_err();
+        assert!(refused.contains("the data of that name is now in saved"), "{refused}");
     });
 }
