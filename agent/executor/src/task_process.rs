@@ -20,6 +20,7 @@ use std::{
     time::Duration,
 };
 
+use api::executor::Exit;
 use api::session::Window;
 use containers::{
     Container, Inside, Memory, OutputCopies, ProcessPlacement, Room, TaskUmask, signal_group,
@@ -71,39 +72,9 @@ impl Ended {
 
 impl fmt::Display for Ended {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match (self.exit_code, self.signal) {
-            (Some(code), _) => write!(f, "Command exited with status {code}"),
-            (None, Some(signal)) => write!(f, "Command terminated with signal {}", name(signal)),
-            (None, None) => f.write_str("Command ended in an unknown way"),
-        }
+        let exit = self.exit_code.map(Exit::Code).or(self.signal.map(Exit::Signal));
+        f.write_str(&exit.unwrap_or(Exit::Unknown).status_message())
     }
-}
-
-/// Returns the description of a signal, as `strsignal(3)` does.
-fn name(signal: i32) -> String {
-    let name = match Signal::try_from(signal) {
-        Ok(Signal::SIGHUP) => "Hangup",
-        Ok(Signal::SIGINT) => "Interrupt",
-        Ok(Signal::SIGQUIT) => "Quit",
-        Ok(Signal::SIGILL) => "Illegal instruction",
-        Ok(Signal::SIGTRAP) => "Trace/breakpoint trap",
-        Ok(Signal::SIGABRT) => "Aborted",
-        Ok(Signal::SIGBUS) => "Bus error",
-        Ok(Signal::SIGFPE) => "Floating point exception",
-        Ok(Signal::SIGKILL) => "Killed",
-        Ok(Signal::SIGUSR1) => "User defined signal 1",
-        Ok(Signal::SIGSEGV) => "Segmentation fault",
-        Ok(Signal::SIGUSR2) => "User defined signal 2",
-        Ok(Signal::SIGPIPE) => "Broken pipe",
-        Ok(Signal::SIGALRM) => "Alarm clock",
-        Ok(Signal::SIGTERM) => "Terminated",
-        Ok(Signal::SIGXCPU) => "CPU time limit exceeded",
-        Ok(Signal::SIGXFSZ) => "File size limit exceeded",
-        Ok(Signal::SIGSYS) => "Bad system call",
-        Ok(other) => other.as_str(),
-        Err(_) => return format!("{signal}"), // a real-time signal
-    };
-    name.to_string()
 }
 
 /// A running task: the leader of its own process group, without standard input. Dropping it kills

@@ -79,3 +79,37 @@ impl std::fmt::Display for Exit {
         }
     }
 }
+
+/// Descriptions of the signals 1 to 31 of Linux, as `strsignal(3)` has them.
+const SIGNALS: &str = "Hangup,Interrupt,Quit,Illegal instruction,Trace/breakpoint trap,Aborted,Bus error,Floating point exception,\
+    Killed,User defined signal 1,Segmentation fault,User defined signal 2,Broken pipe,Alarm clock,Terminated,Stack fault,\
+    Child exited,Continued,Stopped (signal),Stopped,Stopped (tty input),Stopped (tty output),Urgent I/O condition,\
+    CPU time limit exceeded,File size limit exceeded,Virtual timer expired,Profiling timer expired,Window changed,I/O possible,\
+    Power failure,Bad system call";
+const EXITED: &str = "Command exited with status ";
+const TERMINATED: &str = "Command terminated with signal ";
+
+impl Exit {
+    /// Returns the message for the last status of a command, in the words of Apache Mesos. Its API has no field for this.
+    pub fn status_message(self) -> String {
+        match self {
+            Exit::Code(code) => format!("{EXITED}{code}"),
+            Exit::Signal(signal) => match (1..).zip(SIGNALS.split(',')).find(|it| it.0 == signal) {
+                Some((_, name)) => format!("{TERMINATED}{name}"),
+                None => format!("{TERMINATED}{signal}"), // a real-time signal
+            },
+            Exit::Unknown => "Command ended in an unknown way".to_owned(),
+        }
+    }
+
+    /// Reads the [`status_message`](Exit::status_message) at the end of a message.
+    pub fn of_status_message(message: &str) -> Exit {
+        let code = || message.rsplit_once(EXITED)?.1.parse().ok();
+        let signal = || {
+            let (_, text) = message.rsplit_once(TERMINATED)?;
+            let named = (1..).zip(SIGNALS.split(',')).find(|it| it.1 == text);
+            named.map(|it| it.0).or_else(|| text.parse().ok())
+        };
+        code().map(Exit::Code).or_else(|| signal().map(Exit::Signal)).unwrap_or(Exit::Unknown)
+    }
+}

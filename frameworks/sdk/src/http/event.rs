@@ -53,7 +53,7 @@ pub(super) fn heard(event: Event) -> Result<Heard, FieldError> {
         EventBody::Rescind(rescind) => Input::Rescinded(rescind.offer_id.try_into()?),
         EventBody::Update(update) => {
             let mut status: TaskStatus = update.status.try_into()?;
-            status.exit_code = exit_code(&status);
+            read_exit(&mut status);
             Input::Updated(status)
         }
         EventBody::UpdateOperationStatus(update) => Input::Operated(update.status.try_into()?),
@@ -77,10 +77,13 @@ pub(super) fn heard(event: Event) -> Result<Heard, FieldError> {
     }))
 }
 
-/// Returns the exit code of a command, which the v1 API only has in a message.
-fn exit_code(status: &TaskStatus) -> Option<i32> {
-    let message = status.message.as_deref()?;
-    message.strip_prefix("Command exited with status ")?.parse().ok()
+/// Sets the exit code or the signal of a command, which the v1 API only has in the message.
+fn read_exit(status: &mut TaskStatus) {
+    match Exit::of_status_message(status.message.as_deref().unwrap_or_default()) {
+        Exit::Code(code) => status.exit_code = Some(code),
+        Exit::Signal(signal) => status.signal = Some(signal),
+        Exit::Unknown => {}
+    }
 }
 
 /// Returns how a process ended, from the status of `wait(2)`.
@@ -166,16 +169,21 @@ mod tests {
     }
 
     #[test]
-    fn exit_code_is_parsed_from_message() {
+    fn exit_code_and_signal_are_parsed_from_message() {
         let task_id = types::TaskId::new("task").unwrap();
-        let mut status = TaskStatus::new(task_id, TaskState::Failed, Source::Executor, 1_000);
-        for (message, code) in [
-            ("Command exited with status 3", Some(3)),
-            ("Command terminated with signal Killed", None),
-            ("Command exited with status x", None),
-        ] {
+        let read = |message: &str| {
+            let mut status =
+                TaskStatus::new(task_id.clone(), TaskState::Failed, Source::Executor, 1);
             status.message = Some(message.to_owned());
-            assert_eq!(exit_code(&status), code, "{message}");
+            read_exit(&mut status);
+            (status.exit_code, status.signal)
+        };
+        assert_eq!(read("Command exited with status 3"), (Some(3), None));
+        assert_eq!(read("Command exited with status x"), (None, None));
+        assert_eq!(read("Out of memory. Command terminated with signal Killed"), (None, Some(9)));
+        assert_eq!(read("Command terminated with signal Bad system call"), (None, Some(31)));
+        for signal in 1..=64 {
+            assert_eq!(read(&Exit::Signal(signal).status_message()), (None, Some(signal)));
         }
     }
 
