@@ -139,20 +139,25 @@ impl ServiceScheduler {
         members
     }
 
+    /// Returns whether an instance has to end while its agent is away, so that nothing waits for that. The agent ends it when it
+    /// returns. After its volumes were abandoned, this holds as soon as the agent is missing.
+    pub(super) fn ends_later(&self, instance: &Instance) -> bool {
+        let is_abandoned = || {
+            let app = self.services.get(&instance.app).and_then(|it| it.definition_of(instance));
+            instance.slot.is_none() && app.is_some_and(|it| it.keeps_data())
+        };
+        instance.killing
+            && (instance.unseen_ms.is_some() || self.is_missing(instance) && is_abandoned())
+    }
+
     /// Returns whether an app has reached its target.
     pub(super) fn is_reached(&self, app: &PathId, calls: &Calls) -> bool {
-        // Instances that have to end do not count while their agent is away: it ends them when it returns.
-        let counts = |id: &InstanceId| {
-            let instance = self.instances.get(id);
-            !instance.is_some_and(|it| it.killing && it.unseen_ms.is_some())
-        };
+        let counts =
+            |id: &InstanceId| !self.instances.get(id).is_some_and(|it| self.ends_later(it));
         match self.aim(app) {
             Some((aim, definition)) if definition.app.keeps_data() => {
                 let mut occupants = self.occupants(definition, aim.replace);
-                let is_abandoned = |it: &Instance| it.slot.is_none() && self.is_missing(it);
-                occupants.retain(|it| {
-                    counts(&it.id) && !self.instances.get(&it.id).is_some_and(is_abandoned)
-                });
+                occupants.retain(|it| counts(&it.id));
                 slots::is_reached(aim.instances, &occupants)
             }
             Some((aim, definition)) => {

@@ -109,7 +109,7 @@ impl ServiceScheduler {
                 continue;
             }
             let place = match instance {
-                it if it.complete => continue,
+                it if it.complete || self.ends_later(it) => continue,
                 it if it.killing => 0,
                 _ if is_away => 1,
                 it if it.started_ms.is_none() => 2,

@@ -1,6 +1,6 @@
 //! Fixed sequences: the volumes of an earlier release, instances with volumes of their own, and a lost machine.
 
-use services::protocol::{AbandonSlot, Deployments, ReattachVolume, RollBack, Scale};
+use services::protocol::{AbandonSlot, ReattachVolume, RollBack, Scale};
 
 use super::*;
 
@@ -301,7 +301,8 @@ fn update_does_not_wait_for_an_abandoned_instance() {
         team.client.up(&file, Up::default(), false).await.unwrap();
         // Less than the time after which the master reports the machine as unreachable.
         cluster.sleep(15 * SECOND).await;
-        assert!(team.client.ask(Deployments {}).await.unwrap().is_empty());
+        let view = team.client.ask(List { group: PathId::root() }).await.unwrap().remove(0);
+        assert_eq!((view.deployment, view.ready(), view.waits), (None, 1, Vec::new()));
     });
 }
 

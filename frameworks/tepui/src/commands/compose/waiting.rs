@@ -228,7 +228,8 @@ fn short<'a>(id: &'a str, group: &PathId) -> &'a str {
 /// for a while. `is_late`: machines should listen by now.
 fn state(view: &AppView, works: bool, is_late: bool) -> Option<String> {
     let instances = view.app.instances;
-    let is_current = view.tasks.iter().all(|task| task.config == view.config);
+    let mut reachable = view.tasks.iter().filter(|task| task.state != "TASK_UNREACHABLE");
+    let is_current = reachable.all(|task| task.config == view.config);
     let is_checked = !view.app.health_checks.is_empty();
     let text = match url(view) {
         _ if !is_current || view.lacks_instances() => {
