@@ -120,6 +120,7 @@ impl ServiceScheduler {
         self.check_awaited(changed.clone()).map_err(in_words)?;
         self.check_shared_names(changed, draft.group.is_some()).map_err(in_words)?;
         self.complete_volumes(draft);
+        self.restart_for_other_volumes(draft)?;
         self.check_kept_images(draft)?;
         self.note_other_writers(draft);
         self.note_left_volumes(draft);

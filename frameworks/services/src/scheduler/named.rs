@@ -3,6 +3,7 @@
 
 mod abandoning;
 mod leaving;
+mod notes;
 mod outdated;
 mod requesting;
 mod wanted;

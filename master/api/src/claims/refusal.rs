@@ -36,7 +36,8 @@ pub enum Refusal {
     Renamed { name: String, now: String },
     /// The volume with the id of a mount no longer has a place in its role.
     #[error(
-        "the volume {name} was abandoned or deleted: see `tepui volumes`, and deploy again to use the one that has the name now"
+        "the volume {name} was abandoned or deleted: see `tepui volumes`, and deploy again to use the one that has the name now. \
+         For an empty one, use `tepui compose up --new-volumes`, or first `tepui volumes {name} --create`"
     )]
     Replaced { name: String },
     /// Another volume has the name.

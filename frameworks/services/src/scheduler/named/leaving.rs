@@ -8,8 +8,6 @@ use super::{VolumeOptions, names_of, service_of};
 use crate::app::App;
 use crate::compose::PROJECT;
 use crate::path::PathId;
-use crate::request::Note;
-use crate::scheduler::draft::Draft;
 use crate::scheduler::plan::Plan;
 use crate::scheduler::{Change, Refused, ServiceScheduler};
 
@@ -122,54 +120,5 @@ impl ServiceScheduler {
             Refusal::LeavesData(left) => Refused::EmptyVolume { app: app.id.clone(), left },
             refusal => Box::new(refusal).into(),
         })
-    }
-
-    /// Returns an app that mounts a volume after a change.
-    fn mounter_after<'a>(&'a self, change: &'a Change, name: &str) -> Option<&'a PathId> {
-        let unchanged = self.definitions().filter(|it| !change.apps.contains_key(&it.id));
-        let mut apps = change.apps.values().flatten().chain(unchanged);
-        apps.find(|app| names_of(app).any(|it| it == name)).map(|app| &app.id)
-    }
-
-    /// Names the volumes with data that apps no longer mount after a request.
-    pub(in crate::scheduler) fn note_left_volumes(&self, draft: &mut Draft) {
-        for app in draft.change.apps.values().flatten() {
-            let stored = self.service(&app.id).and_then(|it| it.wanted.as_ref());
-            let Some(last) = stored.map(|it| &it.app).or(self.removed.last(&app.id)) else {
-                continue;
-            };
-            let mut told: Vec<&String> = draft.written.mounted_by(app).map(|it| &it.id).collect();
-            for (mount, external) in last.externals() {
-                // The volume may have been renamed since.
-                let name = external.name_for(1);
-                let bound = stored.and_then(|_| self.named.bound_to(&name).ok());
-                let name = bound.map_or(name.as_str(), NamedVolume::name);
-                let Some(volume) = draft.written.get(name) else { continue };
-                if told.contains(&&volume.id) {
-                    continue;
-                }
-                told.push(&volume.id);
-                let (name, path) = (volume.name(), &mount.container_path);
-                let text = match self.mounter_after(&draft.change, name) {
-                    Some(other) => {
-                        format!(
-                            "no longer has the data at {path}, which is in the volume {name} of {other}"
-                        )
-                    }
-                    None => format!(
-                        "no longer has the data at {path}, which is kept in the volume {name}: undo the change to use it again, \
-                         or delete it with `tepui volumes {name} --destroy`"
-                    ),
-                };
-                // The image can drop the volume of an instance, without a change of the file.
-                let is_unasked = external.is_per_instance() && !draft.request.volumes.allows_new;
-                let note = if is_unasked {
-                    Note::warning(&app.id, text)
-                } else {
-                    Note::info(&app.id, text)
-                };
-                draft.notes.push(note);
-            }
-        }
     }
 }

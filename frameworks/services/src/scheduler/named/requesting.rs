@@ -1,6 +1,6 @@
 //! The steps for named volumes on the path of a request, before and after its claim.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::path::Path;
 use std::time::Duration;
 
@@ -155,6 +155,36 @@ impl ServiceScheduler {
                 draft.notes.push(Note::warning(&app.id, text));
             }
         }
+    }
+
+    /// Has the instances of stored apps replaced if a request gives one of their names another volume.
+    ///
+    /// # Errors
+    /// Fails if the request must leave existing apps as they are.
+    pub(in crate::scheduler) fn restart_for_other_volumes(
+        &self,
+        draft: &mut Draft,
+    ) -> Result<(), String> {
+        for app in draft.change.apps.values().flatten() {
+            let Ok(stored) = self.wanted(&app.id) else { continue };
+            let names = BTreeSet::from_iter(names_of(app));
+            let is_other = |name: &String| {
+                self.named.bound.contains_key(name)
+                    && !self.named.bound_to(name).is_ok_and(|it| it.name() == name)
+            };
+            let Some(name) = names_of(&stored).filter(|it| names.contains(it)).find(is_other)
+            else {
+                continue;
+            };
+            if draft.request.existing == Existing::Kept {
+                return Err(format!(
+                    "nothing was changed: the volume {name} of {} was renamed or deleted: remove --no-recreate",
+                    app.id
+                ));
+            }
+            draft.change.restart.insert(app.id.clone());
+        }
+        Ok(())
     }
 
     /// Checks that no volume of an image takes the place of files in a container that was started without it.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use api::claims::{NamedVolume, Wanted};
 use api::images::ImageFacts;
+use sdk::Calls;
 use types::VolumeWriter;
 
 use super::names_of;
@@ -186,6 +187,18 @@ impl ServiceScheduler {
                 writer.volumes.clone_from(&facts.volumes);
             }
         }
+    }
+
+    /// Records the images of stored apps in volumes that they have got without a claim.
+    pub(super) fn record_writers(&mut self, volumes: &[NamedVolume], calls: &mut Calls) {
+        let mounts =
+            |app: &App| names_of(app).any(|name| volumes.iter().any(|it| it.name() == name));
+        let apps = self.definitions().filter(|app| mounts(app) && !self.is_outdated(app));
+        for app in Vec::from_iter(apps.map(|app| app.id.clone())) {
+            self.named.tried.remove(&app);
+            self.named.unrecorded.insert(app);
+        }
+        self.claim_unbound(calls);
     }
 
     /// Notes the apps that a change without a claim gives another image, user or volume, so that a claim follows.

@@ -544,3 +544,60 @@ fn app_waits_if_other_data_has_the_name_of_its_volume() {
     up(&mut stage, request(&apps, &image("16"))).unwrap();
     assert_eq!(obstacle(&stage), None);
 }
+
+/// Returns the service `db` with mounts in the form `VOLUME[/SUBPATH]:PATH`.
+fn with_mounts(mounts: &str) -> App {
+    let mut app = service("db", "pg");
+    for (source, path) in mounts.split(' ').filter_map(|it| it.split_once(':')) {
+        let (name, subpath) =
+            source.split_once('/').map_or((source, None), |it| (it.0, Some(it.1)));
+        let subpath = subpath.map(str::to_owned);
+        let mut external = External::named(name);
+        external.subpath = subpath;
+        app.add_external(external, path, false);
+    }
+    app
+}
+
+#[test]
+fn other_files_at_a_path_with_data_get_a_warning() {
+    for (before, after, expected) in [
+        ("d:/db", "d/new:/db", "finds /new of the volume d at /db, in place of / of the volume d"),
+        ("d/a:/db", "d/b:/db", "finds /b of the volume d at /db, in place of /a of"),
+        ("d:/db", "d:/db e:/db/pg", "finds / of the volume e at /db/pg, in place of /pg of"),
+        ("d:/db/pg", "d:/db", "finds /pg of the volume d at /db/pg, in place of / of"),
+        ("d:/db e:/log", "e:/db d:/log", "finds / of the volume e at /db, in place of"),
+        ("d:/db", "d:/db d/pg:/db/pg", ""),
+        ("d:/db", "d:/db/ e:/dbx", ""),
+        ("d:/db e:/a", "d:/db e:/b", ""),
+    ] {
+        let (mut stage, mut listed) = (stage_with_disks(1), Vec::new());
+        let wanted = up(&mut stage, request(&[with_mounts(before)], &image("16"))).unwrap();
+        write(&mut stage, &mut listed, &wanted);
+        let text = notes(&mut stage, request(&[with_mounts(after)], &image("16")));
+        assert_eq!(text.contains("finds"), !expected.is_empty(), "{after}: {text}");
+        assert!(text.contains(expected), "{after}: {text}");
+    }
+}
+
+#[test]
+fn preview_shows_that_another_volume_with_the_name_replaces_the_instances() {
+    let (mut stage, mut listed) = (stage_with_disks(1), Vec::new());
+    let mut same = request(&[with_mounts("d:/db")], &image("16"));
+    let wanted = up(&mut stage, same.clone()).unwrap();
+    write(&mut stage, &mut listed, &wanted);
+    let preview = |stage: &mut Staged, request: &Request| {
+        stage.visit(|it, calls| {
+            let mut draft = it.draft(request.clone(), calls)?;
+            it.resolve(&mut draft, calls)?;
+            Ok::<_, String>(Vec::from_iter(draft.preview.apps.iter().map(|it| it.kind)))
+        })
+    };
+    assert_eq!(preview(&mut stage, &same).unwrap(), []);
+    listed[0].label.rename("old".to_owned());
+    listed.push(volume("d", "backup"));
+    stage.visit(|it, calls| it.see_volumes(listed.clone(), calls));
+    assert_eq!(preview(&mut stage, &same).unwrap(), [crate::deployment::ActionKind::Restart]);
+    same.existing = crate::request::Existing::Kept;
+    assert!(preview(&mut stage, &same).unwrap_err().contains("remove --no-recreate"));
+}
