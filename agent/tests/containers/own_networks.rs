@@ -129,6 +129,18 @@ pub(crate) async fn containers_have_networks_of_their_own(cluster: &mut Cluster)
         cluster.kill_within(name, Duration::ZERO);
         assert_eq!(cluster.ends(1).await[name].state, TaskState::Killed);
     }
+    // A check that only decides about clients fails for a server that they cannot reach. The server starts before the check.
+    for (name, ip, is_healthy) in [("open", "0.0.0.0", true), ("local", "127.0.0.1", false)] {
+        let script = format!("exec busybox httpd -f -p {ip}:80");
+        let check = json!({
+            "type": "TCP", "tcp": {"port": 80}, "delay_seconds": 0.3, "interval_seconds": 0.1,
+            "grace_period_seconds": 0.0, "consecutive_failures": u32::MAX,
+        });
+        cluster.run(checked(&published(name, &script, 8001), &check));
+        while cluster.next_update().await.healthy != Some(is_healthy) {}
+        cluster.kill_within(name, Duration::ZERO);
+        cluster.ends(1).await;
+    }
 }
 
 /// A program sees the address of its client, and not that of its machine.

@@ -8,6 +8,7 @@ pub(crate) mod of_image;
 mod probe;
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -259,7 +260,11 @@ fn health_of(
         }
         Some(HealthCheckType::Tcp) => {
             let tcp = check.tcp?;
-            connection(v6(tcp.protocol), tcp.port, beside)?
+            // A check that never ends the task only decides whether it gets clients, and these cannot reach its loopback address.
+            let own = beside.place.own_addresses();
+            let is_for_clients = check.consecutive_failures == u32::MAX && !own.is_empty();
+            let ips = if is_for_clients { own } else { vec![loopback(v6(tcp.protocol))] };
+            connection(ips, tcp.port, beside)?
         }
         Some(HealthCheckType::Unknown) | None => return None,
     };
@@ -287,7 +292,7 @@ fn check_of(
             let http = check.http?;
             web((false, false), http.port, http.path.as_deref(), beside)?
         }
-        CheckType::Tcp => connection(false, check.tcp?.port, beside)?,
+        CheckType::Tcp => connection(vec![loopback(false)], check.tcp?.port, beside)?,
         CheckType::Unknown => return None,
     };
     let (delay, interval) = (check.delay_seconds, check.interval_seconds);
@@ -299,9 +304,9 @@ fn command(command: CommandInfo, beside: &CheckEnvironment) -> Probe {
     Probe::Command { command: Box::new(command), beside: Box::new(beside.clone()) }
 }
 
-fn connection(v6: bool, port: u32, beside: &CheckEnvironment) -> Option<Probe> {
+fn connection(ips: Vec<IpAddr>, port: u32, beside: &CheckEnvironment) -> Option<Probe> {
     Some(Probe::Tcp {
-        ip: loopback(v6),
+        ips,
         port: u16::try_from(port).ok()?,
         has_header: beside.ports_with_header.contains(&port),
         place: Box::new(beside.place.clone()),

@@ -41,9 +41,9 @@ pub(super) enum Probe {
     /// Sends an HTTP request in the network of the task. Follows redirections and accepts any
     /// certificate. `ports_with_header`: ports of the task whose connections begin with a header of the PROXY protocol.
     Http { url: String, ports_with_header: Vec<u32>, place: Box<ProcessPlacement> },
-    /// Connects to a TCP port in the network of the task. `has_header`: connections to it begin with a header of the PROXY
+    /// Connects to a TCP port in the network of the task, at any of `ips`. `has_header`: connections to it begin with a header of the PROXY
     /// protocol.
-    Tcp { ip: IpAddr, port: u16, has_header: bool, place: Box<ProcessPlacement> },
+    Tcp { ips: Vec<IpAddr>, port: u16, has_header: bool, place: Box<ProcessPlacement> },
 }
 
 /// Environment of a command that checks a task.
@@ -117,10 +117,11 @@ impl Probe {
                 result.map_err(late)?
             }
             Probe::Success => Ok(CheckResult::Exit(0)),
-            Probe::Tcp { ip, port, has_header, place } => {
+            Probe::Tcp { ips, port, has_header, place } => {
                 let with_header = has_header.then_some(port.into()).into_iter().collect();
                 let connector = CheckConnector::new(&place, with_header, longest);
-                let connect = move || connector.open(&[(ip, port).into()]).is_ok();
+                let addresses = Vec::from_iter(ips.into_iter().map(|ip| SocketAddr::new(ip, port)));
+                let connect = move || connector.open(&addresses).is_ok();
                 Ok(CheckResult::Connected(from_within(*place, connect).await?))
             }
             Probe::Http { url, ports_with_header, place } => {
@@ -333,7 +334,7 @@ mod tests {
             let listener = TcpListener::bind("127.0.0.1:0").unwrap();
             let port = listener.local_addr().unwrap().port();
             let place = Box::new(ProcessPlacement::Here);
-            let probe = Probe::Tcp { ip: loopback(false), port, has_header, place };
+            let probe = Probe::Tcp { ips: vec![loopback(false)], port, has_header, place };
             assert_eq!(probe.look(Duration::from_secs(30)).await, Ok(CheckResult::Connected(true)));
             let mut received = Vec::new();
             listener.accept().unwrap().0.read_to_end(&mut received).unwrap();

@@ -32,7 +32,7 @@ const LISTEN: Duration = Duration::from_secs(20);
 /// Maximum time for the master to list its agents.
 const LIST: Duration = Duration::from_secs(2);
 /// Advice after [`LISTEN`] for services that never open this port.
-const UNCHECKED: &str = "if the program does not use that port, add `healthcheck: {disable: true}`";
+const UNCHECKED: &str = "the program has to listen on 0.0.0.0, not on 127.0.0.1. If it does not use that port, add `healthcheck: {disable: true}`";
 
 /// The last deployment of a change, and the apps that it contains.
 pub(super) struct Deploying {
