@@ -31,6 +31,7 @@ use nix::{
 use rustix::process;
 
 use crate::container::SYSCTLS_OF_NETWORK;
+use crate::forwarding;
 use crate::{
     Container, MappedIds, MappedNamespace, Namespaces, first_program::FirstProgram, mounts,
     rootless, user,
@@ -230,12 +231,19 @@ pub(crate) fn hold(
         let _ = prctl::set_pdeathsig(Signal::SIGKILL); // the change of user has reset it
     }
     forget_children(); // after the hooks, whose exit status matters
+    let forwards = container.changes.init && unistd::getpid().as_raw() == 1;
+    if forwards {
+        forwarding::block_signals();
+    }
     let _ = question.write_all(made.as_ref().err().map_or(READY, String::as_str).as_bytes());
     if made.is_err() {
         exit(1);
     }
     drop(question);
     close_all();
+    if forwards {
+        forwarding::forward_signals();
+    }
     loop {
         pause();
     }

@@ -8,6 +8,7 @@
 mod cgroup;
 mod container;
 mod first_program;
+mod forwarding;
 mod health_check;
 mod hidden;
 mod image;

@@ -178,6 +178,9 @@ pub(crate) fn options_of_docker_run_change_the_container() {
         let task = with_options("init", "echo $$", &json!([{"key": "init", "value": "true"}]));
         assert_finished(&cluster.end_of(task).await);
         assert_ne!(cluster.read("init", "stdout"), "1\n");
+        let script = "trap 'exit 0' HUP; sh -c 'kill -HUP 1'; while :; do sleep 0.01; done";
+        let task = with_options("reloaded", script, &json!([{"key": "init", "value": "true"}]));
+        assert_finished(&cluster.end_of(task).await);
 
         let user = json!([{"key": "user", "value": "1000:1001"}]);
         let task = with_options("user", "id -u; id -g; touch $MESOS_SANDBOX/file", &user);

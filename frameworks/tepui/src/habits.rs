@@ -100,7 +100,8 @@ const COMMANDS: &[(&str, &[&str], &str)] = &[
     (
         "compose",
         &["kill", "pause"],
-        "`tepui compose stop SERVICE` ends a service until `start`, and `down` removes all and keeps their volumes",
+        "`tepui compose stop SERVICE` ends a service until `start`, and `down` removes all and keeps their volumes. To send a signal: \
+         `tepui compose exec -u 0 SERVICE kill -HUP 1`",
     ),
     (
         "compose",
