@@ -70,6 +70,11 @@ impl Capabilities {
         Ok(all)
     }
 
+    /// Returns whether the calling thread may raise its hard resource limits.
+    pub fn may_raise_limits() -> bool {
+        caps::has_cap(None, CapSet::Effective, Capability::CAP_SYS_RESOURCE).unwrap_or(true)
+    }
+
     /// Returns whether `other` is a subset.
     pub fn contains(self, other: Capabilities) -> bool {
         other.0 & !self.0 == 0

@@ -136,11 +136,12 @@ impl Agent {
         let files = task.command.iter().flat_map(|command| &command.uris);
         let home = self.options.fetcher.ways().home;
         let mut missing = files.filter_map(|uri| crate::fetcher::refusal(uri, home.as_deref()));
-        let changes = ContainerRequest::of_task(&task.opaque).unwrap_or_default().changes;
+        let request = ContainerRequest::of_task(&task.opaque).unwrap_or_default();
         // Whether the container has these namespaces is decided at its launch.
         let namespaces = Namespaces { net: true, ipc: true, ..Namespaces::default() };
         verdict.refusal = unsupported
-            .or_else(|| changes.check_kernel_parameters(namespaces).err())
+            .or_else(|| request.changes.check_kernel_parameters(namespaces).err())
+            .or_else(|| request.limits.iter().find_map(|it| it.refusal()))
             .or_else(|| missing.next())
             .or_else(|| planned.fixed.iter().find_map(|(ip, port)| self.port_in_use(*ip, *port)));
         verdict.warnings.extend(closed.map(|port| {

@@ -14,7 +14,6 @@ use nix::{
     fcntl::{OFlag, open, openat},
     sys::{
         prctl,
-        resource::{RLIM_INFINITY, Resource, setrlimit},
         signal::{SigSet, SigmaskHow, sigprocmask},
         stat::Mode,
     },
@@ -28,7 +27,7 @@ use containers::{ProcessPlacement, TaskUmask};
 use executor::TaskCommand;
 
 use super::{
-    ExecutorStart, Io, LaunchRequest, Limit, LimitKind, Program, What, attended, deleted_output,
+    ExecutorStart, Io, LaunchRequest, Program, What, attended, deleted_output,
     executors::ANSWER_BYTES_MAX, raw, zygote::RunExecutor,
 };
 
@@ -154,7 +153,7 @@ impl Prepared {
         dup2_stdout(&stdout).map_err(|errno| step("stdout", errno))?;
         dup2_stderr(&stderr).map_err(|errno| step("stderr", errno))?;
         for limit in &self.request.limits {
-            set_limit(*limit).map_err(|errno| step(&format!("limit {:?}", limit.kind), errno))?;
+            limit.set().map_err(|errno| step(&format!("limit {:?}", limit.kind), errno))?;
         }
         let Some(user) = &self.user else {
             return Ok(());
@@ -248,29 +247,6 @@ fn other_user(name: &str) -> Result<Option<User>, String> {
 
 fn give(file: &OwnedFd, uid: Uid, gid: Gid) -> nix::Result<()> {
     fchown(file, Some(uid), Some(gid))
-}
-
-fn set_limit(limit: Limit) -> nix::Result<()> {
-    let resource = match limit.kind {
-        LimitKind::AddressSpace => Resource::RLIMIT_AS,
-        LimitKind::Core => Resource::RLIMIT_CORE,
-        LimitKind::Cpu => Resource::RLIMIT_CPU,
-        LimitKind::Data => Resource::RLIMIT_DATA,
-        LimitKind::FileSize => Resource::RLIMIT_FSIZE,
-        LimitKind::LockedMemory => Resource::RLIMIT_MEMLOCK,
-        LimitKind::OpenFiles => Resource::RLIMIT_NOFILE,
-        LimitKind::Locks => Resource::RLIMIT_LOCKS,
-        LimitKind::MessageQueues => Resource::RLIMIT_MSGQUEUE,
-        LimitKind::Nice => Resource::RLIMIT_NICE,
-        LimitKind::PendingSignals => Resource::RLIMIT_SIGPENDING,
-        LimitKind::RealtimeCpu => Resource::RLIMIT_RTTIME,
-        LimitKind::RealtimePriority => Resource::RLIMIT_RTPRIO,
-        LimitKind::ResidentMemory => Resource::RLIMIT_RSS,
-        LimitKind::Processes => Resource::RLIMIT_NPROC,
-        LimitKind::Stack => Resource::RLIMIT_STACK,
-    };
-    let value = |limit: Option<u64>| limit.unwrap_or(RLIM_INFINITY);
-    setrlimit(resource, value(limit.soft), value(limit.hard))
 }
 
 /// Converts an error number to an error with a message.

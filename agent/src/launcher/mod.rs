@@ -20,6 +20,7 @@ mod descriptors;
 mod earlier_zygotes;
 mod executors;
 mod handle;
+mod limits;
 mod line;
 mod orphans;
 mod processes;
