@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::change::Change;
+use super::conditions::EarlyStart;
 use super::graph::Graph;
 use super::{Service, ServiceScheduler};
 use crate::app::App;
@@ -190,11 +191,15 @@ impl ServiceScheduler {
         new.app.instances > 0 && (!is_started || new.config == wanted.config)
     }
 
-    /// Returns the deployment that has not reached an app yet, and the definition that it will deploy.
+    /// Returns the deployment that has not reached an app yet, and the definition that it will deploy. `None` also if the app
+    /// runs already, because its start conditions were met earlier.
     pub(super) fn waiting(&self, app: &PathId) -> Option<(&Deployment, &Definition)> {
         let service = self.services.get(app)?;
         let (deployment, turn) = self.turn(service)?;
-        Some((deployment, service.wanted.as_ref()?)).filter(|_| turn == Turn::Waits)
+        let runs = || {
+            !service.members.is_empty() && self.early_start(service, deployment) == EarlyStart::Now
+        };
+        Some((deployment, service.wanted.as_ref()?)).filter(|_| turn == Turn::Waits && !runs())
     }
 
     /// Returns whether an app runs like this definition but has outdated instances that no deployment

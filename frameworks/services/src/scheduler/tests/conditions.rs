@@ -80,6 +80,22 @@ fn update_waits_until_the_dependency_is_ready() {
 }
 
 #[test]
+fn app_that_has_started_without_its_dependency_can_be_updated_alone() {
+    let mut stage = stage(2, 2, 4.0);
+    let web = after("/web", "/seed", &json!({"state": "COMPLETE", "optional": true}));
+    let seed = with(app("/seed", 1), json!({"cmd": "fail", "completes": "MUST"}));
+    apply(&mut stage, json!([seed, web])).unwrap();
+    stage.run(Duration::from_secs(10));
+    let updated = stage.visit(|it, calls| {
+        let web = crate::app::App { mem: 33.0, ..it.wanted(&path("/web"))? };
+        it.change(Change { force: true, ..Change::of([web]) }, calls)
+    });
+    stage.run(Duration::from_secs(10));
+    assert!(!stage.framework().deployments().contains_key(&updated.unwrap().id));
+    assert_eq!(stage.tasks().keys().filter(|id| id.as_str().starts_with("web")).count(), 2);
+}
+
+#[test]
 fn condition_without_dependency_is_rejected() {
     let json = with(app("/web", 1), json!({"startConditions": {"/db": {"state": "STARTED"}}}));
     let flaws = read_app(json, &PathId::root()).unwrap_err();
