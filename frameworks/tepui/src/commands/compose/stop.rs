@@ -140,7 +140,9 @@ pub(super) fn start(flags: &ProjectFlags, args: &StartArgs) -> Result<ExitCode> 
         }
         let stopped = stopped_with_needs(&views, &chosen);
         if stopped.is_empty() {
-            output::note("no service was ended: `tepui compose up` starts those that do not exist");
+            output::note(
+                "no service was ended: `tepui compose up` starts those that do not exist, and `restart` those that are complete",
+            );
             return Ok(ExitCode::SUCCESS);
         }
         let apps = stopped.iter().map(PathId::to_string).collect();
