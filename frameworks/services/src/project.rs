@@ -54,6 +54,17 @@ pub(crate) fn data_of(app: &App, id_of: impl Fn(&str) -> Option<String>) -> BTre
         .collect()
 }
 
+impl App {
+    /// Returns what a definition shows of its image. Volumes of instances count as those of the image, so that none is dropped.
+    pub(crate) fn image_facts(&self) -> ImageFacts {
+        let mut facts = ImageFacts::default();
+        self.pinned_digest().unwrap_or_default().clone_into(&mut facts.digest);
+        let own = self.externals().filter(|(_, it)| it.is_per_instance());
+        facts.volumes = own.map(|(it, _)| it.container_path.clone()).collect();
+        facts
+    }
+}
+
 impl Project {
     /// Returns the image that was chosen for an app, and the app for which it was: this one, or else one that had an image of the
     /// same name and some of the same data. `id_of`: returns the ID of the volume with a name, if that exists.

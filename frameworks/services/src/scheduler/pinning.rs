@@ -144,9 +144,8 @@ impl ServiceScheduler {
         }
         let had_data = stored.map_or(pinned.is_some_and(|it| it.has_data), App::has_data);
         let of_label = || {
-            let mut facts = ImageFacts::default();
-            self.last_with_same_image(app)?.pinned_digest()?.clone_into(&mut facts.digest);
-            Some(facts)
+            let facts = self.last_with_same_image(app)?.image_facts();
+            Some(facts).filter(|it| !it.digest.is_empty())
         };
         let pulled = || match draft.pulled.get(&app.id)? {
             Ok(facts) => Some(facts.clone()),
@@ -291,9 +290,13 @@ impl ServiceScheduler {
             }
             Choice::Outdated(facts) => {
                 let why = if has_data { ", because it has data" } else { "" };
-                let text = format!(
-                    "keeps its image{why}, although {name} has changed: {update} updates it"
-                );
+                let runs = self.with_same_image(app).and_then(App::pinned_digest);
+                let text = match runs.is_none_or(|it| it == facts.digest) {
+                    true => format!(
+                        "keeps its image{why}, although {name} has changed: {update} updates it"
+                    ),
+                    false => format!("does not get the newest {name}: {update} updates it"),
+                };
                 draft.notes.push(Note::info(&id, text));
                 Some(facts)
             }

@@ -8,7 +8,7 @@ use super::service::variable;
 use super::{Refused, ServiceScheduler};
 use crate::app::App;
 use crate::path::PathId;
-use crate::project::Project;
+use crate::project::{Pinned, Project, data_of};
 
 #[derive(Serialize, Deserialize)]
 struct Stored {
@@ -41,10 +41,15 @@ impl ServiceScheduler {
         if differs
             && before != Some(digest)
             && let Some(mut project) = self.projects.get(&group).cloned()
-            && let Some(pinned) = project.images.get_mut(&app.id)
         {
-            pinned.image.clone_from(&docker.image);
-            digest.clone_into(&mut pinned.facts.digest);
+            let pinned = Pinned {
+                image: docker.image.clone(),
+                facts: app.image_facts(),
+                has_data: app.has_data(),
+                data: data_of(app, |name| self.volume_id(name)),
+                is_pulled: false,
+            };
+            project.images.insert(app.id.clone(), pinned);
             self.set_project(group, project, calls);
         }
     }

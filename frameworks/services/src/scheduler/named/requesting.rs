@@ -142,12 +142,9 @@ impl ServiceScheduler {
                 .images
                 .get(&app.id)
                 .filter(|it| !it.digest.is_empty() || !it.volumes.is_empty());
-            let paths = facts.map(|it| it.volumes.clone()).unwrap_or_else(|| {
-                // The image is unknown at the moment.
-                let own = last.iter().flat_map(|it| it.externals());
-                let own = own.filter(|(_, it)| it.is_per_instance());
-                own.map(|(it, _)| it.container_path.clone()).collect()
-            });
+            // Without facts, the image is unknown at the moment.
+            let facts = facts.cloned().or_else(|| last.map(|it| it.image_facts()));
+            let paths = facts.unwrap_or_default().volumes;
             add_image_volumes(app, &paths);
             for key in self.keep_separate_volumes(app) {
                 let text =

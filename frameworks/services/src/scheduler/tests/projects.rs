@@ -601,3 +601,28 @@ fn preview_shows_that_another_volume_with_the_name_replaces_the_instances() {
     same.existing = crate::request::Existing::Kept;
     assert!(preview(&mut stage, &same).unwrap_err().contains("remove --no-recreate"));
 }
+
+#[test]
+fn up_after_a_rollback_keeps_the_volumes_of_the_earlier_image() {
+    for (paths, is_down) in
+        [(&[][..], false), (&[], true), (&["/other"], false), (&["/other"], true)]
+    {
+        let (mut stage, mut listed) = (stage_with_disks(1), Vec::new());
+        let (db, apps, mut newer) = (path("/shop/db"), [service("db", "pg")], image("17"));
+        newer.as_mut().unwrap().volumes = paths.iter().map(ToString::to_string).collect();
+        let wanted = up(&mut stage, request(&apps, &image("16"))).unwrap();
+        write(&mut stage, &mut listed, &wanted);
+        let first = stage.framework().wanted(&db).unwrap();
+        let mut pulled = request(&apps, &newer);
+        pulled.pull = Some(Pull::Always);
+        let wanted = up(&mut stage, pulled).unwrap();
+        write(&mut stage, &mut listed, &wanted);
+        stage.visit(|it, calls| it.bring_back(&db, None, true, calls)).unwrap();
+        if is_down {
+            stage.visit(|it, calls| it.remove(&db, true, calls)).unwrap();
+        }
+        up(&mut stage, request(&apps, &newer)).unwrap();
+        assert_eq!(digest(&stage, "/shop/db"), "16", "{paths:?} {is_down}");
+        assert_eq!(stage.framework().wanted(&db).unwrap().volumes(), first.volumes());
+    }
+}
