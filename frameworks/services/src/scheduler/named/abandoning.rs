@@ -250,7 +250,10 @@ impl ServiceScheduler {
             return Ok(Vec::new());
         };
         found.check_ready().map_err(Box::new)?;
-        calls.check_owner(found.label.user.as_deref())?;
+        // A volume without a user is for all who may change the apps that mount it.
+        if let Some(user) = &found.label.user {
+            calls.check_owner(Some(user))?;
+        }
         let slots = self.definitions().flat_map(|app| (1..=app.instances).map(move |it| (app, it)));
         let mounts = slots.map(|(app, slot)| app.externals().map(move |(_, it)| it.name_for(slot)));
         let mounts: Vec<Vec<String>> = mounts.map(Iterator::collect).collect();

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use api::claims::{Mounter, NamedVolume, VolumeSource, Wanted, WantedVolume};
+use api::claims::{Mounter, NamedVolume, Refusal, VolumeSource, Wanted, WantedVolume};
 use sdk::Calls;
 use types::{Constraint, Role, Scalar, VolumeService};
 
@@ -177,6 +177,9 @@ impl ServiceScheduler {
                 && (options.allows_new || !former.contains(&it.name))
         };
         for volume in wanted.volumes.iter_mut().filter(had).filter(|_| !is_new_allowed) {
+            if !changed.is_empty() {
+                return Err(Box::new(Refusal::Replaced { name: volume.name.clone() }).into());
+            }
             volume.source = VolumeSource::Existing;
         }
         let slots = apps.iter().filter(|app| app.has_named_volumes());
