@@ -82,9 +82,12 @@ impl Entries {
     pub(crate) fn open(resolver: &Resolver, outward: Option<Ipv4Addr>) -> Result<Entries, String> {
         let rules = rules(resolver, outward);
         let load_rules = |rules: &str| load_rules_with(resolver.nft.as_deref(), rules);
-        // Kernels can lack marks of connections. Programs then do not see the senders of datagrams.
-        let returns_datagrams =
-            outward.is_some() && load_rules(&(rules.clone() + &rules_for_answers())).is_ok();
+        // Kernels can lack marks of connections, and searches for sockets. The other rules work without them.
+        let answers = rules.clone() + &rules_for_answers();
+        let own = resolver.own.as_ref().map(|own| own.address);
+        let all = own.zip(outward).map(|(own, to)| answers.clone() + &rules_for_arrivals(own, to));
+        let returns_datagrams = outward.is_some()
+            && all.iter().chain([&answers]).any(|rules| load_rules(rules).is_ok());
         if !returns_datagrams {
             load_rules(&rules)?;
         }
@@ -147,6 +150,24 @@ fn rules(resolver: &Resolver, outward: Option<Ipv4Addr>) -> String {
     text + "}\n"
 }
 
+/// Returns rules that lead clients of the address `outward` to a program that only listens at `own`, the address of its service.
+/// The firewall of the machine sends clients of published ports to `outward`.
+///
+/// `socket` searches by the destination of a packet, so that is changed for the search, and then restored.
+fn rules_for_arrivals(own: Ipv4Addr, outward: Ipv4Addr) -> String {
+    format!(
+        "table ip services {{
+  chain arrivals {{
+    type nat hook prerouting priority -100; policy accept;
+    ip daddr != {outward} accept
+    meta l4proto != {{ tcp, udp }} accept
+    ip daddr set {own} socket wildcard 0 ip daddr set {outward} dnat to {own}
+    ip daddr set {outward}
+  }}
+}}\n"
+    )
+}
+
 /// Returns rules that give answers the mark of their datagram. The kernel has a setting for that only for TCP.
 fn rules_for_answers() -> String {
     format!(
@@ -162,11 +183,15 @@ fn rules_for_answers() -> String {
 
 #[cfg(test)]
 pub(crate) mod tests {
+    use std::fs::File;
     use std::net::{SocketAddr, TcpStream};
+    use std::os::fd::AsFd as _;
+    use std::time::Duration;
 
-    use nix::sched::{CloneFlags, unshare};
+    use nix::sched::{CloneFlags, setns, unshare};
 
     use super::*;
+    use crate::netlink::Pair;
     use crate::{is_installed, nft_path, prepare_namespace};
 
     /// Runs a test in a new network that has only the loopback interface, with the entries of an instance of service 7.
@@ -186,6 +211,53 @@ pub(crate) mod tests {
                 )
                 .unwrap(),
             );
+        };
+        std::thread::spawn(run).join().unwrap(); // only this thread changes its network
+    }
+
+    #[test]
+    fn machine_reaches_a_program_at_whichever_address_it_listens() {
+        let run = || {
+            if !is_installed() || unshare(CloneFlags::CLONE_NEWNET).is_err() {
+                return eprintln!("NOT TRIED: needs root and nft");
+            }
+            let network = || File::open("/proc/thread-self/ns/net").unwrap();
+            let enter = |network: &File| setns(network, CloneFlags::CLONE_NEWNET).unwrap();
+            let (machine, of_machine) = (network(), Netlink::open().unwrap());
+            unshare(CloneFlags::CLONE_NEWNET).unwrap();
+            let (container, of_container) = (network(), Netlink::open().unwrap());
+            let (namespace, hardware) = (container.as_fd(), [2, 0, 0, 0, 0, 1]);
+            let pair = Pair { port: "port", bridge: None, interface: "eth0", hardware, namespace };
+            of_machine.create_pair(&pair).unwrap();
+            let (subnet, outward) = ("10.88.0.0/24".parse().unwrap(), Ipv4Addr::new(10, 88, 0, 2));
+            prepare_namespace().unwrap();
+            of_container.enable("eth0").unwrap();
+            of_container.set_address("eth0", outward, subnet).unwrap();
+            let (services, upstream) = (ServiceRange::ON_BRIDGE, Vec::new());
+            let address = services.address(7);
+            let own = Some(OwnService { address, names: Vec::new() });
+            Entries::open(&Resolver { services, own, upstream, nft: nft_path() }, Some(outward))
+                .unwrap();
+            enter(&machine);
+            of_machine.set_address("port", subnet.gateway(), subnet).unwrap();
+
+            let (longest, mut buffer) = (Duration::from_secs(30), [0; 8]);
+            for (port, ip) in (80..).zip([address, outward, Ipv4Addr::UNSPECIFIED]) {
+                enter(&container);
+                let (_listener, server) =
+                    (TcpListener::bind((ip, port)).unwrap(), UdpSocket::bind((ip, port)).unwrap());
+                enter(&machine);
+                TcpStream::connect_timeout(&(outward, port).into(), longest).unwrap();
+                let client = UdpSocket::bind("0.0.0.0:0").unwrap();
+                client.connect((outward, port)).unwrap();
+                for socket in [&client, &server] {
+                    socket.set_read_timeout(Some(longest)).unwrap();
+                }
+                client.send(b"question").unwrap();
+                let (_, from) = server.recv_from(&mut buffer).unwrap();
+                server.send_to(b"answer", from).unwrap();
+                assert_eq!(client.recv(&mut buffer).unwrap(), 6, "{ip}");
+            }
         };
         std::thread::spawn(run).join().unwrap(); // only this thread changes its network
     }
