@@ -231,6 +231,7 @@ fn state(view: &AppView, works: bool, is_late: bool) -> Option<String> {
     let mut reachable = view.tasks.iter().filter(|task| task.state != "TASK_UNREACHABLE");
     let is_current = reachable.all(|task| task.config == view.config);
     let is_checked = !view.app.health_checks.is_empty();
+    let has_ports = view.app.container.as_ref().is_some_and(|it| !it.port_mappings.is_empty());
     let text = match url(view) {
         _ if !is_current || view.lacks_instances() => {
             return (works && is_late).then(|| "started, but not ready yet".to_owned());
@@ -241,6 +242,8 @@ fn state(view: &AppView, works: bool, is_late: bool) -> Option<String> {
         _ if !is_checked && !works => return None,
         Some(url) if is_checked => format!("ready at {url}"),
         Some(url) => format!("running at {url}"),
+        // Ports of a single machine get no check of their own.
+        None if view.published.is_empty() && has_ports && !is_checked => "running".to_owned(),
         None if view.published.is_empty() => "ready".to_owned(),
         None if !is_late => return None,
         None => "ready, but no machine listens on its port".to_owned(),
