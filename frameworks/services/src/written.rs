@@ -52,6 +52,18 @@ impl Written {
         let own = self.0.range(start.clone()..).take_while(|(name, _)| name.starts_with(&start));
         own.map(|(_, it)| it).filter(|it| !it.label.is_abandoned).collect()
     }
+
+    /// Returns the volumes that the first instances of the services of a project have had for themselves.
+    pub(crate) fn of_first_instances(
+        &self,
+        project: Option<&String>,
+    ) -> impl Iterator<Item = &NamedVolume> {
+        self.0.values().filter(move |NamedVolume { label, .. }| {
+            project.is_some_and(|it| label.project.as_ref() == Some(it))
+                && !label.is_abandoned
+                && label.services.iter().any(|it| it.instance == Some(1))
+        })
+    }
 }
 
 impl App {

@@ -290,7 +290,8 @@ impl ServiceScheduler {
             }
             Choice::Outdated(facts) => {
                 let why = if has_data { ", because it has data" } else { "" };
-                let runs = self.with_same_image(app).and_then(App::pinned_digest);
+                let last = self.last_definition(&id).filter(|it| it.has_image_of(app));
+                let runs = last.and_then(App::pinned_digest);
                 let text = match runs.is_none_or(|it| it == facts.digest) {
                     true => format!(
                         "keeps its image{why}, although {name} has changed: {update} updates it"

@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use api::claims::NamedVolume;
+use types::VolumeWriter;
 
 use super::names_of;
 use crate::app::App;
+use crate::compose::add_image_volumes;
 use crate::path::PathId;
 use crate::request::Note;
 use crate::scheduler::draft::Draft;
@@ -68,17 +70,79 @@ impl ServiceScheduler {
         apps.find(|app| names_of(app).any(|it| it == name)).map(|app| &app.id)
     }
 
+    /// Returns the stored definition of an app, or the one that it had when it was removed.
+    pub(in crate::scheduler) fn last_definition(&self, id: &PathId) -> Option<&App> {
+        let stored = self.service(id).and_then(|it| it.wanted.as_ref()).map(|it| &it.app);
+        stored.or(self.removed.last(id)).map(|it| &**it)
+    }
+
+    /// Returns the last definition of the service that has written a volume with the image of `app`, if that service has left the
+    /// file of their project.
+    fn predecessor(&self, app: &App, volume: &NamedVolume, draft: &Draft) -> Option<&App> {
+        let id: PathId = app.writer_with_image(volume)?.app.parse().ok()?;
+        let options = &draft.request.volumes;
+        let has_left = match draft.change.apps.get(&id) {
+            Some(new) => new.is_none(),
+            None => self.wanted(&id).is_err() || options.orphans.contains(&id),
+        };
+        let is_retained = options.retained.iter().any(|it| it == volume.name());
+        let is_own = draft.group.as_ref() == Some(&id.parent());
+        self.last_definition(&id).filter(|_| has_left && is_own && !is_retained)
+    }
+
+    /// Returns the volumes with data that an earlier version of an app's image has declared, and that the app would get with
+    /// that version, each with a text. They may be of a former name of the service. `unused`: the volumes to choose from.
+    fn volumes_of_earlier_image<'a>(
+        &self,
+        app: &App,
+        unused: &[&'a NamedVolume],
+        draft: &Draft,
+    ) -> Vec<(&'a String, String)> {
+        let describe = |volume: &'a NamedVolume| {
+            let (writer, image) = (app.writer_with_image(volume)?, &app.docker()?.image);
+            let is_own =
+                writer.app == app.id.as_str() || self.predecessor(app, volume, draft).is_some();
+            if !is_own || writer.digest.is_empty() {
+                return None;
+            }
+            let mut earlier = app.clone();
+            add_image_volumes(&mut earlier, &writer.volumes);
+            let mut lacking = earlier.volumes().iter().filter(|it| !app.volumes().contains(it));
+            let path =
+                &lacking.find(|it| volume.label.paths.contains(&it.container_path))?.container_path;
+            let (name, VolumeWriter { app: writer, digest, .. }) = (volume.name(), writer);
+            let text = format!(
+                "does not get the data that {writer} had at {path}, because this version of {image} has no volume there. It is kept \
+                 in the volume {name}: to use it, name the image {image}@{digest}"
+            );
+            Some((&volume.id, text))
+        };
+        unused.iter().copied().filter_map(describe).collect()
+    }
+
     /// Names the data that apps no longer find at their paths after a request.
     pub(in crate::scheduler) fn note_left_volumes(&self, draft: &mut Draft) {
+        let used = BTreeSet::from_iter(draft.change.apps.values().flatten().flat_map(names_of));
+        let own = draft.written.of_first_instances(draft.request.project.as_ref());
+        let unused = Vec::from_iter(own.filter(|it| !used.contains(it.name())));
+        let mut notes = Vec::new();
         for app in draft.change.apps.values().flatten() {
             let stored = self.service(&app.id).and_then(|it| it.wanted.as_ref());
-            let Some(last) = stored.map(|it| &it.app).or(self.removed.last(&app.id)) else {
-                continue;
-            };
+            let renamed =
+                || draft.written.mounted_by(app).find_map(|it| self.predecessor(app, it, draft));
+            let last = self.last_definition(&app.id).or_else(renamed);
             let note = if draft.request.volumes.allows_new { Note::info } else { Note::warning };
-            let moved = self.moved_mounts(last, app, draft);
-            draft.notes.extend(moved.into_iter().map(|text| note(&app.id, text)));
             let mut told: Vec<&String> = draft.written.mounted_by(app).map(|it| &it.id).collect();
+            // Once, and not at each `up`.
+            if last.is_none_or(|it| it.container != app.container) {
+                for (id, text) in self.volumes_of_earlier_image(app, &unused, draft) {
+                    notes.push(note(&app.id, text));
+                    told.push(id);
+                }
+            }
+            let Some(last) = last else { continue };
+            let moved = self.moved_mounts(last, app, draft);
+            notes.extend(moved.into_iter().map(|text| note(&app.id, text)));
             for (mount, external) in last.externals() {
                 // The volume may have been renamed since.
                 let name = external.name_for(1);
@@ -108,8 +172,9 @@ impl ServiceScheduler {
                 } else {
                     Note::info(&app.id, text)
                 };
-                draft.notes.push(note);
+                notes.push(note);
             }
         }
+        draft.notes.extend(notes);
     }
 }

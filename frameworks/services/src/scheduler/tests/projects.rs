@@ -574,10 +574,41 @@ fn other_files_at_a_path_with_data_get_a_warning() {
         let (mut stage, mut listed) = (stage_with_disks(1), Vec::new());
         let wanted = up(&mut stage, request(&[with_mounts(before)], &image("16"))).unwrap();
         write(&mut stage, &mut listed, &wanted);
-        let text = notes(&mut stage, request(&[with_mounts(after)], &image("16")));
-        assert_eq!(text.contains("finds"), !expected.is_empty(), "{after}: {text}");
-        assert!(text.contains(expected), "{after}: {text}");
+        for name in ["db", "renamed"] {
+            let App { id, labels, .. } = service(name, "pg");
+            let app = App { id, labels, ..with_mounts(after) };
+            let mut request = request(&[app], &image("16"));
+            request.remove.extend((name != "db").then(|| path("/shop/db")));
+            let text = notes(&mut stage, request);
+            assert_eq!(text.contains("finds"), !expected.is_empty(), "{name} {after}: {text}");
+            assert!(text.contains(expected), "{name} {after}: {text}");
+        }
     }
+}
+
+#[test]
+fn data_at_a_path_that_the_image_no_longer_declares_gets_a_warning() {
+    let mut moved = image("18");
+    moved.as_mut().unwrap().volumes = vec!["/pg".to_owned()];
+    let advice = "kept in the volume shop_db.1_db: to use it, name the image pg@16";
+    let (mut stage, mut listed) = (stage_with_disks(1), Vec::new());
+    let wanted = up(&mut stage, request(&[service("db", "pg")], &image("16"))).unwrap();
+    write(&mut stage, &mut listed, &wanted);
+
+    let mut renamed = request(&[service("pg", "pg")], &moved);
+    assert!(!notes(&mut stage, renamed.clone()).contains(advice), "db continues to run");
+    renamed.remove.push(path("/shop/db"));
+    assert!(notes(&mut stage, renamed).contains(advice));
+
+    let mut in_memory = service("db", "pg");
+    let parameter = json!({"key": "tmpfs", "value": "/db"});
+    let docker = in_memory.container.as_mut().unwrap().docker.as_mut().unwrap();
+    docker.parameters.push(serde_json::from_value(parameter).unwrap());
+    up(&mut stage, request(&[in_memory], &image("16"))).unwrap();
+    let undone = request(&[service("db", "pg")], &moved);
+    assert!(notes(&mut stage, undone.clone()).contains(advice));
+    up(&mut stage, undone.clone()).unwrap();
+    assert!(!notes(&mut stage, undone).contains(advice), "nothing changes");
 }
 
 #[test]
