@@ -26,9 +26,16 @@ pub(super) fn requested(
     let docker = info.docker.as_ref();
     let mode = docker.map_or(DockerNetwork::Host, |docker| docker.network);
     let ports = docker.map_or(Ok(Vec::new()), docker_ports);
-    let ports = ports.map_err(|error| error.under("docker"))?;
+    let mut ports = ports.map_err(|error| error.under("docker"))?;
     match mode {
-        DockerNetwork::Bridge => return Ok(Some(NetworkRequest::Bridge(ports))),
+        DockerNetwork::Bridge => {
+            let labels = info.network_infos.first().and_then(|it| it.labels.as_ref());
+            for port in &mut ports {
+                port.host_ip =
+                    host_ip(labels, port).map_err(|error| error.under("network_infos"))?;
+            }
+            return Ok(Some(NetworkRequest::Bridge(ports)));
+        }
         DockerNetwork::None => return Ok(Some(NetworkRequest::Isolated)),
         DockerNetwork::Host | DockerNetwork::User => {}
     }

@@ -297,7 +297,7 @@ fn mapping(port: &PublishedPort) -> PortMapping {
     let address = match (port.host_port, port.host_ip) {
         (Some(number), Some(ip)) => Some((PUBLISH, format!("{ip}:{number}"))),
         (Some(number), None) => Some((PUBLISH, number.to_string())),
-        (None, ip) => ip.map(|ip| ("host_ip", ip.to_string())),
+        (None, ip) => ip.map(|ip| (super::HOST_IP, ip.to_string())),
     };
     let labels = address.into_iter().chain([target]);
     PortMapping {

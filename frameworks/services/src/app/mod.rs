@@ -41,6 +41,7 @@ pub use endings::{Completes, Limit, ResourceLimits, Unlimited};
 pub use external::External;
 pub(crate) use fields::GROUP;
 pub use pinning::PINNED;
+pub(crate) use publishing::HOST_IP;
 pub use publishing::{NAMES, PORTS, PUBLISH};
 pub(crate) use read::checked;
 pub(crate) use read::read_member;

@@ -19,6 +19,8 @@ pub const PUBLISH: &str = "tepui.publish";
 pub const NAMES: &str = "tepui.names";
 /// Label of an app with a network of its own: ports that other tasks reach at its names, separated by commas.
 pub const PORTS: &str = "tepui.ports";
+/// Label of a port with the address of the agent at which it is published.
+pub(crate) const HOST_IP: &str = "host_ip";
 
 const EXPECTED: &str =
     "expected a port, such as 8000, or 127.0.0.1:8000 for programs on the same machine only";
@@ -28,6 +30,16 @@ const OWN_MACHINE: [&str; 3] = ["localhost", "ip6-localhost", "ip6-loopback"];
 const NAME_BYTES_MAX: usize = 200;
 
 impl NeededPort {
+    /// Returns the address of the agent at which each instance has this port. `None`: all of its addresses.
+    ///
+    /// The agent's port leads to the same program as the published one, so it must not be open to more clients than that.
+    pub fn agent_address(&self) -> Option<&str> {
+        let published = self.service_port().ok().flatten();
+        let is_private = published.is_some_and(|it| it.listen_on == ListenOn::Loopback);
+        let given = self.labels.get(HOST_IP).map(String::as_str);
+        given.or((is_private && self.host.is_none()).then_some("127.0.0.1"))
+    }
+
     /// Returns the port of the service that instances serve, and on which port all machines listen. `None`: neither other
     /// tasks nor other machines find the port.
     ///
@@ -108,7 +120,7 @@ impl App {
         let mut fixed = Vec::new();
         for port in self.needed_ports() {
             let Some(number) = port.host else { continue };
-            let ip = port.labels.get("host_ip").and_then(|ip| ip.parse::<Ipv4Addr>().ok());
+            let ip = port.agent_address().and_then(|ip| ip.parse::<Ipv4Addr>().ok());
             fixed.extend(port.protocol.split(',').map(|name| {
                 let protocol = if name.trim() == "udp" { Protocol::Udp } else { Protocol::Tcp };
                 (ip.filter(|ip| !ip.is_unspecified()), PortOfMachines { number, protocol })

@@ -364,7 +364,7 @@ impl Converter<'_> {
                     let ip = ip.map(|ip| format!("{ip}:")).unwrap_or_default();
                     vec![(PUBLISH, format!("{ip}{published}")), (TARGET, target.clone())]
                 }
-                (_, ip) => ip.map(|ip| ("host_ip", ip)).into_iter().collect(),
+                (_, ip) => ip.map(|ip| (crate::app::HOST_IP, ip)).into_iter().collect(),
             };
             let labels = labels.into_iter();
             let fixed = published.filter(|_| !is_everywhere);

@@ -6,10 +6,7 @@ use mesos_api::{
 };
 use sdk::BRIDGE;
 
-use crate::app::{self, App, Docker, NeededPort};
-
-/// Label of a port with the address of the agent at which it is published.
-const HOST_IP: &str = "host_ip";
+use crate::app::{self, App, Docker, HOST_IP, NeededPort};
 
 /// Returns the container of an instance that has these ports, without the options of `docker run`, which its
 /// `TaskSpec` adds. `None`: it needs none.
@@ -31,10 +28,15 @@ pub(super) fn describe(app: &App, ports: &[u16]) -> Option<ContainerInfo> {
     let volumes = volumes.map(volume).collect();
     let docker = container.docker.as_ref();
     if container.kind == "DOCKER" {
+        // The ports are in `docker`, which has no field for their addresses.
+        let labels = network(app, ports).and_then(|it| it.labels);
+        let name = app.joined_network().map(str::to_owned);
+        let is_needed = name.is_some() || labels.is_some();
+        let network = is_needed.then(|| NetworkInfo { name, labels, ..NetworkInfo::default() });
         return Some(ContainerInfo {
             kind: ContainerType::Docker,
             docker: docker.map(|docker| by_docker(app, docker, ports)),
-            network_infos: app.joined_network().map(named).into_iter().collect(),
+            network_infos: network.into_iter().collect(),
             volumes,
             ..ContainerInfo::default()
         });
@@ -46,10 +48,6 @@ pub(super) fn describe(app: &App, ports: &[u16]) -> Option<ContainerInfo> {
         volumes,
         ..ContainerInfo::default()
     })
-}
-
-fn named(name: &str) -> NetworkInfo {
-    NetworkInfo { name: Some(name.to_owned()), ..NetworkInfo::default() }
 }
 
 /// Returns the network of an instance, with its published ports. `None`: it uses that of its agent.
@@ -67,11 +65,11 @@ fn network(app: &App, ports: &[u16]) -> Option<NetworkInfo> {
         protocol: Some(needed.protocol.clone()),
     };
     let label = |(needed, port): (&NeededPort, &u16)| {
-        let ip = needed.labels.get(HOST_IP)?;
+        let ip = needed.agent_address()?;
         let protocols = needed.protocol.split(',');
         let labels = protocols.map(|protocol| Label {
             key: format!("{HOST_IP}/{port}/{protocol}"),
-            value: Some(ip.clone()),
+            value: Some(ip.to_owned()),
         });
         Some(labels.collect::<Vec<_>>())
     };
@@ -79,7 +77,8 @@ fn network(app: &App, ports: &[u16]) -> Option<NetworkInfo> {
     Some(NetworkInfo {
         port_mappings: published.map(mapping).collect(),
         labels: (!labels.is_empty()).then(|| Labels { labels: labels.concat() }),
-        ..named(name)
+        name: Some(name.to_owned()),
+        ..NetworkInfo::default()
     })
 }
 
@@ -174,6 +173,25 @@ mod tests {
         let docker = docker.docker.unwrap();
         assert_eq!(docker.network, DockerNetwork::User);
         assert_eq!(docker.port_mappings.len(), 1);
+    }
+
+    #[test]
+    fn port_for_local_programs_is_not_open_to_others_on_the_agent() {
+        for (published, host_port, kind, expected) in [
+            ("127.0.0.1:5432", 0, "MESOS", Some("127.0.0.1")),
+            ("127.0.0.2:5432", 0, "DOCKER", Some("127.0.0.1")),
+            ("127.0.0.1:5432", 31_000, "MESOS", None),
+            ("0.0.0.0:5432", 0, "MESOS", None),
+            ("5432", 0, "DOCKER", None),
+        ] {
+            let port = json!({"containerPort": 5432, "hostPort": host_port, "labels": {app::PUBLISH: published}});
+            let container =
+                json!({"type": kind, "docker": {"image": "pg"}, "portMappings": [port]});
+            let app = json!({"container": container, "networks": [{"mode": "container/bridge"}]});
+            let labels = described(app, &[31_000]).network_infos.pop().and_then(|it| it.labels);
+            let address = labels.and_then(|mut it| it.labels.pop()?.value);
+            assert_eq!(address.as_deref(), expected, "{published} {kind}");
+        }
     }
 
     #[test]
