@@ -4,7 +4,10 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use api::services::{MachinePort, PortOfMachines, PortState, PortUser, Protocol, PublishedSummary};
+use api::services::{
+    ListenOn, MachinePort, PortOfMachines, PortState, PortUser, Protocol, PublishedSummary,
+    ServicePort,
+};
 use libproc::env::Instant;
 use services::path::PathId;
 use services::protocol::List;
@@ -79,7 +82,7 @@ pub(super) fn described(port: &PublishedSummary) -> String {
 pub(in crate::commands) fn url(view: &AppView) -> Option<String> {
     let port = first_port(view)?;
     let scheme = scheme(port.port.protocol, port_of_instances(view, port.port));
-    Some(format!("{scheme}{}", address_of(port)?))
+    Some(format!("{scheme}{}", address_of(view, port)?))
 }
 
 /// Returns the beginning of the URL of a published port. Empty if the program does not serve HTTP. `port`: the port on which the
@@ -94,10 +97,16 @@ fn scheme(protocol: Protocol, port: Option<u16>) -> &'static str {
 
 /// Returns the port on which instances listen for connections to a published port.
 fn port_of_instances(view: &AppView, published: PortOfMachines) -> Option<u16> {
-    let service = view.app.service()?;
-    let mut ports = service.ports.iter();
-    let port = ports.find(|it| it.on_machines() == Some(published))?;
-    Some(port.port)
+    Some(of_service(view, published)?.port)
+}
+
+fn of_service(view: &AppView, published: PortOfMachines) -> Option<ServicePort> {
+    view.app.service()?.ports.into_iter().find(|it| it.on_machines() == Some(published))
+}
+
+/// Returns whether only programs on the machines reach a published port.
+fn is_private(view: &AppView, port: &PublishedSummary) -> bool {
+    of_service(view, port.port).is_some_and(|it| it.listen_on == ListenOn::Loopback)
 }
 
 /// Notes that clients of a published port reach instances with different data.
@@ -108,19 +117,17 @@ pub(super) fn note_separate_data(app: &PathId, instances: u32, port: u16) {
 }
 
 /// Returns the address of a published port. `None`: no machine listens yet.
-pub(in crate::commands) fn address_of(port: &PublishedSummary) -> Option<String> {
+pub(in crate::commands) fn address_of(view: &AppView, port: &PublishedSummary) -> Option<String> {
     let first = open(port).next()?;
     // Agents of `tepui up` have hostnames such as 127.0.0.2, but machines only listen on 127.0.0.1.
     let is_local = first.hostname.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-    let host = if is_local { "127.0.0.1" } else { &first.hostname };
+    let host = if is_local || is_private(view, port) { "127.0.0.1" } else { &first.hostname };
     Some(format!("{host}:{}", port.port))
 }
 
-/// Returns the port that is shown first: one for web browsers, if possible.
+/// Returns the port that is shown first: one for web browsers on other machines, if possible.
 fn first_port(view: &AppView) -> Option<&PublishedSummary> {
-    let mut ports = view.published.iter();
-    let web = ports.find(|port| port.port.protocol == Protocol::Tcp);
-    web.or(view.published.first())
+    view.published.iter().min_by_key(|it| (it.port.protocol != Protocol::Tcp, is_private(view, it)))
 }
 
 /// Describes the first port on which no machine listens. `None`: there is none.
