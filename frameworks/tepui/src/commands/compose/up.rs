@@ -262,12 +262,15 @@ async fn start(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<Sta
     let ids: BTreeSet<String> = apps.iter().map(|app| app.id.to_string()).collect();
     let group: PathId = project.group().parse()?;
     if args.no_deps {
-        let is_known = |need: &PathId| {
-            ids.contains(need.as_str()) || state.views.iter().any(|view| view.app.id == *need)
-        };
         for app in &mut apps {
-            app.dependencies.retain(is_known);
-            app.start_conditions.retain(|need, _| is_known(need));
+            // Other apps keep their dependencies, so that their definitions do not change.
+            let view = |id: &PathId| state.views.iter().find(|view| view.app.id == *id);
+            let is_waiting =
+                view(&app.id).is_some_and(|it| it.tasks.is_empty() && it.lacks_instances());
+            let is_kept =
+                |need: &PathId| ids.contains(need.as_str()) || !is_waiting && view(need).is_some();
+            app.dependencies.retain(is_kept);
+            app.start_conditions.retain(|need, _| is_kept(need));
         }
     }
     if args.no_recreate {
