@@ -1,6 +1,8 @@
 //! Start conditions: an app without instances starts as soon as its own dependencies allow it, before its step of the
 //! deployment. Updates keep to the steps, so that working instances are not replaced while a dependency fails.
 
+use std::collections::BTreeSet;
+
 use sdk::Calls;
 
 use super::{Refused, Service, ServiceScheduler};
@@ -23,7 +25,7 @@ pub(super) enum EarlyStart<'a> {
 impl ServiceScheduler {
     /// Returns whether an app that waits for its step of `deployment` starts earlier.
     pub(super) fn early_start<'a>(
-        &self,
+        &'a self,
         service: &'a Service,
         deployment: &Deployment,
     ) -> EarlyStart<'a> {
@@ -37,12 +39,21 @@ impl ServiceScheduler {
         if self.members_of(service).any(|instance| !instance.killing) {
             return EarlyStart::Now;
         }
-        for dependency in &app.dependencies {
-            let Some(condition) = app.start_conditions.get(dependency) else {
-                return EarlyStart::Never;
-            };
-            if !self.services_in(dependency).all(|other| self.meets(other, *condition)) {
-                return EarlyStart::After(dependency, condition.state);
+        let (mut open, mut seen) = (vec![app], BTreeSet::new());
+        while let Some(app) = open.pop() {
+            for dependency in &app.dependencies {
+                let Some(condition) = app.start_conditions.get(dependency) else {
+                    return EarlyStart::Never;
+                };
+                if !self.services_in(dependency).all(|other| self.meets(other, *condition)) {
+                    return EarlyStart::After(dependency, condition.state);
+                }
+                // A migration that has completed earlier does not run again, so it no longer shows that its database is ready.
+                let earlier = self.services.get(dependency).filter(|it| {
+                    self.turn(it).is_none() && self.members_of(it).any(|it| it.complete)
+                });
+                let earlier = earlier.filter(|_| seen.insert(dependency));
+                open.extend(earlier.and_then(|it| Some(&it.wanted.as_ref()?.app)));
             }
         }
         // Removed apps end first: they can have the ports and volumes of new ones.

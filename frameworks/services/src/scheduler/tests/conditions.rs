@@ -60,6 +60,32 @@ fn dependency_does_not_end_while_another_app_waits_for_it() {
 }
 
 #[test]
+fn app_waits_for_the_database_of_a_migration_that_has_completed_earlier() {
+    let mut stage = stage(1, 2, 4.0);
+    let migration = after("/migrate", "/db", &json!({"state": "HEALTHY"}));
+    let migration = with(migration, json!({"cmd": "finish", "completes": "MUST"}));
+    let apps = json!([
+        checked("/db"),
+        migration,
+        after("/web", "/migrate", &json!({"state": "COMPLETE"}))
+    ]);
+    apply(&mut stage, apps.clone()).unwrap();
+    stage.run(Duration::from_secs(10));
+    heal(&mut stage);
+    stage.run(Duration::from_secs(10));
+    assert_eq!(members(stage.framework(), "/web"), 1);
+    for app in ["/web", "/db"] {
+        stage.visit(|it, calls| it.scale(&path(app), 0, true, calls)).unwrap();
+        stage.run(Duration::from_secs(10));
+    }
+    apply(&mut stage, apps).unwrap();
+    stage.run(Duration::from_secs(10));
+    assert_eq!(["/db", "/web"].map(|app| members(stage.framework(), app)), [1, 0]);
+    assert!(heal(&mut stage));
+    assert_eq!(members(stage.framework(), "/web"), 1);
+}
+
+#[test]
 fn update_waits_until_the_dependency_is_ready() {
     let mut stage = stage(2, 2, 4.0);
     let apps = |version: &str| {

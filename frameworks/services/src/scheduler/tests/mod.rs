@@ -39,6 +39,7 @@ fn stage(seed: u64, agents: u32, cpus: f64) -> Stage<ServiceScheduler> {
         let line = task.command.as_ref().map_or("", |command| &command.value);
         match line {
             "fail" => Played { after: Duration::from_millis(10), end: TaskState::Failed },
+            "finish" => Played { after: Duration::from_millis(10), end: TaskState::Finished },
             _ => Played { after: Duration::from_secs(1 << 30), end: TaskState::Finished },
         }
     })

@@ -220,7 +220,11 @@ fn unready_needs(
                 && is_met
         })
     };
-    match needs.iter().all(is_ready) {
+    // A complete migration does not show that its database runs.
+    let ids = Vec::from_iter(needs.iter().filter_map(|it| project.app_of(it).parse().ok()));
+    match needs.iter().all(is_ready)
+        && super::stop::stopped_with_needs(&state.views, &ids).is_empty()
+    {
         true => Vec::new(),
         false => needs,
     }
