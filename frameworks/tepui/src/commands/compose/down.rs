@@ -79,7 +79,7 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
             let plan = Plan::new((&master, &role), &project, &state, args.remove_orphans).await?;
             deletion = Some((master, role, plan));
         }
-        let mut views = state.views;
+        let views = state.views;
         let apps = views.iter().map(|view| &view.app);
         for app in apps.filter(|app| !app.labels.contains_key(PROJECT)) {
             output::note(&format!(
@@ -88,8 +88,7 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
             ));
         }
         let runs = !views.is_empty();
-        views.retain(|view| view.app.instances > view.complete);
-        args.timeout.set(&client, &views).await?;
+        args.timeout.set(&client, &stop::running(&views)).await?;
         // Errors are ignored here: the removal reports them, too.
         let _ = stop::end(&client, views, |_| Ok(())).await;
         let left = match &deletion {

@@ -59,8 +59,7 @@ pub(super) async fn remove(client: &Client, views: Vec<AppView>) -> Result<ExitC
     if views.is_empty() {
         output::note("there is no service to remove");
     }
-    let running = views.iter().filter(|it| is_running(it)).cloned().collect();
-    stop::end(client, running, |_| Ok(())).await?;
+    stop::end(client, views.clone(), |_| Ok(())).await?;
     for view in &views {
         let (path, volumes) = (view.app.id.clone(), Some(LeftVolumes::Kept));
         wait_for(client, client.ask(Remove { path, force: true, volumes }).await?.id).await?;

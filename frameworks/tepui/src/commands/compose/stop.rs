@@ -74,22 +74,26 @@ pub(super) fn stop(flags: &ProjectFlags, args: &StopArgs) -> Result<ExitCode> {
     commands::alone(async {
         let client = Client::new(&args.scheduler).await?;
         let (project, chosen) = flags.paths(&args.services)?;
-        let mut views = deployed::views(&client, &project, &chosen).await?;
-        // Complete services would run again when the project starts.
-        views.retain(|view| view.app.instances > view.complete);
+        let all = deployed::views(&client, &project, &chosen).await?;
+        let views = running(&all);
         if views.is_empty() {
             output::note("no service is running");
         }
         images::confirm_losses(&client, &args.scheduler, &project, &views).await?;
         args.timeout.set(&client, &views).await?;
         let print = |view: &AppView| output::line(&format!("{} has ended", name(view)));
-        end(&client, views, print).await?;
+        end(&client, all, print).await?;
         Ok(ExitCode::SUCCESS)
     })
 }
 
-/// Ends the instances of services. A service ends before those that it depends on, because it may need them until then. Calls
-/// `ended` for each service that has ended.
+/// Returns the services that have instances to end. Complete ones are left: they would run again when the project starts.
+pub(super) fn running(views: &[AppView]) -> Vec<AppView> {
+    views.iter().filter(|view| view.app.instances > view.complete).cloned().collect()
+}
+
+/// Ends the instances of the [`running`] services. A service ends before those that it depends on, also through a complete one,
+/// because it may need them until then. Calls `ended` for each service that has ended.
 ///
 /// # Errors
 /// Fails if the scheduler does not answer or refuses, or `ended` fails.
@@ -100,7 +104,7 @@ pub(super) async fn end(
 ) -> Result<()> {
     while !views.is_empty() {
         let (now, later) = not_needed(views);
-        let mut deployments = Vec::new();
+        let (now, mut deployments) = (running(&now), Vec::new());
         for view in &now {
             let scale = Scale { app: view.app.id.clone(), instances: 0, force: true };
             deployments.push(client.ask(scale).await?.id);
