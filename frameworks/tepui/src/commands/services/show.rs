@@ -212,7 +212,7 @@ fn shown(view: &AppView, now_ms: u64) -> String {
 
 /// Lists the instances, with an address for each port.
 fn tasks(view: &AppView, now_ms: u64) -> String {
-    let schemes = schemes(&view.app);
+    let (schemes, needed) = (schemes(&view.app), view.app.needed_ports());
     let mut table = table::new(&["TASK", "STATE", "HEALTHY", "HOST", "STARTED", "ADDRESS"]);
     for task in &view.tasks {
         let color = if task.ready { StatusColor::Good } else { StatusColor::Waiting };
@@ -225,9 +225,10 @@ fn tasks(view: &AppView, now_ms: u64) -> String {
                 IpAddr::V6(ip) => format!("[{ip}]"),
             },
         );
-        let ports = task.ports.iter().zip(&schemes);
+        let hosts = needed.iter().map(|it| it.container.and(it.agent_address()).unwrap_or(&host));
+        let ports = task.ports.iter().zip(&schemes).zip(hosts);
         let addresses: Vec<String> = ports
-            .filter_map(|(port, scheme)| Some(format!("{}{host}:{port}", (*scheme)?)))
+            .filter_map(|((port, scheme), host)| Some(format!("{}{host}:{port}", (*scheme)?)))
             .collect();
         let started = task.started_ms.map(|at_ms| format::ago(now_ms, at_ms));
         table.add_row(vec![
