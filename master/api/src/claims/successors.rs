@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use types::VolumeService;
+use types::{VolumeService, VolumeWriter};
 
 use super::{NamedVolume, Refusal, Wanted, WantedVolume};
 
@@ -41,8 +41,15 @@ impl Wanted {
         if self.allows_new_volumes {
             return Ok(());
         }
-        self.check_successors(new, existing, |it| {
-            self.project.is_some() && it.label.project == self.project
+        // A volume that was created by name has no project, but records the apps that write to it.
+        fn group(writer: &VolumeWriter) -> &str {
+            writer.app.rsplit_once('/').map_or("", |(group, _)| group)
+        }
+        let groups = BTreeSet::from_iter(self.volumes.iter().flat_map(|it| &it.writers).map(group));
+        self.check_successors(new, existing, |NamedVolume { label, .. }| match &label.project {
+            _ if self.project.is_none() => false,
+            Some(_) => label.project == self.project,
+            None => label.writers.iter().any(|it| groups.contains(group(it))),
         })
     }
 

@@ -141,6 +141,28 @@ fn new_volume_does_not_replace_one_with_data() {
 }
 
 #[test]
+fn volume_without_a_project_is_protected_in_the_project_that_has_written_it() {
+    let written_by = |app: &str, volume: &str| {
+        let (mut wanted, mut writer) =
+            (project(&[(app, volume, "")]), types::VolumeWriter::default());
+        app.clone_into(&mut writer.app);
+        wanted.volumes[0].writers.push(writer);
+        wanted
+    };
+    for (app, is_refused) in [("/shop/db", true), ("/shop/pg", true), ("/blog/db", false)] {
+        let mut cluster = Cluster::new();
+        cluster.claim(&written_by("/shop/db", "old")).unwrap();
+        cluster.volumes[0].label.project = None;
+        let claimed = cluster.claim(&written_by(app, "new"));
+        assert_eq!(
+            matches!(claimed, Err(Refusal::LeavesData(_))),
+            is_refused,
+            "{app}: {claimed:?}"
+        );
+    }
+}
+
+#[test]
 fn claim_is_refused_as_a_whole() {
     let two = || project(&[("a", "x", ""), ("b", "y", "")]);
     let refusal = |change: fn(&mut Cluster, &mut Wanted)| {
