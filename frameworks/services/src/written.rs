@@ -7,6 +7,7 @@ use types::VolumeWriter;
 
 use crate::app::App;
 use crate::compose::{PROJECT, SERVICE};
+use crate::path::PathId;
 
 /// The named volumes with data that the tasks of a role can mount, by their names.
 #[derive(Debug, Clone, Default)]
@@ -53,16 +54,16 @@ impl Written {
         own.map(|(_, it)| it).filter(|it| !it.label.is_abandoned).collect()
     }
 
-    /// Returns the volumes that the first instances of the services of a project have had for themselves.
-    pub(crate) fn of_first_instances(
-        &self,
-        project: Option<&String>,
-    ) -> impl Iterator<Item = &NamedVolume> {
-        self.0.values().filter(move |NamedVolume { label, .. }| {
-            project.is_some_and(|it| label.project.as_ref() == Some(it))
-                && !label.is_abandoned
-                && label.services.iter().any(|it| it.instance == Some(1))
-        })
+    /// Returns the volumes that apps of a group have written, except for abandoned ones.
+    pub(crate) fn in_group<'a>(
+        &'a self,
+        group: &'a PathId,
+    ) -> impl Iterator<Item = &'a NamedVolume> {
+        let is_inside =
+            |it: &VolumeWriter| it.app.parse::<PathId>().is_ok_and(|it| it.parent() == *group);
+        self.0
+            .values()
+            .filter(move |it| !it.label.is_abandoned && it.label.writers.iter().any(is_inside))
     }
 }
 

@@ -111,9 +111,13 @@ impl ServiceScheduler {
             let path =
                 &lacking.find(|it| volume.label.paths.contains(&it.container_path))?.container_path;
             let (name, VolumeWriter { app: writer, digest, .. }) = (volume.name(), writer);
+            let rename = match writer == app.id.as_str() {
+                true => "",
+                false => ", and rename the volume as `up` then says",
+            };
             let text = format!(
                 "does not get the data that {writer} had at {path}, because this version of {image} has no volume there. It is kept \
-                 in the volume {name}: to use it, name the image {image}@{digest}"
+                 in the volume {name}: to use it, name the image {image}@{digest}{rename}"
             );
             Some((&volume.id, text))
         };
@@ -123,13 +127,24 @@ impl ServiceScheduler {
     /// Names the data that apps no longer find at their paths after a request.
     pub(in crate::scheduler) fn note_left_volumes(&self, draft: &mut Draft) {
         let used = BTreeSet::from_iter(draft.change.apps.values().flatten().flat_map(names_of));
-        let own = draft.written.of_first_instances(draft.request.project.as_ref());
-        let unused = Vec::from_iter(own.filter(|it| !used.contains(it.name())));
+        let own = Vec::from_iter(draft.group.iter().flat_map(|it| draft.written.in_group(it)));
+        let is_of_instance =
+            |it: &NamedVolume| it.label.services.iter().any(|it| it.instance == Some(1));
+        let mut unused = own.clone();
+        unused.retain(|it| is_of_instance(it) && !used.contains(it.name()));
+        // Only these can have a predecessor. Large projects have few of them.
+        let staying = draft.change.apps.values().flatten().map(|it| it.id.as_str());
+        let (staying, mut of_others) = (BTreeSet::from_iter(staying), own);
+        of_others.retain(|it| it.label.writers.iter().any(|it| !staying.contains(&*it.app)));
         let mut notes = Vec::new();
         for app in draft.change.apps.values().flatten() {
             let stored = self.service(&app.id).and_then(|it| it.wanted.as_ref());
-            let renamed =
-                || draft.written.mounted_by(app).find_map(|it| self.predecessor(app, it, draft));
+            let renamed = || {
+                let volumes = draft.written.mounted_by(app).chain(of_others.iter().copied());
+                volumes
+                    .filter(|_| app.has_named_volumes())
+                    .find_map(|it| self.predecessor(app, it, draft))
+            };
             let last = self.last_definition(&app.id).or_else(renamed);
             let note = if draft.request.volumes.allows_new { Note::info } else { Note::warning };
             let mut told: Vec<&String> = draft.written.mounted_by(app).map(|it| &it.id).collect();
@@ -166,13 +181,11 @@ impl ServiceScheduler {
                     ),
                 };
                 // The image can drop the volume of an instance, without a change of the file.
-                let is_unasked = external.is_per_instance() && !draft.request.volumes.allows_new;
-                let note = if is_unasked {
-                    Note::warning(&app.id, text)
-                } else {
-                    Note::info(&app.id, text)
-                };
-                notes.push(note);
+                let is_replaced = draft.group.is_some()
+                    && app.externals().any(|(it, _)| it.container_path == *path);
+                let note =
+                    if external.is_per_instance() || is_replaced { note } else { Note::info };
+                notes.push(note(&app.id, text));
             }
         }
         draft.notes.extend(notes);

@@ -587,6 +587,26 @@ fn other_files_at_a_path_with_data_get_a_warning() {
 }
 
 #[test]
+fn renamed_service_with_another_volume_names_the_former_one() {
+    for (mounts, is_named) in [("e:/db", true), ("e:/other", true), ("d:/db", false), ("", false)] {
+        let (mut stage, mut listed) = (stage_with_disks(1), Vec::new());
+        let mut without_volumes = image("16");
+        without_volumes.as_mut().unwrap().volumes.clear();
+        let wanted = up(&mut stage, request(&[with_mounts("d:/db")], &without_volumes)).unwrap();
+        write(&mut stage, &mut listed, &wanted);
+        let App { id, labels, .. } = service("pg", "pg");
+        let mut renamed = request(&[App { id, labels, ..with_mounts(mounts) }], &without_volumes);
+        renamed.remove.push(path("/shop/db"));
+        let text = notes(&mut stage, renamed);
+        assert_eq!(
+            text.contains("at /db, which is kept in the volume d"),
+            is_named,
+            "{mounts}: {text}"
+        );
+    }
+}
+
+#[test]
 fn data_at_a_path_that_the_image_no_longer_declares_gets_a_warning() {
     let mut moved = image("18");
     moved.as_mut().unwrap().volumes = vec!["/pg".to_owned()];
