@@ -231,6 +231,13 @@ fn data_is_restored_from_input_and_outlives_the_cluster_and_other_projects() {
     let refused = run(&cluster, "up --run-as=nobody", 1).stderr;
     assert!(refused.contains("--run-as=root"), "{refused}");
     write("postgres", "orders");
+    let other = "{name: my_shop, volumes: {orders: {external: true}},
+        services: {postgres: {image: 'shop:1', stop_signal: SIGKILL, volumes: ['orders:/data']}}}";
+    fs::write(folder.path().join("other.yaml"), other).unwrap();
+    run(&cluster, "-f other.yaml up", 0);
+    let without_file = tempfile::tempdir().unwrap();
+    let down = finish(cluster.shell(without_file.path(), "tepui compose -p my_shop down -v"));
+    assert_contains!(down.stderr, "kept the volume orders");
     run(&cluster, "up postgres", 0);
     assert!(run(&cluster, "run -T postgres cat /data/dump", 0).stdout == busybox);
     let deleted = run(&cluster, "down -v", 0).text();

@@ -61,6 +61,10 @@ impl Plan {
             let labels = reported.or(view.map(|it| &it.app.labels));
             deletion.covers_volume(&volume.id, &volume.app, labels)
         };
+        // Without a file, only the services tell which volumes are external.
+        let mounted = state.views.iter().flat_map(|it| it.app.externals());
+        let external = mounted.filter(|(_, it)| it.must_exist && !deletion.declares(&it.name));
+        let external = BTreeSet::from_iter(external.map(|(_, it)| it.name.as_str()));
         let mut plan = Plan::default();
         for volume in volumes::named(master, role).await? {
             if volume.label.project.as_ref() != Some(&project.name) {
@@ -75,7 +79,8 @@ impl Plan {
             let mut mounts = state.volumes.iter().filter(|it| it.id == volume.id);
             let other = mounts.find(|it| it.unused.is_none() && !it.app.is_in(&group));
             let reason = other.map(|it| format!("{} mounts", it.app));
-            match deletion.keeps_volume(&volume).map(str::to_owned).or(reason) {
+            let kept = external.contains(volume.name()).then_some("is external");
+            match kept.or(deletion.keeps_volume(&volume)).map(str::to_owned).or(reason) {
                 Some(reason) => plan.kept_named.push((volume.name().to_owned(), reason)),
                 None if volume.state == VolumeState::Away => bail!(
                     "nothing was changed: {} has the volume {}, and is away. Repeat this when it has returned, or leave out -v",
