@@ -38,8 +38,9 @@ protocol! {
         message ShowProject { group: PathId } -> Result<Option<Project>, String>;
         /// Deletes the record of a Compose project, with the digests of its images. No effect while it has apps.
         message ForgetProject { group: PathId } -> Result<(), String>;
-        /// Gives apps without instances the number that they last had.
-        message Resume { apps: Vec<PathId> } -> Result<Deployed, String>;
+        /// Gives apps without instances the number that they last had. The same deployment replaces the instances of the apps in
+        /// `restarted`, so that all dependencies hold. `force`: stops deployments that are changing any of them.
+        message Resume { apps: Vec<PathId>, restarted: Vec<PathId>, force: bool } -> Result<Deployed, String>;
         /// Sets the time between SIGTERM and SIGKILL for the present instances of apps, which the next change will end.
         message SetStopTimeout { apps: Vec<PathId>, timeout: Duration } -> Result<(), String>;
         /// Returns the apps of a group, or one app.

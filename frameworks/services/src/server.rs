@@ -124,10 +124,15 @@ impl Answers<ForgetProject> for ServiceScheduler {
 
 impl Handler<Resume> for ApiServer<ServiceScheduler> {
     type Result = Later<TextResult<Deployed>>;
-    fn handle(&mut self, Resume { apps }: Resume, ctx: &mut Context<Self>) -> Self::Result {
+    fn handle(&mut self, message: Resume, ctx: &mut Context<Self>) -> Self::Result {
+        let Resume { apps, restarted, force } = message;
         self.later(ctx, move |handle| async move {
             refresh_known_volumes(&handle).await?;
-            in_words(handle.ask(move |it, calls| it.start_again(&apps, calls)).await?)
+            in_words(
+                handle
+                    .ask(move |it, calls| it.start_again(&apps, &restarted, force, calls))
+                    .await?,
+            )
         })
     }
 }

@@ -32,10 +32,13 @@ impl ServiceScheduler {
         self.change(Change { force, ..Change::of([app]) }, calls)
     }
 
-    /// Gives apps without instances the number that they last had, in the order of their dependencies.
+    /// Gives apps without instances the number that they last had, and replaces the instances of those in `restarted`, in the order
+    /// of their dependencies.
     pub(crate) fn start_again(
         &mut self,
         paths: &[PathId],
+        restarted: &[PathId],
+        force: bool,
         calls: &mut Calls,
     ) -> Result<Deployed, Refused> {
         let mut apps = Vec::new();
@@ -44,7 +47,11 @@ impl ServiceScheduler {
             let instances = history.map(|it| it.instances).rfind(|it| *it > 0).unwrap_or(0);
             apps.push(App { instances, ..self.wanted(path)? });
         }
-        self.change(Change { force: true, ..Change::of(apps) }, calls)
+        for path in restarted {
+            apps.push(self.wanted(path)?);
+        }
+        let restart = restarted.iter().cloned().collect();
+        self.change(Change { restart, force, ..Change::of(apps) }, calls)
     }
 
     /// Sets the time between SIGTERM and SIGKILL for the present instances of apps.

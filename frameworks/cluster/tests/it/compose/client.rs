@@ -227,7 +227,9 @@ impl Client {
         let apps = apps.into_iter().filter(|it| (it.instances > 0) != is_running).map(|it| it.id);
         for app in apps {
             match is_running {
-                true => self.ask(Resume { apps: vec![app] }).await?,
+                true => {
+                    self.ask(Resume { apps: vec![app], restarted: Vec::new(), force: true }).await?
+                }
                 false => self.ask(Scale { app, instances: 0, force: true }).await?,
             };
         }

@@ -83,6 +83,16 @@ fn app_waits_for_the_database_of_a_migration_that_has_completed_earlier() {
     assert_eq!(["/db", "/web"].map(|app| members(stage.framework(), app)), [1, 0]);
     assert!(heal(&mut stage));
     assert_eq!(members(stage.framework(), "/web"), 1);
+
+    // A restart of the others, with the database stopped.
+    stage.visit(|it, calls| it.scale(&path("/db"), 0, true, calls)).unwrap();
+    stage.run(Duration::from_secs(10));
+    let (launched, others) = (stage.tasks().len(), [path("/migrate"), path("/web")]);
+    stage.visit(|it, calls| it.start_again(&[path("/db")], &others, false, calls)).unwrap();
+    stage.run(Duration::from_secs(10));
+    assert_eq!(stage.tasks().len(), launched + 1);
+    assert!(heal(&mut stage));
+    assert_eq!(stage.tasks().len(), launched + 3);
 }
 
 #[test]

@@ -249,7 +249,7 @@ fn no_change_without_a_claim_replaces_a_renamed_volume() {
     stage.visit(|it, calls| it.see_volumes(listed, calls));
     for refused in [
         stage.visit(|it, calls| it.scale(&db, 1, true, calls)),
-        stage.visit(|it, calls| it.start_again(std::slice::from_ref(&db), calls)),
+        stage.visit(|it, calls| it.start_again(std::slice::from_ref(&db), &[], true, calls)),
         apply(&mut stage, with_data(service("db", "pg")).to_json()),
     ] {
         assert!(matches!(refused, Err(Refused::EmptyVolume { .. })), "{refused:?}");

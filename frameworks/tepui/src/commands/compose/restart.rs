@@ -49,12 +49,12 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
         let [stopped, running] =
             [stopped, running].map(|apps| apps.into_iter().map(|(id, _)| id).collect::<Vec<_>>());
         let (force, flags) = (args.change.force, args.change.waiting());
-        // As in Docker, services that were stopped start.
-        let resumed = match stopped.is_empty() {
-            true => None,
-            false => Some(client.ask(Resume { apps: stopped }).await?),
-        };
-        let restarted = match <[PathId; 1]>::try_from(running) {
+        let last = match <[PathId; 1]>::try_from(running.clone()) {
+            // As in Docker, services that were stopped start.
+            _ if !stopped.is_empty() => {
+                let force = force || running.is_empty();
+                Some(client.ask(Resume { apps: stopped, restarted: running, force }).await?)
+            }
             // Schedulers of earlier versions do not support `RestartAll`.
             Ok([app]) => Some(client.ask(Restart { app, force }).await?),
             Err(apps) if apps.is_empty() => None,
@@ -64,7 +64,7 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
         super::waiting::warn_about_absent_needs(&client, &project.group().parse()?, is_started)
             .await?;
         let all = views.into_iter().map(|it| it.app.id).collect();
-        match restarted.or(resumed) {
+        match last {
             Some(last) => finish_apps(&client, last, all, &flags).await,
             None => {
                 crate::output::note(

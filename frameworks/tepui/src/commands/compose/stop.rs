@@ -150,7 +150,7 @@ pub(super) fn start(flags: &ProjectFlags, args: &StartArgs) -> Result<ExitCode> 
             return Ok(ExitCode::SUCCESS);
         }
         let apps = stopped.iter().map(PathId::to_string).collect();
-        let last = client.ask(Resume { apps: stopped }).await?;
+        let last = client.ask(Resume { apps: stopped, restarted: Vec::new(), force: true }).await?;
         wait(
             (&client, &args.scheduler),
             &Deploying { group: project.group().parse()?, apps, last, own: None },
