@@ -5,6 +5,8 @@
 
 use anyhow::{Context as _, Result, bail};
 use api::master::FrameworkState;
+use api::services::ServiceInfo;
+use services::app::App;
 use services::compose::{PROJECT, Project};
 use services::instance::InstanceId;
 use services::path::PathId;
@@ -53,6 +55,28 @@ impl State {
         }
         let record = record.filter(|it| it.name == project.name);
         Ok(State { views, volumes, record, written: Written::default() })
+    }
+
+    /// Warns about names in the `links` of `apps` that will not resolve. Such a name belongs to the linked service, which may not be
+    /// among them.
+    pub(super) fn warn_about_links(&self, project: &Project, apps: &[App]) {
+        let is_changed = |name: &str| apps.iter().any(|it| it.id.as_str() == project.app_of(name));
+        let linking = project.services().filter(|(_, it)| it["links"].is_array());
+        for (name, service) in linking.filter(|(name, _)| is_changed(name)) {
+            let links = service["links"].as_array().into_iter().flatten();
+            for (other, alias) in links.filter_map(|it| it.as_str()?.split_once(':')) {
+                let view = self.views.iter().find(|it| it.app.id.as_str() == project.app_of(other));
+                let lacks = |it: ServiceInfo| it.names.iter().all(|name| name != alias);
+                if !is_changed(other)
+                    && alias != other
+                    && view.and_then(|it| it.app.service()).is_some_and(lacks)
+                {
+                    crate::output::note(&format!(
+                        "warning: {name} does not find {other} as {alias} until `tepui compose up {other}` gives it that name"
+                    ));
+                }
+            }
+        }
     }
 }
 

@@ -131,6 +131,7 @@ pub(super) fn run(flags: &ProjectFlags, args: Args) -> Result<ExitCode> {
         let mut apps = std::mem::take(&mut converted.apps);
         args.run_as.apply(&mut apps, &state, &project);
         images::use_deployed(&mut apps, &state);
+        state.warn_about_links(&project, &apps);
         let app = apps.into_iter().next();
         let mut app = app.context("the file has no such service")?;
         app.validate()?;

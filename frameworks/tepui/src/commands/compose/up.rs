@@ -262,6 +262,7 @@ async fn start(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<Sta
     let ids: BTreeSet<String> = apps.iter().map(|app| app.id.to_string()).collect();
     let group: PathId = project.group().parse()?;
     if args.no_deps {
+        state.warn_about_links(&project, &apps);
         for app in &mut apps {
             // Other apps keep their dependencies, so that their definitions do not change.
             let view = |id: &PathId| state.views.iter().find(|view| view.app.id == *id);
