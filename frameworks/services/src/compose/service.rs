@@ -453,7 +453,7 @@ impl Converter<'_> {
             let is_owner = |option: &&str| option.starts_with("uid=") || option.starts_with("gid=");
             let (owner, options): (Vec<&str>, Vec<&str>) = options.split(',').partition(is_owner);
             if !owner.is_empty() {
-                let text = "the directory belongs to the user of the container: uid and gid have no effect";
+                let text = "uid and gid have no effect: the directory belongs to root, and all users can write to it unless `mode` is set";
                 self.findings.warnings.push(ignored(&service.at("tmpfs"), text));
             }
             let options = options.join(",");
