@@ -237,7 +237,8 @@ fn adopt(
 }
 
 impl Admitted {
-    /// Returns an existing volume after a claim. Every claim records its writers. Only its own project changes the rest.
+    /// Returns an existing volume after a claim. Every claim records its writers, and projects record where they write to a volume
+    /// that has none. Only its own project changes the rest.
     fn update(
         &mut self,
         index: usize,
@@ -252,7 +253,8 @@ impl Admitted {
             (volume.label.project, volume.label.is_renamed) = (wanted.project.clone(), false);
         }
         let is_own = is_declared && volume.label.project == wanted.project;
-        if is_own && !one.paths.is_empty() {
+        let is_guest = volume.label.project.is_none() && wanted.project.is_some();
+        if (is_own || is_guest && !one.writers.is_empty()) && !one.paths.is_empty() {
             volume.label.paths.clone_from(&one.paths);
             volume.label.services.clone_from(&one.services);
         }

@@ -151,8 +151,10 @@ fn volume_without_a_project_is_protected_in_the_project_that_has_written_it() {
     };
     for (app, is_refused) in [("/shop/db", true), ("/shop/pg", true), ("/blog/db", false)] {
         let mut cluster = Cluster::new();
+        let mut by_name = Wanted::new(shop());
+        by_name.volumes.push(WantedVolume::new("old"));
+        cluster.claim(&by_name).unwrap();
         cluster.claim(&written_by("/shop/db", "old")).unwrap();
-        cluster.volumes[0].label.project = None;
         let claimed = cluster.claim(&written_by(app, "new"));
         assert_eq!(
             matches!(claimed, Err(Refusal::LeavesData(_))),
