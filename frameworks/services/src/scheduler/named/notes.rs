@@ -90,6 +90,27 @@ impl ServiceScheduler {
         self.last_definition(&id).filter(|_| has_left && is_own && !is_retained)
     }
 
+    /// Returns the definition that a new service probably had under another name. `removed`: the apps that the request removes.
+    /// `unused`: the volumes of the project that the request does not mount.
+    fn before_rename<'a>(
+        &'a self,
+        app: &App,
+        (removed, unused): (&[&'a App], &[&NamedVolume]),
+        draft: &Draft,
+    ) -> Option<&'a App> {
+        if !app.has_named_volumes() {
+            return None;
+        }
+        let names = BTreeSet::from_iter(names_of(app));
+        let similar =
+            || removed.iter().copied().filter(|it| it.has_named_volumes() && it.has_image_of(app));
+        let mut volumes = draft.written.mounted_by(app).chain(unused.iter().copied());
+        similar()
+            .find(|it| names_of(it).any(|name| names.contains(&name)))
+            .or_else(|| volumes.find_map(|it| self.predecessor(app, it, draft)))
+            .or_else(|| similar().next())
+    }
+
     /// Returns the volumes with data that an earlier version of an app's image has declared, and that the app would get with
     /// that version, each with a text. They may be of a former name of the service. `unused`: the volumes to choose from.
     fn volumes_of_earlier_image<'a>(
@@ -102,7 +123,8 @@ impl ServiceScheduler {
             let (writer, image) = (app.writer_with_image(volume)?, &app.docker()?.image);
             let is_own =
                 writer.app == app.id.as_str() || self.predecessor(app, volume, draft).is_some();
-            if !is_own || writer.digest.is_empty() {
+            let is_of_instance = volume.label.services.iter().any(|it| it.instance == Some(1));
+            if !is_own || !is_of_instance || writer.digest.is_empty() {
                 return None;
             }
             let mut earlier = app.clone();
@@ -127,24 +149,15 @@ impl ServiceScheduler {
     /// Names the data that apps no longer find at their paths after a request.
     pub(in crate::scheduler) fn note_left_volumes(&self, draft: &mut Draft) {
         let used = BTreeSet::from_iter(draft.change.apps.values().flatten().flat_map(names_of));
-        let own = Vec::from_iter(draft.group.iter().flat_map(|it| draft.written.in_group(it)));
-        let is_of_instance =
-            |it: &NamedVolume| it.label.services.iter().any(|it| it.instance == Some(1));
-        let mut unused = own.clone();
-        unused.retain(|it| is_of_instance(it) && !used.contains(it.name()));
-        // Only these can have a predecessor. Large projects have few of them.
-        let staying = draft.change.apps.values().flatten().map(|it| it.id.as_str());
-        let (staying, mut of_others) = (BTreeSet::from_iter(staying), own);
-        of_others.retain(|it| it.label.writers.iter().any(|it| !staying.contains(&*it.app)));
+        let own = draft.group.iter().flat_map(|it| draft.written.in_group(it));
+        let unused = Vec::from_iter(own.filter(|it| !used.contains(it.name())));
+        let removed =
+            draft.change.apps.iter().filter(|(_, it)| draft.group.is_some() && it.is_none());
+        let removed = Vec::from_iter(removed.filter_map(|(id, _)| self.last_definition(id)));
         let mut notes = Vec::new();
         for app in draft.change.apps.values().flatten() {
             let stored = self.service(&app.id).and_then(|it| it.wanted.as_ref());
-            let renamed = || {
-                let volumes = draft.written.mounted_by(app).chain(of_others.iter().copied());
-                volumes
-                    .filter(|_| app.has_named_volumes())
-                    .find_map(|it| self.predecessor(app, it, draft))
-            };
+            let renamed = || self.before_rename(app, (&removed, &unused), draft);
             let last = self.last_definition(&app.id).or_else(renamed);
             let note = if draft.request.volumes.allows_new { Note::info } else { Note::warning };
             let mut told: Vec<&String> = draft.written.mounted_by(app).map(|it| &it.id).collect();
@@ -180,7 +193,7 @@ impl ServiceScheduler {
                          or delete it with `tepui volumes {name} --destroy`"
                     ),
                 };
-                // The image can drop the volume of an instance, without a change of the file.
+                // The image can drop the volume of an instance, and an edit can look harmless although it replaces a volume.
                 let is_replaced = draft.group.is_some()
                     && app.externals().any(|(it, _)| it.container_path == *path);
                 let note =

@@ -607,6 +607,24 @@ fn renamed_service_with_another_volume_names_the_former_one() {
 }
 
 #[test]
+fn second_service_with_the_image_is_no_successor_of_a_former_name() {
+    let (mut stage, mut listed) = (stage_with_disks(1), Vec::new());
+    let named = |name: &str, mounts: &str| {
+        let App { id, labels, .. } = service(name, "pg");
+        App { id, labels, ..with_mounts(mounts) }
+    };
+    let wanted = up(&mut stage, request(&[named("db", "d:/db")], &image("16"))).unwrap();
+    write(&mut stage, &mut listed, &wanted);
+    let mut renamed = request(&[named("pg", "d:/db")], &image("16"));
+    renamed.remove.push(path("/shop/db"));
+    let wanted = up(&mut stage, renamed).unwrap();
+    write(&mut stage, &mut listed, &wanted);
+    let both = request(&[named("pg", "d:/db"), named("replica", "e:/db")], &image("16"));
+    let text = notes(&mut stage, both);
+    assert!(!text.contains("no longer has"), "{text}");
+}
+
+#[test]
 fn data_at_a_path_that_the_image_no_longer_declares_gets_a_warning() {
     let mut moved = image("18");
     moved.as_mut().unwrap().volumes = vec!["/pg".to_owned()];
