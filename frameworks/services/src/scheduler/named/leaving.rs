@@ -79,7 +79,8 @@ impl ServiceScheduler {
                 all.any(|it| it.role == volume.role && it.label.former_names.contains(name));
             // Otherwise the app may only return to a volume that it has shared with these services.
             let is_doubtful = was_renamed || leaves_volume && !services.is_empty();
-            let is_own = volume.label.project.as_ref() == app.labels.get(PROJECT)
+            let project = volume.label.project.as_ref();
+            let is_own = project.is_none_or(|it| Some(it) == app.labels.get(PROJECT))
                 && services.iter().any(|it| it.name == service_of(app));
             if is_doubtful && !is_own {
                 return Err(Refused::ReusedName(app.id.clone(), name.clone()));
