@@ -8,7 +8,7 @@ use types::VolumeWriter;
 
 use super::names_of;
 use crate::app::App;
-use crate::compose::add_image_volumes;
+use crate::compose::{PROJECT, add_image_volumes};
 use crate::path::PathId;
 use crate::request::Note;
 use crate::scheduler::draft::Draft;
@@ -188,6 +188,9 @@ impl ServiceScheduler {
                             "no longer has the data at {path}, which is in the volume {name} of {other}"
                         )
                     }
+                    None if volume.label.project.as_ref() != app.labels.get(PROJECT) => format!(
+                        "no longer has the data at {path}, which is kept in the volume {name}: undo the change to use it again"
+                    ),
                     None => format!(
                         "no longer has the data at {path}, which is kept in the volume {name}: undo the change to use it again, \
                          or delete it with `tepui volumes {name} --destroy`"
