@@ -1,6 +1,7 @@
 //! Converts a service to an app.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use api::services::TARGET;
 use serde_json::{Value, json};
@@ -450,6 +451,16 @@ impl Converter<'_> {
         }
         for mount in service.texts("tmpfs")? {
             let (path, options) = mount.split_once(':').unwrap_or((&mount, ""));
+            let mut volumes =
+                service.get("volumes").and_then(Value::as_array).into_iter().flatten();
+            if volumes
+                .any(|it| it["target"].as_str().is_some_and(|it| Path::new(it) == Path::new(path)))
+            {
+                let text = format!(
+                    "{path} is also in `volumes`, whose files it would hide: remove one of the two"
+                );
+                return Err(Flaw::new(service.at("tmpfs"), text));
+            }
             let is_owner = |option: &&str| option.starts_with("uid=") || option.starts_with("gid=");
             let (owner, options): (Vec<&str>, Vec<&str>) = options.split(',').partition(is_owner);
             if !owner.is_empty() {

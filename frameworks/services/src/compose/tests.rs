@@ -700,3 +700,19 @@ fn service_only_reports_the_states_that_its_file_waits_for() {
         assert_eq!([Healthy, Complete].map(|it| db.can_be_awaited(it)), expected, "{condition}");
     }
 }
+
+#[test]
+fn tmpfs_does_not_hide_a_volume() {
+    let file = |volume: &str, tmpfs: &str| {
+        one(&format!(
+            "{{services: {{db: {{image: a, volumes: ['{volume}'], tmpfs: '{tmpfs}'}}}}, volumes: {{d: }}}}"
+        ))
+    };
+    for (volume, tmpfs) in
+        [("d:/data", "/data"), ("/srv:/data", "/data/:size=1m"), ("/data", "/data")]
+    {
+        let refused = file(volume, tmpfs).unwrap_err().to_string();
+        assert!(refused.contains("is also in `volumes`"), "{refused}");
+    }
+    file("d:/data", "/data/cache").unwrap();
+}
