@@ -33,17 +33,20 @@ impl ServiceScheduler {
         }
         for app in draft.change.apps.values().flatten() {
             let Some(name) = app.docker().map(|it| &it.image) else { continue };
-            let before = self.last_writer(app).filter(|it| it.has_data() && app.has_data());
-            let keeps = self.own_pin(app).is_some_and(|it| {
-                it.has_data && !it.is_pulled && app.pinned_digest() == Some(&it.facts.digest)
-            });
+            let had_volumes = |last: &&App| {
+                let before = Vec::from_iter(draft.written.mounted_by(last));
+                draft.written.mounted_by(app).any(|it| before.contains(&it))
+            };
+            let before =
+                self.last_writer(app).or(self.last_definition(&app.id).filter(had_volumes));
+            let before = before.filter(|it| it.has_data() && app.has_data());
             if before.is_some_and(|it| changes_image(it, app)) {
                 let text = match before.is_some_and(|it| it.has_image_of(app)) {
                     true => format!("has data, and gets another version of {name}"),
                     false => format!("has data, and gets another image: {name}"),
                 };
                 draft.notes.push(Note::info(&app.id, text));
-            } else if before.is_none() && !keeps && draft.written.has_other_version(app) {
+            } else if before.is_none() && draft.written.has_other_version(app) {
                 let text = format!("has data, and gets another version of {name}");
                 draft.notes.push(Note::info(&app.id, text));
             }

@@ -41,6 +41,22 @@ impl std::fmt::Display for Place {
     }
 }
 
+/// Returns a text for each volume that an app shares with another project only because their default names are the same, as for
+/// `db_data` of `shop` and `data` of `shop_db`.
+fn volumes_of_other_projects(app: &App, draft: &Draft) -> impl Iterator<Item = String> {
+    app.externals().filter(|(_, it)| !it.must_exist).filter_map(|(_, external)| {
+        let (project, name) = (draft.request.project.as_ref()?, external.name_for(1));
+        let label = &draft.written.get(&name)?.label;
+        let owner = label.project.as_ref().filter(|it| *it != project && !label.is_renamed)?;
+        name.starts_with(&format!("{project}_")).then(|| {
+            format!(
+                "gets the volume {name} of the project {owner}, whose `down -v` deletes it: give this one another key, or share it \
+                 with `external: true` and its `name`"
+            )
+        })
+    })
+}
+
 impl ServiceScheduler {
     /// Returns a text for each path at which an app gets other files, although it keeps the volume with the former ones.
     fn moved_mounts(&self, last: &App, app: &App, draft: &Draft) -> Vec<String> {
@@ -157,6 +173,8 @@ impl ServiceScheduler {
         let mut notes = Vec::new();
         for app in draft.change.apps.values().flatten() {
             let stored = self.service(&app.id).and_then(|it| it.wanted.as_ref());
+            notes
+                .extend(volumes_of_other_projects(app, draft).map(|it| Note::warning(&app.id, it)));
             let renamed = || self.before_rename(app, (&removed, &unused), draft);
             let last = self.last_definition(&app.id).or_else(renamed);
             let note = if draft.request.volumes.allows_new { Note::info } else { Note::warning };

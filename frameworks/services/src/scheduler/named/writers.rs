@@ -86,7 +86,7 @@ impl ServiceScheduler {
     }
 
     /// Returns the image that the project of an app has chosen for it.
-    pub(in crate::scheduler) fn own_pin(&self, app: &App) -> Option<&Pinned> {
+    fn own_pin(&self, app: &App) -> Option<&Pinned> {
         let pinned = self.project(&app.id.parent())?.images.get(&app.id);
         pinned.filter(|it| app.has_image(&it.image))
     }

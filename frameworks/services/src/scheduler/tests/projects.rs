@@ -625,6 +625,37 @@ fn second_service_with_the_image_is_no_successor_of_a_former_name() {
 }
 
 #[test]
+fn default_name_of_another_project_gets_a_warning() {
+    for (name, owner, warns) in [
+        ("shop_db_data", "shop_db", true),
+        ("shop_db_data", "shop", false),
+        ("common", "blog", false),
+    ] {
+        let (mut stage, mut listed) = (stage_with_disks(1), Vec::new());
+        let request = request(&[with_mounts(&format!("{name}:/db"))], &image("16"));
+        let mut wanted = up(&mut stage, request.clone()).unwrap();
+        wanted.project = Some(owner.to_owned());
+        write(&mut stage, &mut listed, &wanted);
+        assert_eq!(notes(&mut stage, request).contains("whose `down -v`"), warns, "{name} {owner}");
+    }
+}
+
+#[test]
+fn image_that_changes_while_the_project_is_down_gets_a_note() {
+    for (name, is_noted) in [("pg", false), ("pg:17", true)] {
+        let (mut stage, mut listed) = (stage_with_disks(1), Vec::new());
+        let wanted =
+            up(&mut stage, request(&[with_data(service("db", "pg"))], &image("16"))).unwrap();
+        write(&mut stage, &mut listed, &wanted);
+        let kept = Some(crate::scheduler::LeftVolumes::Kept);
+        stage.visit(|it, calls| it.remove_with_volumes(&path("/shop"), true, kept, calls)).unwrap();
+        run_until(&mut stage, |it| is_calm(it.framework()));
+        let text = notes(&mut stage, request(&[with_data(service("db", name))], &image("17")));
+        assert_eq!(text.contains("has data, and gets another"), is_noted, "{text}");
+    }
+}
+
+#[test]
 fn data_at_a_path_that_the_image_no_longer_declares_gets_a_warning() {
     let mut moved = image("18");
     moved.as_mut().unwrap().volumes = vec!["/pg".to_owned()];
