@@ -1,5 +1,6 @@
 //! Constraints that exclude the machine with the data of a slot. The slot stays with its data.
 
+use api::claims::Refusal;
 use sdk::placement::{Constraint, Fleet, Operator};
 
 use super::Home;
@@ -43,15 +44,22 @@ impl ServiceScheduler {
             let mut before = before.iter().flat_map(|it| it.constraints());
             before.all(|it| it != constraint)
         };
-        match self.excluded(app).into_iter().find(|it| is_new(&it.1)) {
-            None => Ok(()),
-            Some((home, constraint)) => Err(Refused::Excluded {
+        let excluded = self.excluded(app).into_iter().find(|it| is_new(&it.1));
+        let Some((home, constraint)) = excluded else { return Ok(()) };
+        let (constraint, host) = (constraint.to_string(), home.hostname.clone());
+        // Named volumes move in another way than persistent ones.
+        Err(match app.externals().next() {
+            Some((_, volume)) => {
+                let (service, name) = (app.id.to_string(), volume.name_for(1));
+                Box::new(Refusal::Excluded { service, constraint, name, host }).into()
+            }
+            None => Refused::Excluded {
                 app: app.id.clone(),
                 slot: home.name(),
-                hostname: home.hostname.clone(),
-                constraint: constraint.to_string(),
-            }),
-        }
+                hostname: host,
+                constraint,
+            },
+        })
     }
 
     /// Describes the constraints that the slots of an app do not meet.
