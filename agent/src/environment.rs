@@ -43,10 +43,8 @@ impl ExecutorEnvironment<'_> {
     /// command.
     pub(crate) fn variables(&self, base: &BTreeMap<String, String>) -> BTreeMap<String, String> {
         let mut variables = base.clone();
-        if let Some(user) = self.user {
+        if self.user.is_some() {
             PERSONAL.iter().for_each(|name| drop(variables.remove(*name)));
-            variables.insert("USER".to_owned(), user.to_owned());
-            variables.insert("LOGNAME".to_owned(), user.to_owned());
         }
         let own = [self.ours(), self.mesos()].into_iter().flatten();
         variables.extend(own.map(|(name, value)| (name.to_owned(), value)));
@@ -110,6 +108,13 @@ pub(crate) fn own_user() -> String {
     user.map_or_else(|| geteuid().to_string(), |user| user.name)
 }
 
+/// Adds the name of a user, unless the task or its image has set it. `None`: the agent's user, whose variables are inherited.
+pub(crate) fn add_name(variables: &mut BTreeMap<String, String>, user: Option<&str>) {
+    for (name, user) in ours::USER_NAMES.into_iter().filter_map(|name| Some((name, user?))) {
+        variables.entry(name.to_owned()).or_insert_with(|| user.to_owned());
+    }
+}
+
 /// Adds the home directory and shell of a user, unless they are set. `None`: the agent's user.
 pub(crate) fn add_home(variables: &mut BTreeMap<String, String>, user: Option<&str>) {
     if AT_HOME.iter().all(|name| variables.contains_key(*name)) {
@@ -151,10 +156,14 @@ mod tests {
             executable: Some(Path::new("/usr/bin/tepui")),
             user: Some("nobody"),
         };
-        let variables = surroundings.variables(&BTreeMap::from(base));
+        let mut variables = surroundings.variables(&BTreeMap::from(base));
+        assert!(!variables.contains_key("USER"));
+        variables.insert("LOGNAME".to_owned(), "of-image".to_owned());
+        add_name(&mut variables, Some("nobody"));
         let expected = [
             ("LANG", "own"),
             ("USER", "nobody"),
+            ("LOGNAME", "of-image"),
             ("TEPUI", "/usr/bin/tepui"),
             ("TEPUI_AGENT", "agent@10.0.0.2:5051"),
             ("MESOS_SLAVE_PID", "slave(1)@10.0.0.2:5051"),

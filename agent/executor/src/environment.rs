@@ -2,6 +2,8 @@
 //!
 //! The agent also sets the variables of Apache Mesos, for executors written for it.
 
+/// Name of the user of the executor, unless its image sets these.
+pub const USER_NAMES: [&str; 2] = ["USER", "LOGNAME"];
 /// Address of the agent's actor.
 pub const AGENT: &str = "TEPUI_AGENT";
 /// Id of the agent.

@@ -9,6 +9,8 @@ use devices::{Edits, Rule};
 use serde::{Deserialize, Serialize};
 use types::TaskId;
 
+use crate::environment::USER_NAMES;
+
 /// Search path for programs in an image that sets none, as in other container engines.
 const PATH: (&str, &str) = ("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin");
 /// Variables of the user on the machine, which do not apply in an image.
@@ -78,6 +80,9 @@ impl OwnContainer {
     pub(crate) fn variables(&self, mut variables: Variables) -> Variables {
         if let Some(image) = &self.image {
             variables.retain(|name, _| !AT_HOME.contains(&name.as_str()));
+            for name in USER_NAMES.into_iter().filter(|it| image.environment.contains_key(*it)) {
+                variables.remove(name);
+            }
             surround(&mut variables, &self.machine, &image.environment);
         }
         let secrets = self.secret_variables.iter();
@@ -114,16 +119,26 @@ mod tests {
         let machine = set(&[("PATH", "/usr/bin"), ("JAVA_HOME", "/opt/java")]);
         let own = OwnContainer {
             image: Some(Image {
-                environment: set(&[("PATH", "/bin"), ("GREETING", "hi"), ("MESOS_TASK", "x")]),
+                environment: set(&[
+                    ("PATH", "/bin"),
+                    ("GREETING", "hi"),
+                    ("MESOS_TASK", "x"),
+                    ("USER", "git"),
+                ]),
                 ..Image::default()
             }),
             machine: machine.clone(),
             ..OwnContainer::default()
         };
-        let given = [("HOME", "/root"), ("MESOS_TASK", "t")];
+        let given = [("HOME", "/root"), ("MESOS_TASK", "t"), ("USER", "shop")];
         let variables = own.variables([machine, set(&given)].into_iter().flatten().collect());
-        let expected =
-            [("GREETING", "hi"), ("MESOS_SANDBOX", SANDBOX), ("MESOS_TASK", "t"), ("PATH", "/bin")];
+        let expected = [
+            ("GREETING", "hi"),
+            ("MESOS_SANDBOX", SANDBOX),
+            ("MESOS_TASK", "t"),
+            ("PATH", "/bin"),
+            ("USER", "git"),
+        ];
         assert_eq!(variables, set(&expected));
         let mut variables = set(&[("LANG", "de_DE.UTF-8")]);
         surround(&mut variables, &set(&[("LANG", "de_DE.UTF-8")]), &set(&[]));

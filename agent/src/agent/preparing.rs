@@ -16,7 +16,7 @@ use crate::agent::Agent;
 use crate::agent::command_only::is_command_only;
 use crate::agent_state::{Executor, user_of};
 use crate::containerizer::ContainerSpec;
-use crate::environment::{ExecutorEnvironment, add_home};
+use crate::environment::{ExecutorEnvironment, add_home, add_name};
 use crate::launcher::{Io, LaunchRequest, Program, What};
 use crate::sandbox::{Owner, Sandbox};
 use crate::token::{self, Claims};
@@ -163,6 +163,7 @@ impl Agent {
         // Home directories of the host do not exist in an image.
         let settings = new.executor.settings.own();
         if settings.is_none_or(|it| it.image.is_none()) {
+            add_name(&mut environment, new.user);
             add_home(&mut environment, new.user);
         }
         environment

@@ -244,6 +244,7 @@ impl Agent {
         ImageSummary::write(&found.image, &request.sandbox);
         let machine = &self.options.environment;
         surround(&mut request.environment, machine, &found.image.environment);
+        crate::environment::add_name(&mut request.environment, request.user.as_deref());
         request.environment.extend(asked.variables.clone());
         container.image = Some(Image { rules: asked.rules, ..found.image });
         Ok(())

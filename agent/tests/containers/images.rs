@@ -25,7 +25,7 @@ pub(crate) fn save(archives: &Path) -> bool {
         ("etc/passwd", 0o644, 0, "nobody:x:0:0::/:/bin/sh\n"),
     ]);
     let config = json!({
-        "Env": ["PATH=/bin", "GREETING=hi"], "WorkingDir": "/srv/app", "StopSignal": "SIGINT",
+        "Env": ["PATH=/bin", "GREETING=hi", "USER=git"], "WorkingDir": "/srv/app", "StopSignal": "SIGINT",
         "Entrypoint": ["/bin/echo", "its"], "Cmd": ["own", "words"],
     });
     saved::save(archives, "tools", &config, &[&base, &files]);
@@ -56,6 +56,14 @@ pub(crate) fn task_gets_files_and_program_of_its_image() {
         let silent = TaskInfo { command: Some(CommandInfo::default()), ..shell("b", "") };
         assert_finished(&cluster.end_of(within("tools:1", silent)).await);
         assert_eq!(cluster.read("b", "stdout"), "its own words\n");
+        let command = Some(CommandInfo {
+            user: Some("nobody".to_owned()),
+            ..CommandInfo::shell("echo $USER $LOGNAME")
+        });
+        assert_finished(
+            &cluster.end_of(within("tools:1", TaskInfo { command, ..shell("c", "") })).await,
+        );
+        assert_eq!(cluster.read("c", "stdout"), "git nobody\n");
     });
 }
 
