@@ -109,6 +109,9 @@ pub(super) async fn wait(
         let judged = views.iter().filter(|view| view.version <= last.version);
         let outcome = observer.look(judged, last.version, is_complete, since.elapsed());
         let (works, is_late) = (outcome == Outcome::Works, since.elapsed() > LISTEN);
+        // If all services wait for their turn, none of them reports the cause.
+        let mut open = views.iter().filter(|it| !printed.contains(it.app.id.as_str()));
+        let is_blocked = open.all(|it| it.reasons.iter().any(|it| it.code == Wait::TURN));
         for view in &views {
             let id = view.app.id.as_str();
             let name = short(id, group);
@@ -126,7 +129,7 @@ pub(super) async fn wait(
             let mut reasons = earlier::reasons(&view.reasons, &view.waits);
             reasons.retain(|it| !flags.quiet_pull || it.code != Wait::STARTING);
             let has_failed = view.failure.as_ref().is_some_and(|it| it.config == view.config);
-            for note in notes(&reasons, since.elapsed(), has_failed) {
+            for note in notes(&reasons, since.elapsed(), has_failed, is_blocked) {
                 let line = format!("{name:width$}  {note}");
                 if told.insert(line.clone()) {
                     output::note(&line);
@@ -208,9 +211,10 @@ fn unhealthy(view: &AppView) -> Option<&str> {
 }
 
 /// Returns what is printed about a service that has not been ready for some time. `has_failed`: its program has
-/// exited, which explains a closed port.
-fn notes(reasons: &[Wait], waited: Duration, has_failed: bool) -> Vec<&str> {
-    let shown = reasons.iter().filter(|it| it.code != Wait::TURN && waited > PATIENCE);
+/// exited, which explains a closed port. `is_blocked`: it waits for a service that the command does not report on.
+fn notes(reasons: &[Wait], waited: Duration, has_failed: bool, is_blocked: bool) -> Vec<&str> {
+    let shown =
+        reasons.iter().filter(|it| (it.code != Wait::TURN || is_blocked) && waited > PATIENCE);
     let is_closed = waited > LISTEN && reasons.iter().any(|it| it.code == Wait::PORT);
     shown
         .map(|it| it.text.as_str())
@@ -275,10 +279,11 @@ mod tests {
         for text in ["", "/db, which is deployed first", "to accept connections"] {
             let reasons =
                 [Wait::TURN, Wait::STARTING, Wait::PORT].map(|code| Wait::new(code, text));
-            assert_eq!(notes(&reasons, PATIENCE, false), [""; 0]);
-            assert_eq!(notes(&reasons[..2], 2 * LISTEN, false), [text]);
-            assert_eq!(notes(&reasons, 2 * LISTEN, false), [text, text, UNCHECKED]);
-            assert_eq!(notes(&reasons, 2 * LISTEN, true), [text, text]);
+            assert_eq!(notes(&reasons[..1], LISTEN, false, true), [text]);
+            assert_eq!(notes(&reasons, PATIENCE, false, false), [""; 0]);
+            assert_eq!(notes(&reasons[..2], 2 * LISTEN, false, false), [text]);
+            assert_eq!(notes(&reasons, 2 * LISTEN, false, false), [text, text, UNCHECKED]);
+            assert_eq!(notes(&reasons, 2 * LISTEN, true, false), [text, text]);
         }
     }
 }
