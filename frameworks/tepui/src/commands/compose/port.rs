@@ -44,7 +44,8 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
             if addresses.is_empty() {
                 let (service, port) = (&args.service, args.port);
                 bail!(
-                    "{service} does not publish port {port}, or no machine listens yet: `tepui compose ps` prints the addresses"
+                    "{service} does not publish port {port}, or no machine listens yet: `tepui services show {}` prints its ports",
+                    view.app.id
                 );
             }
             addresses.iter().try_for_each(|line| output::line(line))?;
