@@ -58,8 +58,9 @@ impl State {
     }
 
     /// Warns about names in the `links` of `apps` that will not resolve. Such a name belongs to the linked service, which may not be
-    /// among them.
-    pub(super) fn warn_about_links(&self, project: &Project, apps: &[App]) {
+    /// among them. Returns whether there are any.
+    pub(super) fn warn_about_links(&self, project: &Project, apps: &[App]) -> bool {
+        let mut has_warned = false;
         let is_changed = |name: &str| apps.iter().any(|it| it.id.as_str() == project.app_of(name));
         let linking = project.services().filter(|(_, it)| it["links"].is_array());
         for (name, service) in linking.filter(|(name, _)| is_changed(name)) {
@@ -74,9 +75,11 @@ impl State {
                     crate::output::note(&format!(
                         "warning: {name} does not find {other} as {alias} until `tepui compose up {other}` gives it that name"
                     ));
+                    has_warned = true;
                 }
             }
         }
+        has_warned
     }
 }
 

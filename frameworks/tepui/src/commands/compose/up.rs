@@ -261,8 +261,10 @@ async fn start(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<Sta
     }
     let ids: BTreeSet<String> = apps.iter().map(|app| app.id.to_string()).collect();
     let group: PathId = project.group().parse()?;
+    let mut changed = apps.clone();
+    changed.retain(|app| !args.no_recreate || state.views.iter().all(|it| it.app.id != app.id));
+    let lacks_link = state.warn_about_links(&project, &changed);
     if args.no_deps {
-        state.warn_about_links(&project, &apps);
         for app in &mut apps {
             // Other apps keep their dependencies, so that their definitions do not change.
             let view = |id: &PathId| state.views.iter().find(|view| view.app.id == *id);
@@ -298,7 +300,8 @@ async fn start(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<Sta
     let rehearsed = client.ask(Rehearse { request: request.clone() }).await?;
     print_notes(&rehearsed.notes);
     let lacks_secret = secrets::warn_about_missing((&master, &role), &apps, &converted.files).await;
-    if args.strict && (lacks_secret || rehearsed.notes.iter().any(|it| it.is_warning)) {
+    if args.strict && (lacks_secret || lacks_link || rehearsed.notes.iter().any(|it| it.is_warning))
+    {
         bail!("nothing was changed: --strict allows no warnings");
     }
     let preview = &rehearsed.preview;
