@@ -101,6 +101,10 @@ pub(super) async fn wait(
                  --dry-run` shows the differences"
             );
         }
+        if let Some(id) = ended(apps, &views, own.unwrap_or(last.version)) {
+            let name = short(id, group);
+            bail!("another command has ended {name} meanwhile: `tepui compose up` starts it again");
+        }
         let mut is_away = false;
         for view in &mut views {
             is_away |= mark_away(view, &away);
@@ -164,6 +168,13 @@ pub(super) async fn wait(
             away = away_agents(scheduler).await;
         }
     }
+}
+
+/// Returns one of the `apps` that has been removed, or stopped after the version `own`.
+fn ended<'a>(apps: &'a BTreeSet<String>, views: &[AppView], own: Version) -> Option<&'a String> {
+    let intact = views.iter().filter(|it| it.app.instances > 0 || it.version <= own);
+    let intact = BTreeSet::from_iter(intact.map(|it| it.app.id.as_str()));
+    apps.iter().find(|id| !intact.contains(id.as_str()))
 }
 
 /// Warns about started services that do not wait for the health or completion of a dependency, because it has no instances.
@@ -272,6 +283,28 @@ mod tests {
         let (db, stopped) = (app("/db", 1), app("/stopped", 0));
         let absent = absent_needs(&[&web, &db, &stopped]);
         assert_eq!(Vec::from_iter(absent.iter().map(|it| it.1.as_str())), ["/removed", "/stopped"]);
+    }
+
+    #[test]
+    fn service_that_another_command_has_removed_or_stopped_is_ended() {
+        let apps = BTreeSet::from(["/db".to_owned()]);
+        let view = |instances, version| AppView {
+            app: App { id: "/db".parse().unwrap(), instances, ..App::default() },
+            version: Version(version),
+            config: Version(1),
+            scaled: Version(version),
+            deployment: None,
+            tasks: Vec::new(),
+            complete: 0,
+            failure: None,
+            waits: Vec::new(),
+            reasons: Vec::new(),
+            published: Vec::new(),
+        };
+        assert!(ended(&apps, &[], Version(5)).is_some());
+        for (instances, version, is_ended) in [(0, 6, true), (0, 5, false), (2, 6, false)] {
+            assert_eq!(ended(&apps, &[view(instances, version)], Version(5)).is_some(), is_ended);
+        }
     }
 
     #[test]
