@@ -140,7 +140,7 @@ fn pull(
     eprintln!("image: pulled '{reference}', {} layers", layers.len());
     if let Some(line) = record.run.health_line() {
         eprintln!(
-            "image: to use the health check of the image, add a check with this command to the task: {line}"
+            "image: has a health check, which runs only if the task asks for it or has a check with this command: {line}"
         );
     }
     Ok(record)
