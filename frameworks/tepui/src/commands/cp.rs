@@ -46,6 +46,16 @@ impl Args {
         (&self.master, self.framework.as_deref())
     }
 
+    /// Returns the task and the path in it, if that path begins at the sandbox.
+    pub(super) fn path_in_sandbox(&self) -> Option<(String, PathBuf)> {
+        [&self.from, &self.to].into_iter().find_map(|text| match end(text) {
+            End::Task(task, path) => {
+                Some((task, PathBuf::from(path))).filter(|it| it.1.is_relative())
+            }
+            End::Here(_) => None,
+        })
+    }
+
     /// Returns the same command for the tasks of a framework. `None`: of all.
     pub(super) fn in_framework(self, framework: Option<String>) -> Args {
         Args { framework, ..self }

@@ -208,6 +208,8 @@ fn data_is_restored_from_input_and_outlives_the_cluster_and_other_projects() {
     run(&cluster, "exec -T cache sh -c 'echo hit > /data/entry'", 0);
     run(&cluster, "exec -T db sh -c 'cat > /data/dump' < dump", 0);
     assert!(run(&cluster, "run -T cache cat < dump", 0).stdout == busybox);
+    assert_contains!(run(&cluster, "cp dump db:data/copy", 0).stderr, "write db:/data/copy");
+    assert!(!run(&cluster, "cp db:/data/dump copy", 0).stderr.contains("sandbox"));
     for words in ["up", "down -v", "stop", "restart", "ps", "exec db cat"] {
         let refused = run(&cluster, &format!("-p my-shop {words}"), 1).stderr;
         assert!(refused.contains("belongs to my_shop"), "{words}: {refused}");

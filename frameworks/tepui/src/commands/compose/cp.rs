@@ -24,6 +24,14 @@ pub(super) struct Args {
 
 pub(super) fn run(flags: &ProjectFlags, args: Args) -> Result<ExitCode> {
     let project = flags.load_or_name()?;
+    // Releases have used the sandbox, so scripts may rely on it.
+    if let Some((service, path)) = args.cp.path_in_sandbox() {
+        let path = path.display();
+        crate::output::note(&format!(
+            "warning: {service}:{path} is in the sandbox of the instance, which its successor does not get. For the root of the \
+             container, as in Docker, write {service}:/{path}"
+        ));
+    }
     let task = |service: &str| {
         let app: PathId = project.app_of(service).parse().ok()?;
         Some(app.reversed("."))
