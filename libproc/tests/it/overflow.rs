@@ -5,6 +5,7 @@ use std::marker::PhantomData;
 
 use libproc::prelude::*;
 use libproc::{DeadLetter, DeadLetterOffice, DeadReason, Overflow};
+use tokio::sync::watch;
 
 use crate::common::alone;
 
@@ -31,7 +32,7 @@ policies!(Reject, DropOldest, Block, Grow);
 
 /// Stores its messages. Its mailbox has room for three.
 struct Collector<O> {
-    items: Vec<u32>,
+    items: watch::Sender<Vec<u32>>,
     policy: PhantomData<fn(O)>,
 }
 
@@ -48,20 +49,24 @@ impl<O: Policy> Process for Collector<O> {
 impl<O: Policy> Handler<Item> for Collector<O> {
     type Result = ();
     fn handle(&mut self, Item { number }: Item, _: &mut Context<Self>) {
-        self.items.push(number);
+        self.items.send_modify(|items| items.push(number));
     }
 }
 
 impl<O: Policy> Handler<Collected> for Collector<O> {
     type Result = Vec<u32>;
     fn handle(&mut self, _: Collected, _: &mut Context<Self>) -> Vec<u32> {
-        self.items.clone()
+        self.items.borrow().clone()
     }
 }
 
 async fn collector<O: Policy>() -> (Node, Pid<Collecting>) {
+    collector_of::<O>(watch::Sender::new(Vec::new())).await
+}
+
+async fn collector_of<O: Policy>(items: watch::Sender<Vec<u32>>) -> (Node, Pid<Collecting>) {
     let node = Node::bind("127.0.0.1:0").await.expect("a port is free");
-    let (items, policy) = (Vec::new(), PhantomData::<fn(O)>);
+    let policy = PhantomData::<fn(O)>;
     let pid = node.spawn("collector", Collector { items, policy });
     (node, pid)
 }
@@ -122,12 +127,16 @@ fn ask_fails_as_busy_on_full_mailbox() {
 
 fn waits_for_room<O: Policy>() {
     alone(async {
-        let (node, pid) = collector::<O>().await;
+        let (items, mut handled) = watch::channel(Vec::new());
+        let (node, pid) = collector_of::<O>(items).await;
         for number in 1..=10 {
             let sent = node.send(&pid, Item { number }).await;
             assert_eq!(sent, Ok(()));
         }
-        assert_eq!(node.ask(&pid, Collected {}).await, Ok((1..=10).collect()));
+        // A request could find the mailbox full.
+        let last = handled.wait_for(|items| items.last() == Some(&10));
+        let items = last.await.expect("the collector runs").clone();
+        assert_eq!(items, Vec::from_iter(1..=10));
         assert_eq!(dead(&node), BTreeMap::new());
         node.terminate(pid.upid());
         node.exit_of(pid.upid()).await;
