@@ -8,6 +8,7 @@ mod failures;
 mod fixed_ports;
 mod images;
 mod mounts;
+mod notes;
 mod peers;
 mod projects;
 mod removals;

@@ -11,26 +11,26 @@ use crate::request::{Inspected, Pull, Request};
 
 type Staged = Stage<ServiceScheduler>;
 
-fn service(name: &str, image: &str) -> App {
+pub(super) fn service(name: &str, image: &str) -> App {
     let container = json!({"type": "MESOS", "docker": {"image": image}});
     let more = json!({"container": container, "labels": {PROJECT: "shop", SERVICE: name}});
     read_app(with(app(&format!("/shop/{name}"), 1), more), &PathId::root()).unwrap()
 }
 
-fn with_data(mut app: App) -> App {
+pub(super) fn with_data(mut app: App) -> App {
     app.add_external(External::named("shop_data"), "/db", false);
     app.labels.insert(VOLUMES.to_owned(), json!({"data": "shop_data"}).to_string());
     app
 }
 
 /// Returns an image with `VOLUME /db`.
-fn image(digest: &str) -> Inspected {
+pub(super) fn image(digest: &str) -> Inspected {
     let mut facts = ImageFacts::default();
     (facts.digest, facts.volumes) = (digest.to_owned(), vec!["/db".to_owned()]);
     Ok(facts)
 }
 
-fn request(apps: &[App], answer: &Inspected) -> Request {
+pub(super) fn request(apps: &[App], answer: &Inspected) -> Request {
     let json: Value = apps.iter().map(App::to_json).collect();
     let mut request = Request::new(json.to_string(), true, Impossibles::Refused);
     (request.project, request.pull) = (Some("shop".to_owned()), Some(Pull::Newer));
@@ -46,7 +46,7 @@ fn volume(name: &str, id: &str) -> NamedVolume {
 }
 
 /// Takes the pure steps of a request, with a master that grants all volumes. Returns the claim.
-fn up(stage: &mut Staged, request: Request) -> Result<Wanted, String> {
+pub(super) fn up(stage: &mut Staged, request: Request) -> Result<Wanted, String> {
     stage.visit(|it, calls| {
         let mut draft = it.draft(request, calls)?;
         it.resolve(&mut draft, calls)?;
@@ -169,7 +169,7 @@ fn separate_volumes_of_an_earlier_release_are_only_left_if_the_file_lacks_them()
 }
 
 /// Lists the volumes of a claim with data and with their writers, beside those in `listed`.
-fn write(stage: &mut Staged, listed: &mut Vec<NamedVolume>, wanted: &Wanted) {
+pub(super) fn write(stage: &mut Staged, listed: &mut Vec<NamedVolume>, wanted: &Wanted) {
     for one in &wanted.volumes {
         if listed.iter().all(|it| it.name() != one.name) {
             listed.push(volume(&one.name, &one.name));
@@ -183,7 +183,7 @@ fn write(stage: &mut Staged, listed: &mut Vec<NamedVolume>, wanted: &Wanted) {
     stage.visit(|it, calls| it.see_volumes(listed.clone(), calls));
 }
 
-fn notes(stage: &mut Staged, request: Request) -> String {
+pub(super) fn notes(stage: &mut Staged, request: Request) -> String {
     stage.visit(|it, calls| {
         let mut draft = it.draft(request, calls).unwrap();
         it.resolve(&mut draft, calls).unwrap();
@@ -546,7 +546,7 @@ fn app_waits_if_other_data_has_the_name_of_its_volume() {
 }
 
 /// Returns the service `db` with mounts in the form `VOLUME[/SUBPATH]:PATH`.
-fn with_mounts(mounts: &str) -> App {
+pub(super) fn with_mounts(mounts: &str) -> App {
     let mut app = service("db", "pg");
     for (source, path) in mounts.split(' ').filter_map(|it| it.split_once(':')) {
         let (name, subpath) =
@@ -557,127 +557,6 @@ fn with_mounts(mounts: &str) -> App {
         app.add_external(external, path, false);
     }
     app
-}
-
-#[test]
-fn other_files_at_a_path_with_data_get_a_warning() {
-    for (before, after, expected) in [
-        ("d:/db", "d/new:/db", "finds /new of the volume d at /db, in place of / of the volume d"),
-        ("d/a:/db", "d/b:/db", "finds /b of the volume d at /db, in place of /a of"),
-        ("d:/db", "d:/db e:/db/pg", "finds / of the volume e at /db/pg, in place of /pg of"),
-        ("d:/db/pg", "d:/db", "finds /pg of the volume d at /db/pg, in place of / of"),
-        ("d:/db e:/log", "e:/db d:/log", "finds / of the volume e at /db, in place of"),
-        ("d:/db", "d:/db d/pg:/db/pg", ""),
-        ("d:/db", "d:/db/ e:/dbx", ""),
-        ("d:/db e:/a", "d:/db e:/b", ""),
-    ] {
-        let (mut stage, mut listed) = (stage_with_disks(1), Vec::new());
-        let wanted = up(&mut stage, request(&[with_mounts(before)], &image("16"))).unwrap();
-        write(&mut stage, &mut listed, &wanted);
-        for name in ["db", "renamed"] {
-            let App { id, labels, .. } = service(name, "pg");
-            let app = App { id, labels, ..with_mounts(after) };
-            let mut request = request(&[app], &image("16"));
-            request.remove.extend((name != "db").then(|| path("/shop/db")));
-            let text = notes(&mut stage, request);
-            assert_eq!(text.contains("finds"), !expected.is_empty(), "{name} {after}: {text}");
-            assert!(text.contains(expected), "{name} {after}: {text}");
-        }
-    }
-}
-
-#[test]
-fn renamed_service_with_another_volume_names_the_former_one() {
-    for (mounts, is_named) in [("e:/db", true), ("e:/other", true), ("d:/db", false), ("", false)] {
-        let (mut stage, mut listed) = (stage_with_disks(1), Vec::new());
-        let mut without_volumes = image("16");
-        without_volumes.as_mut().unwrap().volumes.clear();
-        let wanted = up(&mut stage, request(&[with_mounts("d:/db")], &without_volumes)).unwrap();
-        write(&mut stage, &mut listed, &wanted);
-        let App { id, labels, .. } = service("pg", "pg");
-        let mut renamed = request(&[App { id, labels, ..with_mounts(mounts) }], &without_volumes);
-        renamed.remove.push(path("/shop/db"));
-        let text = notes(&mut stage, renamed);
-        assert_eq!(
-            text.contains("at /db, which is kept in the volume d"),
-            is_named,
-            "{mounts}: {text}"
-        );
-    }
-}
-
-#[test]
-fn second_service_with_the_image_is_no_successor_of_a_former_name() {
-    let (mut stage, mut listed) = (stage_with_disks(1), Vec::new());
-    let named = |name: &str, mounts: &str| {
-        let App { id, labels, .. } = service(name, "pg");
-        App { id, labels, ..with_mounts(mounts) }
-    };
-    let wanted = up(&mut stage, request(&[named("db", "d:/db")], &image("16"))).unwrap();
-    write(&mut stage, &mut listed, &wanted);
-    let mut renamed = request(&[named("pg", "d:/db")], &image("16"));
-    renamed.remove.push(path("/shop/db"));
-    let wanted = up(&mut stage, renamed).unwrap();
-    write(&mut stage, &mut listed, &wanted);
-    let both = request(&[named("pg", "d:/db"), named("replica", "e:/db")], &image("16"));
-    let text = notes(&mut stage, both);
-    assert!(!text.contains("no longer has"), "{text}");
-}
-
-#[test]
-fn default_name_of_another_project_gets_a_warning() {
-    for (name, owner, warns) in [
-        ("shop_db_data", "shop_db", true),
-        ("shop_db_data", "shop", false),
-        ("common", "blog", false),
-    ] {
-        let (mut stage, mut listed) = (stage_with_disks(1), Vec::new());
-        let request = request(&[with_mounts(&format!("{name}:/db"))], &image("16"));
-        let mut wanted = up(&mut stage, request.clone()).unwrap();
-        wanted.project = Some(owner.to_owned());
-        write(&mut stage, &mut listed, &wanted);
-        assert_eq!(notes(&mut stage, request).contains("whose `down -v`"), warns, "{name} {owner}");
-    }
-}
-
-#[test]
-fn image_that_changes_while_the_project_is_down_gets_a_note() {
-    for (name, is_noted) in [("pg", false), ("pg:17", true)] {
-        let (mut stage, mut listed) = (stage_with_disks(1), Vec::new());
-        let wanted =
-            up(&mut stage, request(&[with_data(service("db", "pg"))], &image("16"))).unwrap();
-        write(&mut stage, &mut listed, &wanted);
-        let kept = Some(crate::scheduler::LeftVolumes::Kept);
-        stage.visit(|it, calls| it.remove_with_volumes(&path("/shop"), true, kept, calls)).unwrap();
-        run_until(&mut stage, |it| is_calm(it.framework()));
-        let text = notes(&mut stage, request(&[with_data(service("db", name))], &image("17")));
-        assert_eq!(text.contains("has data, and gets another"), is_noted, "{text}");
-    }
-}
-
-#[test]
-fn data_at_a_path_that_the_image_no_longer_declares_gets_a_warning() {
-    let mut moved = image("18");
-    moved.as_mut().unwrap().volumes = vec!["/pg".to_owned()];
-    let advice = "kept in the volume shop_db.1_db: to use it, name the image pg@16";
-    let (mut stage, mut listed) = (stage_with_disks(1), Vec::new());
-    let wanted = up(&mut stage, request(&[service("db", "pg")], &image("16"))).unwrap();
-    write(&mut stage, &mut listed, &wanted);
-
-    let mut renamed = request(&[service("pg", "pg")], &moved);
-    assert!(!notes(&mut stage, renamed.clone()).contains(advice), "db continues to run");
-    renamed.remove.push(path("/shop/db"));
-    assert!(notes(&mut stage, renamed).contains(advice));
-
-    let mut in_memory = service("db", "pg");
-    let parameter = json!({"key": "tmpfs", "value": "/db"});
-    let docker = in_memory.container.as_mut().unwrap().docker.as_mut().unwrap();
-    docker.parameters.push(serde_json::from_value(parameter).unwrap());
-    up(&mut stage, request(&[in_memory], &image("16"))).unwrap();
-    let undone = request(&[service("db", "pg")], &moved);
-    assert!(notes(&mut stage, undone.clone()).contains(advice));
-    up(&mut stage, undone.clone()).unwrap();
-    assert!(!notes(&mut stage, undone).contains(advice), "nothing changes");
 }
 
 #[test]
