@@ -82,7 +82,7 @@ impl Entries {
     pub(crate) fn open(resolver: &Resolver, outward: Option<Ipv4Addr>) -> Result<Entries, String> {
         let rules = rules(resolver, outward);
         let load_rules = |rules: &str| load_rules_with(resolver.nft.as_deref(), rules);
-        // Kernels can lack marks of connections, and searches for sockets. The other rules work without them.
+        // Kernels can lack the nftables expressions `ct mark` and `socket`. The other rules work without them.
         let answers = rules.clone() + &rules_for_answers();
         let own = resolver.own.as_ref().map(|own| own.address);
         let all = own.zip(outward).map(|(own, to)| answers.clone() + &rules_for_arrivals(own, to));

@@ -238,7 +238,7 @@ fn adopt(
 
 impl Admitted {
     /// Returns an existing volume after a claim. Every claim records its writers, and projects record where they write to a volume
-    /// that has none. Only its own project changes the rest.
+    /// that belongs to no project. Only its own project changes the rest.
     fn update(
         &mut self,
         index: usize,

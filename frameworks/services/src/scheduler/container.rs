@@ -28,7 +28,7 @@ pub(super) fn describe(app: &App, ports: &[u16]) -> Option<ContainerInfo> {
     let volumes = volumes.map(volume).collect();
     let docker = container.docker.as_ref();
     if container.kind == "DOCKER" {
-        // The ports are in `docker`, which has no field for their addresses.
+        // A `DockerPortMapping` has no field for the address of the agent, so labels of the network carry it.
         let labels = network(app, ports).and_then(|it| it.labels);
         let name = app.joined_network().map(str::to_owned);
         let is_needed = name.is_some() || labels.is_some();

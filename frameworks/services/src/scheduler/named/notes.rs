@@ -179,7 +179,7 @@ impl ServiceScheduler {
             let last = self.last_definition(&app.id).or_else(renamed);
             let note = if draft.request.volumes.allows_new { Note::info } else { Note::warning };
             let mut told: Vec<&String> = draft.written.mounted_by(app).map(|it| &it.id).collect();
-            // Once, and not at each `up`.
+            // Only when the container changes, so that the warning is not repeated at each `up`.
             if last.is_none_or(|it| it.container != app.container) {
                 for (id, text) in self.volumes_of_earlier_image(app, &unused, draft) {
                     notes.push(note(&app.id, text));

@@ -24,7 +24,7 @@ pub(super) struct Args {
 
 pub(super) fn run(flags: &ProjectFlags, args: Args) -> Result<ExitCode> {
     let project = flags.load_or_name()?;
-    // Releases have used the sandbox, so scripts may rely on it.
+    // Unlike in Docker, relative paths begin at the sandbox. Existing scripts rely on that, so this only warns.
     if let Some((service, path)) = args.cp.path_in_sandbox() {
         let path = path.display();
         crate::output::note(&format!(

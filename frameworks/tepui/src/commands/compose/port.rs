@@ -73,7 +73,7 @@ fn on_machines(port: &NeededPort) -> Option<PortOfMachines> {
     port.service_port().ok()??.on_machines()
 }
 
-/// Returns the index of the entry for a port in the container. TCP is preferred, and then a port of all machines.
+/// Returns the index of the entry for a port in the container. Prefers TCP, and then a port that all machines publish.
 fn choose(needed: &[NeededPort], port: u16, protocol: Option<&str>) -> Option<usize> {
     let is_wanted = |it: &NeededPort| {
         let served = it.service_port().ok().flatten().map(|it| it.port);

@@ -266,7 +266,7 @@ async fn start(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<Sta
     let lacks_link = state.warn_about_links(&project, &changed);
     if args.no_deps {
         for app in &mut apps {
-            // Other apps keep their dependencies, so that their definitions do not change.
+            // Only an app that is waiting to start drops dependencies that exist. For a running one, that would change its definition.
             let view = |id: &PathId| state.views.iter().find(|view| view.app.id == *id);
             let is_waiting =
                 view(&app.id).is_some_and(|it| it.tasks.is_empty() && it.lacks_instances());

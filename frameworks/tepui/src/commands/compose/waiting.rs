@@ -113,7 +113,8 @@ pub(super) async fn wait(
         let judged = views.iter().filter(|view| view.version <= last.version);
         let outcome = observer.look(judged, last.version, is_complete, since.elapsed());
         let (works, is_late) = (outcome == Outcome::Works, since.elapsed() > LISTEN);
-        // If all services wait for their turn, none of them reports the cause.
+        // A wait for a dependency is usually not printed, because that dependency reports its own problem. If all remaining
+        // services wait like this, the dependency is not among them.
         let mut open = views.iter().filter(|it| !printed.contains(it.app.id.as_str()));
         let is_blocked = open.all(|it| it.reasons.iter().any(|it| it.code == Wait::TURN));
         for view in &views {
@@ -257,7 +258,7 @@ fn state(view: &AppView, works: bool, is_late: bool) -> Option<String> {
         _ if !is_checked && !works => return None,
         Some(url) if is_checked => format!("ready at {url}"),
         Some(url) => format!("running at {url}"),
-        // Ports of a single machine get no check of their own.
+        // Ports that are published only on the machine of the instance get no automatic health check.
         None if view.published.is_empty() && has_ports && !is_checked => "running".to_owned(),
         None if view.published.is_empty() => "ready".to_owned(),
         None if !is_late => return None,

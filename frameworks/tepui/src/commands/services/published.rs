@@ -104,7 +104,7 @@ fn of_service(view: &AppView, published: PortOfMachines) -> Option<ServicePort> 
     view.app.service()?.ports.into_iter().find(|it| it.on_machines() == Some(published))
 }
 
-/// Returns whether only programs on the machines reach a published port.
+/// Returns whether a port is published on the loopback address only.
 fn is_private(view: &AppView, port: &PublishedSummary) -> bool {
     of_service(view, port.port).is_some_and(|it| it.listen_on == ListenOn::Loopback)
 }
