@@ -150,7 +150,7 @@ impl<A: Entity> Inner<A> {
     /// Returns true if the handler of a reminder waits for its turn. No reminder runs meanwhile.
     pub(crate) fn has_queued_reminder(&self) -> bool {
         let mut works = self.queued.iter().filter_map(|queued| queued.work.as_ref());
-        works.any(|work| self.reminders.has(work))
+        self.counts_reminder || works.any(|work| self.reminders.has(work))
     }
 }
 

@@ -1,25 +1,35 @@
 //! Reads stored entities without taking them over, and checks that a new version of a program can run them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use futures_util::future::{BoxFuture, FutureExt as _, try_join_all};
 use libproc::text::Chain;
+use libproc::{Accepts, MessageTable as _, MessageVisitor, Wire};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use state::{StorageError, Version};
 
 use crate::entity::Entity;
 use crate::key::{escape, unescape};
-use crate::mail;
+use crate::lost_values::{Recode, lost_field, recode};
+use crate::mail::{self, FAILED, Posted, WORK};
 use crate::opening::{self, EntityStore, Readable, StoredState};
-use crate::record::{Names, Record, decode, encode, set};
+use crate::record::{Names, RECORDS, Record, decode, encode, set};
+use crate::reminding::Order;
+use crate::schema::Schema;
 use crate::shell::Shell;
 use crate::store::Store;
 
-/// Maximum number of entities of each kind that are read. Up to half of them are chosen among those with a snapshot,
-/// since only these contain the fields of the state.
-const SAMPLE: usize = 100;
-/// Maximum number of keys among which they are chosen.
-const LISTED: usize = 10_000;
+/// Beginnings of the names of the variables that are checked, sorted.
+const CHECKED: [&str; 3] = [RECORDS, FAILED, WORK];
+/// Number of names that are listed at once, and of entities that are in memory at once.
+const PAGE: usize = 256;
+const READ_AT_ONCE: usize = 32;
+/// Name of the variable with the [`CheckProgress`] of the latest deployments.
+const PROGRESS: &str = "store/checks";
+/// Maximum number of deployments in this variable, and of types of one kind that are remembered as having served.
+const REMEMBERED_MAX: usize = 32;
 
 /// The reason why this program cannot read stored entities.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -59,6 +69,32 @@ pub enum CheckError {
         /// Version in this program.
         own: u32,
     },
+    /// The state or an event of an entity has a value that the types of this program ignore.
+    #[error(
+        "{kind}/{key} has a value in {field:?}, which this version would lose: keep the field, add #[serde(alias = {field:?})] to its successor, or raise VERSION"
+    )]
+    #[non_exhaustive]
+    LostValue {
+        /// Kind of the entity.
+        kind: String,
+        /// Key of the entity.
+        key: String,
+        /// Name of the field.
+        field: String,
+    },
+    /// A posted message that waits or has failed does not fit the protocol of its receiver.
+    #[error(
+        "a post to {kind}/{key} cannot be read: {error}: keep the message as it is until its posts are handled or dropped"
+    )]
+    #[non_exhaustive]
+    UnreadablePost {
+        /// Kind of the receiver.
+        kind: String,
+        /// Key of the receiver.
+        key: String,
+        /// Name of the message, and its problem.
+        error: String,
+    },
     /// The store cannot be read at the moment.
     #[error("{}", Chain(.0))]
     Storage(StorageError),
@@ -91,7 +127,100 @@ pub struct Kinds(BTreeMap<&'static str, Kind>);
 struct Kind {
     readable: Readable,
     replay: fn(&StoredState) -> Result<(), String>,
+    state: Recode,
+    event: Recode,
+    messages: Messages,
 }
+
+/// The messages of a kind, by name.
+#[derive(Clone)]
+pub(crate) struct Messages(Vec<(&'static str, Recode)>);
+
+impl<P> MessageVisitor<P> for Messages {
+    fn visit<M: Wire + Clone>(&mut self)
+    where
+        P: Accepts<M>,
+    {
+        self.0.push((M::NAME, |body| {
+            let mut written = Vec::new();
+            M::from_wire(body).map_err(|error| error.to_string())?.to_wire(&mut written);
+            Ok(written)
+        }));
+    }
+}
+
+impl Messages {
+    pub(crate) fn of<A: Entity>() -> Messages {
+        let mut messages = Messages(Vec::new());
+        A::Protocol::visit_messages(&mut messages);
+        messages
+    }
+
+    /// Returns the decoder of a message, or the reason why this body cannot be decoded.
+    pub(crate) fn decode(&self, name: &str, body: &[u8]) -> Result<Recode, String> {
+        let found = self.0.iter().find(|(own, _)| *own == name);
+        let (_, recode) = found.ok_or_else(|| format!("this version has no message `{name}`"))?;
+        recode(body).map_err(|error| format!("`{name}` does not fit this version: {error}"))?;
+        Ok(*recode)
+    }
+
+    /// Fails if a letter cannot be decoded completely.
+    fn check(&self, posted: &Posted) -> Result<(), String> {
+        let (name, body) = (&posted.letter.message, &posted.letter.body);
+        if Order::of(&posted.letter).is_some() {
+            return Ok(());
+        }
+        match lost_field(body, self.decode(name, body)?) {
+            Some(field) => Err(format!("`{name}` has a value in {field:?}, which would be lost")),
+            None => Ok(()),
+        }
+    }
+}
+
+impl Kind {
+    /// Returns the name of a field whose stored value this version would lose. `served` are the types that hosts of this kind
+    /// have had.
+    fn lost_field(&self, record: &Record, past: &StoredState, served: &[u64]) -> Option<String> {
+        let (own, stored) = (&self.readable.schemas, Schema::from_bytes(&record.schema));
+        // Earlier releases have not recorded their types.
+        let is_rollback = served.contains(&types_of(&self.readable))
+            || (served.is_empty() && stored.covers(&own.events));
+        // A version that lacks stored names writes no snapshot, so their values remain.
+        let keeps_all = is_rollback && !own.snapshot.covers(&stored);
+        if keeps_all || self.readable.version > record.version {
+            return None;
+        }
+        // The values of lower versions were given up when the version was raised.
+        let raised_at = record.raised_at.unwrap_or(if record.version > 0 { u64::MAX } else { 0 });
+        let snapshot = past.snapshot.as_ref().filter(|_| record.before > raised_at);
+        let events = (record.before..).zip(&past.events).filter(|(number, _)| *number >= raised_at);
+        let mut in_events = events.filter_map(|(_, event)| lost_field(event, self.event));
+        snapshot.and_then(|state| lost_field(state, self.state)).or_else(|| in_events.next())
+    }
+}
+
+/// Returns a hash of a version, and of the names in its state and events. Must not change: it is part of the stored data.
+fn types_of(readable: &Readable) -> u64 {
+    libproc::__private::fnv1a_seeded(
+        readable.version.into(),
+        readable.schemas.snapshot.to_bytes().iter().copied(),
+    )
+}
+
+/// Progress of the check of one deployment. Returned by [`Store::check_progress`].
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct CheckProgress {
+    /// Number of entities and posts that were read.
+    pub read: u64,
+    /// True if everything was read, and fits the program.
+    pub is_complete: bool,
+    /// Name of the last variable that was read.
+    after: String,
+}
+
+/// The content of [`PROGRESS`], by deployment. The latest one is last.
+type Deployments = Vec<(String, CheckProgress)>;
 
 impl Kinds {
     /// Returns an empty list.
@@ -102,8 +231,13 @@ impl Kinds {
 
     /// Adds the kind `A`.
     pub fn add<A: Entity>(&mut self) {
-        let kind =
-            Kind { readable: Readable::of::<A>(), replay: |past| replay::<A>(past).map(drop) };
+        let kind = Kind {
+            readable: Readable::of::<A>(),
+            replay: |past| replay::<A>(past).map(drop),
+            state: recode::<A>,
+            event: recode::<A::Event>,
+            messages: Messages::of::<A>(),
+        };
         self.0.insert(A::KIND, kind);
     }
 }
@@ -115,7 +249,7 @@ fn replay<A: Entity>(past: &StoredState) -> Result<A, String> {
     }
 }
 
-/// The highest version of a kind that has stored an entity. A sample could miss the few entities that have it.
+/// The highest version of a kind that has stored an entity. Earlier releases check only a sample, and need this.
 #[derive(Serialize, Deserialize)]
 struct Highest {
     version: u32,
@@ -154,34 +288,42 @@ impl EntityStore {
         }
     }
 
-    async fn record(&self, kind: &str, key: &str) -> Result<Record, StorageError> {
-        opening::read(self.storage.get(&Names::record(kind, key)).await?)
+    /// Reads a list and its version. Empty if the variable does not exist.
+    async fn list<T: DeserializeOwned>(
+        &self,
+        name: &str,
+    ) -> Result<(Vec<T>, Option<Version>), StorageError> {
+        let Some(entry) = self.storage.get(name).await? else {
+            return Ok((Vec::new(), None));
+        };
+        let list = decode(&entry.value).map_err(|_| StorageError::Damaged(entry.name))?;
+        Ok((list, Some(entry.version)))
     }
 
-    /// Returns the rest of up to `most` names with this prefix, evenly spread.
-    async fn spread(&self, prefix: &str, most: usize) -> Result<Vec<String>, StorageError> {
-        let names = self.storage.names_after(prefix, "", LISTED).await?;
-        let chosen = names.iter().step_by(names.len().div_ceil(most).max(1));
-        Ok(chosen.map(|name| name[prefix.len()..].to_owned()).collect())
+    /// Stores the end of a list. Returns false if the variable has changed since it was read.
+    async fn set_list<T: Serialize>(
+        &self,
+        name: &str,
+        list: &[T],
+        was: Option<Version>,
+    ) -> Result<bool, StorageError> {
+        let list = encode(&&list[list.len().saturating_sub(REMEMBERED_MAX)..]);
+        self.storage.commit(vec![set(name, Version::fresh(), list, was)]).await
     }
 
-    /// Returns the keys of the entities of a kind that are checked.
-    async fn sample(&self, kind: &str) -> Result<BTreeSet<String>, StorageError> {
-        let names = Names::new(kind, "");
-        let mut keys = self.spread(&names.snapshot, SAMPLE / 2).await?;
-        keys.extend(self.spread(&names.record, SAMPLE - keys.len()).await?);
-        Ok(keys.into_iter().collect())
-    }
-
-    /// Returns the key of an entity of this kind that has stored something, or for which mail waits.
-    async fn any_stored(&self, kind: &str) -> Result<Option<String>, StorageError> {
-        for key in self.sample(kind).await? {
-            if !self.record(kind, &key).await?.is_blank() {
-                return Ok(Some(key));
-            }
+    /// Records that a host of this kind has these types. Returns false if it must be called again.
+    pub(crate) async fn note_served(
+        &self,
+        kind: &str,
+        readable: &Readable,
+    ) -> Result<bool, StorageError> {
+        let (name, own) = (served_of(kind), types_of(readable));
+        let (mut served, was) = self.list::<u64>(&name).await?;
+        if served.contains(&own) {
+            return Ok(true);
         }
-        let work = self.storage.names_after(&mail::work_of(kind), "", 1).await?;
-        Ok(work.first().map(|name| mail::key_of(name).to_owned()))
+        served.push(own);
+        self.set_list(&name, &served, was).await
     }
 
     /// Reads an entity, and passes its stored state to `replay`. `None`: it has not stored anything.
@@ -189,25 +331,120 @@ impl EntityStore {
         &self,
         (kind, key): (&str, &str),
         readable: &Readable,
-        replay: fn(&StoredState) -> Result<T, String>,
+        replay: impl FnOnce(&Record, &StoredState) -> Result<T, String>,
     ) -> Result<Option<T>, CheckError> {
         let undecodable =
             |error| CheckError::Undecodable { kind: kind.to_owned(), key: unescape(key), error };
-        let read =
-            async { Ok((self.record(kind, key).await?, self.read(&Names::new(kind, key)).await?)) };
-        let (record, past) = match read.await {
-            Ok((record, Some(past))) => (record, past),
-            Ok((_, None)) => return Ok(None),
+        let (record, past) = match self.read_with_record(&Names::new(kind, key)).await {
+            Ok(Some(read)) => read,
+            Ok(None) => return Ok(None),
             Err(error @ StorageError::Damaged(_)) => return Err(undecodable(error.to_string())),
             Err(error) => return Err(CheckError::Storage(error)),
         };
         check_version((kind, key), record.version, readable.version)?;
-        let state = replay(&past).map_err(undecodable)?;
+        let state = replay(&record, &past).map_err(undecodable)?;
         match readable.refuses(&record) {
             Some(why) => Err(undecodable(why)),
             None => Ok(Some(state)),
         }
     }
+
+    /// Checks the entity or the letter in a variable. `served` has the types of the earlier hosts of each kind.
+    async fn check_variable(
+        &self,
+        name: &str,
+        kinds: &Kinds,
+        served: &BTreeMap<&str, Vec<u64>>,
+    ) -> Result<(), CheckError> {
+        let entity = mail::entity_of(name);
+        let (kind, key) = (entity.0.to_owned(), unescape(entity.1));
+        let own = kinds.0.get(entity.0);
+        if mail::is_letter(name) {
+            let Some(entry) = self.storage.get(name).await? else { return Ok(()) };
+            let checked = match (Posted::of(&entry), own) {
+                (Some(posted), Some(own)) => own.messages.check(&posted),
+                (None, Some(_)) => Err(mail::LATER_FORMAT.to_owned()),
+                (_, None) if name.starts_with(WORK) => {
+                    return Err(CheckError::MissingKind { kind, key });
+                }
+                (_, None) => Err(format!("this program does not host the kind `{kind}`")),
+            };
+            return checked.map_err(|error| CheckError::UnreadablePost { kind, key, error });
+        }
+        let Some(own) = own else {
+            let is_blank = name.starts_with(RECORDS)
+                && opening::read(self.storage.get(name).await?)?.is_blank();
+            return if is_blank { Ok(()) } else { Err(CheckError::MissingKind { kind, key }) };
+        };
+        if !name.starts_with(RECORDS) {
+            return Ok(());
+        }
+        let replay = |record: &Record, past: &StoredState| {
+            (own.replay)(past).map(|()| own.lost_field(record, past, &served[entity.0]))
+        };
+        match self.read_as(entity, &own.readable, replay).await?.flatten() {
+            Some(field) => Err(CheckError::LostValue { kind, key, field }),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks everything, or the rest of what this deployment has to check.
+    async fn check(&self, kinds: &Kinds, deployment: Option<&str>) -> Result<(), CheckError> {
+        let (mut progress, mut served) = (CheckProgress::default(), BTreeMap::new());
+        self.share(deployment, &mut progress).await?;
+        for (name, kind) in kinds.0.iter().filter(|_| !progress.is_complete) {
+            if let (_, Some((highest, _))) = self.highest(name).await? {
+                check_version((name, &highest.key), highest.version, kind.readable.version)?;
+            }
+            served.insert(*name, self.list::<u64>(&served_of(name)).await?.0);
+        }
+        for prefix in CHECKED {
+            while !progress.is_complete {
+                let names = self.storage.names_after(prefix, &progress.after, PAGE).await?;
+                let Some(last) = names.last() else { break };
+                for names in names.chunks(READ_AT_ONCE) {
+                    let checks = names.iter().map(|it| self.check_variable(it, kinds, &served));
+                    try_join_all(checks).await?;
+                }
+                progress.read += names.len() as u64;
+                progress.after.clone_from(last);
+                self.share(deployment, &mut progress).await?;
+            }
+        }
+        progress.is_complete = true;
+        Ok(self.share(deployment, &mut progress).await?)
+    }
+
+    /// Stores the progress of a deployment, or takes over that of another host which is ahead.
+    async fn share(
+        &self,
+        deployment: Option<&str>,
+        own: &mut CheckProgress,
+    ) -> Result<(), StorageError> {
+        let Some(deployment) = deployment else { return Ok(()) };
+        loop {
+            let (mut all, was): (Deployments, _) = self.list(PROGRESS).await?;
+            if let Some(position) = all.iter().position(|(name, _)| name == deployment) {
+                let (_, stored) = all.remove(position);
+                if (stored.is_complete, &stored.after) >= (own.is_complete, &own.after) {
+                    *own = stored;
+                    return Ok(());
+                }
+            }
+            all.push((deployment.to_owned(), own.clone()));
+            match self.set_list(PROGRESS, &all, was).await {
+                // Hosts must start with a full store, too. Each of them then reads everything.
+                Ok(true) | Err(StorageError::Full) => return Ok(()),
+                Ok(false) => {}
+                Err(error) => return Err(error),
+            }
+        }
+    }
+}
+
+/// Returns the name of the variable with the types that hosts of a kind have had.
+fn served_of(kind: &str) -> String {
+    format!("served/{kind}")
 }
 
 fn check_version((kind, key): (&str, &str), stored: u32, own: u32) -> Result<(), CheckError> {
@@ -227,32 +464,49 @@ impl Store {
     /// [`CheckError`] if the store cannot be read, or the state does not fit `A`.
     pub async fn read<A: Entity>(&self, key: &str) -> Result<Option<A>, CheckError> {
         let (key, readable) = (escape(key), Readable::of::<A>());
-        self.entity_store().read_as((A::KIND, &key), &readable, replay::<A>).await
+        let replay = |_: &Record, past: &StoredState| replay::<A>(past);
+        self.entity_store().read_as((A::KIND, &key), &readable, replay).await
     }
 
-    /// Checks that a program with these kinds can run the stored entities. Reads up to 100 of each kind. Call this
-    /// before hosting them, so that a version that does not fit takes none.
+    /// Checks that a program with these kinds can run all stored entities and posts, and ignores none of their values. Call
+    /// this before hosting them, so that a version that does not fit takes none.
+    ///
+    /// A value may be ignored if [`Entity::VERSION`] was raised since it was stored. So may a field that was added after
+    /// these types have served: it remains stored.
     ///
     /// # Errors
     /// [`CheckError`] with the first problem. After [`CheckError::Storage`], call this again.
     pub async fn check(&self, kinds: &Kinds) -> Result<(), CheckError> {
-        let store = self.entity_store();
-        for name in self.kinds().await? {
-            let Some(kind) = kinds.0.get(&*name) else {
-                match store.any_stored(&name).await? {
-                    Some(key) => {
-                        return Err(CheckError::MissingKind { kind: name, key: unescape(&key) });
-                    }
-                    None => continue,
-                }
-            };
-            if let (_, Some((highest, _))) = store.highest(&name).await? {
-                check_version((&name, &highest.key), highest.version, kind.readable.version)?;
-            }
-            for key in store.sample(&name).await? {
-                store.read_as((&name, &key), &kind.readable, kind.replay).await?;
-            }
-        }
-        Ok(())
+        self.checking(kinds, None).await
+    }
+
+    /// Like [`check`](Store::check), for one of the hosts of a deployment, which all have the same program. The progress is
+    /// stored, so the call continues where another one has stopped, and returns at once after one has succeeded. Each
+    /// deployment needs a new name, also if it returns to an earlier version.
+    ///
+    /// # Errors
+    /// Like [`check`](Store::check).
+    pub async fn check_once(&self, kinds: &Kinds, deployment: &str) -> Result<(), CheckError> {
+        self.checking(kinds, Some(deployment)).await
+    }
+
+    fn checking<'a>(
+        &'a self,
+        kinds: &'a Kinds,
+        deployment: Option<&'a str>,
+    ) -> BoxFuture<'a, Result<(), CheckError>> {
+        self.entity_store().check(kinds, deployment).boxed()
+    }
+
+    /// Returns the progress of [`check_once`](Store::check_once) for a deployment. `None`: it has not begun.
+    ///
+    /// # Errors
+    /// [`StorageError`] if the store cannot be read.
+    pub async fn check_progress(
+        &self,
+        deployment: &str,
+    ) -> Result<Option<CheckProgress>, StorageError> {
+        let (all, _): (Deployments, _) = self.entity_store().list(PROGRESS).await?;
+        Ok(all.into_iter().find(|(name, _)| name == deployment).map(|(_, progress)| progress))
     }
 }

@@ -30,6 +30,8 @@ use crate::opening::{EntityStore, Opening, Readable};
 use crate::protocol::{Hosting, NotStarted, host_id};
 use crate::record::Names;
 use crate::shell::Seed;
+use crate::stuck::Stuck;
+use crate::waiting::Work;
 use closing::Closing;
 use pauses::Pauses;
 use placement::Placement;
@@ -201,8 +203,9 @@ impl Host {
                 return self.not_started(&key, &Err(NotStarted::NoLease));
             }
             Ok(Opening::Elsewhere(address)) => return self.not_started(&key, &Ok(address)),
-            Ok(Opening::Unreadable(why)) => {
+            Ok(Opening::Unreadable(why, epoch)) => {
                 let why = NotStarted::Unreadable(why);
+                self.note_failed_start(&key, &why, epoch, ctx);
                 self.pauses.start_failed(&key, why.clone(), Instant::now());
                 return self.not_started(&key, &Err(why));
             }
@@ -224,6 +227,14 @@ impl Host {
         let id = entity_id(self.kind.name, &key);
         if let Err(error) = (self.kind.make)(ctx, &id, seed) {
             self.leave(key, NotStarted::Ended(error.to_string()), ctx);
+        }
+    }
+
+    /// Records for operators that an entity cannot start.
+    fn note_failed_start(&self, key: &str, why: &NotStarted, epoch: u64, ctx: &mut Context<Self>) {
+        if self.kind.is_stored {
+            let stuck = Stuck::new(Work::Start, "", &why.to_string(), 1, epoch);
+            ctx.defer(self.entity_store.note_stuck(self.kind.name, key, stuck), |_, (), _| {});
         }
     }
 
@@ -281,6 +292,10 @@ impl Host {
             Entity::Leaving { .. } => return,
         };
         *entity = Entity::Leaving { waiting: Vec::new() };
+        // An entity that keeps panicking does not start either.
+        if let Some(why) = failed.as_ref().or(self.pauses.error(&key, Instant::now())) {
+            self.note_failed_start(&key, why, epoch, ctx);
+        }
         if let Some(why) = failed {
             self.pauses.start_failed(&key, why, Instant::now());
         }
@@ -354,6 +369,10 @@ impl Actor for Host {
         ctx.after(REMINDERS, Self::start_reminded);
         ctx.after(LOOK, |host, ctx| host.find_work("", ctx));
         ctx.after(work::SWEEP, Self::sweep_replies);
+        if self.kind.is_stored {
+            self.note_served(ctx);
+            ctx.after(LOOK, |host, ctx| host.review_stuck(String::new(), ctx));
+        }
     }
 }
 

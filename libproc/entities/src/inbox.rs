@@ -3,22 +3,31 @@
 //! A round visits the senders in turn, with at most one page for each. The next page is read when the removal
 //! of the last one is stored, so that no letter is read twice.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use libproc::Soon;
 use libproc::prelude::*;
 use state::{Entry, Storage, StorageError};
+use tokio::time::Instant;
 
+use crate::attempts::{Attempt, Attempts};
+use crate::check::Messages;
 use crate::entity::Entity;
 use crate::mail::{self, Posted};
 use crate::open_letters::{OpenLetter, OpenLetters, WorkToken};
 use crate::origin::Origin;
+use crate::reminding::Order;
 use crate::shell::{Inner, Shell};
 
 /// Maximum number of letters that are read at once.
 const PAGE: usize = 64;
+/// An entity is restarted if its round makes no progress between this many notifications, which are at least `STALL` apart.
+/// Counting them, and not the time, excuses a handler that has kept the entity busy.
+const STALLS_MAX: u32 = 7;
+const STALL: Duration = Duration::from_secs(4);
 
 /// Progress of an entity with its mail.
 #[derive(Default)]
@@ -28,7 +37,7 @@ pub(crate) struct Inbox {
     /// True if another round must follow.
     is_due: bool,
     /// The rest of the current page.
-    letters: VecDeque<Entry>,
+    pub(crate) letters: VecDeque<Entry>,
     /// Where the next page begins. `None`: the round ends with this page.
     next: Option<String>,
     /// True while a letter waits for its `async` handler.
@@ -38,8 +47,32 @@ pub(crate) struct Inbox {
     is_held_up: bool,
     /// The work of the letter or reminder whose handler or continuation is running. `None`: other code is, or none.
     pub(crate) work: Option<WorkToken>,
-    /// Senders with a letter that this version of the entity cannot decode. Their later letters wait too.
-    blocked: BTreeSet<String>,
+    /// Names of the letters that this version of the entity cannot decode, by sender. Later letters of these senders wait too.
+    pub(crate) blocked: BTreeMap<String, String>,
+    pub(crate) attempts: Attempts,
+    /// Number of notifications since the round has made progress, and the time of the last one. `None`: there were none.
+    stalls: Option<(u32, Instant)>,
+}
+
+impl Inbox {
+    /// Counts a notification during a round. Returns true if the round has stopped without a reason.
+    fn is_stalled(&mut self, now: Instant) -> bool {
+        let waits = self.is_handling || self.is_held_up || self.attempts.awaits_turn;
+        self.stalls = match self.stalls {
+            _ if waits => None,
+            Some((count, last)) if now < last + STALL => Some((count, last)),
+            earlier => Some((earlier.map_or(1, |(count, _)| count + 1), now)),
+        };
+        self.stalls.is_some_and(|(count, _)| count >= STALLS_MAX)
+    }
+
+    /// Unblocks the senders whose letter an operator has discarded. A page begins with the first letter of a sender.
+    fn unblock(&mut self, page: &[Entry]) {
+        self.blocked.retain(|sender, blocked| {
+            let mut own = page.iter().filter(|entry| mail::sender_of(&entry.name) == sender);
+            own.find(|entry| entry.name >= *blocked).is_none_or(|entry| entry.name == *blocked)
+        });
+    }
 }
 
 /// Reads a page of letters. Returns them, and the last name if the page is full.
@@ -60,7 +93,14 @@ impl<A: Entity> Inner<A> {
         self.inbox.is_due = true;
         if !self.inbox.is_reading {
             self.read_mail(ctx);
+        } else if self.inbox.is_stalled(Instant::now()) {
+            ctx.fail("it has stopped reading its mail");
         }
+    }
+
+    /// Returns true if the remaining letters are left to the next instance.
+    pub(crate) fn is_ending(&self) -> bool {
+        self.is_over() || self.is_closing || self.finishing.is_some() || !self.lease.is_valid()
     }
 
     /// Removes a letter whose handler has returned `reply`, unless it has only begun to wait for something.
@@ -135,6 +175,7 @@ impl<A: Entity> Inner<A> {
     /// Called when the removal of a letter that was open is in the journal.
     pub(crate) fn closed_letter(&mut self, name: String, ctx: &mut Context<Shell<A>>) {
         self.hold(ctx, |inner, _| inner.inbox.open.removed(name));
+        self.end_turn(ctx);
         self.continue_round(ctx);
     }
 
@@ -150,47 +191,65 @@ impl<A: Entity> Inner<A> {
         let inbox = &mut self.inbox;
         let next = inbox.next.take();
         let next = next.or_else(|| std::mem::take(&mut inbox.is_due).then(String::new));
-        inbox.is_reading = next.is_some();
+        (inbox.is_reading, inbox.stalls) = (next.is_some(), None);
         let Some(after) = next else { return };
         inbox.open.begin_page();
         let prefix = mail::letters_to(A::KIND, &self.key);
         let page = read_page(self.entity_store.storage.clone(), prefix, after);
         ctx.defer(page, |shell, page, ctx| {
-            let (letters, last) = page.unwrap_or_else(|error| {
+            let (mut letters, last) = page.unwrap_or_else(|error| {
                 tracing::debug!(upid = %ctx.upid(), %error, "cannot read mail, trying again later");
                 (Vec::new(), None)
             });
             let inbox = &mut shell.inner.inbox;
-            let is_open = |last: &String| !inbox.blocked.contains(mail::sender_of(last));
+            inbox.unblock(&letters);
+            let is_open = |last: &String| !inbox.blocked.contains_key(mail::sender_of(last));
             inbox.is_due |= last.as_ref().is_some_and(is_open);
             inbox.next = last.as_deref().map(mail::after_sender);
-            inbox.letters = letters.into();
-            shell.handle_mail(ctx);
+            let is_counted = !shell.inner.is_ending() && shell.inner.count_page(&mut letters);
+            shell.inner.inbox.letters = letters.into();
+            match is_counted {
+                true => shell.handle_mail_when_stored(ctx),
+                false => shell.handle_mail(ctx),
+            }
         });
     }
 }
 
 impl<A: Entity> Shell<A> {
+    pub(crate) fn handle_mail_when_stored(&mut self, ctx: &mut Context<Self>) {
+        self.inner.hold(ctx, |_, ctx| ctx.local().run(Shell::handle_mail));
+        self.write(ctx);
+    }
+
     /// Handles the rest of the page. Called again after a letter that later ones wait for.
     pub(crate) fn handle_mail(&mut self, ctx: &mut Context<Self>) {
+        self.inner.inbox.stalls = None;
+        self.inner.end_turn(ctx);
         while let Some(entry) = self.inner.inbox.letters.pop_front() {
-            let inner = &mut self.inner;
-            let is_ending = inner.is_over() || inner.is_closing || inner.finishing.is_some();
-            if is_ending || !inner.lease.is_valid() {
+            if self.inner.is_ending() {
                 return; // the next instance reads the letters again
             }
-            let sender = mail::sender_of(&entry.name);
-            if inner.inbox.blocked.contains(sender) || inner.inbox.open.knows(&entry.name) {
+            let (inbox, sender) = (&self.inner.inbox, mail::sender_of(&entry.name));
+            if inbox.blocked.contains_key(sender) || inbox.open.knows(&entry.name) {
                 continue;
             }
             if let Err(error) = self.handle_letter(&entry, ctx) {
                 tracing::warn!(
-                    upid = %ctx.upid(), letter = entry.name, %error,
+                    upid = %ctx.upid(), letter = entry.name, error,
                     "a posted message waits, with the later ones of its sender: upgrade this node"
                 );
-                self.inner.inbox.blocked.insert(sender.to_owned());
+                self.inner.inbox.blocked.insert(sender.to_owned(), entry.name.clone());
+                if let Some(change) = Posted::of(&entry).and_then(|posted| posted.refused(&error)) {
+                    self.inner.journal.add(change);
+                    self.write(ctx);
+                }
             }
+            self.inner.end_turn(ctx);
             let inbox = &mut self.inner.inbox;
+            if inbox.attempts.awaits_turn {
+                return;
+            }
             inbox.is_held_up = !inbox.is_handling && inbox.open.blocks_mail();
             if inbox.is_handling || inbox.is_held_up {
                 return;
@@ -199,20 +258,40 @@ impl<A: Entity> Shell<A> {
         self.inner.hold(ctx, |inner, ctx| inner.read_mail(ctx));
     }
 
-    fn handle_letter(&mut self, entry: &Entry, ctx: &mut Context<Self>) -> Result<(), AskError> {
-        let posted = Posted::of(entry).ok_or(AskError::Undecodable)?;
-        let (name, body) = (posted.letter.message.clone(), posted.letter.body.clone());
-        let is_begun = posted.letter.is_begun;
-        self.inner.origin = Some(Origin::Letter(Box::new(posted)));
-        if is_begun {
-            let error = "its entity ended after the handler had stored something";
-            self.inner.record_failure(error, ctx.upid());
-            self.write(ctx);
+    /// Begins to handle a letter. Returns the reason if this version cannot decode it.
+    fn handle_letter(&mut self, entry: &Entry, ctx: &mut Context<Self>) -> Result<(), String> {
+        let posted = Posted::of(entry).ok_or(mail::LATER_FORMAT)?;
+        if let Some((order, reminder)) = Order::of(&posted.letter) {
+            self.inner.journal.add(posted.removal());
+            self.carry_out(order, &reminder, ctx);
             return Ok(());
         }
-        self.inner.inbox.work = Some(WorkToken::default());
-        let handled = ctx.handle_encoded(self, &name, &body);
-        (self.inner.origin, self.inner.inbox.work) = (None, None);
-        handled
+        let (name, body) = (posted.letter.message.clone(), posted.letter.body.clone());
+        let attempt = match posted.letter.is_begun {
+            true => Attempt::Fail("its entity ended after the handler had stored something".into()),
+            false => self.inner.attempt(&posted),
+        };
+        match attempt {
+            Attempt::Run => {
+                self.inner.origin = Some(Origin::Letter(Box::new(posted)));
+                self.inner.inbox.work = Some(WorkToken::default());
+                let handled = ctx.handle_encoded(self, &name, &body);
+                (self.inner.origin, self.inner.inbox.work) = (None, None);
+                handled.map_err(|error| {
+                    let why = Messages::of::<A>().decode(&name, &body).err();
+                    why.unwrap_or_else(|| error.to_string())
+                })
+            }
+            Attempt::CountAlone => {
+                self.inner.count_alone(posted, ctx);
+                Ok(())
+            }
+            Attempt::Fail(error) => {
+                self.inner.origin = Some(Origin::Letter(Box::new(posted)));
+                self.inner.record_failure(&error, ctx);
+                self.write(ctx);
+                Ok(())
+            }
+        }
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use state::{Change, Entry, Storage, StorageError, Version};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep_until};
 
 use crate::commit::commit;
 use crate::record::{decode, encode, set};
@@ -23,7 +23,11 @@ pub(crate) const RENEWALS: u32 = 4;
 /// Maximum number of foreign leases being observed.
 const SIGHTINGS_MAX: usize = 10_000;
 
-/// The lease of this node.
+/// Value of [`Lease::until`] once the lease has ended.
+const ENDED: u64 = 0;
+
+/// The lease of this node, until it lapses. After that, a renewal of the same variable creates another `Lease`, so that
+/// work which was dropped during the lapse is continued by new instances of all entities.
 #[derive(Debug)]
 pub(crate) struct Lease {
     pub(crate) id: String,
@@ -35,18 +39,23 @@ pub(crate) struct Lease {
 
 impl Lease {
     fn new(address: SocketAddr, now: Instant) -> Lease {
-        Lease {
-            id: format!("{LEASES}{:?}", Version::fresh()),
-            address,
-            began: now,
-            until: AtomicU64::new(0),
-        }
+        let id = format!("{LEASES}{:?}", Version::fresh());
+        Lease { id, address, began: now, until: AtomicU64::new(ENDED + 1) }
+    }
+
+    /// Returns the lease that continues this one after a lapse. It is not valid before it was renewed.
+    fn successor(&self, now: Instant) -> Lease {
+        Lease { id: self.id.clone(), ..Lease::new(self.address, now) }
     }
 
     /// Returns true if no other node can own the entities of this node. Checked before an entity
-    /// handles anything.
+    /// handles anything. Never returns true after it has returned false.
     pub(crate) fn is_valid(&self) -> bool {
-        self.is_valid_at(Instant::now())
+        let is_valid = self.is_valid_at(Instant::now());
+        if !is_valid {
+            self.end();
+        }
+        is_valid
     }
 
     fn is_valid_at(&self, now: Instant) -> bool {
@@ -55,14 +64,15 @@ impl Lease {
     }
 
     /// Extends the lease. Its duration counts from when the renewal was *sent*, while other nodes
-    /// count from when they read it.
-    fn renewed(&self, sent: Instant, length: Duration) {
-        let until = (sent + length).saturating_duration_since(self.began);
-        self.until.store(until.as_micros() as u64, Ordering::Release);
+    /// count from when they read it. Returns false if it has ended.
+    fn renewed(&self, sent: Instant, length: Duration) -> bool {
+        let until = (sent + length).saturating_duration_since(self.began).as_micros() as u64;
+        let extend = |before| (before != ENDED).then_some(until);
+        self.until.fetch_update(Ordering::AcqRel, Ordering::Acquire, extend).is_ok()
     }
 
     pub(crate) fn end(&self) {
-        self.until.store(0, Ordering::Release);
+        self.until.store(ENDED, Ordering::Release);
     }
 
     #[cfg(test)]
@@ -97,7 +107,7 @@ pub(crate) async fn keep(
     let length_ms = length.as_millis() as u64;
     let terms = encode(&LeaseContent { address, length_ms });
     while !tell.is_closed() {
-        let lease = Arc::new(Lease::new(address, Instant::now()));
+        let mut lease = Arc::new(Lease::new(address, Instant::now()));
         let mut version = None;
         loop {
             let (sent, next) = (Instant::now(), Version::fresh());
@@ -105,12 +115,17 @@ pub(crate) async fn keep(
             if !renew(&*storage, &[change], &lease.id, (version, next)).await {
                 break;
             }
-            lease.renewed(sent, length);
-            if version.replace(next).is_none() {
+            let has_lapsed = !lease.renewed(sent, length);
+            if has_lapsed {
+                tracing::warn!("the lease of this node was renewed late, restarting its entities");
+                lease = Arc::new(lease.successor(sent));
+                lease.renewed(sent, length);
+            }
+            if version.replace(next).is_none() || has_lapsed {
                 tell.send_replace(Some(lease.clone()));
             }
             tokio::select! {
-                () = sleep(length / RENEWALS) => {}
+                () = sleep_until(sent + length / RENEWALS) => {}
                 () = tell.closed() => break,
             }
         }
@@ -221,6 +236,14 @@ mod tests {
             assert!(!(is_taken && lease.is_valid_at(start + passed)), "{passed:?}");
         }
         assert!(others.has_expired(&lease.id, version, LENGTH, start + 7 * SECOND));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn lease_that_was_found_invalid_is_not_renewed() {
+        let lease = Lease::for_tests("a");
+        assert!(lease.renewed(Instant::now(), LENGTH) && lease.is_valid());
+        tokio::time::advance(LENGTH).await;
+        assert!(!lease.is_valid() && !lease.renewed(Instant::now(), LENGTH) && !lease.is_valid());
     }
 
     #[test]

@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | `work/KIND/KEY/mail/SENDER/EPOCH/N` | a letter: added by the commit of its sender, removed by that of its receiver |
 //! | `work/KIND/KEY/unfinished` | the entity has stored events, and has not completed what follows them |
-//! | `failed/KIND/KEY/mail/SENDER/EPOCH/N` | a letter whose handler has panicked, or was cut off |
+//! | `failed/KIND/KEY/mail/SENDER/EPOCH/N` | a letter whose handler has panicked, was cut off, or keeps ending its host |
 //!
 //! The order of the names is the order in which each sender has posted.
 
@@ -16,10 +16,13 @@ use serde_bytes::ByteBuf;
 use state::{Change, Entry, Version};
 
 use crate::record::{FORMAT, decode, encode, set};
+use crate::stuck::shortened;
 
-const WORK: &str = "work/";
-const FAILED: &str = "failed/";
+pub(crate) const WORK: &str = "work/";
+pub(crate) const FAILED: &str = "failed/";
 const UNFINISHED: &str = "unfinished";
+/// Reason why [`Posted::of`] returns `None`.
+pub(crate) const LATER_FORMAT: &str = "it is damaged, or has the format of a later release";
 /// Sorts after everything that follows a `/` in these names.
 const END: char = '~';
 
@@ -32,12 +35,18 @@ pub(crate) struct Letter {
     /// Name of the message in its protocol.
     pub(crate) message: String,
     pub(crate) body: ByteBuf,
-    /// Message of the panic of its handler. `None`: the letter has not failed.
+    /// Why the letter has failed, or why its receiver cannot decode it. `None`: neither.
     #[serde(default)]
     pub(crate) error: Option<String>,
     /// True if its `async` handler has stored something, and has not completed.
     #[serde(default)]
     pub(crate) is_begun: bool,
+    /// When it was posted or retried, in milliseconds since 1970. 0: an earlier release has written it.
+    #[serde(default)]
+    pub(crate) posted_ms: u64,
+    /// Number of its [counted attempts](crate::attempts).
+    #[serde(default)]
+    pub(crate) attempts: u32,
 }
 
 /// A letter in the store.
@@ -82,6 +91,16 @@ pub(crate) fn key_of(name: &str) -> &str {
     name.split('/').nth(2).unwrap_or_default()
 }
 
+/// Returns the kind and the key in the name of a record, or of a variable in this module.
+pub(crate) fn entity_of(name: &str) -> (&str, &str) {
+    (name.split('/').nth(1).unwrap_or_default(), key_of(name))
+}
+
+/// Returns true for the name of a letter that waits or has failed.
+pub(crate) fn is_letter(name: &str) -> bool {
+    (name.starts_with(WORK) || name.starts_with(FAILED)) && name.split('/').nth(3) == Some("mail")
+}
+
 /// Returns a position after all work of an entity.
 pub(crate) fn after_key(kind: &str, key: &str) -> String {
     format!("{WORK}{kind}/{key}/{END}")
@@ -97,6 +116,19 @@ pub(crate) fn keys_with_work(names: &[String]) -> BTreeMap<&str, bool> {
 }
 
 impl Letter {
+    pub(crate) fn new(from: String, message: &str, body: Vec<u8>, posted_ms: u64) -> Letter {
+        Letter {
+            format: FORMAT,
+            from,
+            message: message.to_owned(),
+            body: body.into(),
+            error: None,
+            is_begun: false,
+            posted_ms,
+            attempts: 0,
+        }
+    }
+
     /// Returns the change that posts this letter. It has this `number` in this `epoch` of its sender.
     pub(crate) fn post(&self, (kind, key): (&str, &str), epoch: u64, number: u64) -> Change {
         let (letters, sender) = (letters_to(kind, key), fnv1a(&self.from));
@@ -124,21 +156,40 @@ impl Posted {
     /// Returns the change that marks the letter as begun, and the letter after this change.
     pub(crate) fn begun(&self) -> (Change, Posted) {
         let mut begun = self.clone();
-        (begun.version, begun.letter.is_begun) = (Version::fresh(), true);
+        (begun.version, begun.letter.is_begun, begun.letter.error) = (Version::fresh(), true, None);
         let change = set(&self.name, begun.version, encode(&begun.letter), Some(self.version));
         (change, begun)
     }
 
-    /// Returns the changes that move a letter to the failed ones, or without an `error` back from there.
-    pub(crate) fn moved(&self, error: Option<String>) -> [Change; 2] {
+    /// Returns the change that counts an attempt, and the variable after this change.
+    pub(crate) fn attempted(&self) -> (Change, Entry) {
+        let attempts = self.letter.attempts.saturating_add(1);
+        let value = encode(&Letter { attempts, error: None, ..self.letter.clone() }).into();
+        let entry = Entry { name: self.name.clone(), version: Version::fresh(), value };
+        (Change::Set { entry: entry.clone(), expected: Some(self.version) }, entry)
+    }
+
+    /// Returns the change that records why the receiver cannot decode the letter. `None`: it is recorded already.
+    pub(crate) fn refused(&self, error: &str) -> Option<Change> {
+        let letter = Letter { error: Some(shortened(error)), attempts: 0, ..self.letter.clone() };
+        let change = || set(&self.name, Version::fresh(), encode(&letter), Some(self.version));
+        (letter != self.letter).then(change)
+    }
+
+    /// Returns the changes that move a letter to the failed ones.
+    pub(crate) fn failed(&self, error: &str) -> [Change; 2] {
+        self.moved(FAILED, &Letter { error: Some(error.to_owned()), ..self.letter.clone() })
+    }
+
+    /// Returns the changes that post a failed letter again.
+    pub(crate) fn retried(&self, posted_ms: u64) -> [Change; 2] {
+        let letter = self.letter.clone();
+        self.moved(WORK, &Letter { error: None, is_begun: false, posted_ms, attempts: 0, ..letter })
+    }
+
+    fn moved(&self, prefix: &str, letter: &Letter) -> [Change; 2] {
         let (_, rest) = self.name.split_once('/').unwrap_or_default();
-        let name = format!("{}{rest}", if error.is_some() { FAILED } else { WORK });
-        let letter = Letter {
-            is_begun: self.letter.is_begun && error.is_some(),
-            error,
-            ..self.letter.clone()
-        };
-        [self.removal(), set(&name, Version::fresh(), encode(&letter), None)]
+        [self.removal(), set(&format!("{prefix}{rest}"), Version::fresh(), encode(letter), None)]
     }
 }
 
@@ -149,14 +200,7 @@ mod tests {
     #[test]
     fn names_sort_in_the_order_of_each_sender() {
         let name = |from: &str, key, epoch, number| {
-            let letter = Letter {
-                format: FORMAT,
-                from: from.to_owned(),
-                message: "Add".to_owned(),
-                body: ByteBuf::new(),
-                error: None,
-                is_begun: false,
-            };
+            let letter = Letter::new(from.to_owned(), "Add", Vec::new(), 0);
             letter.post(("cart", key), epoch, number).name().to_owned()
         };
         let posted = [(1, 9), (1, 10), (1, 256), (2, 0), (16, 0)];

@@ -76,6 +76,11 @@ impl OpenLetters {
         self.known.contains(name)
     }
 
+    /// Returns true if the letter with this name is open.
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.open.iter().any(|letter| letter.posted.name == name)
+    }
+
     /// Returns true if later letters must wait.
     pub(crate) fn blocks_mail(&self) -> bool {
         self.open.len() >= OPEN_MAX || self.open.iter().any(|it| it.owes_reply || it.runs_async)

@@ -37,6 +37,8 @@ pub(crate) struct EntityStore {
     removed: Mutex<BTreeMap<String, Removed>>,
     /// Kinds whose version this node has [noted](EntityStore::note_version) in the store.
     pub(crate) noted: Mutex<BTreeSet<&'static str>>,
+    /// Held while a letter [runs alone](crate::attempts).
+    pub(crate) counted_letter: tokio::sync::Mutex<()>,
     clock: SteadyClock,
     /// True while the [`Store`](crate::Store) closes.
     pub(crate) is_closing: Arc<AtomicBool>,
@@ -57,6 +59,8 @@ struct Removed {
 pub(crate) struct Opened {
     pub(crate) journal: Journal,
     pub(crate) past: StoredState,
+    /// When the entity was taken over from an expired lease, in milliseconds since 1970. `None`: it had no other owner.
+    pub(crate) taken_over_ms: Option<u64>,
 }
 
 /// Stored state of an entity: its last snapshot, and the events since then.
@@ -72,8 +76,8 @@ pub(crate) enum Opening {
     Opened(Box<Opened>),
     /// Another node owns the entity.
     Elsewhere(SocketAddr),
-    /// This node cannot read the stored entity, for this reason.
-    Unreadable(String),
+    /// This node cannot read the stored entity, for this reason. It has this epoch.
+    Unreadable(String, u64),
 }
 
 /// What the entities of a kind can read in the version of this node.
@@ -129,6 +133,7 @@ impl EntityStore {
             routers: Mutex::default(),
             removed: Mutex::default(),
             noted: Mutex::default(),
+            counted_letter: tokio::sync::Mutex::default(),
             clock: SteadyClock::start(),
             is_closing: Arc::default(),
         }
@@ -154,7 +159,7 @@ impl EntityStore {
         lease: &Lease,
         readable: &Readable,
     ) -> Result<Opening, StorageError> {
-        let (mut record, version) = loop {
+        let (mut record, version, is_taken_over) = loop {
             let found = self.storage.get(&names.record).await?;
             let was = found.as_ref().map(|entry| entry.version);
             let mut record = read(found)?;
@@ -165,8 +170,9 @@ impl EntityStore {
                 return Ok(Opening::Elsewhere(owner.address));
             }
             if let Some(why) = readable.refuses(&record) {
-                return Ok(Opening::Unreadable(why));
+                return Ok(Opening::Unreadable(why, record.epoch));
             }
+            let is_taken_over = record.owner.as_ref().is_some_and(|owner| owner.lease != lease.id);
             let mut changes = Vec::with_capacity(2);
             if was.is_none() {
                 let removed = self.removed(&names).await?;
@@ -181,7 +187,7 @@ impl EntityStore {
             changes.push(set(&names.record, becomes, record.to_bytes(), was));
             let versions = (was, Some(becomes));
             if commit(&*self.storage, &changes, &names.record, versions, PATIENCE).await? {
-                break (record, becomes);
+                break (record, becomes, is_taken_over);
             }
             self.removed.lock().remove(&names.removed());
         };
@@ -207,7 +213,9 @@ impl EntityStore {
             false => own.with(&stored_schema),
         };
         record.schema = schema.to_bytes();
-        record.version = readable.version;
+        if readable.version > record.version {
+            (record.version, record.raised_at) = (readable.version, Some(record.length()));
+        }
         let stored = Stored {
             record: version,
             snapshot,
@@ -218,6 +226,7 @@ impl EntityStore {
         Ok(Opening::Opened(Box::new(Opened {
             journal: Journal::new(names, record, stored, schema, replies),
             past,
+            taken_over_ms: is_taken_over.then(|| self.now_ms()),
         })))
     }
 
@@ -244,18 +253,26 @@ impl EntityStore {
     /// Reads the state of an entity, without taking it over. Returns `None` if it has not stored
     /// anything.
     pub(crate) async fn read(&self, names: &Names) -> Result<Option<StoredState>, StorageError> {
+        Ok(self.read_with_record(names).await?.map(|(_, past)| past))
+    }
+
+    /// Like [`read`](EntityStore::read), and also returns the record.
+    pub(crate) async fn read_with_record(
+        &self,
+        names: &Names,
+    ) -> Result<Option<(Record, StoredState)>, StorageError> {
         loop {
             let record = read(self.storage.get(&names.record).await?)?;
             if record.before == 0 && record.archives == 0 {
-                let (is_stored, snapshot, events) = (!record.is_blank(), None, record.events);
-                return Ok(is_stored.then_some(StoredState { snapshot, events }));
+                let past = StoredState { snapshot: None, events: record.events.clone() };
+                return Ok((!record.is_blank()).then_some((record, past)));
             }
             let past = self.past(names, &record).await;
             // The owner may have replaced the snapshot and the archives meanwhile, which changes both
             // numbers.
             let after = read(self.storage.get(&names.record).await?)?;
             if (after.before, after.archives) == (record.before, record.archives) {
-                return Ok(Some(past?.0));
+                return Ok(Some((record, past?.0)));
             }
         }
     }
@@ -388,7 +405,7 @@ mod tests {
         match opening {
             Opening::Opened(opened) => *opened,
             Opening::Elsewhere(address) => panic!("it is at {address}"),
-            Opening::Unreadable(why) => panic!("{why}"),
+            Opening::Unreadable(why, _) => panic!("{why}"),
         }
     }
 
@@ -470,7 +487,7 @@ mod tests {
         let stored = storage.get(&names.record).await.unwrap().unwrap();
         assert!(decode::<EarlierRecord>(&stored.value).is_err());
         for version in [1, 2] {
-            assert!(matches!(open("3", version).await, Opening::Unreadable(_)));
+            assert!(matches!(open("3", version).await, Opening::Unreadable(..)));
         }
         let record = read(storage.get(&names.record).await.unwrap()).unwrap();
         assert_eq!(record.owner.unwrap().lease, "2", "it was not taken over");

@@ -1,12 +1,13 @@
 //! The cause of a handler: a request with an id, a posted message or a reminder.
 
 use delivery::RequestId;
-use libproc::Upid;
+use libproc::Context;
 
 use crate::entity::Entity;
 use crate::fingerprint::Fingerprint;
 use crate::mail::Posted;
-use crate::shell::Inner;
+use crate::shell::{Inner, Shell};
+use crate::store::run_in_background;
 
 /// The cause of a handler, if the store has to record that it was handled.
 pub(crate) enum Origin {
@@ -31,14 +32,15 @@ impl Origin {
 
 impl<A: Entity> Inner<A> {
     /// Keeps the cause of a handler that has failed from making the next instance fail at once.
-    pub(crate) fn record_failure(&mut self, error: &str, upid: &Upid) {
+    pub(crate) fn record_failure(&mut self, error: &str, ctx: &mut Context<Shell<A>>) {
+        let upid = ctx.upid().clone();
         match self.origin.take() {
             Some(Origin::Letter(posted)) => {
                 tracing::error!(
                     %upid, name = posted.letter.message, from = posted.letter.from, error,
                     "the handler of a posted message has failed: `Store::failed_posts` returns the message"
                 );
-                for change in posted.moved(Some(error.to_owned())) {
+                for change in posted.failed(error) {
                     self.journal.add(change);
                 }
             }
@@ -46,6 +48,9 @@ impl<A: Entity> Inner<A> {
                 let pause_s =
                     self.journal.postpone(&name, panics, self.entity_store.now_ms()) / 1000;
                 tracing::error!(%upid, name, error, pause_s, "a reminder has failed, and runs again after a pause");
+                let noted = self.note_reminder(&name, panics.saturating_add(1), error);
+                // The entity may end next.
+                self.hold(ctx, |_, ctx| run_in_background(ctx.node(), noted));
             }
             Some(Origin::Request(..)) | None => {}
         }

@@ -11,7 +11,6 @@ use crate::async_scope::AsyncScope;
 use crate::entity::Entity;
 use crate::key::{entity_id, escape, unescape};
 use crate::mail::{self, Letter, Posted};
-use crate::record::FORMAT;
 use crate::router::Router;
 use crate::scope::Scope;
 use crate::store::Store;
@@ -62,14 +61,8 @@ impl<A: Entity> Scope<'_, A> {
             self.inner.journal.new_posts() < POSTS_MAX,
             "a handler can post at most {POSTS_MAX} messages: post a message to itself for the rest"
         );
-        let letter = Letter {
-            format: FORMAT,
-            from: format!("{}/{}", A::KIND, self.inner.key),
-            message: M::NAME.to_owned(),
-            body: body.into(),
-            error: None,
-            is_begun: false,
-        };
+        let from = format!("{}/{}", A::KIND, self.inner.key);
+        let letter = Letter::new(from, M::NAME, body, self.inner.entity_store.now_ms());
         self.inner.journal.post(B::KIND, &key, &letter);
     }
 }
@@ -96,7 +89,7 @@ pub(crate) async fn wake(router: Arc<Router>, key: String) {
     }
 }
 
-/// A posted message whose handler has panicked, or was cut off. Returned by [`Store::failed_posts`].
+/// A posted message whose handler has panicked, was cut off, or keeps ending its host. Returned by [`Store::failed_posts`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FailedPost {
@@ -171,7 +164,7 @@ impl Store {
     /// # Errors
     /// [`StorageError`] if the store cannot be written. Calling this again is safe.
     pub async fn retry_post(&self, post: &FailedPost) -> Result<bool, StorageError> {
-        let changes = post.posted.moved(None).into();
+        let changes = post.posted.retried(self.entity_store().now_ms()).into();
         self.entity_store().storage.commit(changes).await
     }
 

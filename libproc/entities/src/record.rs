@@ -98,6 +98,10 @@ pub(crate) struct Record {
     /// Number of times in a row that a reminder has panicked, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) panics: BTreeMap<String, u32>,
+    /// Number of events that versions lower than `version` have stored. `None`: an earlier release has raised the
+    /// version, or it is 0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) raised_at: Option<u64>,
     /// See [`FORMAT`]. 0: written by a release without this number.
     #[serde(default)]
     pub(crate) format: u32,

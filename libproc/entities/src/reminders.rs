@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use libproc::__private::fnv1a;
 use state::{Storage, StorageError, Version};
 
@@ -110,6 +111,19 @@ pub(crate) async fn due(
         }
     }
     Ok(keys)
+}
+
+/// Returns the entities that the index names for this time or an earlier one. Changes nothing.
+pub(crate) async fn due_by(
+    storage: &dyn Storage,
+    kind: &str,
+    time_ms: u64,
+) -> Result<Vec<String>, StorageError> {
+    let names =
+        storage.names_after(&format!("{}/", name_of(kind, None)), "", SHARDS as usize).await?;
+    let shards = try_join_all(names.iter().map(|name| read(storage, name))).await?;
+    let all = shards.into_iter().flat_map(|(shard, _)| shard);
+    Ok(all.filter(|(_, due)| *due <= time_ms).map(|(key, _)| key).collect())
 }
 
 /// Returns true if an entity has a reminder that is due.

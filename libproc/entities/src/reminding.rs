@@ -2,12 +2,57 @@
 
 use std::time::Duration;
 
+use futures_util::future::{BoxFuture, OptionFuture};
 use libproc::prelude::*;
 
 use crate::entity::Entity;
+use crate::mail::Letter;
 use crate::open_letters::WorkToken;
 use crate::origin::Origin;
-use crate::shell::Shell;
+use crate::shell::{Inner, Shell};
+use crate::stuck::Stuck;
+use crate::waiting::Work;
+
+/// A request of an operator about a reminder. It is sent as a letter, because only the owner of an entity writes its record.
+#[derive(Clone, Copy)]
+pub(crate) enum Order {
+    Retry,
+    Discard,
+}
+
+impl Order {
+    /// Returns the name of the message. No protocol can have it.
+    fn name(self) -> &'static str {
+        match self {
+            Order::Retry => "(retry a reminder)",
+            Order::Discard => "(discard a reminder)",
+        }
+    }
+
+    pub(crate) fn letter(self, reminder: &str, now_ms: u64) -> Letter {
+        Letter::new("(operator)".to_owned(), self.name(), reminder.into(), now_ms)
+    }
+
+    /// Returns the order in a letter, and the name of its reminder. `None` for other letters.
+    pub(crate) fn of(letter: &Letter) -> Option<(Order, String)> {
+        let mut all = [Order::Retry, Order::Discard].into_iter();
+        let order = all.find(|order| order.name() == letter.message)?;
+        Some((order, String::from_utf8_lossy(&letter.body).into_owned()))
+    }
+}
+
+impl<A: Entity> Inner<A> {
+    /// Returns a future that records the failure of a reminder for operators.
+    pub(crate) fn note_reminder(
+        &self,
+        name: &str,
+        attempts: u32,
+        error: &str,
+    ) -> BoxFuture<'static, ()> {
+        let stuck = Stuck::new(Work::Reminder, name, error, attempts, self.journal.epoch());
+        self.entity_store.note_stuck(A::KIND, &self.key, stuck)
+    }
+}
 
 impl<A: Entity> Shell<A> {
     /// Sets a timer for the next reminder. If the entity is stopped before, its host starts it again
@@ -38,28 +83,81 @@ impl<A: Entity> Shell<A> {
         let now_ms = self.inner.entity_store.now_ms();
         while !self.inner.is_over() && !self.inner.has_queued_reminder() {
             self.inner.journal.begin();
+            let due_ms = self.inner.journal.next_reminder();
             let Some((name, panics)) = self.inner.journal.take_due(now_ms) else {
                 break;
             };
-            let reminded = self.run(ctx, |state, scope| {
-                let inner = &mut *scope.inner;
-                if inner.reminders.extend((&name, panics), &mut inner.journal, now_ms) {
-                    return;
-                }
-                inner.origin = Some(Origin::Reminder { name: name.clone(), panics });
-                inner.inbox.work = Some(WorkToken::default());
-                let length = inner.journal.length();
-                state.reminded(&name, scope);
-                let inner = &mut *scope.inner;
-                let work = inner.inbox.work.take().unwrap_or_default();
-                if inner.journal.length() == length && !inner.is_closing {
-                    inner.reminders.open((name, panics), work, &mut inner.journal, now_ms);
-                }
-            });
-            if reminded.is_err() {
+            // The reminder may have ended the previous host.
+            let is_suspect = |taken_over_ms| panics > 0 || due_ms <= Some(taken_over_ms);
+            if self.inner.taken_over_ms.is_some_and(is_suspect)
+                && !self.inner.reminders.has_name(&name)
+            {
+                return self.count_reminder(name, panics, now_ms, ctx);
+            }
+            if self.run_reminder(name, panics, now_ms, ctx).is_err() {
                 return;
             }
         }
+        self.await_reminder(ctx);
+    }
+
+    /// Runs a reminder that was taken from the journal.
+    fn run_reminder(
+        &mut self,
+        name: String,
+        panics: u32,
+        now_ms: u64,
+        ctx: &mut Context<Self>,
+    ) -> Result<(), AskError> {
+        self.run(ctx, |state, scope| {
+            let inner = &mut *scope.inner;
+            if inner.reminders.extend((&name, panics), &mut inner.journal, now_ms) {
+                return;
+            }
+            inner.origin = Some(Origin::Reminder { name: name.clone(), panics });
+            inner.inbox.work = Some(WorkToken::default());
+            let length = inner.journal.length();
+            state.reminded(&name, scope);
+            let inner = &mut *scope.inner;
+            let work = inner.inbox.work.take().unwrap_or_default();
+            if inner.journal.length() == length && !inner.is_closing {
+                inner.reminders.open((name, panics), work, &mut inner.journal, now_ms);
+            }
+        })
+    }
+
+    /// Stores a reminder as if it had panicked, and then runs it. So one that ends its host runs ever less often, and is
+    /// reported from its second counted attempt on.
+    fn count_reminder(&mut self, name: String, panics: u32, now_ms: u64, ctx: &mut Context<Self>) {
+        self.inner.journal.postpone(&name, panics, now_ms);
+        self.inner.counts_reminder = true;
+        let error = "its host ended, or its last attempt has failed";
+        let noted = (panics > 0).then(|| self.inner.note_reminder(&name, panics + 1, error));
+        let run = move |shell: &mut Self, _, ctx: &mut Context<Self>| {
+            let inner = &mut shell.inner;
+            inner.counts_reminder = false;
+            // A handler may have set or removed it meanwhile.
+            if !inner.is_over() && inner.journal.is_postponed(&name, panics) {
+                inner.journal.begin();
+                inner.journal.remind(&name, None);
+                // An error means that the entity stops.
+                let _ = shell.run_reminder(name, panics, now_ms, ctx);
+            }
+            shell.await_reminder(ctx);
+        };
+        self.inner.hold(ctx, |_, ctx| ctx.defer(OptionFuture::from(noted), run));
+        self.write(ctx);
+    }
+
+    /// Carries out the order of an operator, unless the reminder has succeeded or was set again.
+    pub(crate) fn carry_out(&mut self, order: Order, name: &str, ctx: &mut Context<Self>) {
+        let (now_ms, journal) = (self.inner.entity_store.now_ms(), &mut self.inner.journal);
+        match order {
+            Order::Retry => journal.hasten(name, now_ms),
+            Order::Discard if journal.is_waiting(name, now_ms) => journal.remind(name, None),
+            Order::Discard => {}
+        }
+        self.write(ctx);
         self.await_reminder(ctx);
     }
 }

@@ -1,12 +1,15 @@
-//! Finds the work in the store that no running entity is responsible for: mail, unfinished entities, and replies
-//! that have expired.
+//! Finds the work in the store that no running entity is responsible for: mail, unfinished entities, failed starts,
+//! and replies that have expired.
 
 use std::time::Duration;
 
 use libproc::prelude::*;
+use state::StorageError;
 
 use super::{Entity, Host};
 use crate::protocol::Wake;
+use crate::stuck::STUCK;
+use crate::waiting::Work;
 use crate::{mail, posting, rendezvous, replies};
 
 /// Interval at which a host looks for work.
@@ -16,6 +19,9 @@ const PAGE: usize = 1000;
 const NEXT_PAGE: Duration = Duration::from_millis(500);
 /// Number of hosts that look for the work of each entity. The first one may be lost without being noticed yet.
 const SEARCHERS: usize = 2;
+/// Interval at which a host reviews notes about failed work, and their number. Bounds the rate of failing starts.
+const REVIEW: Duration = Duration::from_secs(10);
+const REVIEWED: usize = 100;
 /// Interval at which a host removes expired replies.
 pub(super) const SWEEP: Duration = Duration::from_secs(60);
 
@@ -71,6 +77,56 @@ impl Host {
             }
         };
         ctx.defer(woken, |_, (), _| {});
+    }
+
+    /// Removes outdated notes about failed work, from the position `after`. Starts the entities again that could not start,
+    /// so that their notes end after an upgrade.
+    pub(super) fn review_stuck(&mut self, after: String, ctx: &mut Context<Self>) {
+        if self.closing.has_begun() {
+            return;
+        }
+        let (store, prefix) = (self.entity_store.clone(), format!("{STUCK}{}/", self.kind.name));
+        let (hosts, own) = (self.placement.hosts().clone(), ctx.node().address());
+        let reviewed = async move {
+            let names = store.storage.names_after(&prefix, &after, REVIEWED).await?;
+            let mut keys = Vec::new();
+            for name in &names {
+                let key = mail::key_of(name);
+                if rendezvous::order(key, hosts.iter().copied()).first() != Some(&own) {
+                    continue;
+                }
+                match store.stuck(name).await? {
+                    Some(noted) if !noted.is_current => {
+                        store.storage.commit(vec![noted.removal]).await?;
+                    }
+                    Some(noted) if noted.stuck.what == Work::Start && !noted.is_blank => {
+                        keys.push(key.to_owned());
+                    }
+                    Some(_) | None => {}
+                }
+            }
+            Ok::<_, StorageError>((keys, names.get(REVIEWED - 1).cloned().unwrap_or_default()))
+        };
+        ctx.defer(reviewed, |host, reviewed, ctx| {
+            let (keys, after) = reviewed.unwrap_or_else(|error| {
+                tracing::debug!(%error, "cannot review the failed work of entities, retrying");
+                Default::default()
+            });
+            keys.into_iter().for_each(|key| host.start_anywhere(key, ctx));
+            ctx.after(REVIEW, |host, ctx| host.review_stuck(after, ctx));
+        });
+    }
+
+    /// Records the types of this host for the checks of later versions.
+    pub(super) fn note_served(&mut self, ctx: &mut Context<Self>) {
+        let (store, kind) = (self.entity_store.clone(), self.kind.name);
+        let readable = self.kind.readable.clone();
+        let noted = async move { store.note_served(kind, &readable).await };
+        ctx.defer(noted, |_, noted, ctx| {
+            if !matches!(noted, Ok(true)) {
+                ctx.after(super::LOOK, Self::note_served);
+            }
+        });
     }
 
     /// Removes the expired replies of the entities that belong to this host.

@@ -16,6 +16,7 @@ use state::{Change, Entry};
 use crate::admin::Usage;
 use crate::lease::LEASES;
 use crate::loading::MAIL;
+use crate::mail::is_letter;
 use crate::record::{RECORDS, Record};
 
 /// Mail may take the size of the store divided by this number.
@@ -120,11 +121,6 @@ impl Quota {
     pub(super) fn usage(&self, bytes: u64) -> Usage {
         Usage { bytes, limit: self.limit, mail_bytes: self.mail }
     }
-}
-
-/// Returns true for the name of a letter that waits or has failed.
-fn is_letter(name: &str) -> bool {
-    MAIL.iter().any(|prefix| name.starts_with(prefix)) && name.split('/').nth(3) == Some("mail")
 }
 
 /// Returns the percentage of the limit up to which a commit may fill the store.

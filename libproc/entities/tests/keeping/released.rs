@@ -1,7 +1,8 @@
 //! Opens stores that earlier releases have written.
 //!
 //! Each file in `tests/released` has the name, version and hexadecimal value of all variables. The node that wrote
-//! `d9303896.json` was killed while it ran the entity `owned`.
+//! `d9303896.json` was killed while it ran the entity `owned`. `de7492a3.json` has posts that wait, a failed one, and a
+//! reminder that has panicked.
 
 use std::time::Duration;
 
@@ -72,4 +73,37 @@ fn store_of_d9303896_keeps_events_reminders_and_replies() {
         assert_eq!(accounts.ask("deleted", Read {}).await, Ok((0, vec![])));
         assert!(accounts.ask("deleted", Token {}).await.unwrap() > 1);
     });
+}
+
+mod mail {
+    use entities::{Kinds, Work};
+
+    use super::*;
+
+    include!("../released/mail.rs");
+
+    #[test]
+    fn store_of_de7492a3_keeps_waiting_and_failed_work() {
+        run(async |_, store, _, storage| {
+            let variables = variables(include_str!("../released/de7492a3.json"));
+            assert!(storage.commit(variables).await.unwrap());
+            let mut kinds = Kinds::new();
+            kinds.add::<Till>();
+            store.check(&kinds).await.unwrap();
+            let rows = store.waiting(10).await.unwrap();
+            let posts = rows.iter().filter(|row| row.from.is_some());
+            let posts: Vec<_> = posts.map(|row| (row.what, &*row.name, row.age)).collect();
+            let failed = (Work::FailedPost, "AddUnlessBroken", None);
+            assert_eq!(posts, [failed, (Work::Post, "AddSlowly", None)]);
+
+            assert!(store.retry(&rows[0]).await.unwrap());
+            let tills = store.host::<Till>().unwrap();
+            for (key, total) in [("failed", 1), ("waiting", 110), ("sender", 1000)] {
+                while tills.ask(key, Total {}).await.unwrap() != total {
+                    tokio::time::sleep(Duration::from_secs(1)).await;
+                }
+            }
+            assert!(store.waiting(10).await.unwrap().is_empty());
+        });
+    }
 }

@@ -237,7 +237,7 @@ enum Fewer {
 }
 
 version!(with_limit, 0, Event, { limit: u32 });
-version!(with_default, 0, Event, { #[serde(default)] limit: u32 });
+version!(with_default, 1, Event, { #[serde(default)] limit: u32 });
 version!(with_fewer_events, 0, Fewer, { notes: String });
 version!(second, 2, Event, { notes: String });
 

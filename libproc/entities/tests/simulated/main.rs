@@ -5,6 +5,7 @@
 mod administration;
 mod awaiting;
 mod bank;
+mod checking;
 mod cut_off;
 mod deployed;
 mod deployment;
@@ -19,3 +20,4 @@ mod register;
 mod telling;
 mod transfers;
 mod versions;
+mod waiting;

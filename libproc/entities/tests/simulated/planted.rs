@@ -13,7 +13,7 @@ use tokio::time::sleep;
 use crate::hosts::{SECOND, simulation};
 use crate::purse::{Pay, Purse, money_in};
 
-type Outcome<T> = BoxFuture<'static, Result<T, StorageError>>;
+pub(crate) type Outcome<T> = BoxFuture<'static, Result<T, StorageError>>;
 
 /// Implements the methods that read, with the storage in the first field.
 macro_rules! reads {

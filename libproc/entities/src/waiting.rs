@@ -1,0 +1,267 @@
+//! Lists the work that waits or has failed, and retries or discards it. Needs neither hosts nor the types of the entities.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use serde::{Deserialize, Serialize};
+use state::{Change, Entry, StorageError};
+
+use crate::key::{escape, unescape};
+use crate::mail::{self, FAILED, Letter, Posted, WORK};
+use crate::opening::{self, EntityStore};
+use crate::record::{Names, decode};
+use crate::reminders;
+use crate::reminding::Order;
+use crate::store::Store;
+use crate::stuck::{Noted, STUCK};
+
+/// Age from which work is listed although it has not failed. Younger work is usually in progress.
+const LATE: Duration = Duration::from_secs(10);
+/// Number of names that are listed at once.
+const PAGE: usize = 256;
+
+/// A type of [`Waiting`] work.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Work {
+    /// A posted message that was not handled yet. The later ones of its sender to the same entity wait behind it.
+    Post,
+    /// A posted message that was set aside: see [`FailedPost`](crate::FailedPost).
+    FailedPost,
+    /// A reminder that is late, or has failed and runs again after a pause.
+    Reminder,
+    /// The start of an entity, which hosts keep attempting.
+    Start,
+    /// Work of a later release.
+    #[serde(other)]
+    Other,
+}
+
+impl std::fmt::Display for Work {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Work::Post => "post",
+            Work::FailedPost => "failed post",
+            Work::Reminder => "reminder",
+            Work::Start => "start",
+            Work::Other => "work",
+        })
+    }
+}
+
+/// Work of an entity that is late or has failed. Returned by [`Store::waiting`].
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Waiting {
+    /// Kind of the entity.
+    pub kind: String,
+    /// Key of the entity.
+    pub key: String,
+    /// Type of the work.
+    pub what: Work,
+    /// Name of the message or the reminder. Empty for a start.
+    pub name: String,
+    /// Sender of a post, as `KIND/KEY`. `None` for other work.
+    pub from: Option<String>,
+    /// Time since the work was posted, became due or first failed. `None`: an earlier release has posted it.
+    pub age: Option<Duration>,
+    /// Number of recorded attempts. Those of a post are recorded if it fails, or after its host has ended.
+    pub attempts: u32,
+    /// Reason of the last failure. `None`: the work is only late.
+    pub error: Option<String>,
+    /// Removes the letter or the note. `None`: the work has neither.
+    removal: Option<Change>,
+    /// `None`: the work is not a letter, or has the format of a later release.
+    posted: Option<Posted>,
+}
+
+impl Waiting {
+    fn new((kind, key): (&str, &str), what: Work, name: String) -> Waiting {
+        Waiting {
+            kind: kind.to_owned(),
+            key: unescape(key),
+            what,
+            name,
+            from: None,
+            age: None,
+            attempts: 0,
+            error: None,
+            removal: None,
+            posted: None,
+        }
+    }
+
+    fn of_letter(entry: &Entry, now_ms: u64) -> Waiting {
+        let what = if entry.name.starts_with(FAILED) { Work::FailedPost } else { Work::Post };
+        let mut row = Waiting::new(mail::entity_of(&entry.name), what, String::new());
+        row.removal = Some(Change::Expunge { name: entry.name.clone(), expected: entry.version });
+        row.posted = Posted::of(entry);
+        match decode::<Letter>(&entry.value) {
+            Ok(letter) => {
+                row.age = (letter.posted_ms > 0).then(|| age(letter.posted_ms, now_ms));
+                row.attempts = letter.attempts.max(u32::from(letter.error.is_some()));
+                row.from = Some(unescape(&letter.from));
+                (row.name, row.error) = (letter.message, letter.error);
+            }
+            Err(error) => row.error = Some(format!("the stored post cannot be read: {error}")),
+        }
+        row
+    }
+
+    fn of_note(variable: &str, Noted { stuck, removal, .. }: Noted, now_ms: u64) -> Waiting {
+        Waiting {
+            age: Some(age(stuck.since_ms, now_ms)),
+            attempts: stuck.attempts,
+            error: Some(stuck.error),
+            removal: Some(removal),
+            ..Waiting::new(mail::entity_of(variable), stuck.what, stuck.name)
+        }
+    }
+}
+
+fn age(since_ms: u64, now_ms: u64) -> Duration {
+    Duration::from_millis(now_ms.saturating_sub(since_ms))
+}
+
+impl EntityStore {
+    /// Reads the row of a letter or a note. `None`: it is not listed.
+    async fn row(&self, variable: &str) -> Result<Option<Waiting>, StorageError> {
+        if variable.starts_with(STUCK) {
+            let noted = self.stuck(variable).await?.filter(|noted| noted.is_current);
+            return Ok(noted.map(|noted| Waiting::of_note(variable, noted, self.now_ms())));
+        }
+        let entry = self.storage.get(variable).await?;
+        let row = entry.map(|entry| Waiting::of_letter(&entry, self.now_ms()));
+        Ok(row.filter(|row| row.error.is_some() || row.age.is_none_or(|age| age >= LATE)))
+    }
+
+    /// Returns up to `most` rows of the variables with this prefix.
+    async fn rows(&self, prefix: &str, most: usize) -> Result<Vec<Waiting>, StorageError> {
+        let (mut rows, mut after) = (Vec::new(), String::new());
+        loop {
+            let mut names = self.storage.names_after(prefix, &after, PAGE).await?;
+            let mut next = names.get(PAGE - 1).cloned();
+            if prefix.starts_with(WORK) {
+                // Only the first letter of each sender.
+                next = next.map(|last| match mail::is_letter(&last) {
+                    true => mail::after_sender(&last),
+                    false => last,
+                });
+                names.retain(|name| mail::is_letter(name));
+                names.dedup_by(|a, b| mail::sender_of(a) == mail::sender_of(b));
+            }
+            let page = try_join_all(names.iter().map(|name| self.row(name))).await?;
+            rows.extend(page.into_iter().flatten());
+            rows.truncate(most);
+            match next.filter(|_| rows.len() < most) {
+                Some(next) => after = next,
+                None => return Ok(rows),
+            }
+        }
+    }
+
+    /// Returns the reminders of an entity that are late.
+    async fn late_reminders(&self, kind: &str, key: &str) -> Result<Vec<Waiting>, StorageError> {
+        let record = opening::read(self.storage.get(&Names::record(kind, key)).await?)?;
+        let row = |(name, due_ms): (&String, &u64)| Waiting {
+            age: Some(age(*due_ms, self.now_ms())),
+            attempts: record.panics.get(name).copied().unwrap_or(0),
+            ..Waiting::new((kind, key), Work::Reminder, name.clone())
+        };
+        Ok(record.reminders.iter().map(row).filter(|row| row.age >= Some(LATE)).collect())
+    }
+
+    /// Lists the work of the entities whose `KIND/KEY/` begins with `scope`. `reminded` are those among them that may have a
+    /// late reminder.
+    async fn waiting(
+        &self,
+        scope: &str,
+        reminded: &[(String, String)],
+        most: usize,
+    ) -> Result<Vec<Waiting>, StorageError> {
+        let prefixes = [STUCK, FAILED, WORK].map(|prefix| format!("{prefix}{scope}"));
+        let listed = try_join_all(prefixes.iter().map(|prefix| self.rows(prefix, most))).await?;
+        let mut rows: Vec<Waiting> = listed.into_iter().flatten().collect();
+        let name = |row: &Waiting| (row.kind.clone(), row.key.clone(), row.name.clone());
+        let noted: BTreeSet<_> = rows.iter().filter(|it| it.from.is_none()).map(name).collect();
+        for page in reminded.chunks(PAGE) {
+            let late = page.iter().map(|(kind, key)| self.late_reminders(kind, key));
+            let late = try_join_all(late).await?.into_iter().flatten();
+            rows.extend(late.filter(|row| !noted.contains(&name(row))));
+        }
+        rows.sort_by_key(|row| std::cmp::Reverse((row.error.is_some(), row.age)));
+        rows.truncate(most);
+        Ok(rows)
+    }
+}
+
+/// # Waiting work
+/// Inspect and resolve posts, reminders and starts that are late or have failed.
+impl Store {
+    /// Returns up to `most` items of work that have failed, or are at least ten seconds late: failures first, and then the
+    /// oldest first. Of the posts that wait between two entities, only the first one is returned.
+    ///
+    /// # Errors
+    /// [`StorageError`] if the store cannot be read.
+    pub async fn waiting(&self, most: usize) -> Result<Vec<Waiting>, StorageError> {
+        let (store, mut reminded) = (self.entity_store(), Vec::new());
+        let late_ms = store.now_ms().saturating_sub(LATE.as_millis() as u64);
+        for kind in self.kinds().await? {
+            let keys = reminders::due_by(&*store.storage, &kind, late_ms).await?;
+            reminded.extend(keys.into_iter().take(most).map(|key| (kind.clone(), key)));
+        }
+        store.waiting("", &reminded, most).await
+    }
+
+    /// Like [`waiting`](Store::waiting), for one entity.
+    ///
+    /// # Errors
+    /// [`StorageError`] if the store cannot be read.
+    pub async fn waiting_for(
+        &self,
+        kind: &str,
+        key: &str,
+        most: usize,
+    ) -> Result<Vec<Waiting>, StorageError> {
+        let entity = [(kind.to_owned(), escape(key).into_owned())];
+        self.entity_store().waiting(&format!("{kind}/{}/", entity[0].1), &entity, most).await
+    }
+
+    /// Posts a failed post again, or ends the pause of a reminder that has failed. The entity runs it within seconds.
+    /// Returns false if the work has changed since it was listed, and for other work, which hosts attempt by themselves.
+    ///
+    /// # Errors
+    /// [`StorageError`] if the store cannot be written. Calling this again is safe.
+    pub async fn retry(&self, work: &Waiting) -> Result<bool, StorageError> {
+        let now_ms = self.entity_store().now_ms();
+        let changes = match (work.what, &work.posted) {
+            (Work::FailedPost, Some(posted)) => posted.retried(now_ms).into(),
+            (Work::Reminder, _) if work.error.is_some() => order(work, Order::Retry, now_ms),
+            _ => return Ok(false),
+        };
+        self.entity_store().storage.commit(changes).await
+    }
+
+    /// Deletes a post, or lets an entity delete its reminder within seconds. A start is no longer listed or attempted until
+    /// the entity is needed again. Returns false if the work has changed since it was listed.
+    ///
+    /// # Errors
+    /// [`StorageError`] if the store cannot be written. Calling this again is safe.
+    pub async fn discard(&self, work: &Waiting) -> Result<bool, StorageError> {
+        let changes = match work.what {
+            Work::Reminder => order(work, Order::Discard, self.entity_store().now_ms()),
+            _ => work.removal.iter().cloned().collect(),
+        };
+        self.entity_store().storage.commit(changes).await
+    }
+}
+
+/// Returns the changes that post an order about a reminder, and remove its note.
+fn order(work: &Waiting, order: Order, now_ms: u64) -> Vec<Change> {
+    let receiver = (&*work.kind, &*escape(&work.key));
+    let letter = order.letter(&work.name, now_ms);
+    let posted = letter.post(receiver, now_ms, libproc::__private::fnv1a(&work.name));
+    work.removal.iter().cloned().chain([posted]).collect()
+}
