@@ -149,11 +149,22 @@ impl Resident {
             tracing::warn!("waiting for the store of {name}: {why}");
         };
         let mut report = tokio::time::Instant::now() + REPORT;
+        // All hosts with the same definition have the same version.
+        let deployment = variable::<String>("MARATHON_APP_VERSION").ok();
+        let check = async || match &deployment {
+            Some(deployment) => store.check_once(&checked, deployment).await,
+            None => store.check(&checked).await,
+        };
         while !self.force
-            && let Err(error) = store.check(&checked).await
+            && let Err(error) = check().await
         {
-            let CheckError::Storage(error) = error else {
-                return Err(Error::new(error.to_string()));
+            let error = match error {
+                CheckError::Storage(error) => error,
+                CheckError::UnreadablePost { .. } => {
+                    let advice = format!("`tepui actors show {name} --waiting` lists them");
+                    return Err(Error::new(format!("{error}. {advice}")));
+                }
+                _ => return Err(Error::new(error.to_string())),
             };
             if report <= tokio::time::Instant::now() {
                 waiting(&error);

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use entities::EntityError;
+use entities::{EntityError, NotStarted};
 use hyper::StatusCode;
 use hyper::header::{self, HeaderName};
 use libproc::AskError;
@@ -71,6 +71,10 @@ impl From<EntityError> for Failure {
             EntityError::Ask(
                 why @ (AskError::Panicked | AskError::Interrupted | AskError::Undecodable),
             ) => Failure::internal(format!("{why}: see the log of the hosts")),
+            // Hosts were asked until the timeout, so a repeat does not help.
+            EntityError::NotStarted(why @ (NotStarted::Unreadable(_) | NotStarted::Ended(_))) => {
+                Failure::internal(format!("the entity cannot start: {why}"))
+            }
             _ if error.is_unhandled() => Failure::unavailable(error),
             _ => Failure::unknown(error),
         }
@@ -79,8 +83,6 @@ impl From<EntityError> for Failure {
 
 #[cfg(test)]
 mod tests {
-    use entities::NotStarted;
-
     use super::*;
 
     #[test]
@@ -88,6 +90,7 @@ mod tests {
         let cases = [
             (EntityError::NoHost("account"), 503),
             (EntityError::NotStarted(NotStarted::NoLease), 503),
+            (EntityError::NotStarted(NotStarted::Unreadable(String::new())), 500),
             (EntityError::Ask(AskError::Busy), 503),
             (EntityError::Ask(AskError::NotAccepted), 503),
             (EntityError::Ask(AskError::Lost), 504),
