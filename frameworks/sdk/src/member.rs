@@ -60,14 +60,10 @@ impl Options {
             Ok::<_, Error>((access(&master).await?, master))
         });
         let within = self.patience().unwrap_or(Duration::MAX);
-        let reached = timeout(within, reached).await;
-        let (access, master) = reached.map_err(|_| {
-            Error::Failed(format!(
-                "no master at {} answers a client with an access token: check TEPUI_MASTER. If the cluster has TLS, set \
-                 TEPUI_TLS_CA, and start the masters with --http-access=pages",
-                self.master
-            ))
-        })??;
+        let Ok(reached) = timeout(within, reached).await else {
+            return Err(unanswered(&self.master).await);
+        };
+        let (access, master) = reached?;
         if let Some(rights) = access.client {
             if !has_role && !access.has_acls {
                 info = info.role(only_role(&rights)?);
@@ -79,6 +75,24 @@ impl Options {
         self.with_token = Some(master);
         Ok((self, info))
     }
+}
+
+/// Returns the reason why no master has answered.
+async fn unanswered(masters: &str) -> Error {
+    let addresses = masters.split(',').filter_map(|it| MasterAddress::parse(it).ok());
+    let mut unresolved = None;
+    for address in addresses.filter(|_| !matches!(masters.parse(), Ok(Masters::ZooKeeper(_)))) {
+        unresolved = timeout(ATTEMPT, address.look_up()).await.ok().and_then(Result::err);
+        if unresolved.is_none() {
+            break;
+        }
+    }
+    unresolved.unwrap_or_else(|| {
+        Error::Failed(format!(
+            "no master at {masters} answers a client with an access token: check TEPUI_MASTER. If the cluster has TLS, set \
+             TEPUI_TLS_CA, and start the masters with --http-access=pages"
+        ))
+    })
 }
 
 /// Returns the connection to the masters for a client that cannot send messages to their election.
