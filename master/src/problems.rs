@@ -11,7 +11,7 @@ use api::access::{Object, Permission};
 use api::authority::Requester;
 use api::ensemble::MasterState;
 use api::master::{AgentState, GetProblems};
-use api::problems::{AgentVersion, Facts, ProblemList, SchedulerReport, StoreState, Unlisted};
+use api::problems::{AgentVersion, Facts, ProblemList, SchedulerReport, StoreReport, Unlisted};
 use api::programs::{HTTP_PORT, ProgramTask};
 use api::work::{GetWork, Reporting, SERVER_LABEL, reporter_of};
 use futures_util::future::{LocalBoxFuture, join_all, select_ok};
@@ -255,12 +255,15 @@ async fn ask_scheduler(
     });
     let stores = join_all(stores).await;
     let mut report = SchedulerReport::new(id, name, answer);
-    report.stores.extend(stores.into_iter().flatten());
+    for (service, store) in stores.into_iter().flatten() {
+        report.backlogs.extend(store.backlog.map(|backlog| (service.clone(), backlog)));
+        report.stores.insert(service, store.state);
+    }
     report
 }
 
 /// Asks a replica for the condition of its store. `None`: it does not answer with one.
-async fn ask_replica(address: SocketAddr) -> Option<StoreState> {
+async fn ask_replica(address: SocketAddr) -> Option<StoreReport> {
     let stream = TokioIo::new(connect(address, &Security::none()).await.ok()?);
     let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await.ok()?;
     tokio::spawn(connection); // ends with the response

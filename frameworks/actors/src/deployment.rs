@@ -143,6 +143,9 @@ pub struct Build {
     pub constraints: Vec<Constraint>,
 }
 
+/// Time that a new host gets for checking each MiB of its store, which has up to 5,000 entities.
+const CHECK_SECONDS_PER_MIB: u64 = 2;
+
 /// Options of hosts. `None` and empty lists keep the deployed value, or select the default.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
@@ -165,6 +168,8 @@ pub struct HostOptions {
     pub force: bool,
     /// True if the deployed options are dropped. The published port stays, because clients depend on it.
     pub reset: bool,
+    /// Size limit of the store in bytes. The first host of a version reads all of it, so it gets time for that.
+    pub store_size: u64,
 }
 
 /// The properties that both apps of a program share.
@@ -272,6 +277,9 @@ impl Deployment {
             })
         });
         self.identify(&mut app, HOSTS, options.force);
+        if let Some(grace) = app.pointer_mut("/healthChecks/0/gracePeriodSeconds") {
+            raise(grace, options.store_size.div_ceil(MIB) * CHECK_SECONDS_PER_MIB);
+        }
         if app["instances"] == 0 {
             app["instances"] = json!(DEFAULT_HOSTS); // only a running host shows that the version works
         }

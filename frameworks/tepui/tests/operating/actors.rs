@@ -346,17 +346,25 @@ fn member_learns_what_goes_wrong_while_the_previous_version_serves() {
         ));
     }
     shell.eventually("tepui actors show bank", |text| text.matches("unlucky").count() == 2);
+    let failed = "! posts, reminders or starts of entities wait in bank: 2 failed";
+    assert!(shell.sh("! tepui status").contains(failed));
+    let waiting = shell.sh("tepui actors show bank account/bob --waiting");
+    assert!(
+        waiting.contains("failed post Deposit") && !waiting.contains("account/cy"),
+        "{waiting}"
+    );
+    assert!(shell.sh("tepui actors keys bank account").starts_with("account/ada\n"));
     assert_eq!(shell.sh("tepui actors show bank account/cy --drop"), "deleted 1 failed post\n");
 
     let mut batch = 0;
-    while shell.machine.try_sh(&shell.line("tepui status")).code == Some(0) {
+    while !shell.sh("! tepui status").contains("! the store of bank is nearly full") {
         batch += 1;
         shell.sh(&format!("{curl} 'n1:8000/account/{batch}-[1-30]/Deposit'"));
     }
-    assert!(shell.sh("tepui status || true").contains("! the store of bank is nearly full"));
-    shell.sh(&format!("{DEPLOY} --store-size=1MB; tepui status"));
+    shell.sh(&format!("{DEPLOY} --store-size=1MB"));
     assert_eq!(shell.sh("tepui actors show bank --retry"), "retried 1 failed post\n");
     shell.eventually("tepui actors ask bank account/bob Total", |total| total.trim() == "13");
+    shell.sh("tepui status");
     assert!(shell.sh("cargo run").starts_with("[Some("));
 
     let token = shell.sh("tepui actors token bank");

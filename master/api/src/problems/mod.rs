@@ -25,7 +25,7 @@ use crate::uploads::UploadList;
 use crate::work::{SERVER_LABEL, WorkReport, WorkStatus};
 
 pub use frameworks::SCHEDULER_UNCHECKED;
-pub use programs::StoreState;
+pub use programs::{Backlog, StoreReport, StoreState};
 pub use versions::{AgentVersion, other_version};
 pub use work::why_closed;
 
@@ -122,6 +122,8 @@ pub struct SchedulerReport {
     pub answer: Result<WorkReport, Unlisted>,
     /// Condition of its stores that have answered, by the id of their service.
     pub stores: BTreeMap<String, StoreState>,
+    /// Work that waits in those of these stores that have counted it.
+    pub backlogs: BTreeMap<String, Backlog>,
 }
 
 impl SchedulerReport {
@@ -131,7 +133,13 @@ impl SchedulerReport {
         name: String,
         answer: Result<WorkReport, Unlisted>,
     ) -> Self {
-        SchedulerReport { framework_id, name, answer, stores: BTreeMap::new() }
+        SchedulerReport {
+            framework_id,
+            name,
+            answer,
+            stores: BTreeMap::new(),
+            backlogs: BTreeMap::new(),
+        }
     }
 }
 

@@ -3,6 +3,63 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Facts, Problem, Subject, group};
+use crate::clock::elapsed;
+
+/// The answer of a replica to `GET /`. Earlier releases send and read only the state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct StoreReport {
+    /// Condition of the store.
+    #[serde(flatten)]
+    pub state: StoreState,
+    /// `None`: the replica has not counted the waiting work in time, or has an earlier version.
+    #[serde(default)]
+    pub backlog: Option<Backlog>,
+}
+
+impl StoreReport {
+    /// Creates a report.
+    pub fn new(state: StoreState, backlog: Option<Backlog>) -> StoreReport {
+        StoreReport { state, backlog }
+    }
+}
+
+/// The posts, reminders and starts of entities that have failed, or are overdue by a minute.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Backlog {
+    /// Number of items that have failed.
+    pub failed: u32,
+    /// Number of other items that are overdue. The posts between two entities count as one.
+    pub overdue: u32,
+    /// Age of the oldest item in milliseconds. `None`: no item has a known age.
+    pub oldest_ms: Option<u64>,
+    /// True if counting has stopped at its limit.
+    pub has_more: bool,
+}
+
+impl Backlog {
+    /// Returns the code and the text of the problem of a program. `None`: it has none.
+    fn trouble(&self, name: &str) -> Option<(&'static str, String)> {
+        let (code, counts) = match (self.failed, self.overdue) {
+            (0, 0) => return None,
+            (0, overdue) => ("entity-work-overdue", format!("{overdue} overdue")),
+            (failed, 0) => ("entity-work-failed", format!("{failed} failed")),
+            (failed, overdue) => {
+                ("entity-work-failed", format!("{failed} failed and {overdue} overdue"))
+            }
+        };
+        let at_least = if self.has_more { "at least " } else { "" };
+        let oldest = self.oldest_ms.map(|ms| format!(", for up to {}", elapsed(ms, 0)));
+        let text = format!(
+            "posts, reminders or starts of entities wait in {name}: {at_least}{counts}{}. `tepui actors show {name} --waiting` \
+             lists them",
+            oldest.unwrap_or_default()
+        );
+        Some((code, text))
+    }
+}
 
 /// The state of a store, as its replicas report it over HTTP.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -96,6 +153,18 @@ impl Facts {
             let (parent, _) = work.id.rsplit_once('/').unwrap_or_default();
             let trouble = state.and_then(|state| state.trouble(name, parent));
             found.extend(trouble.map(|text| subject(name).problem(code, group::OTHER, text)));
+            let backlog = scheduler.backlogs.get(&work.id);
+            if let Some((code, text)) = backlog.and_then(|backlog| backlog.trouble(name)) {
+                found.push(subject(name).problem(code, group::OTHER, text));
+            }
+            if backlog.is_none() && matches!(state, Some(StoreState::Serving { .. })) {
+                let text = format!(
+                    "the waiting work of {name} was not checked, because its replicas are slow or have an earlier version. After \
+                     an upgrade, run `tepui services restart {}`",
+                    work.id.trim_start_matches('/')
+                );
+                found.push(subject(name).notice("store-unchecked", group::OTHER, text));
+            }
             let (absent, replicas) = (store.absent.len(), store.replicas as usize);
             if state.is_none() && absent < replicas {
                 let text = format!(
@@ -129,6 +198,15 @@ mod tests {
     use crate::work::Store;
 
     fn lines(replicas: u32, absent: &[u32], state: Option<StoreState>) -> Vec<String> {
+        with_backlog(replicas, absent, state, Some(Backlog::default()))
+    }
+
+    fn with_backlog(
+        replicas: u32,
+        absent: &[u32],
+        state: Option<StoreState>,
+        backlog: Option<Backlog>,
+    ) -> Vec<String> {
         let mut work = service("/bank/store", 3, false);
         work.store = Some(Store {
             program: "bank".to_owned(),
@@ -139,6 +217,7 @@ mod tests {
         let mut facts = reported([work]);
         let state = state.map(|state| ("/bank/store".to_owned(), state));
         facts.schedulers[0].stores.extend(state);
+        facts.schedulers[0].backlogs.extend(backlog.map(|it| ("/bank/store".to_owned(), it)));
         super::super::lines(&facts.problems())
     }
 
@@ -162,6 +241,29 @@ mod tests {
         assert!(lines(3, &[], Some(StoreState::Blank))[0].contains("restore bank FILE"));
         assert!(lines(3, &[], Some(StoreState::MajorityLost))[0].contains("--from-remaining"));
         assert!(lines(3, &[], None)[0].starts_with("- the store of bank was not checked"));
+    }
+
+    #[test]
+    fn failed_and_overdue_work_is_a_problem() {
+        let line = |backlog| with_backlog(3, &[], serving(false), backlog).concat();
+        let late = Backlog { overdue: 2, oldest_ms: Some(130_000), ..Backlog::default() };
+        let text = "! posts, reminders or starts of entities wait in bank: 2 overdue, for up to 2m. `tepui actors show bank \
+                    --waiting` lists them";
+        assert_eq!(line(Some(late)), text);
+        let many = Backlog { failed: 1, oldest_ms: None, has_more: true, ..late };
+        assert!(line(Some(many)).contains("at least 1 failed and 2 overdue. "));
+        assert!(line(None).starts_with("- the waiting work of bank was not checked"));
+    }
+
+    #[test]
+    fn reports_and_states_of_earlier_releases_are_interchangeable() {
+        for state in [serving(true).unwrap(), StoreState::Blank, StoreState::Unavailable] {
+            let report = StoreReport::new(state, Some(Backlog::default()));
+            let (new, old) = (serde_json::json!(report), serde_json::json!(state));
+            assert_eq!(StoreReport::deserialize(&new).unwrap(), report);
+            assert_eq!(StoreState::deserialize(&new).unwrap(), state);
+            assert_eq!(StoreReport::deserialize(&old).unwrap(), StoreReport::new(state, None));
+        }
     }
 
     #[test]

@@ -435,6 +435,7 @@ impl Deploying<'_> {
         options.constraints.clone_from(&args.constraints);
         options.force = args.force;
         options.reset = args.reset;
+        options.store_size = self.shape.size;
         let mut app = deployment.hosts(deployed.map(|it| definition(&it.app)), build, &options)?;
         if room::machines(&typed(&app)?, self.agents) > 1 {
             deployment::spread(&mut app);
@@ -465,7 +466,8 @@ impl Deploying<'_> {
             impossible: Impossibles::Wait,
         };
         let change = cluster.services.ask(apply).await?;
-        let failed = match cluster.follow(part, &definition, change).await? {
+        let store = self.member.as_ref().map(|member| &member.store);
+        let failed = match cluster.follow(part, &definition, change, store).await? {
             Ok(view) => return Ok(view),
             Err(failed) => failed,
         };

@@ -4,6 +4,7 @@ mod backup;
 mod deploy;
 mod deployed;
 mod gateway;
+mod keys;
 mod left;
 mod listed;
 mod progress;
@@ -13,6 +14,7 @@ mod rollout;
 mod room;
 mod runs;
 mod show;
+mod waiting;
 
 use std::process::ExitCode;
 
@@ -25,6 +27,7 @@ Examples:
   tepui actors deploy target/release/bank -p 8000    # runs its entities on the cluster, or upgrades them
   tepui actors ask bank account/ada Deposit '{\"amount\": 100}'
   tepui actors show bank account/ada                 # the state of an entity
+  tepui actors show bank --waiting                   # posts and reminders that are late or have failed
   tepui actors backup bank bank.backup
   tepui example primes --power=10                    # a program with ten thousand actors
   tepui actors list                                  # in another terminal: programs and their hosts
@@ -49,6 +52,7 @@ enum Command {
     Deploy(Box<deploy::Args>),
     List(show::ListArgs),
     Show(show::ShowArgs),
+    Keys(keys::Args),
     Scale(show::ScaleArgs),
     Ask(gateway::AskArgs),
     Token(gateway::TokenArgs),
@@ -68,6 +72,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
         Command::Deploy(args) => super::alone(deploy::run(args)),
         Command::List(args) => super::alone(show::list(args)),
         Command::Show(args) => super::alone(show::show(args)),
+        Command::Keys(args) => super::alone(keys::run(args)),
         Command::Scale(args) => super::alone(show::scale(args)),
         Command::Ask(args) => super::alone(gateway::ask(args)),
         Command::Token(args) => super::alone(gateway::token(args)),

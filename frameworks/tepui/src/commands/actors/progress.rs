@@ -7,6 +7,7 @@ use anyhow::Result;
 use api::explain::{ExplainQuery, Explanation};
 use api::master::Explain;
 use client::STDERR;
+use entities::Store;
 use libproc::env::Instant;
 use sdk::FailedTask;
 use services::app::App;
@@ -24,6 +25,8 @@ use crate::output;
 const LOOK: Duration = Duration::from_millis(100);
 /// Time after which it is printed what an app waits for.
 const PATIENCE: Duration = Duration::from_secs(10);
+/// Interval at which the progress of the check of stored entities is read and printed, and the timeout for reading it.
+const CHECKED: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(1));
 /// Maximum time to wait for the end of a rollback.
 const ROLLBACK: Duration = Duration::from_secs(60);
 /// Bytes to read from the end of a failed host's standard error. Enough for a backtrace.
@@ -45,19 +48,37 @@ pub(super) struct Failed {
 }
 
 impl Cluster {
-    /// Waits until all instances of a changed app are ready. Returns its last view.
+    /// Waits until all instances of a changed app are ready. Returns its last view. With a `store`, prints how much of it
+    /// new hosts have checked.
     pub(super) async fn follow(
         &self,
         part: Part,
         definition: &App,
         change: Deployed,
+        store: Option<&Store>,
     ) -> Result<Result<AppView, Box<Failed>>> {
         let (since, mut rollout) = (Instant::now(), Rollout::new(change, definition.clone()));
         let app = &definition.id;
         let mut printed = BTreeSet::new();
+        let (mut next_reading, mut checked) = (CHECKED.0, 0);
         loop {
             let view = self.services.ask_patiently(Show { app: app.clone() }).await?;
             let waiting = self.waiting(app).await;
+            if let Some(store) = store.filter(|_| since.elapsed() >= next_reading) {
+                next_reading = since.elapsed() + CHECKED.0;
+                let deployment = view.config.to_string();
+                let read = tokio::time::timeout(CHECKED.1, store.check_progress(&deployment)).await;
+                if let Ok(Ok(Some(progress))) = read
+                    && progress.read > checked
+                    && (checked > 0 || !progress.is_complete)
+                {
+                    checked = progress.read;
+                    rollout.advanced(since.elapsed());
+                    output::note(&format!(
+                        "{app}: {checked} stored entities and posts are checked"
+                    ));
+                }
+            }
             match rollout.look(&view, &waiting, since.elapsed()) {
                 Some(Ok(())) => return Ok(Ok(view)),
                 Some(Err(setback)) => {

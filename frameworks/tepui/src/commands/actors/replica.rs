@@ -8,7 +8,7 @@ use std::time::Duration;
 use actors::deployment::DATA;
 use actors::member::Instance;
 use anyhow::{Context as _, Result, anyhow};
-use api::problems::StoreState;
+use api::problems::{Backlog, StoreReport, StoreState};
 use entities::{Condition, Replica, ReplicaOptions, Store};
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
@@ -18,8 +18,10 @@ use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use services::instance::InstanceId;
 use tokio::net::TcpListener;
-use tokio::sync::Semaphore;
+use tokio::sync::{Mutex, Semaphore};
+use tokio::time::{Instant, timeout, timeout_at};
 
+use super::waiting;
 use crate::commands::daemon;
 use crate::flags;
 
@@ -27,6 +29,8 @@ use crate::flags;
 const CONNECTIONS_MAX: usize = 64;
 /// Maximum duration of an HTTP connection, which carries one request. Covers the wait for an election.
 const CONNECTION: Duration = Duration::from_secs(5);
+/// Maximum time for counting the waiting work. Shorter than the time for which the master waits.
+const COUNTING: Duration = Duration::from_secs(4);
 /// Pause after a connection could not be accepted, for example without a free file descriptor.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
@@ -72,25 +76,43 @@ pub(super) async fn run(args: &Args) -> Result<()> {
     result
 }
 
-/// Serves `/ready`, and the [`StoreState`] at `/`. Neither contains data of entities, so they need no token.
+/// Serves `/ready`, and the [`StoreReport`] at `/`. Neither contains data of entities, so they need no token.
 async fn serve(listener: TcpListener, replica: Replica, store: Store) -> Infallible {
     let connections = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let counter = Arc::new(Counter::default());
     loop {
         let permit = Arc::clone(&connections).acquire_owned().await;
         let Ok((stream, _)) = listener.accept().await else {
             tokio::time::sleep(ACCEPT_RETRY).await;
             continue;
         };
-        let (replica, store) = (replica.clone(), store.clone());
+        let (replica, store, counter) = (replica.clone(), store.clone(), counter.clone());
         tokio::task::spawn_local(async move {
-            let service =
-                service_fn(move |request| answer(request, replica.clone(), store.clone()));
+            let service = service_fn(move |request| {
+                answer(request, replica.clone(), store.clone(), counter.clone())
+            });
             let mut builder = http1::Builder::new();
             let connection =
                 builder.keep_alive(false).serve_connection(TokioIo::new(stream), service);
-            let _ = tokio::time::timeout(CONNECTION, connection).await; // the client sees its errors
+            let _ = timeout(CONNECTION, connection).await; // the client sees its errors
             drop(permit);
         });
+    }
+}
+
+/// Counts the waiting work for one request at a time. Has the last result, and the time when its count began.
+#[derive(Default)]
+struct Counter(Mutex<Option<(Instant, Backlog)>>);
+
+impl Counter {
+    /// Returns a count that began after this call. `None`: the store cannot be read.
+    async fn backlog(&self, store: &Store) -> Option<Backlog> {
+        let asked = Instant::now();
+        let mut last = self.0.lock().await;
+        if last.is_none_or(|(began, _)| began < asked) {
+            *last = Some((Instant::now(), waiting::backlog(store).await.ok()?));
+        }
+        last.map(|(_, backlog)| backlog)
     }
 }
 
@@ -98,6 +120,7 @@ async fn answer(
     request: Request<Incoming>,
     replica: Replica,
     store: Store,
+    counter: Arc<Counter>,
 ) -> Result<Response<Full<Bytes>>, Infallible> {
     let (status, body) = match request.uri().path() {
         "/ready" => match replica.readiness().await {
@@ -105,8 +128,14 @@ async fn answer(
             Err(why) => (StatusCode::SERVICE_UNAVAILABLE, why.to_string()),
         },
         "/" => {
+            let until = Instant::now() + COUNTING;
             let state = state_of(&store.condition().await);
-            (StatusCode::OK, serde_json::to_string(&state).unwrap_or_default())
+            let backlog = match state {
+                StoreState::Serving { .. } => timeout_at(until, counter.backlog(&store)).await.ok(),
+                _ => None,
+            };
+            let report = StoreReport::new(state, backlog.flatten());
+            (StatusCode::OK, serde_json::to_string(&report).unwrap_or_default())
         }
         _ => (StatusCode::NOT_FOUND, String::new()),
     };

@@ -42,7 +42,7 @@ pub(super) struct Rollout {
     replaced: Option<Duration>,
     /// Tasks that have failed since the change.
     failed: BTreeSet<String>,
-    /// Tasks of the new definition that have been ready, and the time when the last one was added.
+    /// Tasks of the new definition that have been ready, and the time of the last progress.
     ready: (BTreeSet<String>, Duration),
     /// Last time at which an instance was starting or ending.
     moved: Duration,
@@ -66,6 +66,11 @@ impl Rollout {
     /// Returns true while a later change deploys another definition. If that fails, it may return to the one of this change.
     pub(super) fn is_replaced(&self) -> bool {
         self.replaced.is_some()
+    }
+
+    /// Called when a starting instance has made progress, although it is not ready.
+    pub(super) fn advanced(&mut self, now: Duration) {
+        self.ready.1 = now;
     }
 
     fn has_own_definition(&self, view: &AppView) -> bool {
@@ -297,5 +302,7 @@ pub(super) mod tests {
         assert_eq!(rollout.look(&deploying(&[(NEW, true)]), &[], at(290)), None);
         assert_eq!(rollout.look(&starting, &[], at(589)), None);
         assert_eq!(rollout.look(&starting, &[], at(590)), Some(Err(Setback::Stalled(at(300)))));
+        rollout.advanced(at(590));
+        assert_eq!(rollout.look(&starting, &[], at(889)), None);
     }
 }

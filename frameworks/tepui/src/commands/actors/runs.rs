@@ -4,7 +4,7 @@ use actors::fleet::{ActorView, HostView, ProgramView};
 use actors::protocol::{ACTORS, GetProgram, LABEL, Operating};
 use anyhow::{Context as _, Result, bail};
 use api::master::{FrameworkState, FrameworkSummary};
-use libproc::{Accepts, Pid, Wire};
+use libproc::{Accepts, AskError, Pid, Wire};
 use serde::Serialize;
 use types::ResourceName;
 
@@ -60,7 +60,13 @@ impl Program {
         Operating: Accepts<M>,
     {
         let asked = client.node.ask(&self.pid, message).await;
-        asked.with_context(|| format!("the program {} did not reply", self.name))
+        let advice = match asked {
+            Err(AskError::Denied(_)) => {
+                ", probably because it or this command uses an access token (--deployed selects a deployed program of this name)"
+            }
+            _ => "",
+        };
+        asked.with_context(|| format!("the program {} did not reply{advice}", self.name))
     }
 }
 

@@ -4,8 +4,9 @@ use actors::deployment;
 use actors::protocol::{LIST_MAX, ListActors, SetHosts};
 use anyhow::{Context as _, Result, anyhow, bail};
 use api::master::FrameworkState;
-use entities::{Condition, FailedPost, Store};
+use entities::{Condition, FailedPost, Store, Work};
 use hyper::Method;
+use libproc::AskError;
 use serde_json::json;
 use services::protocol::{SERVICES, Scale};
 use services::view::AppView;
@@ -16,6 +17,7 @@ use super::listed::{self, Listed};
 use super::replica::state_of;
 use super::room::Part;
 use super::runs::{self, Program};
+use super::waiting;
 use crate::client::Client;
 use crate::commands::services::ServicesFlag;
 use crate::schedulers::SchedulerFlag as _;
@@ -37,7 +39,7 @@ pub(super) struct ListArgs {
     services: ServicesFlag,
 }
 
-/// Shows the actors of a running program, the store and the failed posts of a deployed one, or the state of an entity.
+/// Shows the actors of a running program, the store and the waiting work of a deployed one, or the state of an entity.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -46,6 +48,8 @@ Examples:
   tepui actors show bank account/ada
   tepui actors show bank --retry                # after a version that handles the failed posts
   tepui actors show bank account/bob --drop     # only those to this entity
+  tepui actors show bank --waiting              # all work that is late or has failed
+  tepui actors show bank account/bob --waiting --drop
 ")]
 pub(super) struct ShowArgs {
     /// Name of the program, or id of its framework
@@ -54,18 +58,21 @@ pub(super) struct ShowArgs {
     #[arg(value_name = "KIND/KEY", value_parser = gateway::entity)]
     entity: Option<EntityName>,
     /// Number of the first actor to show
-    #[arg(long, default_value_t = 0, conflicts_with_all = ["entity", "deployed", "retry", "drop"])]
+    #[arg(long, default_value_t = 0, conflicts_with_all = ["entity", "deployed", "waiting", "retry", "drop"])]
     from: u64,
-    /// Maximum number of actors, or of failed posts, to show
+    /// Maximum number of actors, or of rows of waiting work, to show
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=i64::from(LIST_MAX)))]
     most: u32,
     /// Show the deployed program, even if one of this name is running
     #[arg(long)]
     deployed: bool,
-    /// Post the failed posts again
+    /// List the posts, reminders and starts of entities that have failed, or are ten seconds late
+    #[arg(long)]
+    waiting: bool,
+    /// Post the failed posts again. With --waiting, also run failed reminders now
     #[arg(long, conflicts_with_all = ["drop", "json"])]
     retry: bool,
-    /// Delete the failed posts
+    /// Delete the failed posts. With --waiting, delete all listed work that has failed, or all of one entity
     #[arg(long, conflicts_with = "json")]
     drop: bool,
     /// Print JSON
@@ -158,28 +165,45 @@ pub(super) async fn list(args: &ListArgs) -> Result<()> {
 
 pub(super) async fn show(args: &ShowArgs) -> Result<()> {
     let resolves = args.retry || args.drop;
-    let only_deployed = args.deployed || resolves || args.entity.is_some();
+    let only_deployed = args.deployed || args.waiting || resolves || args.entity.is_some();
     let (cluster, apps) = match find(&args.services, &args.program, only_deployed).await? {
         Named::Deployed(found) => *found,
         Named::Running(found) => {
             let ((master, program), from, most) = (*found, args.from, args.most);
-            let actors = program.ask(&master, ListActors { from, most }).await?;
-            return match args.json {
-                true => output::json(&actors),
-                false => output::line(&runs::actors_listed(&actors)),
+            let denied = match program.ask(&master, ListActors { from, most }).await {
+                Ok(actors) if args.json => return output::json(&actors),
+                Ok(actors) => return output::line(&runs::actors_listed(&actors)),
+                Err(error) if matches!(error.downcast_ref(), Some(AskError::Denied(_))) => error,
+                Err(error) => return Err(error),
             };
+            // A program that was started with an access token has a key of its own.
+            match find(&args.services, &args.program, true).await {
+                Ok(Named::Deployed(found)) => *found,
+                Ok(Named::Running(_)) | Err(_) => return Err(denied),
+            }
         }
     };
-    if let Some(entity) = args.entity.as_ref().filter(|_| !resolves) {
+    if let Some(entity) = args.entity.as_ref().filter(|_| !resolves && !args.waiting) {
         let page = (Method::GET, &*entity.path());
         return gateway::print(&cluster, &apps.name, page, String::new(), None).await;
     }
     let member = cluster.join(&apps, &cluster.access(&apps).await?).await?;
     let result = match resolves {
+        _ if args.waiting => show_waiting(args, &apps, &member).await,
         true => resolve(args, &apps, &member).await,
         false => show_deployed(args, &apps, &member).await,
     };
     member.leave(result).await
+}
+
+async fn show_waiting(args: &ShowArgs, apps: &Apps, member: &Member) -> Result<()> {
+    member.check(apps).await?;
+    let (store, entity) = (&member.store, args.entity.as_ref());
+    match (args.retry, args.drop) {
+        (true, _) => waiting::retry(store, entity).await,
+        (_, true) => waiting::discard(store, entity).await,
+        _ => waiting::show(store, entity, args.most as usize, args.json).await,
+    }
 }
 
 /// Returns the failed posts with the kinds of their receivers, up to `most` for each kind.
@@ -200,10 +224,12 @@ async fn show_deployed(args: &ShowArgs, apps: &Apps, member: &Member) -> Result<
         scheduler: None,
     };
     let (condition, most) = (member.store.condition().await, args.most as usize);
-    let (kinds, mut failed) = match condition {
-        Condition::Serving(_) => {
-            (member.store.kinds().await?, failed_posts(&member.store, most + 1).await?)
-        }
+    let (kinds, mut failed, (mut others, has_more_others)) = match condition {
+        Condition::Serving(_) => (
+            member.store.kinds().await?,
+            failed_posts(&member.store, most + 1).await?,
+            waiting::rows(&member.store, None, most).await?,
+        ),
         _ => Default::default(),
     };
     let has_more = failed.len() > most;
@@ -216,6 +242,8 @@ async fn show_deployed(args: &ShowArgs, apps: &Apps, member: &Member) -> Result<
         json["kinds"] = json!(kinds);
         json["failed_posts"] = failed.iter().map(post).collect();
         json["has_more_failed_posts"] = json!(has_more);
+        json["waiting"] = others.iter().map(waiting::json).collect();
+        json["has_more_waiting"] = json!(has_more_others);
         return output::json(&json);
     }
     output::line(&listed.line())?;
@@ -225,6 +253,11 @@ async fn show_deployed(args: &ShowArgs, apps: &Apps, member: &Member) -> Result<
     }
     if let Some(trouble) = state.trouble(&apps.name, apps.group.as_str()) {
         output::line(&format!("! {trouble}"))?;
+    }
+    others.retain(|work| work.what != Work::FailedPost && waiting::is_problem(work));
+    if !others.is_empty() {
+        let table = waiting::table(&others);
+        output::line(&format!("\n{table}\n\n--waiting lists this work, and can retry or drop it"))?;
     }
     if failed.is_empty() {
         return Ok(());
@@ -282,7 +315,7 @@ pub(super) async fn scale(args: &ScaleArgs) -> Result<()> {
     };
     let scale = Scale { app: app.id.clone(), instances: args.hosts, force: false };
     let change = cluster.services.ask(scale).await?;
-    match cluster.follow(Part::Host, app, change).await? {
+    match cluster.follow(Part::Host, app, change, None).await? {
         Ok(view) => output::line(&format!("{name} has {}", counted(Some(&view), "host"))),
         Err(failed) if failed.is_superseded => bail!("{}", failed.text),
         Err(failed) => {
