@@ -339,7 +339,9 @@ fn fill_from_image(
     let is_declared = is_filled || image.volumes.contains(&target);
     owner.as_root(|| {
         let filled = match (&container.user, container.mapped_ids) {
-            (None, _) | (_, Some(_)) => filling::fill(&path_of(&source.0), &target, is_declared),
+            (None, _) | (_, Some(_)) => {
+                filling::fill(&path_of(&source.0), &target, is_declared, volume.read_only)
+            }
             // The task's own user already owns new volumes.
             _ if is_declared => filling::fill_as(owner.ids()?, &path_of(&source.0), &target),
             _ => Ok(()),

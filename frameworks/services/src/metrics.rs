@@ -78,17 +78,17 @@ impl ServiceScheduler {
 
     fn instances_of(&self, app: &Service) -> Instances {
         let wanted = app.wanted.as_ref();
-        let members = app.members.iter().filter_map(|id| self.instance(*id));
+        let members = app.members.iter().filter_map(|id| Some((*id, self.instance(*id)?)));
         let mut instances = Instances {
             wanted: wanted.map_or(0, |wanted| wanted.app.instances as usize),
             running: 0,
             ready: 0,
         };
-        for instance in members {
+        for (id, instance) in members {
             let runs = instance.started_ms.is_some() && instance.unseen_ms.is_none();
             let runs = runs && !instance.complete && !self.is_in_doubt(instance);
             instances.running += usize::from(runs);
-            instances.ready += usize::from(runs && instance.is_ready() || instance.complete);
+            instances.ready += usize::from(runs && instance.is_ready() || self.has_succeeded(id));
         }
         instances
     }

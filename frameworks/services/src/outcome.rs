@@ -106,6 +106,9 @@ impl Observer {
                 self.recovered.insert(id.clone());
                 continue;
             }
+            if let Some(failure) = view.final_failure() {
+                return Outcome::Fails(id.clone(), failure.text.clone());
+            }
             is_open |= !is_late || has_away(view);
             if view.lacks_instances() {
                 let (ready, wanted, waits) =

@@ -6,7 +6,6 @@ use api::images::ImageFacts;
 use serde::{Deserialize, Serialize};
 
 use crate::app::App;
-use crate::compose::add_image_volumes;
 use crate::path::PathId;
 
 /// A Compose project. It is kept after `down`, until `down -v`.
@@ -16,7 +15,8 @@ use crate::path::PathId;
 pub struct Project {
     /// Exact name. Several names have the same group, such as `my-shop` and `my_shop`.
     pub name: String,
-    /// Images that the apps run, or will run after the next `up`.
+    /// Images that the apps run, or will run after the next `up`. All entries with one name change together. They only differ after
+    /// the rollback of one app, or if 0.1.5 has stored them.
     pub images: BTreeMap<PathId, Pinned>,
     /// Apps that have written files as a user of the machines, which the user of their image may be unable to read.
     pub as_submitter: BTreeSet<PathId>,
@@ -35,23 +35,19 @@ pub struct Pinned {
     pub facts: ImageFacts,
     /// True if the app had data, which another version of the image may not read.
     pub has_data: bool,
-    /// IDs of the named volumes of the app, and paths of the directories to which it can write.
+    /// Unused. 0.1.5 has stored the volumes and directories of the app here.
     pub data: BTreeSet<String>,
-    /// True from `compose pull` until the next `up`. The image then replaces the one that has written the data.
+    /// True from `compose pull` until the next `up`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_pulled: bool,
 }
 
-/// Returns the value of [`Pinned::data`] for an app. `id_of`: returns the ID of the volume with a name, if that exists.
-pub(crate) fn data_of(app: &App, id_of: impl Fn(&str) -> Option<String>) -> BTreeSet<String> {
-    let slots = 1..=app.instances.max(1);
-    let names = app.externals().flat_map(|(_, it)| slots.clone().map(|slot| it.name_for(slot)));
-    let writable = app.volumes().iter().filter(|it| it.mode != "RO");
-    let directories = writable.filter_map(|it| it.host_path.clone());
-    names
-        .filter_map(|name| id_of(&name))
-        .chain(directories.filter(|it| it.starts_with('/')))
-        .collect()
+impl Pinned {
+    /// Describes the image of an app. `None`: it has none.
+    pub(crate) fn of(app: &App, facts: ImageFacts) -> Option<Pinned> {
+        let image = app.docker()?.image.clone();
+        Some(Pinned { image, facts, has_data: app.has_data(), ..Pinned::default() })
+    }
 }
 
 impl App {
@@ -66,21 +62,29 @@ impl App {
 }
 
 impl Project {
-    /// Returns the image that was chosen for an app, and the app for which it was: this one, or else one that had an image of the
-    /// same name and some of the same data. `id_of`: returns the ID of the volume with a name, if that exists.
+    /// Returns the entries with the name of an app's image.
+    pub(crate) fn with_image_of<'a>(
+        &'a self,
+        app: &App,
+    ) -> impl Iterator<Item = (&'a PathId, &'a Pinned)> {
+        self.images.iter().filter(|(_, it)| app.has_image(&it.image))
+    }
+
+    /// Returns the image that was chosen for the name of an app's image, and the app of that entry. If entries differ, that of the
+    /// app itself counts, and then one with data.
+    pub fn image_for(&self, app: &App) -> Option<(&PathId, &Pinned)> {
+        let all = self.with_image_of(app);
+        all.max_by_key(|(id, it)| (**id == app.id, !it.facts.digest.is_empty(), it.has_data))
+    }
+
+    /// Former form of [`image_for`](Self::image_for).
+    #[deprecated = "use `image_for`"]
     pub fn pinned_for(
         &self,
         app: &App,
-        id_of: impl Fn(&str) -> Option<String>,
+        _id_of: impl Fn(&str) -> Option<String>,
     ) -> Option<(&PathId, &Pinned)> {
-        let own = self.images.get_key_value(&app.id).filter(|(_, it)| app.has_image(&it.image));
-        own.or_else(|| {
-            self.images.iter().filter(|(_, it)| app.has_image(&it.image)).find(|(_, it)| {
-                let mut app = app.clone();
-                add_image_volumes(&mut app, &it.facts.volumes);
-                !it.data.is_disjoint(&data_of(&app, &id_of))
-            })
-        })
+        self.image_for(app)
     }
 
     /// Checks that a project of this name may use the group. Without apps, only a project with data holds its group.

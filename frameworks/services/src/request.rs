@@ -64,7 +64,7 @@ impl Request {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Pull {
-    /// If it has no data, or has `forcePullImage`.
+    /// Unless an app of its project with this image has data, and lacks `forcePullImage`.
     Newer,
     /// In any case.
     Always,
@@ -107,7 +107,7 @@ pub struct Applied {
 pub struct Claimed {
     /// The named volumes.
     pub volumes: Vec<NamedVolume>,
-    /// Digest of the image, as the volumes have recorded it. `None`: unknown.
+    /// Digest of the image. `None`: unknown.
     pub digest: Option<String>,
     /// Remarks for the user.
     pub notes: Vec<Note>,

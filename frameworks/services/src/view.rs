@@ -112,7 +112,9 @@ impl ServiceScheduler {
         let members = service.members.iter();
         let members = members.filter_map(|id| Some((*id, self.instance(*id)?)));
         let (complete, running): (Vec<_>, Vec<_>) = members.partition(|(_, it)| it.complete);
-        let complete = complete.iter().filter(|(_, it)| it.config == wanted.config);
+        let complete = complete
+            .iter()
+            .filter(|(id, it)| it.config == wanted.config && self.has_succeeded(*id));
         let tasks = running.into_iter();
         let tasks = tasks.map(|(id, instance)| self.task_view(id, instance));
         let reasons = self.reasons(&service.path, calls);
@@ -183,6 +185,11 @@ impl AppView {
     /// Returns the number of instances that are ready for requests, or complete.
     pub fn ready(&self) -> usize {
         self.tasks.iter().filter(|task| task.ready).count() + self.complete as usize
+    }
+
+    /// Returns the reason about an instance that has failed, and is not started again.
+    pub fn final_failure(&self) -> Option<&Wait> {
+        self.reasons.iter().find(|it| it.code == Wait::FAILED)
     }
 
     /// Returns whether fewer instances are [ready](Self::ready) than the app should have.

@@ -1,4 +1,4 @@
-//! Finds the image and the user with which the data of an app was written. Its volumes record both. Pure.
+//! Finds the volumes of an app that have data, and the kind of user who has written them. Pure.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,6 @@ use types::VolumeWriter;
 
 use crate::app::App;
 use crate::compose::{PROJECT, SERVICE};
-use crate::path::PathId;
 
 /// The named volumes with data that the tasks of a role can mount, by their names.
 #[derive(Debug, Clone, Default)]
@@ -37,13 +36,6 @@ impl Written {
         names.filter_map(|name| self.0.get(&name))
     }
 
-    /// Returns whether an app mounts a volume that was last written with another version of its image.
-    pub(crate) fn has_other_version(&self, app: &App) -> bool {
-        let mut writers = self.mounted_by(app).filter_map(|it| app.writer_with_image(it));
-        let own = app.pinned_digest();
-        own.is_some_and(|own| writers.any(|it| !it.digest.is_empty() && it.digest != own))
-    }
-
     /// Returns the volumes of the first instance of a Compose service. Its definition lacks those of its image until that is known.
     pub fn of_first_instance<'a>(&'a self, app: &App) -> Vec<&'a NamedVolume> {
         let Some((project, service)) = app.labels.get(PROJECT).zip(app.labels.get(SERVICE)) else {
@@ -53,26 +45,13 @@ impl Written {
         let own = self.0.range(start.clone()..).take_while(|(name, _)| name.starts_with(&start));
         own.map(|(_, it)| it).filter(|it| !it.label.is_abandoned).collect()
     }
-
-    /// Returns the volumes that apps of a group have written, except for abandoned ones.
-    pub(crate) fn in_group<'a>(
-        &'a self,
-        group: &'a PathId,
-    ) -> impl Iterator<Item = &'a NamedVolume> {
-        let is_inside =
-            |it: &VolumeWriter| it.app.parse::<PathId>().is_ok_and(|it| it.parent() == *group);
-        self.0
-            .values()
-            .filter(move |it| !it.label.is_abandoned && it.label.writers.iter().any(is_inside))
-    }
 }
 
 impl App {
-    /// Describes the app for the labels of its volumes, without the volumes of its image. `None`: it has no image.
+    /// Describes the app for the labels of its volumes. `None`: it has no image.
     pub(crate) fn as_writer(&self) -> Option<VolumeWriter> {
         let mut writer = VolumeWriter::default();
         (writer.app, writer.image) = (self.id.to_string(), self.plain_image()?);
-        self.pinned_digest().unwrap_or_default().clone_into(&mut writer.digest);
         writer.as_submitter = self.writes_as_submitter();
         Some(writer)
     }

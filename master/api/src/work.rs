@@ -175,6 +175,8 @@ impl Wait {
     pub const TURN: &str = "turn";
     /// A task has failed, and the next attempt is delayed.
     pub const RETRY: &str = "retry";
+    /// A task has failed, and is only started again on request.
+    pub const FAILED: &str = "failed";
     /// No agent has been offered with enough room. The master can [explain](crate::explain) why.
     pub const RESOURCES: &str = "resources";
     /// Tasks have been launched, and do not run yet.

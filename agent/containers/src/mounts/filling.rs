@@ -8,7 +8,10 @@
 use std::{
     fs::{self, File},
     io,
-    os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, lchown, symlink},
+    os::unix::fs::{
+        DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, lchown,
+        symlink,
+    },
     path::Path,
 };
 
@@ -30,6 +33,9 @@ const COPIED: &str = ".tepui-copied";
 /// File in a new volume that waits for the files of an upload.
 const UNFILLED: &str = ".tepui-unfilled";
 
+/// Mode of a new volume in Docker.
+const READABLE: u32 = 0o755;
+
 /// When a volume gets files.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum When {
@@ -49,11 +55,12 @@ enum Owners {
 }
 
 /// Prepares an empty directory that is about to be mounted over a directory of the image, as other container engines
-/// do with new volumes: it gets the owner and the mode of that directory, and with `content` also its files.
+/// do with new volumes: it gets the owner and the mode of that directory, and with `content` also its files. A container
+/// that only reads, or whose directory belongs to its root, does not take a volume from another user.
 ///
 /// # Errors
 /// A file could not be read or written.
-pub(super) fn fill(volume: &Path, covered: &Path, content: bool) -> io::Result<()> {
+pub(super) fn fill(volume: &Path, covered: &Path, content: bool, reads: bool) -> io::Result<()> {
     let Ok(about) = fs::metadata(covered) else {
         return Ok(()); // the image does not have it
     };
@@ -64,9 +71,22 @@ pub(super) fn fill(volume: &Path, covered: &Path, content: bool) -> io::Result<(
         if content {
             copy_aside(covered, volume, Owners::OfImage)?;
         }
+        let root = geteuid().as_raw();
+        if (reads || about.uid() == root) && fs::metadata(volume)?.uid() != root {
+            return Ok(());
+        }
+        // A mount point that the image lacks looks like this.
+        if about.uid() == root && about.mode() & 0o7777 == READABLE {
+            return make_readable(volume);
+        }
         std::os::unix::fs::chown(volume, Some(about.uid()), Some(about.gid()))?;
         fs::set_permissions(volume, about.permissions())
     })
+}
+
+/// Lets all users of a container read a volume, and keeps its other permissions.
+pub(super) fn make_readable(volume: &Path) -> io::Result<()> {
+    fs::set_permissions(volume, fs::Permissions::from_mode(fs::metadata(volume)?.mode() | READABLE))
 }
 
 /// Copies a directory to a volume that [waits for it](mark_unfilled). The volume and its files belong to this user and group
@@ -244,8 +264,6 @@ fn copy_entry(source: &Path, target: &Path, owners: Owners) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::PermissionsExt as _;
-
     use super::*;
 
     #[test]
@@ -260,12 +278,34 @@ mod tests {
         fs::write(image.join("a/file"), "content").unwrap();
         symlink("a/file", image.join("link")).unwrap();
         fs::set_permissions(&image, fs::Permissions::from_mode(0o1750)).unwrap();
-        fill(&volume, &image, true).unwrap();
+        fill(&volume, &image, true, false).unwrap();
         assert_eq!(fs::read_to_string(volume.join("link")).unwrap(), "content");
         assert_eq!(fs::metadata(&volume).unwrap().mode() & 0o7777, 0o1750);
         fs::write(other.join("mine"), "").unwrap();
-        fill(&other, &image, true).unwrap();
+        fill(&other, &image, true, false).unwrap();
         assert!(!other.join("a").exists());
+    }
+
+    #[test]
+    fn second_container_does_not_take_an_empty_volume() {
+        if !geteuid().is_root() {
+            return eprintln!("NOT TRIED: needs root");
+        }
+        for (first, second, reads, expected) in [
+            ((7, 0o700), (0, 0o755), false, (7, 0o700)),
+            ((7, 0o755), (8, 0o750), true, (7, 0o755)),
+            ((0, 0o1777), (0, 0o755), false, (0, 0o1777)),
+            ((0, 0o755), (7, 0o700), false, (7, 0o700)),
+        ] {
+            let (image, volume) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+            for ((uid, mode), reads) in [(first, false), (second, reads)] {
+                lchown(&image, Some(uid), None).unwrap();
+                fs::set_permissions(&image, fs::Permissions::from_mode(mode)).unwrap();
+                fill(volume.path(), image.path(), true, reads).unwrap();
+            }
+            let about = fs::metadata(&volume).unwrap();
+            assert_eq!((about.uid(), about.mode() & 0o7777), expected);
+        }
     }
 
     #[test]
@@ -276,7 +316,7 @@ mod tests {
             fs::write(image.join("file"), "of image").unwrap();
             fs::create_dir(volume.join(left)).unwrap();
             fs::write(volume.join(left).join("file"), "copied").unwrap();
-            fill(volume, image, true).unwrap();
+            fill(volume, image, true, false).unwrap();
             assert_eq!(fs::read_to_string(volume.join("file")).unwrap(), expected);
             assert_eq!(fs::read_dir(volume).unwrap().count(), 1, "{left}");
         }

@@ -5,7 +5,7 @@
 
 use std::{
     fs, io,
-    os::{fd::OwnedFd, unix::fs::PermissionsExt as _},
+    os::fd::OwnedFd,
     path::{Component, Path},
 };
 
@@ -57,8 +57,8 @@ fn prepare(
     } else if (named.no_copy || named.subpath.is_some())
         && fs::read_dir(&volume).is_ok_and(|mut files| files.next().is_none())
     {
-        // No directory of an image provides the mode. With that of Docker, all users of a container can read the volume.
-        let opened = fs::set_permissions(&volume, fs::Permissions::from_mode(0o755));
+        // No directory of an image provides the mode.
+        let opened = filling::make_readable(&volume);
         opened.map_err(|error| format!("could not set the mode of a volume: {error}"))?;
     }
     match &named.subpath {

@@ -5,6 +5,9 @@ use types::{ResourceName, Scalar};
 
 use super::{App, Flaw};
 
+/// Label of an app whose failed instances are not started again.
+pub(crate) const ONCE: &str = "tepui.once";
+
 /// Apps whose instances are complete when they exit with 0. Complete instances are not started again until the app changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
@@ -49,6 +52,11 @@ pub enum Unlimited {
 }
 
 impl App {
+    /// Returns whether failed instances are only started again on request.
+    pub(crate) fn runs_once(&self) -> bool {
+        self.labels.get(ONCE).is_some_and(|it| it == "true")
+    }
+
     /// Returns the limits of an instance for its agent, in which the highest amount means unlimited.
     pub(crate) fn task_limits(&self) -> types::ResourceLimits {
         let limits = self.resource_limits.unwrap_or_default();

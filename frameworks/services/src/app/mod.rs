@@ -37,6 +37,7 @@ pub use container::{
     BRIDGED, Container, Docker, HOST, JOINED, Network, Parameter, PortMapping, Volume,
 };
 pub use disks::{DiskChoice, DiskKind};
+pub(crate) use endings::ONCE;
 pub use endings::{Completes, Limit, ResourceLimits, Unlimited};
 pub use external::External;
 pub(crate) use fields::GROUP;
@@ -371,6 +372,7 @@ impl App {
             app.instances = 0;
             app.dependencies.clear();
             app.start_conditions.clear();
+            app.labels.remove(ONCE); // a complete instance must not run again for it
             if app.container.as_ref().is_some_and(|it| !it.mappings().is_empty()) {
                 app.port_definitions.clear(); // the mappings replace them
             }

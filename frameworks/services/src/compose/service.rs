@@ -12,7 +12,9 @@ use super::resources::set_resources;
 use super::values::{Fields, flag, mebibytes, seconds, text, text_of, texts, whole};
 use super::{PROJECT, SERVICE, VOLUMES, health, placement, ports};
 use crate::app::publishing::{name_error, port, words};
-use crate::app::{App, BRIDGED, Completes, Disabled, Flaw, HOST, NAMES, Network, PORTS, PUBLISH};
+use crate::app::{
+    App, BRIDGED, Completes, Disabled, Flaw, HOST, NAMES, Network, ONCE, PORTS, PUBLISH,
+};
 use crate::app::{PortMapping, StartCondition, UnreachableStrategy};
 use crate::path::PathId;
 
@@ -77,6 +79,7 @@ impl Converter<'_> {
         let is_unchecked = health::is_disabled(health, &health_at)?;
         let mut check = health::check(health, awaited == Some(Awaited::Healthy), &health_at)?;
         env.extend(check.iter_mut().flat_map(|check| check.variables.drain(..)));
+        let (completes, runs_once) = self.endings(service, awaited)?;
         let delay = service.read(&["deploy", "restart_policy", "delay"], seconds)?;
         let keeps_data = mounts.app.keeps_data();
         let has_fixed_port = published.iter().any(|port| port.host_port != Some(0));
@@ -101,7 +104,7 @@ impl Converter<'_> {
             args: Some(service.texts("command")?).filter(|words| !words.is_empty()),
             task_kill_grace_period_seconds: service.read(&["stop_grace_period"], seconds)?,
             backoff_seconds: delay.unwrap_or(mounts.app.backoff_seconds),
-            completes: self.completes(service, awaited)?,
+            completes,
             ..mounts.app
         };
         app.set_variables(env);
@@ -137,6 +140,7 @@ impl Converter<'_> {
             app.upgrade_strategy = update.unwrap_or_default();
         }
         app.labels = self.labels(service, own_network)?;
+        app.labels.extend(runs_once.then(|| (ONCE.to_owned(), "true".to_owned())));
         if awaited == Some(Awaited::Healthy) && app.completes == Some(Completes::May) {
             app.labels.insert(super::AWAITED_HEALTHY.to_owned(), "true".to_owned());
         }
@@ -381,12 +385,12 @@ impl Converter<'_> {
         Ok(mappings)
     }
 
-    /// Returns whether exit code 0 completes an instance.
-    fn completes(
+    /// Returns whether exit code 0 completes an instance, and whether the file forbids a new start after a failure.
+    fn endings(
         &mut self,
         service: Service<'_>,
         awaited: Option<Awaited>,
-    ) -> Result<Option<Completes>, Flaw> {
+    ) -> Result<(Option<Completes>, bool), Flaw> {
         let mode = service.read(&["deploy", "mode"], text)?;
         let is_job = match mode.as_deref() {
             Some("replicated") | None => false,
@@ -418,10 +422,11 @@ impl Converter<'_> {
             }
         };
         let must = is_job || awaited == Some(Awaited::Complete);
-        Ok(match must {
+        let completes = match must {
             true => Some(Completes::Must),
             false => (!is_restarted).then_some(Completes::May),
-        })
+        };
+        Ok((completes, matches!(condition.or(restart).as_deref(), Some("none" | "no" | "false"))))
     }
 
     /// Returns the options of `docker run` for a service.

@@ -206,6 +206,7 @@ fn services_keep_their_meaning() {
     assert_eq!((worker.instances, worker.mem, worker.cpus), (3, 256.0, 0.1));
     assert_eq!(worker.task_kill_grace_period_seconds, Some(90.0));
     assert_eq!(app(&converted, "nightly").completes, Some(Completes::May));
+    assert!(app(&converted, "nightly").runs_once() && !app(&converted, "queue").runs_once());
 }
 
 #[test]

@@ -224,9 +224,8 @@ impl ServiceScheduler {
                 self.choose_ports(app, &mut free);
             }
         }
-        let written = self.written_for(change);
         for app in apps.values_mut().flatten() {
-            self.keep_digest(app, &written);
+            self.keep_digest(app);
             if self.runs_otherwise(app) {
                 calls.claim(&mut app.user)?;
             }

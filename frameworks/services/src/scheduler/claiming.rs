@@ -25,7 +25,6 @@ impl ServiceScheduler {
         }
         let wanted = self.wanted_volumes(&draft.change, &draft.request.volumes, calls);
         let mut wanted = wanted.map_err(|refused| refused.to_string())?;
-        self.describe_images(&mut wanted, &draft.images);
         wanted.ports = self.new_ports(draft.change.apps.values().flatten());
         Ok(wanted)
     }

@@ -124,7 +124,7 @@ impl ServiceScheduler {
         let failure = dependency.failure.as_ref().filter(|it| it.config == wanted.config);
         let current = || self.members_of(dependency).filter(|it| it.config == wanted.config);
         let has_state = |instance: &&Instance| match condition.state {
-            _ if instance.complete => true,
+            _ if instance.complete => self.final_failure(dependency).is_none(),
             AwaitedState::Started => instance.started_ms.is_some() && !instance.killing,
             AwaitedState::Healthy => instance.is_ready(),
             AwaitedState::Complete => false,

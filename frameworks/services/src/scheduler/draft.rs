@@ -11,7 +11,7 @@ use super::{Change, Deployed, Preview, Refused, ServiceScheduler};
 use crate::app::App;
 use crate::group;
 use crate::path::PathId;
-use crate::project::{Pinned, Project, data_of};
+use crate::project::{Pinned, Project};
 use crate::request::{Existing, Inspected, Note, Request};
 use crate::written::Written;
 
@@ -26,6 +26,8 @@ pub(super) struct Draft {
     pub(super) pulled: BTreeMap<PathId, Inspected>,
     /// Images that the apps will run, as far as they are known.
     pub(super) images: BTreeMap<PathId, ImageFacts>,
+    /// Apps that get the image to which their tag refers now.
+    pub(super) renewed: BTreeSet<PathId>,
     /// Names of the images about which an agent or its registry has given no answer, although a later attempt may get one.
     pub(super) unanswered: BTreeSet<String>,
     /// Apps whose images are unknown.
@@ -71,9 +73,13 @@ impl ServiceScheduler {
                 }
             }
         }
+        // As in Docker, `up` starts services again that have failed.
+        let services = change.apps.values().flatten().filter_map(|it| self.service(&it.id));
+        let failed = services.filter(|it| group.is_some() && self.final_failure(it).is_some());
+        change.restart.extend(failed.map(|it| it.path.clone()));
         name_for_audit(&change, calls);
         calls.check_access().map_err(in_words)?;
-        let (pulled, images, unanswered, uninspected) = Default::default();
+        let (pulled, images, renewed, unanswered, uninspected) = Default::default();
         let (volumes, preview, notes) = Default::default();
         Ok(Draft {
             written: self.written_for(&change),
@@ -83,6 +89,7 @@ impl ServiceScheduler {
             group,
             pulled,
             images,
+            renewed,
             unanswered,
             uninspected,
             volumes,
@@ -121,8 +128,7 @@ impl ServiceScheduler {
         self.check_shared_names(changed, draft.group.is_some()).map_err(in_words)?;
         self.complete_volumes(draft);
         self.restart_for_other_volumes(draft)?;
-        self.check_kept_images(draft)?;
-        self.note_other_writers(draft);
+        self.note_unknown_data(draft);
         self.note_left_volumes(draft);
         draft.preview = self.preview(&draft.change, calls).map_err(in_words)?;
         self.note_ports(draft);
@@ -159,14 +165,16 @@ impl ServiceScheduler {
         Ok(deployed)
     }
 
-    /// Returns the project with the images of a draft.
-    fn project_after(&self, draft: &Draft) -> Option<(PathId, Project)> {
+    /// Returns the group and the record of a draft's project. `None`: it has no project.
+    pub(super) fn project_before(&self, draft: &Draft) -> Option<(PathId, Project)> {
         let (group, name) = (draft.group.clone()?, draft.request.project.clone()?);
         let before = self.project(&group).filter(|it| it.name == name).cloned();
-        let mut project = before.unwrap_or(Project { name, ..Project::default() });
-        let ids = draft.volumes.iter().map(|it| (it.name(), &it.id));
-        let ids: BTreeMap<&str, &String> = ids.collect();
-        let id_of = |name: &str| ids.get(name).map(|id| (*id).clone());
+        Some((group, before.unwrap_or(Project { name, ..Project::default() })))
+    }
+
+    /// Returns the project with the images of a draft.
+    fn project_after(&self, draft: &Draft) -> Option<(PathId, Project)> {
+        let (group, mut project) = self.project_before(draft)?;
         for app in draft.change.apps.values().flatten() {
             match app.writes_as_submitter() {
                 _ if draft.request.only_pull => {}
@@ -181,25 +189,23 @@ impl ServiceScheduler {
                 }
                 false => {}
             }
-            if let (Some(facts), Some(docker)) = (draft.images.get(&app.id), app.docker()) {
-                let (image, facts) = (docker.image.clone(), facts.clone());
-                // The record of a renamed service would be outdated when it gets its name back.
-                let former = project.pinned_for(app, id_of).map(|(id, _)| id.clone());
-                let former = former.filter(|id| match draft.change.apps.get(id) {
-                    Some(changed) => changed.is_none(),
-                    None => self.service(id).is_none(),
-                });
-                project.images.retain(|id, _| Some(id) != former.as_ref());
-                let (has_data, data) = match project.images.remove(&app.id) {
-                    // A pull names only the images of apps.
-                    Some(before) if draft.request.only_pull => (before.has_data, before.data),
-                    _ => (app.has_data(), data_of(app, id_of)),
-                };
-                let is_pulled = draft.request.only_pull;
-                project
-                    .images
-                    .insert(app.id.clone(), Pinned { image, facts, has_data, data, is_pulled });
+            let facts = draft.images.get(&app.id);
+            let Some(mut pinned) = facts.and_then(|it| Pinned::of(app, it.clone())) else {
+                continue;
+            };
+            if draft.request.only_pull {
+                // A pull names only the images of apps.
+                pinned.has_data = project.images.get(&app.id).is_some_and(|it| it.has_data);
+                pinned.is_pulled = true;
             }
+            let is_removed = |id: &PathId| draft.change.apps.get(id).is_some_and(Option::is_none);
+            project.images.retain(|id, it| !(is_removed(id) && app.has_image(&it.image)));
+            if draft.renewed.contains(&app.id) {
+                for other in project.images.values_mut().filter(|it| app.has_image(&it.image)) {
+                    (other.facts, other.is_pulled) = (pinned.facts.clone(), pinned.is_pulled);
+                }
+            }
+            project.images.insert(app.id.clone(), pinned);
         }
         Some((group, project))
     }

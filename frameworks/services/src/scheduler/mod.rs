@@ -27,6 +27,7 @@ mod graph;
 mod image_notes;
 mod launch;
 mod named;
+mod once;
 mod orders;
 mod peers;
 mod pinning;
@@ -102,6 +103,8 @@ pub struct ServiceScheduler {
     services: BTreeMap<PathId, Service>,
     groups: BTreeMap<PathId, Group>,
     instances: BTreeMap<InstanceId, Instance>,
+    /// Failures of instances that are not started again. These are marked as complete, because they have no task any more.
+    failed: BTreeMap<InstanceId, Failure>,
     /// Times at which kill requests are repeated, by the steady clock.
     reminders: BTreeMap<InstanceId, u64>,
     deployments: BTreeMap<DeploymentId, Deployment>,
@@ -158,6 +161,7 @@ impl ServiceScheduler {
             services: BTreeMap::new(),
             groups: BTreeMap::new(),
             instances: BTreeMap::new(),
+            failed: BTreeMap::new(),
             reminders: BTreeMap::new(),
             deployments: BTreeMap::new(),
             removed: RemovedApps::default(),

@@ -61,10 +61,8 @@ pub enum Unmountable {
     Apart(String, String, String, String),
     #[error("its named volumes are not on {0}, which has its persistent ones")]
     Elsewhere(String),
-    #[error(
-        "the volume {name} was last written with {last}, which its stored definition does not have: repeat `tepui compose up` or \
-         `tepui services run` to continue with that image, or name the image {own} to go back"
-    )]
+    #[deprecated = "no longer occurs: volumes do not record digests"]
+    #[error("the volume {name} was last written with {last}, not with {own}")]
     OtherImage { name: String, last: String, own: String },
     #[error(
         "its volume {name} was renamed to {now}, and another one with data has that name: repeat `tepui compose up` or `tepui \
@@ -212,11 +210,6 @@ impl ServiceScheduler {
         self.named.all().find(|it| it.name() == name && it.role == role)
     }
 
-    /// Returns the ID of the volume of the role that has a name.
-    pub(super) fn volume_id(&self, name: &str) -> Option<String> {
-        Some(self.with_name(name)?.id.clone())
-    }
-
     /// Returns the named volumes that apps mount, or that removed apps have mounted, once for each app.
     pub(super) fn named_volumes(&self) -> Vec<AppVolume> {
         let role = self.slot_role();
@@ -307,11 +300,7 @@ impl ServiceScheduler {
         };
         let open = self.definitions().map(|app| (app, unbound(app)));
         let mut open: Vec<(&App, Vec<String>)> = open
-            // The claim of an outdated app would replace the record of the last image.
-            .filter(|(app, names)| {
-                self.named.unrecorded.contains(&app.id)
-                    || !names.is_empty() && !self.is_outdated(app)
-            })
+            .filter(|(app, names)| self.named.unrecorded.contains(&app.id) || !names.is_empty())
             .collect();
         let Some(first) = open.iter().position(|it| !self.named.tried.contains(&it.0.id)) else {
             return;

@@ -1,4 +1,4 @@
-//! Decides which digest each app of a request gets. Pure.
+//! Decides which digest each app of a request gets. In a project, all apps with an image of one name change together. Pure.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,6 @@ use crate::app::App;
 use crate::compose::earlier::{keys_by_name, plain};
 use crate::path::PathId;
 use crate::request::{Existing, Inspected, Note, Pull};
-use crate::written::Written;
 
 /// Beginning of the names of images that a client has built. No registry has them.
 const BUILT: &str = "built.invalid/";
@@ -58,6 +57,15 @@ enum Choice {
     Unknown { why: String, is_final: bool },
 }
 
+/// The reason why an image keeps its digest, although its tag may refer to another one.
+#[derive(Debug)]
+enum Hold {
+    /// This app has data, which another version may be unable to read.
+    Data(PathId),
+    /// The request or the policy of an app forbids a pull.
+    Policy,
+}
+
 fn choose(Situation { known, stays, answer }: Situation<'_>) -> Choice {
     match (known, answer) {
         (Some(known), Some(Ok(now))) if stays && known.digest != now.digest => {
@@ -88,7 +96,7 @@ fn check_health_of_image(app: &App, draft: &Draft) -> Result<(), String> {
 
 impl ServiceScheduler {
     /// Returns the name of an app's image, and its policy. `None`: the request does not resolve it.
-    fn policy<'a>(&self, app: &'a App, draft: &Draft) -> Option<(&'a String, Pull)> {
+    pub(super) fn policy<'a>(&self, app: &'a App, draft: &Draft) -> Option<(&'a String, Pull)> {
         let docker = app.docker().filter(|it| !it.image.starts_with(BUILT))?;
         if draft.request.existing == Existing::Kept && self.service(&app.id).is_some() {
             return None;
@@ -108,56 +116,114 @@ impl ServiceScheduler {
         stored.has_image_of(app).then_some(&**stored)
     }
 
-    /// Returns the stored definition of an app, or that of the removed app whose volumes it gets, if it has the same image.
+    /// Returns the stored definition of an app, or that of the removed app whose data it gets, if it has the same image.
     fn last_with_same_image(&self, app: &App) -> Option<&App> {
-        self.last_writer(app).filter(|it| it.has_image_of(app))
+        self.last_with_data(app).filter(|it| it.has_image_of(app))
     }
 
-    /// Gives an app with data the digest that it or its data has had, if the client has sent none and asks for no pull.
-    /// Otherwise `services apply` and clients of earlier releases would start the data with whatever the tag refers to.
-    pub(super) fn keep_digest(&self, app: &mut App, written: &Written) {
+    /// Gives an app with data the digest that it has had, if the client has sent none and asks for no pull. Otherwise
+    /// `services apply` and clients of earlier releases would start the data with whatever the tag refers to.
+    pub(super) fn keep_digest(&self, app: &mut App) {
         let is_open = app.docker().is_some_and(|it| !it.force_pull_image);
-        if !is_open || app.pinned_digest().is_some() || !app.has_data() {
-            return;
-        }
-        if let Some(last) = self.last_with_same_image(app).filter(|_| !self.is_outdated(app)) {
+        if is_open
+            && app.pinned_digest().is_none()
+            && app.has_data()
+            && let Some(last) = self.last_with_same_image(app)
+        {
             app.pin_like(last);
-        } else if let Some(facts) = self.image_of_data(app, written, true) {
-            app.pin(&facts.digest);
         }
     }
 
-    /// Returns the image that an app or its data has had under its present name, and whether the app has data.
-    fn known(&self, app: &App, draft: &Draft) -> (Option<ImageFacts>, bool) {
-        let project = draft.group.as_ref().and_then(|group| self.project(group));
-        let stored = self.with_same_image(app);
-        let pinned = project.and_then(|it| it.pinned_for(app, |name| self.volume_id(name)));
-        let pinned = pinned.filter(|(id, _)| **id == app.id || stored.is_none()).map(|it| it.1);
-        // A single task runs what its service runs, also after a pull.
-        let pinned = pinned.filter(|it| !(it.is_pulled && draft.is_task && stored.is_some()));
-        if (!pinned.is_some_and(|it| it.is_pulled) || self.is_outdated(app))
-            && let Some(facts) =
-                self.image_of_data(app, &draft.written, pinned.is_some() || stored.is_some())
-        {
-            let pulled = draft.pulled.get(&app.id).and_then(|it| it.clone().ok());
-            return (pulled.filter(|_| facts.digest.is_empty()).or(Some(facts)), true);
+    /// Returns the stored apps of a project that its request does not contain.
+    fn unselected<'a>(&'a self, draft: &'a Draft) -> impl Iterator<Item = &'a App> {
+        let services = draft.group.iter().flat_map(|group| self.services_in(group));
+        let others = services.filter(|it| !draft.change.apps.contains_key(&it.path));
+        others.filter_map(|it| Some(&*it.wanted.as_ref()?.app))
+    }
+
+    /// Returns the apps that share the digest of an app, including itself. Those of the request come first.
+    pub(super) fn peers_by_image<'a>(&'a self, app: &'a App, draft: &'a Draft) -> Vec<&'a App> {
+        if draft.group.is_none() {
+            return vec![app];
         }
-        let had_data = stored.map_or(pinned.is_some_and(|it| it.has_data), App::has_data);
-        let of_label = || {
-            let facts = self.last_with_same_image(app)?.image_facts();
-            Some(facts).filter(|it| !it.digest.is_empty())
-        };
-        let pulled = || match draft.pulled.get(&app.id)? {
-            Ok(facts) => Some(facts.clone()),
-            Err(problem) => Some(problem.pulled.as_deref().cloned().unwrap_or_default()),
-        };
-        let pinned = pinned.map(|it| it.facts.clone());
-        let (with_digest, without) = match pinned {
-            Some(facts) if facts.digest.is_empty() => (None, Some(facts)),
-            pinned => (pinned, None),
-        };
-        let known = with_digest.or_else(of_label).or_else(pulled).or(without);
-        (known, had_data || app.has_data())
+        let all = draft.change.apps.values().flatten().chain(self.unselected(draft));
+        all.filter(|it| it.has_image_of(app)).collect()
+    }
+
+    /// Returns whether an app has data, or has had some with this image. A request lacks the volumes that images declare.
+    fn has_data_with_image(&self, app: &App, draft: &Draft) -> bool {
+        let pinned = draft.group.as_ref().and_then(|it| self.project(it)?.image_for(app));
+        let recorded = pinned.is_some_and(|(id, it)| *id == app.id && it.has_data);
+        app.has_data() || self.with_same_image(app).map_or(recorded, App::has_data)
+    }
+
+    /// Returns why the image of an app keeps its digest. `None`: it gets the one that its tag has now.
+    fn hold(&self, app: &App, draft: &Draft) -> Option<Hold> {
+        let (peers, request) = (self.peers_by_image(app, draft), &draft.request);
+        if request.existing == Existing::Kept
+            && peers.iter().any(|it| self.service(&it.id).is_some())
+        {
+            return Some(Hold::Policy);
+        }
+        let selected = || peers.iter().filter(|it| draft.change.apps.contains_key(&it.id));
+        if selected().any(|it| request.pull_of(&it.id) == Some(Pull::Always)) {
+            return None;
+        }
+        let with_data =
+            Vec::from_iter(peers.iter().filter(|it| self.has_data_with_image(it, draft)));
+        let waiting =
+            with_data.iter().filter(|it| it.docker().is_some_and(|it| !it.force_pull_image));
+        let waiting = waiting.map(|it| &it.id).max_by_key(|id| **id == app.id);
+        // The data of a service also counts after `down`, and after it has got another name.
+        let project = draft.group.as_ref().and_then(|it| self.project(it));
+        let recorded = project.into_iter().flat_map(|it| it.with_image_of(app));
+        let mut absent = recorded.filter(|(id, it)| {
+            let is_present = draft.change.apps.get(*id).is_some_and(Option::is_some);
+            with_data.is_empty() && it.has_data && !is_present
+        });
+        if let Some(id) = waiting.or_else(|| Some(absent.next()?.0)) {
+            return Some(Hold::Data(id.clone()));
+        }
+        let is_missing = |it: &&App| self.policy(it, draft).is_some_and(|it| it.1 == Pull::Missing);
+        selected().any(is_missing).then_some(Hold::Policy)
+    }
+
+    /// Returns the image that an app or its project has had under the present name.
+    fn known(&self, app: &App, draft: &Draft) -> Option<ImageFacts> {
+        let stored = self.with_same_image(app);
+        let pinned = draft.group.as_ref().and_then(|it| self.project(it)?.image_for(app));
+        let own = pinned.filter(|(id, _)| **id == app.id).map(|it| it.1);
+        // A single task runs what its service runs, also after a pull.
+        let chosen = own.filter(|it| !(it.is_pulled && draft.is_task && stored.is_some()));
+        // Data that a release without digests has written belongs to the image on its agent.
+        let shared = pinned.filter(|_| !stored.is_some_and(App::has_data));
+        let candidates = [
+            chosen.map(|it| it.facts.clone()),
+            self.last_with_same_image(app)
+                .filter(|_| stored.is_some() || pinned.is_none())
+                .map(App::image_facts),
+            shared.map(|(_, it)| it.facts.clone()),
+        ];
+        if let Some(facts) = candidates.into_iter().flatten().find(|it| !it.digest.is_empty()) {
+            return Some(facts);
+        }
+        let peers = self.peers_by_image(app, draft);
+        match [app].into_iter().chain(peers).find_map(|it| draft.pulled.get(&it.id)) {
+            Some(Ok(facts)) => Some(facts.clone()),
+            Some(Err(problem)) => problem.pulled.as_deref().cloned().or_else(|| {
+                // The app has run under this name, and its agent may still have that image.
+                let has_run = stored.is_some() || own.is_some();
+                (has_run && !problem.is_final).then(ImageFacts::default)
+            }),
+            None => own.map(|it| it.facts.clone()),
+        }
+    }
+
+    /// Returns the image of an app with this name, and why it does not follow its tag.
+    fn choice(&self, app: &App, name: &str, draft: &Draft) -> (Choice, Option<Hold>) {
+        let (known, hold) = (self.known(app, draft), self.hold(app, draft));
+        let answer = draft.request.images.get(name);
+        (choose(Situation { known, stays: hold.is_some(), answer }), hold)
     }
 
     /// Returns the questions about the images of a draft.
@@ -172,11 +238,14 @@ impl ServiceScheduler {
             if calls.claim(&mut app.user.clone()).is_err() {
                 continue;
             }
-            let (known, has_data) = self.known(app, draft);
+            let known = self.known(app, draft);
             let secret = app.image_secret().map(|name| (self.role.clone(), name.to_owned()));
             // Data that a release without digests has left belongs to the image on its agent.
             let lacks_digest = known.as_ref().is_none_or(|it| it.digest.is_empty());
-            if lacks_digest && pull != Pull::Always && has_data {
+            if lacks_digest
+                && self.has_data_with_image(app, draft)
+                && self.hold(app, draft).is_some()
+            {
                 let service = self.service(&app.id).filter(|_| self.with_same_image(app).is_some());
                 let members = service.into_iter().flat_map(|it| &it.members);
                 let mut agents = members.filter_map(|id| Some(&self.instance(*id)?.place.agent_id));
@@ -226,21 +295,36 @@ impl ServiceScheduler {
             && self.with_same_image(app).is_none()
     }
 
-    /// Sets the digests of the apps in a draft.
+    /// Sets the digests of the apps in a draft, and adds the other apps of their project whose images change with theirs.
     pub(super) fn pin_images(&self, draft: &mut Draft) -> Result<(), String> {
-        let mut apps = std::mem::take(&mut draft.change.apps);
-        let pinned = apps.values_mut().flatten().try_for_each(|app| {
+        let follows = |app: &&App| {
+            let is_shared = draft.change.apps.values().flatten().any(|it| it.has_image_of(app));
+            let name = self.policy(app, draft).filter(|_| is_shared);
+            let facts = name.and_then(|(name, _)| match self.choice(app, name, draft).0 {
+                Choice::Use(it) | Choice::Outdated(it) | Choice::Unconfirmed(it, _) => Some(it),
+                Choice::Unknown { .. } => None,
+            });
+            app.pinned_digest().zip(facts).is_some_and(|(own, it)| own != it.digest)
+                && !draft.request.volumes.orphans.contains(&app.id)
+        };
+        let others = self.unselected(draft).filter(|_| !draft.is_task && !draft.request.only_pull);
+        for app in Vec::from_iter(others.filter(follows).cloned()) {
+            draft.notes.push(Note::info(&app.id, "is updated too, because it has the same image"));
+            draft.request.dependencies.insert(app.id.clone());
+            draft.change.apps.insert(app.id.clone(), Some(app));
+        }
+        let mut apps = draft.change.apps.clone();
+        for app in apps.values_mut().flatten() {
             self.pin_image(app, draft)?;
-            check_health_of_image(app, draft)
-        });
+            check_health_of_image(app, draft)?;
+        }
         draft.change.apps = apps;
-        pinned
+        Ok(())
     }
 
     fn pin_image(&self, app: &mut App, draft: &mut Draft) -> Result<(), String> {
-        let Some((name, pull)) = self.policy(app, draft) else {
-            // The claim records the digest in the volumes.
-            self.keep_digest(app, &draft.written);
+        let Some((name, _)) = self.policy(app, draft) else {
+            self.keep_digest(app);
             // The client may know an image that no agent is asked about.
             let given = app.docker().and_then(|it| draft.request.images.get(&it.image));
             if let Some(Ok(facts)) = given.filter(|_| draft.request.existing != Existing::Kept) {
@@ -249,9 +333,10 @@ impl ServiceScheduler {
             return Ok(());
         };
         let (id, name) = (app.id.clone(), name.clone());
-        let (known, has_data) = self.known(app, draft);
-        let stays = pull == Pull::Missing || pull == Pull::Newer && has_data;
-        let answer = draft.request.images.get(&name);
+        let (choice, hold) = self.choice(app, &name, draft);
+        if hold.is_none() && draft.request.images.get(&name).is_some_and(Result::is_ok) {
+            draft.renewed.insert(id.clone());
+        }
         let update = match (&draft.group, id.names().next_back()) {
             (Some(_), Some(last)) => {
                 let service = app.labels.get(crate::compose::SERVICE).map_or(last, String::as_str);
@@ -259,7 +344,6 @@ impl ServiceScheduler {
             }
             _ => "--pull=always".to_owned(),
         };
-        let choice = choose(Situation { known, stays, answer });
         let missing = match &choice {
             Choice::Unknown { why, .. } => Some(why),
             Choice::Unconfirmed(facts, why) if *facts == ImageFacts::default() => Some(why),
@@ -289,7 +373,11 @@ impl ServiceScheduler {
                 Some(facts)
             }
             Choice::Outdated(facts) => {
-                let why = if has_data { ", because it has data" } else { "" };
+                let why = match hold {
+                    Some(Hold::Data(other)) if other == id => ", because it has data".to_owned(),
+                    Some(Hold::Data(other)) => format!(", because {other} has data"),
+                    Some(Hold::Policy) | None => String::new(),
+                };
                 let last = self.last_definition(&id).filter(|it| it.has_image_of(app));
                 let runs = last.and_then(App::pinned_digest);
                 let text = match runs.is_none_or(|it| it == facts.digest) {

@@ -4,11 +4,12 @@ use sdk::server::Action;
 use sdk::{Calls, Kept};
 use serde::{Deserialize, Serialize};
 
+use super::draft::Draft;
 use super::service::variable;
 use super::{Refused, ServiceScheduler};
 use crate::app::App;
 use crate::path::PathId;
-use crate::project::{Pinned, Project, data_of};
+use crate::project::{Pinned, Project};
 
 #[derive(Serialize, Deserialize)]
 struct Stored {
@@ -34,21 +35,30 @@ impl ServiceScheduler {
     pub(super) fn follow_digest(&mut self, app: &App, calls: &mut Calls) {
         let wanted = self.service(&app.id).and_then(|it| it.wanted.as_ref());
         let before = wanted.and_then(|it| it.app.pinned_digest());
-        let (Some(digest), Some(docker)) = (app.pinned_digest(), app.docker()) else { return };
+        let Some(digest) = app.pinned_digest() else { return };
         let group = app.id.parent();
         let pinned = self.project(&group).and_then(|it| it.images.get(&app.id));
         let differs = pinned.is_some_and(|it| it.facts.digest != digest);
         if differs
             && before != Some(digest)
             && let Some(mut project) = self.projects.get(&group).cloned()
+            && let Some(pinned) = Pinned::of(app, app.image_facts())
         {
-            let pinned = Pinned {
-                image: docker.image.clone(),
-                facts: app.image_facts(),
-                has_data: app.has_data(),
-                data: data_of(app, |name| self.volume_id(name)),
-                is_pulled: false,
-            };
+            project.images.insert(app.id.clone(), pinned);
+            self.set_project(group, project, calls);
+        }
+    }
+
+    /// Records the image of a single task in a project that has none of this name: the task may write the first data.
+    pub(super) fn keep_image_of_task(&mut self, draft: &Draft, calls: &mut Calls) {
+        let Some((group, mut project)) = self.project_before(draft) else { return };
+        let Some(app) = draft.change.apps.values().flatten().next() else { return };
+        let is_new = project.image_for(app).is_none() && !project.images.contains_key(&app.id);
+        let facts = draft.images.get(&app.id).filter(|_| is_new);
+        if let Some(pinned) = facts.and_then(|it| Pinned::of(app, it.clone()))
+            && self.check_owners([&app.id], calls).is_ok()
+        {
+            calls.audit([Action::change("pull_images", &group)]);
             project.images.insert(app.id.clone(), pinned);
             self.set_project(group, project, calls);
         }

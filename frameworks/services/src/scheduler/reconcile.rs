@@ -118,7 +118,7 @@ impl ServiceScheduler {
             let runs = !instance.complete;
             Some(Member {
                 id: *id,
-                ready: instance.complete || (instance.is_ready() && !must_complete),
+                ready: self.has_succeeded(*id) || (instance.is_ready() && !must_complete),
                 missing: runs && self.is_missing(instance),
                 outdated: instance.config != definition.config,
                 leaving: runs && instance.leaving,
@@ -227,8 +227,8 @@ impl ServiceScheduler {
             return;
         };
         let absence = match self.aim(app) {
-            Some((_, definition)) => absence(&definition.app.unreachable_strategy),
-            None => absence(&UnreachableStrategy::default()),
+            Some((_, definition)) => absence(&definition.app),
+            None => absence(&App::default()),
         };
         let now_ms = calls.steady_ms();
         let mut given_up = Vec::new();
@@ -258,6 +258,9 @@ impl ServiceScheduler {
     pub(super) fn forget(&mut self, id: InstanceId, calls: &mut Calls) -> Option<Instance> {
         let instance = self.instances.remove(&id)?;
         self.reminders.remove(&id);
+        if self.failed.remove(&id).is_some() {
+            calls.expunge(variable::failed(id));
+        }
         calls.expunge(variable::instance(id));
         if let Some(service) = self.services.get_mut(&instance.app) {
             service.members.remove(&id);
@@ -301,17 +304,17 @@ fn target(app: &App, replace: bool) -> Target {
 /// Returns whether an instance does not count, because its agent has been unreachable for too long. `now_ms`: time of the
 /// steady clock.
 pub(super) fn is_replaced(instance: &Instance, app: &App, now_ms: u64) -> bool {
-    let inactive_ms = absence(&app.unreachable_strategy).inactive_ms;
+    let inactive_ms = absence(app).inactive_ms;
     let since_ms = instance.unseen_ms;
     since_ms.is_some_and(|since_ms| now_ms >= since_ms.saturating_add(inactive_ms))
 }
 
-fn absence(strategy: &UnreachableStrategy) -> Absence {
-    match strategy {
-        UnreachableStrategy::Replaced(patience) => Absence {
+fn absence(app: &App) -> Absence {
+    match &app.unreachable_strategy {
+        UnreachableStrategy::Replaced(patience) if !app.runs_once() => Absence {
             inactive_ms: (patience.inactive_after_seconds * 1e3) as u64,
             expunge_ms: (patience.expunge_after_seconds * 1e3) as u64,
         },
-        UnreachableStrategy::Disabled(_) => Absence { inactive_ms: u64::MAX, expunge_ms: u64::MAX },
+        _ => Absence { inactive_ms: u64::MAX, expunge_ms: u64::MAX },
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use sdk::{Calls, Kept};
 
 use super::ServiceScheduler;
-use super::service::{Service, variable};
+use super::service::{Failure, Service, variable};
 use crate::app::App;
 use crate::deployment::{Definition, Deployment, Group, Progress};
 use crate::instance::{Instance, InstanceId};
@@ -64,6 +64,11 @@ impl ServiceScheduler {
             self.missing.unconfirmed.insert(agent_id);
             self.instances.insert(id, instance);
         }
+        for (_, (id, failure)) in kept.take_all::<(InstanceId, Failure)>("failed/")? {
+            let Some(app) = self.instances.get(&id).map(|it| it.app.clone()) else { continue };
+            self.service_mut(&app).failure = Some(failure.clone());
+            self.failed.insert(id, failure);
+        }
         self.slots.restore(&mut kept)?;
         self.named.restore(&mut kept)?;
         for (_, mut deployment) in kept.take_all::<Deployment>("deployment/")? {
@@ -88,7 +93,7 @@ impl ServiceScheduler {
         Ok(())
     }
 
-    fn service_mut(&mut self, path: &PathId) -> &mut Service {
+    pub(super) fn service_mut(&mut self, path: &PathId) -> &mut Service {
         let new = || Service::new(path.clone());
         self.services.entry(path.clone()).or_insert_with(new)
     }

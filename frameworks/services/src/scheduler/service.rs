@@ -216,6 +216,10 @@ pub(super) mod variable {
         format!("instance/{:016}", id.0)
     }
 
+    pub(in crate::scheduler) fn failed(id: crate::instance::InstanceId) -> String {
+        format!("failed/{:016}", id.0)
+    }
+
     pub(in crate::scheduler) fn progress(id: crate::deployment::DeploymentId) -> String {
         format!("progress/{:016}", id.0)
     }

@@ -215,7 +215,7 @@ impl ServiceScheduler {
             Some(Occupant {
                 id: *id,
                 slot: instance.slot,
-                ready: instance.complete || serves && !self.is_missing(instance),
+                ready: self.has_succeeded(*id) || serves && !self.is_missing(instance),
                 outdated,
                 stuck: outdated && self.obstacle_after(instance, &definition.app).is_some(),
                 leaving: instance.leaving,

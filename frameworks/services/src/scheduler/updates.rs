@@ -208,6 +208,13 @@ impl ServiceScheduler {
             if is_sick {
                 self.journal.killed_unhealthy(id, &instance, &failure);
             }
+            // A command that has never started is tried again, and the replacement of an unhealthy instance is no restart.
+            let has_run = instance.started_ms.is_some() || update.exit_code.is_some();
+            let is_replaced = is_sick && update.state == TaskState::Killed;
+            if has_run && !is_replaced && self.wanted(&instance.app).is_ok_and(|it| it.runs_once())
+            {
+                self.keep_failed((id, &instance), failure.clone(), calls);
+            }
             if let Some(service) = self.services.get_mut(&instance.app) {
                 service.failure = Some(failure);
                 service.failures += 1;

@@ -10,6 +10,7 @@ use types::AgentId;
 
 use super::service::{Service, variable};
 use super::{ServiceScheduler, why};
+use crate::app::Completes;
 use crate::instance::{Instance, InstanceId};
 use crate::path::PathId;
 
@@ -91,7 +92,10 @@ impl ServiceScheduler {
                 apps.insert(instance.app.clone());
             }
             // The state of a drain is unknown while its agent is disconnected.
-            let leaving = draining.contains(agent);
+            let wanted = self.services.get(&instance.app).and_then(|it| it.wanted.as_ref());
+            let stays = wanted
+                .is_some_and(|it| it.app.runs_once() && it.app.completes == Some(Completes::Must));
+            let leaving = draining.contains(agent) && !stays;
             if connected.contains(agent) && instance.leaving != leaving {
                 instance.leaving = leaving;
                 calls.store(variable::instance(*id), &*instance);

@@ -84,7 +84,12 @@ impl ServiceScheduler {
             }
             return reasons;
         };
-        if let Some(until_ms) = service.delayed_until(calls.steady_ms()) {
+        if let Some(failure) =
+            self.final_failure(service).map(|it| service.failure.as_ref().unwrap_or(it))
+        {
+            let text = format!("has failed, and is not started again: {}", failure.message);
+            reasons.push(Wait::new(Wait::FAILED, text));
+        } else if let Some(until_ms) = service.delayed_until(calls.steady_ms()) {
             let last = service.failure.as_ref().map(|failure| failure.message.as_str());
             let last = last.unwrap_or("reason unknown");
             let mut retry = Wait::new(Wait::RETRY, format!("failed ({last})"));

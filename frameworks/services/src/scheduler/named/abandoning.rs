@@ -125,7 +125,6 @@ pub(crate) async fn reattach(
         calls.check_access()?;
         abandoned.into_iter().for_each(|volume| it.named.insert(volume));
         it.bind_volumes(&returned, calls);
-        it.record_writers(&returned, calls);
         Ok(())
     });
     done.await?.map_err(|refused: Refused| refused.to_string())?;

@@ -4,11 +4,10 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use api::claims::NamedVolume;
-use types::VolumeWriter;
 
 use super::names_of;
 use crate::app::App;
-use crate::compose::{PROJECT, add_image_volumes};
+use crate::compose::PROJECT;
 use crate::path::PathId;
 use crate::request::Note;
 use crate::scheduler::draft::Draft;
@@ -57,6 +56,15 @@ fn volumes_of_other_projects(app: &App, draft: &Draft) -> impl Iterator<Item = S
     })
 }
 
+/// Returns the definition that a new service probably had under another name. `removed`: the apps that the request removes.
+fn before_rename<'a>(app: &App, removed: &[&'a App]) -> Option<&'a App> {
+    let names = BTreeSet::from_iter(names_of(app));
+    let similar =
+        removed.iter().copied().filter(|it| it.has_named_volumes() && it.has_image_of(app));
+    let similar = similar.filter(|_| app.has_named_volumes());
+    similar.min_by_key(|it| !names_of(it).any(|name| names.contains(&name)))
+}
+
 impl ServiceScheduler {
     /// Returns a text for each path at which an app gets other files, although it keeps the volume with the former ones.
     fn moved_mounts(&self, last: &App, app: &App, draft: &Draft) -> Vec<String> {
@@ -92,81 +100,8 @@ impl ServiceScheduler {
         stored.or(self.removed.last(id)).map(|it| &**it)
     }
 
-    /// Returns the last definition of the service that has written a volume with the image of `app`, if that service has left the
-    /// file of their project.
-    fn predecessor(&self, app: &App, volume: &NamedVolume, draft: &Draft) -> Option<&App> {
-        let id: PathId = app.writer_with_image(volume)?.app.parse().ok()?;
-        let options = &draft.request.volumes;
-        let has_left = match draft.change.apps.get(&id) {
-            Some(new) => new.is_none(),
-            None => self.wanted(&id).is_err() || options.orphans.contains(&id),
-        };
-        let is_retained = options.retained.iter().any(|it| it == volume.name());
-        let is_own = draft.group.as_ref() == Some(&id.parent());
-        self.last_definition(&id).filter(|_| has_left && is_own && !is_retained)
-    }
-
-    /// Returns the definition that a new service probably had under another name. `removed`: the apps that the request removes.
-    /// `unused`: the volumes of the project that the request does not mount.
-    fn before_rename<'a>(
-        &'a self,
-        app: &App,
-        (removed, unused): (&[&'a App], &[&NamedVolume]),
-        draft: &Draft,
-    ) -> Option<&'a App> {
-        if !app.has_named_volumes() {
-            return None;
-        }
-        let names = BTreeSet::from_iter(names_of(app));
-        let similar =
-            || removed.iter().copied().filter(|it| it.has_named_volumes() && it.has_image_of(app));
-        let mut volumes = draft.written.mounted_by(app).chain(unused.iter().copied());
-        similar()
-            .find(|it| names_of(it).any(|name| names.contains(&name)))
-            .or_else(|| volumes.find_map(|it| self.predecessor(app, it, draft)))
-            .or_else(|| similar().next())
-    }
-
-    /// Returns the volumes with data that an earlier version of an app's image has declared, and that the app would get with
-    /// that version, each with a text. They may be of a former name of the service. `unused`: the volumes to choose from.
-    fn volumes_of_earlier_image<'a>(
-        &self,
-        app: &App,
-        unused: &[&'a NamedVolume],
-        draft: &Draft,
-    ) -> Vec<(&'a String, String)> {
-        let describe = |volume: &'a NamedVolume| {
-            let (writer, image) = (app.writer_with_image(volume)?, &app.docker()?.image);
-            let is_own =
-                writer.app == app.id.as_str() || self.predecessor(app, volume, draft).is_some();
-            let is_of_instance = volume.label.services.iter().any(|it| it.instance == Some(1));
-            if !is_own || !is_of_instance || writer.digest.is_empty() {
-                return None;
-            }
-            let mut earlier = app.clone();
-            add_image_volumes(&mut earlier, &writer.volumes);
-            let mut lacking = earlier.volumes().iter().filter(|it| !app.volumes().contains(it));
-            let path =
-                &lacking.find(|it| volume.label.paths.contains(&it.container_path))?.container_path;
-            let (name, VolumeWriter { app: writer, digest, .. }) = (volume.name(), writer);
-            let rename = match writer == app.id.as_str() {
-                true => "",
-                false => ", and rename the volume as `up` then says",
-            };
-            let text = format!(
-                "does not get the data that {writer} had at {path}, because this version of {image} has no volume there. It is kept \
-                 in the volume {name}: to use it, name the image {image}@{digest}{rename}"
-            );
-            Some((&volume.id, text))
-        };
-        unused.iter().copied().filter_map(describe).collect()
-    }
-
     /// Names the data that apps no longer find at their paths after a request.
     pub(in crate::scheduler) fn note_left_volumes(&self, draft: &mut Draft) {
-        let used = BTreeSet::from_iter(draft.change.apps.values().flatten().flat_map(names_of));
-        let own = draft.group.iter().flat_map(|it| draft.written.in_group(it));
-        let unused = Vec::from_iter(own.filter(|it| !used.contains(it.name())));
         let removed =
             draft.change.apps.iter().filter(|(_, it)| draft.group.is_some() && it.is_none());
         let removed = Vec::from_iter(removed.filter_map(|(id, _)| self.last_definition(id)));
@@ -175,17 +110,9 @@ impl ServiceScheduler {
             let stored = self.service(&app.id).and_then(|it| it.wanted.as_ref());
             notes
                 .extend(volumes_of_other_projects(app, draft).map(|it| Note::warning(&app.id, it)));
-            let renamed = || self.before_rename(app, (&removed, &unused), draft);
-            let last = self.last_definition(&app.id).or_else(renamed);
+            let last = self.last_definition(&app.id).or_else(|| before_rename(app, &removed));
             let note = if draft.request.volumes.allows_new { Note::info } else { Note::warning };
             let mut told: Vec<&String> = draft.written.mounted_by(app).map(|it| &it.id).collect();
-            // Only when the container changes, so that the warning is not repeated at each `up`.
-            if last.is_none_or(|it| it.container != app.container) {
-                for (id, text) in self.volumes_of_earlier_image(app, &unused, draft) {
-                    notes.push(note(&app.id, text));
-                    told.push(id);
-                }
-            }
             let Some(last) = last else { continue };
             let moved = self.moved_mounts(last, app, draft);
             notes.extend(moved.into_iter().map(|text| note(&app.id, text)));

@@ -77,9 +77,12 @@ pub(crate) async fn claim_for_tasks(
     };
     let (mut draft, queries, agents) = handle.ask(begin).await??;
     asking_agents::inspect(handle, queries, &agents, &mut draft).await;
-    let (wanted, mut claimed) =
-        handle.ask(move |it, calls| it.claim_of_task(draft, calls)).await??;
+    let resolve = move |it: &mut ServiceScheduler, calls: &mut Calls| {
+        Ok::<_, String>((it.claim_of_task(&mut draft, calls)?, draft))
+    };
+    let ((wanted, mut claimed), draft) = handle.ask(resolve).await??;
     claimed.volumes = claiming::claim(handle, wanted).await?;
+    handle.ask(move |it, calls| it.keep_image_of_task(&draft, calls)).await?;
     Ok(claimed)
 }
 
@@ -108,15 +111,14 @@ impl ServiceScheduler {
     /// Returns the claim of a single task, and the answer without its volumes.
     pub(in crate::scheduler) fn claim_of_task(
         &self,
-        mut draft: Draft,
+        draft: &mut Draft,
         calls: &Calls,
     ) -> Result<(Wanted, Claimed), String> {
-        self.pin_images(&mut draft)?;
+        self.pin_images(draft)?;
         draft.notes.clear(); // they are about instances
-        self.note_other_writers(&mut draft);
+        self.note_unknown_data(draft);
         let wanted = self.wanted_volumes(&draft.change, &draft.request.volumes, calls);
         let mut wanted = wanted.map_err(|refused| refused.to_string())?;
-        self.describe_images(&mut wanted, &draft.images);
         let app = draft.change.apps.values().flatten().next();
         // A task of another user does not change the owner of the files that exist.
         for volume in &mut wanted.volumes {
@@ -126,7 +128,7 @@ impl ServiceScheduler {
             }
         }
         let digest = app.and_then(App::pinned_digest).map(str::to_owned);
-        Ok((wanted, Claimed { digest, notes: draft.notes, ..Claimed::default() }))
+        Ok((wanted, Claimed { digest, notes: draft.notes.clone(), ..Claimed::default() }))
     }
 
     /// Adds the volumes of their images to the apps of a project, and keeps those of earlier releases that cannot get one name.

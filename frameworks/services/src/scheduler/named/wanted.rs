@@ -160,7 +160,6 @@ impl ServiceScheduler {
         if wanted.volumes.is_empty() {
             return Ok(wanted);
         }
-        self.describe_images(&mut wanted, &BTreeMap::new());
         // An app that had a volume does not get an empty one because that was deleted or renamed.
         let is_new_allowed = options.allows_new && !changed.is_empty();
         let listed: HashSet<&str> = self.named.all().map(NamedVolume::name).collect();

@@ -99,3 +99,31 @@ fn failed_instance_is_not_complete() {
     stage.run(MINUTE);
     assert!(stage.tasks().len() > 3 && !is_calm(stage.framework()));
 }
+
+#[test]
+fn instance_that_runs_once_is_only_started_again_on_request() {
+    for (cmd, is_lost) in [("fail", false), ("serve", true), ("migrate", false)] {
+        let (mut stage, id) = (endings(5), path("/job"));
+        let job = with(app("/job", 1), json!({"cmd": cmd, "completes": "MUST"}));
+        let web = with(app("/web", 1), json!({"dependencies": ["/job"]}));
+        apply(&mut stage, json!([job, web])).unwrap();
+        // The label alone replaces no instance.
+        apply(&mut stage, with(job, json!({"labels": {crate::app::ONCE: "true"}}))).unwrap();
+        stage.run(MINUTE);
+        if is_lost {
+            let agent = stage.framework().instances.values().next().unwrap().place.agent_id.clone();
+            stage.lose_agent(agent.as_str());
+        }
+        stage.crash();
+        stage.run(HOUR);
+        let runs =
+            |it: &Stage<_>| it.tasks().keys().filter(|it| it.as_str().starts_with("job")).count();
+        let view = stage.visit(|it, calls| it.view(&it.services[&id], calls)).unwrap();
+        assert_eq!((runs(&stage), view.complete == 1), (1, cmd == "migrate"), "{cmd}");
+        assert_eq!(members(stage.framework(), "/web") == 1, cmd == "migrate", "{cmd}");
+        assert!(is_lost || view.final_failure().is_some() == (cmd == "fail"));
+        stage.visit(|it, calls| it.restart(&[id], true, calls)).unwrap();
+        stage.run(HOUR);
+        assert_eq!(runs(&stage), 2, "{cmd}");
+    }
+}

@@ -64,56 +64,100 @@ fn down(stage: &mut Scheduler) {
     assert!(stage.until(HOUR, is_calm));
 }
 
+/// Leaves only the service with this index in a request of [`shop`].
+fn only(index: usize, request: Request) -> Request {
+    let apps: Value = serde_json::from_str(&request.json).unwrap();
+    Request { json: json!([apps[index]]).to_string(), ..request }
+}
+
 #[test]
-fn service_with_data_gets_a_new_image_only_on_request() {
+fn image_of_a_service_with_data_changes_only_on_request_and_for_all_services() {
     let mut stage = stage(1, 2, 4.0);
     assert_eq!(send(&mut stage, shop(Pull::Newer, facts("1"))).unwrap(), "");
-    assert_eq!(running(&stage), ["@1", "@1"]);
-    send(&mut stage, shop(Pull::Missing, facts("2"))).unwrap();
-    assert_eq!(running(&stage), ["@1", "@1"]);
     let notes = send(&mut stage, shop(Pull::Newer, facts("2"))).unwrap();
     assert!(notes.starts_with("/my-shop/db: keeps its image, because it has data"), "{notes}");
-    assert_eq!(running(&stage), ["@1", "@2"]);
+    assert!(notes.contains("/my-shop/web: keeps its image, because /my-shop/db has"), "{notes}");
+    let mut forced = shop(Pull::Newer, facts("2"));
+    let mut apps: Value = serde_json::from_str(&forced.json).unwrap();
+    apps[1]["container"]["docker"]["forcePullImage"] = true.into();
+    forced.json = apps.to_string();
+    let kept = Request { existing: Existing::Kept, ..shop(Pull::Always, facts("2")) };
+    for request in [forced, kept, only(1, shop(Pull::Newer, facts("2")))] {
+        send(&mut stage, request).unwrap();
+        assert_eq!(running(&stage), ["@1", "@1"]);
+    }
 
     down(&mut stage);
     stage.crash();
     stage.run(MINUTE);
+    send(&mut stage, only(1, shop(Pull::Newer, facts("3")))).unwrap();
     send(&mut stage, shop(Pull::Newer, facts("3"))).unwrap();
-    assert_eq!(running(&stage), ["@1", "@3"]);
+    assert_eq!(running(&stage), ["@1", "@1"]);
 
-    let mut pull = shop(Pull::Always, facts("4"));
-    pull.only_pull = true;
-    send(&mut stage, pull).unwrap();
+    send(&mut stage, Request { only_pull: true, ..only(1, shop(Pull::Always, facts("4"))) })
+        .unwrap();
     stage.visit(|it, calls| it.scale(&path("/my-shop/db"), 2, false, calls)).unwrap();
     assert!(stage.until(HOUR, is_calm));
-    assert_eq!(running(&stage), ["@1", "@1", "@3"]);
-    send(&mut stage, shop(Pull::Newer, facts("5"))).unwrap();
-    assert_eq!(running(&stage), ["@4", "@5"]);
-
-    // The next change does not undo a rollback.
-    stage.visit(|it, calls| it.bring_back(&path("/my-shop/db"), None, true, calls)).unwrap();
-    send(&mut stage, shop(Pull::Newer, facts("5"))).unwrap();
-    assert_eq!(running(&stage), ["@1", "@5"]);
-    let mut kept = shop(Pull::Always, facts("6"));
-    kept.existing = Existing::Kept;
-    send(&mut stage, kept).unwrap();
-    assert_eq!(running(&stage), ["@1", "@5"]);
-    send(&mut stage, shop(Pull::Always, facts("6"))).unwrap();
-    assert_eq!(running(&stage), ["@6", "@6"]);
+    assert_eq!(running(&stage), ["@1", "@1", "@1"]);
+    send(&mut stage, only(1, shop(Pull::Newer, facts("5")))).unwrap();
+    assert_eq!(running(&stage), ["@4", "@4", "@4"]);
+    let notes = send(&mut stage, only(1, shop(Pull::Always, facts("6")))).unwrap();
+    assert!(
+        notes.ends_with("/my-shop/db: has data, and gets another version of shop:1"),
+        "{notes}"
+    );
+    assert_eq!(running(&stage), ["@6", "@6", "@6"]);
 }
 
 #[test]
-fn dependency_with_data_keeps_its_image_and_an_update_is_noted() {
+fn services_without_data_follow_their_tag_together() {
     let mut stage = stage(5, 1, 4.0);
-    send(&mut stage, shop(Pull::Newer, facts("1"))).unwrap();
-    let mut only_web = shop(Pull::Always, facts("2"));
-    only_web.dependencies.insert(path("/my-shop/db"));
-    let notes = send(&mut stage, only_web).unwrap();
-    assert!(notes.starts_with("/my-shop/db: keeps its image, because it has data"), "{notes}");
+    let without_data = |digest: &str| {
+        let request = shop(Pull::Newer, facts(digest));
+        Request { json: request.json.replace("RW", "RO"), ..request }
+    };
+    send(&mut stage, without_data("1")).unwrap();
+    let pull_if_missing = [path("/my-shop/db")].into();
+    send(&mut stage, Request { pull_if_missing, ..without_data("2") }).unwrap();
+    assert_eq!(running(&stage), ["@1", "@1"]);
+    send(&mut stage, only(1, without_data("2"))).unwrap();
+    assert_eq!(running(&stage), ["@2", "@2"]);
+}
+
+#[test]
+fn different_versions_of_an_earlier_release_or_a_rollback_are_kept_until_a_pull() {
+    let stored = json!({"name": "my_shop", "images": {
+        "/my-shop/db": {"image": "shop:1", "facts": {"digest": "1"}, "has_data": true, "data": ["/srv"]},
+        "/my-shop/web": {"image": "shop:1", "facts": {"digest": "2"}, "has_data": false, "data": []},
+    }});
+    let (mut stage, project) = (stage(7, 1, 4.0), serde_json::from_value(stored).unwrap());
+    stage.visit(|it, calls| it.set_project(path("/my-shop"), project, calls));
+    let notes = send(&mut stage, shop(Pull::Newer, facts("3"))).unwrap();
+    assert!(notes.contains("runs another version of shop:1 than /my-shop/web"), "{notes}");
     assert_eq!(running(&stage), ["@1", "@2"]);
-    let notes = send(&mut stage, shop(Pull::Always, facts("3"))).unwrap();
-    assert_eq!(notes, "/my-shop/db: has data, and gets another version of shop:1");
-    assert_eq!(send(&mut stage, shop(Pull::Always, facts("3"))).unwrap(), "");
+    send(&mut stage, shop(Pull::Always, facts("3"))).unwrap();
+    assert_eq!(running(&stage), ["@3", "@3"]);
+    stage.visit(|it, calls| it.bring_back(&path("/my-shop/db"), None, true, calls)).unwrap();
+    send(&mut stage, shop(Pull::Newer, facts("3"))).unwrap();
+    assert_eq!(running(&stage), ["@1", "@3"]);
+}
+
+#[test]
+fn service_with_data_does_not_get_a_tag_that_does_not_exist() {
+    let mut stage = stage(8, 1, 4.0);
+    send(&mut stage, shop(Pull::Newer, facts("1"))).unwrap();
+    for (project, at_home) in [(true, true), (true, false), (false, true), (false, false)] {
+        let mut request = only(0, shop(Pull::Newer, facts("1")));
+        request.json = request.json.replace("shop:1", "shop:typo");
+        request.images.insert("shop:typo".to_owned(), problem(true));
+        request.project = request.project.filter(|_| project);
+        let refused = stage.visit(|scheduler, calls| {
+            let mut draft = scheduler.draft(request, calls)?;
+            draft.pulled.insert(path("/my-shop/db"), problem(at_home));
+            scheduler.resolve(&mut draft, calls)
+        });
+        assert!(refused.unwrap_err().contains("cannot get the image shop:typo"));
+    }
 }
 
 #[test]
@@ -162,7 +206,7 @@ fn data_from_before_digests_keeps_the_image_of_its_agent() {
         scheduler.store_draft(&mut draft, calls).unwrap();
     });
     assert!(stage.until(HOUR, is_calm));
-    assert_eq!(running(&stage), ["@1", "@2"]);
+    assert_eq!(running(&stage), ["@1", "@1"]);
     // A client without digests does not take it away.
     apply(&mut stage, earlier).unwrap();
     assert!(stage.until(HOUR, is_calm));

@@ -105,23 +105,12 @@ fn image_that_changes_while_the_project_is_down_gets_a_note() {
 fn data_at_a_path_that_the_image_no_longer_declares_gets_a_warning() {
     let mut moved = image("18");
     moved.as_mut().unwrap().volumes = vec!["/pg".to_owned()];
-    let advice = "kept in the volume shop_db.1_db: to use it, name the image pg@16";
+    let advice = "no longer has the data at /db, which is kept in the volume shop_db.1_db";
     let (mut stage, mut listed) = (stage_with_disks(1), Vec::new());
     let wanted = up(&mut stage, request(&[service("db", "pg")], &image("16"))).unwrap();
     write(&mut stage, &mut listed, &wanted);
-
-    let mut renamed = request(&[service("pg", "pg")], &moved);
-    assert!(!notes(&mut stage, renamed.clone()).contains(advice), "db continues to run");
-    renamed.remove.push(path("/shop/db"));
-    assert!(notes(&mut stage, renamed).contains(advice));
-
-    let mut in_memory = service("db", "pg");
-    let parameter = json!({"key": "tmpfs", "value": "/db"});
-    let docker = in_memory.container.as_mut().unwrap().docker.as_mut().unwrap();
-    docker.parameters.push(serde_json::from_value(parameter).unwrap());
-    up(&mut stage, request(&[in_memory], &image("16"))).unwrap();
-    let undone = request(&[service("db", "pg")], &moved);
-    assert!(notes(&mut stage, undone.clone()).contains(advice));
-    up(&mut stage, undone.clone()).unwrap();
-    assert!(!notes(&mut stage, undone).contains(advice), "nothing changes");
+    let mut pulling = request(&[service("db", "pg")], &moved);
+    assert!(!notes(&mut stage, pulling.clone()).contains(advice), "db keeps its image");
+    pulling.pull = Some(crate::request::Pull::Always);
+    assert!(notes(&mut stage, pulling).contains(advice));
 }

@@ -51,7 +51,8 @@ pub(super) fn up(stage: &mut Staged, request: Request) -> Result<Wanted, String>
         let mut draft = it.draft(request, calls)?;
         it.resolve(&mut draft, calls)?;
         let wanted = it.claim_of_draft(&draft, calls)?;
-        let grant = |name: &str| volume(name, it.volume_id(name).as_deref().unwrap_or(name));
+        let id_of = |name: &str| Some(&it.named.all().find(|it| it.name() == name)?.id);
+        let grant = |name: &str| volume(name, id_of(name).map_or(name, String::as_str));
         draft.volumes = wanted.volumes.iter().map(|it| grant(&it.name)).collect();
         it.store_draft(&mut draft, calls)?;
         Ok(wanted)
@@ -95,7 +96,7 @@ fn volume_of_an_image_does_not_replace_files_in_a_container_unasked() {
 }
 
 #[test]
-fn image_follows_the_data_whatever_the_names_are() {
+fn project_has_one_digest_for_all_spellings_of_a_name() {
     let mut stage = stage_with_disks(1);
     up(&mut stage, request(&[with_data(service("db", "pg"))], &image("16"))).unwrap();
     for (name, spelling, expected) in [
@@ -109,7 +110,7 @@ fn image_follows_the_data_whatever_the_names_are() {
         assert_eq!(digest(&stage, &format!("/shop/{name}")), expected, "{spelling}");
     }
     up(&mut stage, request(&[service("apart", "pg")], &image("17"))).unwrap();
-    assert_eq!(digest(&stage, "/shop/apart"), "17");
+    assert_eq!(digest(&stage, "/shop/apart"), "16");
 }
 
 #[test]
@@ -192,49 +193,22 @@ pub(super) fn notes(stage: &mut Staged, request: Request) -> String {
 }
 
 #[test]
-fn scheduler_without_records_gets_the_image_from_the_volume() {
-    for app in [with_data(service("db", "pg")), service("db", "pg")] {
-        let (mut stage, mut listed, apps) = (stage_with_disks(1), Vec::new(), [app]);
-        let wanted = up(&mut stage, request(&apps, &image("16"))).unwrap();
-        let mut stage = stage_with_disks(2);
-        write(&mut stage, &mut listed, &wanted);
-        assert_eq!(up(&mut stage, request(&apps, &image("17"))).unwrap().volumes, wanted.volumes);
-        assert_eq!(digest(&stage, "/shop/db"), "16");
-    }
-}
-
-#[test]
-fn single_task_records_its_image_and_unknown_data_gets_a_warning() {
-    let (mut stage, mut listed) = (stage_with_disks(1), Vec::new());
-    let apps = [with_data(service("db", "pg"))];
-    let (wanted, claimed) = stage.visit(|it, calls| {
+fn project_keeps_the_image_of_a_single_task_and_unknown_data_gets_a_warning() {
+    let (mut stage, apps) = (stage_with_disks(1), [with_data(service("db", "pg"))]);
+    let wanted = stage.visit(|it, calls| {
         let json = apps[0].to_json().to_string();
         let mut draft = it.draft_of_task(json, VolumeOptions::default(), calls).unwrap();
         draft.request.images.insert("pg".to_owned(), image("16"));
-        it.claim_of_task(draft, calls).unwrap()
+        let (wanted, claimed) = it.claim_of_task(&mut draft, calls).unwrap();
+        assert_eq!(claimed.digest.unwrap(), "16");
+        it.keep_image_of_task(&draft, calls);
+        wanted
     });
-    assert_eq!(claimed.digest.unwrap(), "16");
-    write(&mut stage, &mut listed, &wanted);
-    assert!(notes(&mut stage, request(&apps, &image("17"))).starts_with("keeps its image"));
-    listed[0].label.writers.clear();
-    stage.visit(|it, calls| it.see_volumes(listed, calls));
-    assert!(notes(&mut stage, request(&apps, &image("17"))).starts_with("it is unknown"));
-}
-
-#[test]
-fn service_that_returns_to_a_volume_returns_to_its_image() {
-    let (mut stage, mut listed) = (stage_with_disks(1), Vec::new());
-    let (first, mut second) = ([with_data(service("db", "pg"))], service("db", "pg"));
-    second.add_external(External::named("shop_new"), "/db", false);
-    let wanted = up(&mut stage, request(&first, &image("16"))).unwrap();
-    write(&mut stage, &mut listed, &wanted);
-    let mut pulling = request(&[second], &image("17"));
-    pulling.pull = Some(Pull::Always);
-    assert!(notes(&mut stage, pulling.clone()).contains("kept in the volume shop_data"));
-    let wanted = up(&mut stage, pulling).unwrap();
-    write(&mut stage, &mut listed, &wanted);
-    up(&mut stage, request(&first, &image("17"))).unwrap();
-    assert_eq!(digest(&stage, "/shop/db"), "16");
+    for (mut stage, start) in [(stage, "keeps its image"), (stage_with_disks(2), "it is unknown")] {
+        write(&mut stage, &mut Vec::new(), &wanted);
+        let text = notes(&mut stage, request(&apps, &image("17")));
+        assert!(text.starts_with(start), "{text}");
+    }
 }
 
 #[test]
@@ -363,20 +337,6 @@ fn deletion_is_not_advised_for_a_volume_that_another_service_mounts() {
     assert!(text.contains("shop_data of /shop/pg") && !text.contains("--destroy"), "{text}");
 }
 
-#[test]
-fn new_service_is_told_that_its_data_gets_another_version() {
-    let (mut stage, mut listed) = (stage_with_disks(1), Vec::new());
-    let apps = [with_data(service("db", "pg"))];
-    let wanted = up(&mut stage, request(&apps, &image("16"))).unwrap();
-    let mut stage = stage_with_disks(2);
-    write(&mut stage, &mut listed, &wanted);
-    for (digest, expected) in [("16", ""), ("17", "has data, and gets another version of pg")] {
-        let mut pulling = request(&apps, &image(digest));
-        pulling.pull = Some(Pull::Always);
-        assert_eq!(notes(&mut stage, pulling), expected);
-    }
-}
-
 /// Returns the request of `services run` for an app whose tag has this digest.
 fn run(app: &App, digest: &str) -> Request {
     let mut request = request(std::slice::from_ref(app), &image(digest));
@@ -432,13 +392,17 @@ fn kept_persistent_volume_of_an_unknown_image_gets_a_warning() {
 }
 
 #[test]
-fn applied_app_gets_the_image_of_its_named_volume() {
-    let wanted = up(&mut stage_with_disks(1), run(&named("pg"), "16")).unwrap();
-    let mut stage = stage_with_disks(2);
-    write(&mut stage, &mut Vec::new(), &wanted);
-    let claim = up(&mut stage, Request { pull: None, ..run(&named("pg"), "17") }).unwrap();
-    assert_eq!(digest(&stage, "/shop/db"), "16");
-    assert_eq!(claim.volumes[0].writers[0].digest, "16");
+fn removed_app_keeps_its_image_as_long_as_its_named_volume_has_data() {
+    for (pull, has_data) in [(None, true), (Some(Pull::Newer), true), (Some(Pull::Newer), false)] {
+        let mut stage = stage_with_disks(1);
+        let wanted = up(&mut stage, run(&named("pg"), "16")).unwrap();
+        remove(&mut stage);
+        if has_data {
+            write(&mut stage, &mut Vec::new(), &wanted);
+        }
+        up(&mut stage, Request { pull, ..run(&named("pg"), "17") }).unwrap();
+        assert_eq!(digest(&stage, "/shop/db"), if has_data { "16" } else { "17" });
+    }
 }
 
 #[test]
@@ -481,52 +445,9 @@ fn named_volume_keeps_the_user_of_the_image_of_a_removed_app() {
     up(&mut stage, run(&with, "16")).unwrap();
 }
 
-/// Returns a scheduler whose app has the image 16, while its volume was written with 17.
-fn restored(app: &App) -> (Staged, Vec<NamedVolume>) {
-    let (mut stage, mut listed) = (stage_with_disks(1), Vec::new());
-    let mut wanted = up(&mut stage, request(std::slice::from_ref(app), &image("16"))).unwrap();
-    write(&mut stage, &mut listed, &wanted);
-    assert_eq!(obstacle(&stage), None);
-    wanted.volumes[0].writers[0].digest = "17".to_owned();
-    write(&mut stage, &mut listed, &wanted);
-    (stage, listed)
-}
-
 fn obstacle(stage: &Staged) -> Option<String> {
     let app = stage.framework().wanted(&path("/shop/db")).unwrap();
     stage.framework().check_current(&app, 1).err().map(|it| it.to_string())
-}
-
-#[test]
-fn restored_app_waits_until_it_gets_the_image_of_its_volume() {
-    for app in [with_data(service("db", "pg")), service("db", "pg")] {
-        for is_removed in [false, true] {
-            let (mut stage, mut listed) = restored(&app);
-            stage.run(MINUTE);
-            assert_eq!(members(stage.framework(), "/shop/db"), 0);
-            assert!(obstacle(&stage).unwrap().contains("@17"));
-            let again = request(std::slice::from_ref(&app), &image("18"));
-            let kept = Request { existing: crate::request::Existing::Kept, ..again.clone() };
-            assert!(up(&mut stage, kept).unwrap_err().contains("@17"));
-            if is_removed {
-                remove(&mut stage);
-            }
-            let wanted = up(&mut stage, again).unwrap();
-            write(&mut stage, &mut listed, &wanted);
-            assert_eq!((digest(&stage, "/shop/db"), obstacle(&stage)), ("17".to_owned(), None));
-        }
-    }
-}
-
-#[test]
-fn rollback_to_an_earlier_image_does_not_wait() {
-    let app = with_data(service("db", "pg"));
-    let (mut stage, mut listed) = restored(&app);
-    let wanted = up(&mut stage, request(&[app], &image("17"))).unwrap();
-    write(&mut stage, &mut listed, &wanted);
-    let first = stage.framework().services["/shop/db"].history.values().next().unwrap().to_json();
-    apply(&mut stage, first).unwrap();
-    assert_eq!((digest(&stage, "/shop/db"), obstacle(&stage)), ("16".to_owned(), None));
 }
 
 #[test]

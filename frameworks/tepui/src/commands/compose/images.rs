@@ -55,15 +55,10 @@ pub(super) fn set_policy(request: &mut Request, project: &Project, named: &[Stri
 pub(super) fn use_deployed(apps: &mut [App], state: &State) {
     for app in apps {
         let view = state.views.iter().find(|it| it.app.id == app.id);
-        let id_of = |name: &str| Some(state.volumes.iter().find(|it| it.name == name)?.id.clone());
-        match (state.record.as_ref().and_then(|it| it.pinned_for(app, id_of)), view) {
+        match (state.record.as_ref().and_then(|it| it.image_for(app)), view) {
             (_, Some(view)) => app.pin_like(&view.app),
             (Some((_, pinned)), None) => app.pin(&pinned.facts.digest),
-            (None, None) => {
-                let digest_of = |it| Some(app.writer_with_image(it)?.digest.clone());
-                let digest = state.written.mounted_by(app).find_map(digest_of);
-                app.pin(&digest.unwrap_or_default());
-            }
+            (None, None) => {}
         }
     }
 }

@@ -44,11 +44,13 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
             bail!("{missing} does not exist on the cluster: `tepui compose up` starts it");
         }
         args.timeout.set(&client, &views).await?;
+        // The deployment of a service that has failed never ends.
+        let force = args.change.force || views.iter().any(|it| it.final_failure().is_some());
         let all = views.iter().map(|it| (it.app.id.clone(), it.app.instances));
         let (stopped, running): (Vec<_>, Vec<_>) = all.partition(|(_, instances)| *instances == 0);
         let [stopped, running] =
             [stopped, running].map(|apps| apps.into_iter().map(|(id, _)| id).collect::<Vec<_>>());
-        let (force, flags) = (args.change.force, args.change.waiting());
+        let flags = args.change.waiting();
         let last = match <[PathId; 1]>::try_from(running.clone()) {
             // As in Docker, services that were stopped start.
             _ if !stopped.is_empty() => {

@@ -48,7 +48,7 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
 }
 
 fn is_running(view: &AppView) -> bool {
-    view.app.instances > view.complete
+    view.app.instances > view.complete && (view.final_failure().is_none() || !view.tasks.is_empty())
 }
 
 /// Ends and removes services, and keeps their volumes.

@@ -259,7 +259,7 @@ async fn start(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<Sta
         let app = app.with_context(|| format!("--scale={name}: there is no such service"))?;
         app.instances = *instances;
     }
-    let ids: BTreeSet<String> = apps.iter().map(|app| app.id.to_string()).collect();
+    let mut ids: BTreeSet<String> = apps.iter().map(|app| app.id.to_string()).collect();
     let group: PathId = project.group().parse()?;
     let mut changed = apps.clone();
     changed.retain(|app| !args.no_recreate || state.views.iter().all(|it| it.app.id != app.id));
@@ -312,6 +312,8 @@ async fn start(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<Sta
             users::check(app, &state, &project, default.as_deref())?;
         }
     }
+    // Other services with the same images can change too.
+    ids.extend(preview.apps.iter().filter(|it| it.after.is_some()).map(|it| it.app.to_string()));
     let ended = preview.apps.iter().filter(|it| it.ended > 0);
     let ended: BTreeSet<PathId> = ended.map(|it| it.app.clone()).collect();
     let is_replaced = |view: &&AppView| ended.contains(&view.app.id);

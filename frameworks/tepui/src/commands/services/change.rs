@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use api::work::Wait;
 use client::earlier;
 use libproc::env::Instant;
 use serde_json::json;
@@ -340,7 +341,11 @@ pub(in crate::commands) async fn finish_apps(
             }
             affected.extend(deployment.apps.iter().cloned());
         }
-        if deployment.is_none() || progress.has_failed() {
+        let mut reasons = deployment.iter().flat_map(|it| &it.reasons).flat_map(|it| &it.1);
+        if deployment.is_none()
+            || progress.has_failed()
+            || reasons.any(|it| it.code == Wait::FAILED)
+        {
             let group = PathId::root();
             let apps = client.ask_patiently(List { group }).await?;
             for view in judged(&apps, version, &affected) {
@@ -350,13 +355,18 @@ pub(in crate::commands) async fn finish_apps(
                     news.iter().for_each(|line| output::note(line));
                 }
             }
-            let apps = judged(&apps, version, &affected);
-            match observer.look(apps, version, deployment.is_none(), since.elapsed()) {
+            let judged = judged(&apps, version, &affected);
+            match observer.look(judged, version, deployment.is_none(), since.elapsed()) {
                 Outcome::Works => {
                     if !flags.json {
                         published::print_addresses(client, version).await?;
                     }
                     return Ok(ExitCode::SUCCESS);
+                }
+                Outcome::Fails(app, reason)
+                    if apps.iter().any(|it| it.app.id == app && it.final_failure().is_some()) =>
+                {
+                    bail!("{app} {reason}. `tepui services logs {app}` prints its output")
                 }
                 Outcome::Fails(app, reason) => bail!(
                     "{app} {reason}. It is started again until you change or remove it; \
