@@ -166,6 +166,7 @@ impl Allocator {
         for (role, quota) in quotas {
             self.quotas.set(&role, quota);
         }
+        self.review_bookings();
         self.agents.note_changes(!self.quotas.is_empty());
         self.agents.add_all_candidates();
     }

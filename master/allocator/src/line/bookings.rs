@@ -66,8 +66,8 @@ pub(crate) struct Booking {
     has_backlog: bool,
     /// Share of the tasks that have passed it.
     passed: f64,
-    /// True if one of them has delayed it since the last search.
-    is_delayed: bool,
+    /// True if one of them has delayed it, or quotas have changed, since the last search.
+    is_outdated: bool,
     /// Amounts that it needs beyond those of the tasks that it waits for: of the limit of its role, and of what guarantees leave.
     pub(super) claims: [ResourceQuantities; 2],
 }
@@ -133,6 +133,11 @@ impl Allocator {
             booking.agents().for_each(|agent| self.agents.add_candidate(agent));
             self.line.is_due = true;
         }
+    }
+
+    /// Makes the next round search again for all bookings.
+    pub(crate) fn review_bookings(&mut self) {
+        self.line.bookings.iter_mut().for_each(|booking| booking.is_outdated = true);
     }
 
     /// Returns whether room is kept for any request.
@@ -221,7 +226,7 @@ impl Walk<'_> {
         // Half of the budget is left for new bookings, and all bookings get a part of the other half.
         let turns = 2 * self.changes.bookings.len() * self.all.agents.len() / SEARCHED;
         let is_due = now_ms >= booking.checked_ms + SEARCH_MS.max(turns as u64 * BUDGET_MS);
-        let is_forced = !suits || booking.is_delayed || self.is_subject(ask);
+        let is_forced = !suits || booking.is_outdated || self.is_subject(ask);
         // A search would take the room that stops free on its agents for its own.
         let beside = booking.agents().filter_map(|agent| self.changes.booked.get(&agent)).flatten();
         let is_paused = suits
@@ -230,10 +235,10 @@ impl Walk<'_> {
             let found = self.search(&self.claim(ask, Some(own)), booking.count);
             let Ok((seats, at_ms)) = found else { return self.use_booking(own, booking.count) };
             let mut moved = Booking { seats: seats.into(), at_ms, ..booking.clone() };
-            let is_alike = (at_ms == UNKNOWN) == (booking.at_ms == UNKNOWN) && !booking.is_delayed;
+            let is_alike = (at_ms == UNKNOWN) == (booking.at_ms == UNKNOWN) && !booking.is_outdated;
             let is_same = is_alike && moved.seats == booking.seats;
             moved.promised_ms = if is_same { at_ms.min(booking.promised_ms) } else { at_ms };
-            (moved.checked_ms, moved.is_delayed, moved.stopping_ms) = (now_ms, false, 0);
+            (moved.checked_ms, moved.is_outdated, moved.stopping_ms) = (now_ms, false, 0);
             self.take_booking(own);
             self.displace(&moved);
             self.add_booking(moved, Some(own));
@@ -276,7 +281,7 @@ impl Walk<'_> {
     pub(super) fn note_passed(&mut self, place: usize, task: &Task) {
         let share = task.amounts.share_of(&self.changes.total);
         if let Some(booking) = &mut self.changes.bookings[place] {
-            (booking.passed, booking.is_delayed) = (booking.passed + share, true);
+            (booking.passed, booking.is_outdated) = (booking.passed + share, true);
             booking.at_ms = booking.at_ms.max(task.ends_ms);
         }
         self.wake(self.all.now_ms + 1);
@@ -406,11 +411,20 @@ impl Walk<'_> {
             }
         }
         let closed = Vain::Closed(suiting == active);
-        let Some((seats, at_ms)) = self.earliest(claim, &mut open, wanted) else {
+        let room = self.earliest(claim, &mut open, wanted);
+        let is_open = room.is_some();
+        let room = room.or_else(|| {
             open.append(&mut taken);
-            return Err(self.earliest(claim, &mut open, wanted).map_or(Vain::Never, |_| closed));
-        };
+            self.earliest(claim, &mut open, wanted)
+        });
+        let (seats, at_ms) = room.ok_or(Vain::Never)?;
         let booking = self.new_booking(claim, seats, at_ms);
+        if !self.quotas_ever_allow(claim, &booking) {
+            return Err(Vain::Never);
+        }
+        if !is_open {
+            return Err(closed);
+        }
         let [limit, unguaranteed] = self.allowances(claim);
         let claims = self.claims(&booking);
         if !limit.allow(&claims[0]) || !unguaranteed.allow(&claims[1]) {
@@ -521,6 +535,32 @@ impl Walk<'_> {
         task.ends_ms == UNKNOWN && self.all.frameworks.get(task.client.framework).runs_services
     }
 
+    /// Returns whether quotas allow the tasks of a booking when all others have ended that are expected to. Not every end helps:
+    /// the room of a task within a guarantee stays guaranteed, and a role above its limit first has to fall below it.
+    fn quotas_ever_allow(&self, claim: &Claim<'_>, booking: &Booking) -> bool {
+        if self.changes.ledger.is_empty() {
+            return true;
+        }
+        let mut need = open_amounts(&booking.tasks.need).times(booking.count.into());
+        need -= &self.reserved(booking);
+        let (mut ledger, is_low) =
+            (self.changes.ledger.clone(), claim.rank.priority == Priority::Low);
+        let ends = |it: &&Task| !self.lasts(claim.ask, it) || self.may_stop(&claim.rank, it);
+        // The tasks on the booked agents are usually sufficient, so they come first.
+        let others =
+            self.all.agents.iter().map(|(agent, _)| agent).filter(|it| booking.on(*it) == 0);
+        booking.agents().chain(others).any(|agent| {
+            for task in self.tasks_on(agent).iter().filter(ends) {
+                if self.agent(agent).active {
+                    ledger.end(task);
+                } else if task.detail.top == booking.top {
+                    ledger.end_without_room(task);
+                }
+            }
+            ledger.allows(&booking.top, &need, is_low)
+        })
+    }
+
     /// Returns when quotas allow some tasks at the latest. `None`: not even when all tasks have ended that are expected to.
     fn quota_ms(&self, claim: &Claim<'_>, wanted: u32) -> Option<u64> {
         let (need, top) = (&self.request(claim.ask).need, claim.rank.top);
@@ -566,15 +606,23 @@ impl Walk<'_> {
                 }
             }
         }
-        // Reservations of the role count for its quota already. They only serve the tasks on their agent.
+        let reserved = self.reserved(booking);
+        claims.iter_mut().for_each(|claim| *claim -= &reserved);
+        claims
+    }
+
+    /// Returns the amounts of a booking that reservations of its role provide. These count for its quota already, and only serve
+    /// the tasks on their agent.
+    fn reserved(&self, booking: &Booking) -> ResourceQuantities {
+        let mut all = ResourceQuantities::new();
         for (agent, tasks) in booking.seats.iter().filter(|it| !self.agent(it.0).is_plain) {
             let mut reserved = open_amounts(&booking.tasks.need).times((*tasks).into());
             let mut unreserved = reserved.clone();
             unreserved -= &super::outlook::reserved_for(&booking.tasks.role, self.agent(*agent));
             reserved -= &unreserved;
-            claims.iter_mut().for_each(|claim| *claim -= &reserved);
+            all += &reserved;
         }
-        claims
+        all
     }
 
     pub(super) fn new_booking(&self, claim: &Claim<'_>, seats: Vec<Seat>, at_ms: u64) -> Booking {
@@ -595,7 +643,7 @@ impl Walk<'_> {
             stopping_ms: 0,
             has_backlog: false,
             passed: 0.0,
-            is_delayed: false,
+            is_outdated: false,
             is_guaranteed: claim.rank.is_guaranteed,
             claims: Default::default(),
         }

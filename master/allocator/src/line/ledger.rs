@@ -77,6 +77,16 @@ impl Ledger {
         limits(others.iter().map(|(name, kept)| (name, left(name, kept))))
     }
 
+    /// Returns whether the limit of a first-level role and the guarantees of the others allow it further unreserved amounts.
+    /// `is_low`: the tasks are preemptible, so they can use what is guaranteed to others.
+    pub(super) fn allows(&self, top: &Role, need: &ResourceQuantities, is_low: bool) -> bool {
+        let others = self.roles.iter().filter(|(role, _)| *role != top && !is_low);
+        let mut names = others.flat_map(|(_, (quota, _))| quota.guarantees.iter());
+        let unguaranteed = self.unguaranteed(top);
+        let left = |name| unguaranteed.get(name).unwrap_or(self.open.get(name));
+        self.within_limit(top).allow(need) && names.all(|(name, _)| need.get(name) <= left(name))
+    }
+
     /// Counts a new offer.
     pub(super) fn add(&mut self, task: &Task) {
         self.count(task, |sum, part| *sum += part, |sum, part| *sum -= part);
@@ -85,6 +95,11 @@ impl Ledger {
     /// Subtracts a task, as if it had ended.
     pub(super) fn end(&mut self, task: &Task) {
         self.count(task, |sum, part| *sum -= part, |sum, part| *sum += part);
+    }
+
+    /// Subtracts a task on an agent that is not offered, so that its room does not become free.
+    pub(super) fn end_without_room(&mut self, task: &Task) {
+        self.count(task, |sum, part| *sum -= part, |_, _| {});
     }
 
     fn count(&mut self, task: &Task, used: Change, open: Change) {

@@ -220,6 +220,42 @@ fn nothing_is_kept_for_tasks_that_cannot_start() {
 }
 
 #[test]
+fn nothing_is_kept_for_a_gang_that_quotas_exclude() {
+    // The role of the gang, and the guarantee and the limit of the role whose tasks fill the cluster.
+    for (of_role, guarantee, limit, expected) in [("a", 6, None, 24), ("b", 0, Some(16), 16)] {
+        for (limited, is_booked_before) in
+            [(false, false), (true, false), (false, true), (true, true)]
+        {
+            let mut cluster = Cluster::new(&[8; 3]);
+            stream(&mut cluster, "b", |it| if limited { it.limit(600) } else { it });
+            let gang = job("gang", of_role, 8, 5).gang(3).urgent();
+            if is_booked_before {
+                cluster.submit(gang.clone()).run(280);
+                assert!(cluster.allocator.has_bookings());
+            }
+            cluster.quota("b", guarantee, limit);
+            if !is_booked_before {
+                cluster.submit(gang);
+            }
+            for _ in 0..20 {
+                assert!(cluster.settle().used(|_| true) >= expected, "{}", cluster.history());
+                cluster.run(50);
+            }
+        }
+    }
+}
+
+#[test]
+fn gang_that_quotas_exclude_does_not_keep_others_from_booking() {
+    let mut cluster = Cluster::new(&[8; 3]);
+    cluster.quota("b", 6, None);
+    stream(&mut cluster, "b", |it| it);
+    cluster.submit(job("gang", "a", 8, 5).gang(3)).submit(job("large", "c", 8, 5));
+    cluster.submit(job("second", "d", 8, 5)).run(1_000);
+    assert!(cluster.start_of("large").is_some() && cluster.start_of("second").is_some());
+}
+
+#[test]
 fn service_does_not_wait_for_a_task_whose_start_is_unknown() {
     let mut cluster = Cluster::new(&[4]);
     cluster.submit(job("first", "a", 1, FOR_EVER)).submit(job("large", "a", 4, 60)).run(10);

@@ -1,5 +1,6 @@
 //! Properties of the line in random clusters. `TEPUI_SEED` repeats one of them, and `TEPUI_SEEDS` sets their number.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use allocator::{Effect, Obstacle, Remedy};
@@ -210,6 +211,52 @@ fn rounds_keep_quotas_leave_no_room_and_come_to_rest() {
             assert_eq!(cluster.allocator.take_stops(), []);
         });
     });
+}
+
+/// Returns whether the agents and the quotas allow a job on an idle cluster. Ignores its constraints.
+fn could_start(cluster: &Cluster, job: &Job) -> bool {
+    let tasks = if job.tasks.gang { job.tasks.count.into() } else { 1 };
+    let (own, need) = (&job.tasks.role, tasks * job.cpus());
+    let others = ROLES.map(role).into_iter().filter(|it| it != own);
+    let kept: u64 = others.map(|it| guarantee(cluster, &it)).sum();
+    let left =
+        cluster.agents.values().sum::<u64>().saturating_sub(kept).max(guarantee(cluster, own));
+    let limit = cluster.quotas.get(own).and_then(|it| it.limits.get(&ResourceName::CPUS));
+    cluster.agents.values().map(|cpus| cpus / job.cpus()).sum::<u64>() >= tasks
+        && limit.is_none_or(|limit| need <= limit.units())
+        && (need <= left || job.tasks.priority == Priority::Low)
+}
+
+#[test]
+fn no_room_is_kept_for_a_job_that_cannot_start() {
+    let excluded = Cell::new(0);
+    for_seeds(40, |seed| {
+        let mut random = Random::new(seed);
+        let total: u64 = random.cluster.agents.values().sum();
+        let mut check = |cluster: &mut Cluster| {
+            for (outlook, job) in cluster.outlooks().into_iter().zip(&cluster.waiting) {
+                if !could_start(cluster, job) {
+                    excluded.set(excluded.get() + 1);
+                    let is_booked = outlook.booking.is_some_and(|it| it.is_booked);
+                    assert!(!is_booked, "{job:?} with {:?}\n{}", cluster.quotas, cluster.history());
+                }
+            }
+        };
+        // Quotas change while their roles run tasks and have bookings.
+        for round in 0..4 {
+            let Random { cluster, random: rng, .. } = &mut random;
+            let [busy, wide] = [(); 2].map(|()| *ROLES.choose(rng).unwrap());
+            cluster.submit(job(&format!("small {round}"), busy, 1, 500).array(2 * total as u32));
+            let ranks = rng.random_range(total / 8..=total / 4).max(2) as u32;
+            check(cluster.submit(job(&format!("wide {round}"), wide, 4, 60).gang(ranks)));
+            let guarantee = rng.random_range(0..=total / 3);
+            let limit = rng.random_bool(0.5).then(|| rng.random_range(guarantee.max(1)..=total));
+            cluster.quota(ROLES.choose(rng).unwrap(), guarantee, limit);
+            check(cluster.settle());
+            random.run(4, &mut check);
+        }
+    });
+    assert!(excluded.get() > 0, "all jobs could start");
 }
 
 #[test]
