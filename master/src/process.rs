@@ -68,6 +68,8 @@ pub(crate) struct MasterProcess {
     pub(crate) held_offers: HeldOffers,
     /// Addresses of agents whose registration is being stored.
     pub(crate) admitting: BTreeSet<Upid>,
+    /// Responses and WebSockets that end when their clients lose their access.
+    pub(crate) connections: crate::access::Connections,
     /// Event streams of schedulers.
     pub(crate) streams: http::Streams,
     /// Event streams of operators.
@@ -169,6 +171,7 @@ impl MasterProcess {
             events_sent: RefCell::default(),
             allocator: None,
             held_offers: HeldOffers::default(),
+            connections: Default::default(),
             streams: http::Streams::default(),
             watchers: http::Watchers::default(),
             pages: http::Pages::default(),

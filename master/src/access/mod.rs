@@ -1,5 +1,6 @@
 //! Rules for what each client may do. The registry stores them, and agents and schedulers get them from the master.
 
+mod connections;
 mod messages;
 mod needs;
 
@@ -10,7 +11,6 @@ use api::access::{EVERYONE, Grant, GrantChanges, Level, Mode, Permission, Rules}
 use api::agent;
 use api::authority::{APPLIES_GRANT_CHANGES, APPLIES_RULES, CHECKS_CLIENTS, Requester};
 use api::scheduler;
-use libproc::env::unix_ms;
 use libproc::prelude::*;
 use types::{Ability, AgentInfo, FrameworkId, Role, TaskId};
 
@@ -19,8 +19,10 @@ use crate::need::Need;
 use crate::process::MasterProcess;
 use crate::registry::{AccessRecord, Operation};
 
-/// Interval at which the access tokens of open event streams and of schedulers are checked.
-const TOKENS_EVERY: Duration = Duration::from_secs(10);
+pub(crate) use connections::{Connections, Permit, Purpose};
+
+/// Interval at which the access tokens of open connections are checked. These have to end within 10 s after their token.
+const TOKENS_EVERY: Duration = Duration::from_secs(5);
 
 impl AccessRecord {
     /// The rules of a new cluster whose connections are authenticated: everyone may see everything, and operators grant
@@ -104,37 +106,6 @@ impl MasterProcess {
         let rules = self.options.grants.rules();
         let grants = if changes.is_some() { Vec::new() } else { rules.grants.clone() };
         Rules { mode: rules.mode, grants, acls: rules.acls.clone(), tokens: rules.tokens.clone() }
-    }
-
-    /// Ends event streams and subscriptions whose clients have lost their access since the rules were `before`. Agents do the
-    /// same with sessions.
-    fn end_access(&mut self, before: &Rules, ctx: &mut Context<Self>) {
-        let (now_ms, rules) = (unix_ms(), self.options.grants.rules());
-        let expired = |client: &Requester| Some(client.check_token(now_ms).err()?.to_string());
-        self.watchers.end(|viewer| {
-            // The client reads the state again when it reconnects, and then sees what it may.
-            let changed = || "its grants have changed".to_owned();
-            let changed = (!viewer.sees_same(before)).then(changed);
-            expired(viewer).or(changed)
-        });
-        // After `tepui admin access enforce`, frameworks keep their schedulers: each new task is checked.
-        let have_changed = before.mode == rules.mode && before.grants != rules.grants;
-        let lost = self.cluster.frameworks().filter_map(|framework| {
-            let client = &framework.requester;
-            let revoked = || {
-                let lost = client.check_roles_since(before, &framework.info.roles);
-                Some(lost.err()?.to_string())
-            };
-            let reason = match expired(client) {
-                None if have_changed && client.is_ruled() => revoked(),
-                expired => expired,
-            };
-            Some((framework.id.clone(), reason?))
-        });
-        let lost: Vec<(FrameworkId, String)> = lost.collect();
-        for (id, reason) in lost {
-            self.disconnect_scheduler(&id, reason, ctx);
-        }
     }
 
     /// Checks at intervals whether access tokens have expired.

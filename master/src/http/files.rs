@@ -16,6 +16,7 @@ use tokio::sync::mpsc;
 
 use super::api_error::ApiError;
 use super::v0;
+use crate::access::Purpose;
 use crate::audit::Action;
 use crate::process::MasterProcess;
 use api::authentication::Realm;
@@ -75,7 +76,10 @@ fn later(
         master.shown(&path, &request)
     });
     match found {
-        Ok(shown) => beside(ctx, move || work(&shown, &request)),
+        Ok(shown) => {
+            let permit = master.connections.open(master.client(&request), Purpose::Response);
+            beside(ctx, move || Ok(work(&shown, &request)?.map(|body| permit.limit(body))))
+        }
         Err(error) => Response::from(error).into(),
     }
 }
@@ -132,6 +136,8 @@ fn download(shown: &ServedFile, _: &Request) -> Served {
     let mut response = Response::with(StatusCode::OK, "application/octet-stream", "");
     let disposition = header::HeaderValue::from_static("attachment; filename=\"log\"");
     response.headers_mut().insert(header::CONTENT_DISPOSITION, disposition);
+    // With the length, clients notice if the download is cut off.
+    response.headers_mut().insert(header::CONTENT_LENGTH, size.into());
     let (pieces, body) = mpsc::channel(PIECES_MAX);
     std::thread::spawn(move || {
         let mut offset = 0;

@@ -16,6 +16,7 @@ use state::{Entry, Snapshot, SnapshotInfo};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use super::api_error::ApiError;
+use crate::access::Purpose;
 use crate::audit::Action;
 use crate::change_error::ChangeError;
 use crate::process::MasterProcess;
@@ -56,7 +57,7 @@ pub(super) fn serve(
 }
 
 fn begin(
-    master: &MasterProcess,
+    master: &mut MasterProcess,
     request: &Request,
     ctx: &mut Context<MasterProcess>,
 ) -> Result<Answer, ApiError> {
@@ -77,10 +78,12 @@ fn begin(
     let keys = master.options.secrets.keys().map_err(ChangeError::Secret)?;
     let place = master.snapshot_downloads.0.clone().try_acquire_owned();
     let place = place.map_err(|_| busy(&"other clients are saving snapshots"))?;
+    let permit = master.connections.open(master.client(request), Purpose::Response);
     let (order, (answer, later)) = (Order { keys, with_uploads, place }, Later::new());
     ctx.defer(async move { state.entries_at_once().await }, move |master, entries, ctx| {
         let entries = entries.map_err(|error| busy(&error));
         let response = entries.and_then(|entries| respond(master, order, entries, ctx.node()));
+        let response = response.map(|response| response.map(|body| permit.limit(body)));
         answer.send(response.inspect(|_| change.done()).unwrap_or_else(Response::from));
     });
     Ok(later.into())

@@ -15,6 +15,7 @@ use super::page::Page;
 use super::reads::write_subscribed;
 use super::sink::Sink;
 use super::stream::HEARTBEAT;
+use crate::access::Purpose;
 use crate::process::MasterProcess;
 use crate::snapshot::Snapshot;
 
@@ -38,17 +39,6 @@ struct Watcher {
 impl Watchers {
     pub(crate) fn is_empty(&self) -> bool {
         self.all.is_empty()
-    }
-
-    /// Ends the streams of clients for which `why` returns a reason.
-    pub(crate) fn end(&mut self, why: impl Fn(&Requester) -> Option<String>) {
-        self.all.retain(|Watcher { viewer, .. }| {
-            let reason = why(viewer);
-            if let Some(reason) = &reason {
-                tracing::info!(client = viewer.name(), reason, "event stream ended");
-            }
-            reason.is_none()
-        });
     }
 
     fn add(&mut self, watcher: Watcher) {
@@ -121,12 +111,13 @@ impl MasterProcess {
         })?;
         // A new stream has room for one event.
         let _ = sink.send(&Event::from(EventBody::Heartbeat));
+        let permit = self.connections.open(viewer.clone(), Purpose::Events);
         self.watchers.add(Watcher { sink: sink.clone(), viewer });
         if !self.watchers.beating {
             self.watchers.beating = true;
             ctx.after(HEARTBEAT, Self::beat);
         }
-        let mut response = Response::new(Body::Stream(all));
+        let mut response = Response::new(permit.limit(Body::Stream(all)));
         let media_type = header::HeaderValue::from_static(encoding.media_type());
         response.headers_mut().insert(header::CONTENT_TYPE, media_type);
         Ok((response, sink))

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::process::ExitCode;
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Context as _, Result, anyhow, bail};
 use api::access::{
-    AccessChange, AccessQuestion, AccessSummary, EVERYONE, Grant, Level, Mode, Permission,
+    AccessChange, AccessQuestion, AccessSummary, EVERYONE, GROUP, Grant, Level, Mode, Permission,
 };
 use api::master::{ChangeAccess, CheckAccess, GetAccess};
 use clap::builder::PossibleValuesParser;
@@ -31,7 +31,7 @@ Examples:
   tepui admin access grant shop-ci --role=shop --may=run --as=shop
   tepui admin access check shop-ci run_tasks shop/web
   tepui admin access enforce                 # for clusters that were started with an earlier release
-  tepui admin access revoke shop-ci
+  tepui admin access remove shop-ci          # its grants, tokens and connections
 ")]
 pub(super) struct Args {
     #[command(subcommand)]
@@ -60,7 +60,14 @@ enum What {
         #[arg(long = "as", value_name = "USER", value_delimiter = ',')]
         users: Vec<String>,
     },
-    /// Remove the grants of a client
+    /// Remove a client: make its tokens invalid, remove its grants, and end its connections
+    ///
+    /// Its services, schedules and running jobs continue. If a password or a certificate proves its name, it keeps the grants of *.
+    Remove {
+        /// Name of the client
+        who: String,
+    },
+    /// Remove grants of a client. Its tokens stay valid
     Revoke {
         /// Name of the client
         who: String,
@@ -124,9 +131,16 @@ pub(super) async fn run(args: Args, client: &Client) -> Result<ExitCode> {
                 Some(role) => format!("{who} has no grant for {role} any more."),
                 None => format!("{who} has no grants any more."),
             };
-            change(client, AccessChange::Revoke { who, role }).await?;
+            let left = change(client, AccessChange::Revoke { who: who.clone(), role }).await?;
             output::line(&said)?;
+            if left.grants.is_empty() && who != EVERYONE && !who.contains(GROUP) {
+                output::note(&format!(
+                    "tepui: tokens of {who} stay valid, for the grants of * and for later grants to this name. An operator \
+                     ends them with `tepui admin access remove {who}` or `tepui admin token {who} --revoke`"
+                ));
+            }
         }
+        What::Remove { who } => remove(client, who).await?,
         What::Check { who, action, what, user, groups, json } => {
             let question = AccessQuestion { who, action, what, user, groups };
             return exit::of_comparison(check(question, client, json).await);
@@ -140,6 +154,29 @@ pub(super) async fn run(args: Args, client: &Client) -> Result<ExitCode> {
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Revokes the tokens of a client, which ends its connections, and then its grants. Can be repeated after a failure.
+async fn remove(client: &Client, who: String) -> Result<()> {
+    if client.principal().is_some_and(|own| own == who) {
+        bail!(
+            "{who} cannot remove itself: use the token of another operator, or the secret of the cluster"
+        );
+    }
+    let access = super::token::revoke_all(client, &who).await?;
+    if access.has_acls {
+        output::note(&format!("tepui: the masters have --acls: remove {who} from that file"));
+        return output::line(&format!("The tokens of {who} are invalid."));
+    }
+    if access.grants.iter().any(|grant| grant.who == who) {
+        let revoked = change(client, AccessChange::Revoke { who: who.clone(), role: None }).await;
+        revoked.with_context(|| {
+            format!("the tokens of {who} are invalid, but it may still have grants")
+        })?;
+    }
+    output::line(&format!("{who} is removed: it has no grants, and its tokens are invalid."))?;
+    note_mode(access.mode);
+    Ok(())
 }
 
 async fn change(client: &Client, change: AccessChange) -> Result<AccessSummary> {

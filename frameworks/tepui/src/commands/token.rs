@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
-use api::access::AccessChange;
+use api::access::{AccessChange, AccessSummary};
 use api::master::{ChangeAccess, IssueToken};
 
 use crate::client::Client;
@@ -45,33 +45,41 @@ pub(super) struct Args {
 pub(super) async fn run(args: Args, client: &Client) -> Result<()> {
     let Args { who, lifetime, revoke } = args;
     if revoke {
-        let said = format!("The tokens of {who} are invalid.");
-        let change = AccessChange::RevokeTokens { who: who.clone() };
-        let revoked = client.ask(ChangeAccess { change }).await?;
-        let access = revoked.map_err(|error| anyhow!(error))?;
-        if who.starts_with(OIDC) {
-            // Masters that do not name the client are of a version that ignores revocations of ID tokens.
-            if access.client.is_none() {
-                bail!(
-                    "the master has an earlier version, which cannot revoke ID tokens: upgrade the masters, or remove the \
-                     grants with `tepui admin access revoke {who}`"
-                );
-            }
-            output::note(&format!(
-                "tepui: {who} gets a valid token by logging in again, until you disable the account at the provider"
-            ));
-        } else if !access.has_acls && !access.grants.iter().any(|grant| grant.who == who) {
-            // The masters keep no list of tokens, so grants are the only names that they know.
-            output::note(&format!(
-                "tepui: no grant names {who}: if that is unexpected, check the name with `tepui admin access list`"
-            ));
-        }
-        return output::line(&said);
+        revoke_all(client, &who).await?;
+        return output::line(&format!("The tokens of {who} are invalid."));
     }
     let token = client.ask(IssueToken { who, lifetime }).await?;
     let token = token.map_err(|error| anyhow!(error))?;
     hide_output().context("could not protect the file for the token")?;
     output::line(&token)
+}
+
+/// Makes all tokens of a client invalid. Returns the rules with its grants.
+///
+/// # Errors
+/// Fails if the master does not answer, or refuses.
+pub(super) async fn revoke_all(client: &Client, who: &str) -> Result<AccessSummary> {
+    let change = AccessChange::RevokeTokens { who: who.to_owned() };
+    let revoked = client.ask(ChangeAccess { change }).await?;
+    let access = revoked.map_err(|error| anyhow!(error))?;
+    if who.starts_with(OIDC) {
+        // Masters that do not name the client are of a version that ignores revocations of ID tokens.
+        if access.client.is_none() {
+            bail!(
+                "the master has an earlier version, which cannot revoke ID tokens: upgrade the masters, or remove the \
+                     grants with `tepui admin access revoke {who}`"
+            );
+        }
+        output::note(&format!(
+            "tepui: {who} gets a valid token by logging in again, until you disable the account at the provider"
+        ));
+    } else if !access.has_acls && !access.grants.iter().any(|grant| grant.who == who) {
+        // The masters keep no list of tokens, so grants are the only names that they know.
+        output::note(&format!(
+            "tepui: no grant names {who}: if that is unexpected, check the name with `tepui admin access list`"
+        ));
+    }
+    Ok(access)
 }
 
 /// Makes standard output readable only for its owner, if it is a new file.

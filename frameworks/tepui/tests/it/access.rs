@@ -52,13 +52,41 @@ fn waiting_job_is_held_while_its_grant_is_revoked() {
     let grant = "tepui admin access grant ann --may=run --as=$(id -un)";
     must(&format!("{grant} && tepui admin token ann > token && tepui jobs submit --hold true"));
     must("TEPUI_TOKEN_FILE=token tepui jobs submit --after=1 true");
-    must("tepui admin access revoke ann");
+    assert_contains!(must("tepui admin access revoke ann 2>&1"), "tokens of ann stay valid");
     eventually("the job is held", || must("tepui jobs list --state=held").contains("no grant"));
     // A later job starts after the revoked one would have.
     must("tepui jobs release 1 && tepui jobs wait 1 && tepui jobs run true");
     assert_contains!(must("tepui jobs show 2"), "is held until its grant is restored: ann may not");
     assert_contains!(shell("tepui jobs release 2").stderr, "Restore the grant");
     must(&format!("{grant} && tepui jobs wait 2"));
+}
+
+#[test]
+fn forwarded_stream_ends_with_the_grants_and_with_the_removal_of_its_client() {
+    let (cluster, folder) = (Cluster::up(&["--agents=1"], &[]), tempfile::tempdir().unwrap());
+    let shell = |line: &str| finish(cluster.shell(folder.path(), line));
+    let must = |line: &str| {
+        let done = shell(line);
+        assert_eq!(done.code, Some(0), "{line}: {}", done.stderr);
+        done.text()
+    };
+    let grant = "tepui admin access grant ann --may=admin";
+    must(&format!("{grant} && tepui admin token ann > token && tepui services list"));
+    let frameworks = shell("tepui frameworks --json").json();
+    let services = frameworks.as_array().unwrap().iter().find(|it| it["name"] == "marathon");
+    let path = format!("/schedulers/{}/v2/events", services.unwrap()["id"].as_str().unwrap());
+    let itself = shell("TEPUI_TOKEN_FILE=token tepui admin access remove ann");
+    assert_contains!(itself.stderr, "cannot remove itself");
+    for end in ["revoke", "remove"] {
+        must(grant);
+        let mut events = ask(&cluster, &folder.path().join("token"), &path);
+        assert!(wait(events.chunk()).is_some());
+        must(&format!("tepui admin access {end} ann"));
+        while wait(events.chunk()).is_some() {}
+    }
+    assert!(!must("tepui admin access list").contains("ann"));
+    must(grant);
+    assert_contains!(shell("TEPUI_TOKEN_FILE=token tepui ps").stderr, "it was revoked");
 }
 
 #[test]

@@ -7,11 +7,13 @@ mod upstream;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use api::agent::RenewSessions;
 use api::authentication::Realm;
 use api::authority::{AGENT, APPLIES_RULES, CHECKS_CLIENTS, Right};
 use api::error_code::NOT_CONNECTED;
 use http_body_util::BodyExt as _;
-use hyper::body::Incoming;
+use hyper::body::{Body as _, Incoming};
+use libproc::Wire as _;
 use libproc::http::{Answer, Body, MESSAGE, Method, Request, Response, StatusCode, header};
 use libproc::prelude::{Context, Later};
 use mesos_api::target::{parameter, parts};
@@ -22,6 +24,7 @@ use types::{AgentId, FrameworkId};
 use super::api_error::{ApiError, ApiResult, only};
 use super::gate::check_page;
 use super::openapi::Endpoints;
+use crate::access::{Permit, Purpose};
 use crate::audit::Action;
 use crate::cluster::Agent;
 use crate::process::MasterProcess;
@@ -61,6 +64,9 @@ const PATIENCE: Duration = Duration::from_secs(10);
 const MESSAGE_PATIENCE: Duration = Duration::from_secs(30);
 /// Maximum number of parts that wait for a slow browser.
 const PIECES_MAX: usize = 4;
+/// Maximum length in bytes of a response that is passed on even if its client has lost its access meanwhile. The client has to
+/// learn the outcome of a request that was permitted.
+const SHORT_MAX: u64 = 1 << 20;
 
 /// A request that the master passes on to an agent or a scheduler.
 #[derive(Debug)]
@@ -110,12 +116,14 @@ pub(super) fn endpoints(api: &mut Endpoints<'_>) {
     .error(404, UNKNOWN);
     api.any(
         "/schedulers",
-        |master, request, ctx| serve(master.proxy_to_scheduler(&request, ctx), ctx),
+        |master, request, ctx| {
+            serve(master.proxy_to_scheduler(&request, ctx), master, &request, ctx)
+        },
         "Forwards /schedulers/ID/PATH to a scheduler",
     );
     api.any(
         "/masters",
-        |master, request, ctx| serve(master.proxy_to_master(&request, ctx), ctx),
+        |master, request, ctx| serve(master.proxy_to_master(&request, ctx), master, &request, ctx),
         "Forwards /masters/ADDRESS/metrics to another master",
     );
     api.describe("get", "/masters/{master}/metrics", "Returns the metrics of another master")
@@ -154,16 +162,30 @@ fn serve_agent(
         let opened = master.open_session(&request, &agent, ctx);
         return opened.unwrap_or_else(Response::from).into();
     }
-    serve(master.proxy_to_agent(&request, ctx), ctx)
+    let proxied = master.proxy_to_agent(&request, ctx);
+    if proxied.is_ok()
+        && request.uri().path().trim_end_matches('/').ends_with(RenewSessions::NAME)
+        && let Ok(RenewSessions { expires }) = RenewSessions::from_wire(request.body())
+    {
+        let client = master.client(&request);
+        master.connections.renew_sessions(expires, &client);
+    }
+    serve(proxied, master, &request, ctx)
 }
 
-fn serve(proxied: ProxyResult, ctx: &mut Context<MasterProcess>) -> Answer {
+fn serve(
+    proxied: ProxyResult,
+    master: &mut MasterProcess,
+    request: &Request,
+    ctx: &mut Context<MasterProcess>,
+) -> Answer {
     let proxied = match proxied {
         Ok(proxied) => proxied,
         Err(error) => return Response::from(error).into(),
     };
     let (answer, later) = Later::new();
-    ctx.defer(proxied.run(), |_, done, _| {
+    let permit = master.connections.open(master.client(request), Purpose::Response);
+    ctx.defer(proxied.run(permit), |_, done, _| {
         answer.send(done.unwrap_or_else(Response::from));
     });
     later.into()
@@ -354,7 +376,7 @@ fn upstream_request(request: &Request, target: &str) -> Result<hyper::Request<Bo
 }
 
 impl ProxyRequest {
-    async fn run(self) -> ApiResult {
+    async fn run(self, permit: Permit) -> ApiResult {
         let Ok(turn) = TURNS.try_acquire() else {
             let text = "The master forwards too many requests; try again.\n";
             return Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, text));
@@ -376,9 +398,16 @@ impl ProxyRequest {
             let text = format!("The {whom} requires other credentials than the master.\n");
             return Err(ApiError::new(StatusCode::FORBIDDEN, text));
         }
-        let mut response = Response::new(pass(body, turn));
+        let length = body.size_hint().exact();
+        let is_short = length.is_some_and(|length| length <= SHORT_MAX);
+        let body = pass(body, turn);
+        let mut response = Response::new(if is_short { body } else { permit.limit(body) });
         *response.status_mut() = head.status;
         let headers = response.headers_mut();
+        if let Some(length) = length.filter(|_| !is_short) {
+            // With the length, clients notice if the response is cut off.
+            headers.insert(header::CONTENT_LENGTH, length.into());
+        }
         for name in [header::CONTENT_TYPE, header::CONTENT_DISPOSITION] {
             if let Some(value) = head.headers.get(&name) {
                 headers.insert(name, value.clone());
@@ -400,12 +429,14 @@ fn pass(mut body: Incoming, turn: SemaphorePermit<'static>) -> Body {
     let (pieces, passed) = mpsc::channel(PIECES_MAX);
     tokio::spawn(async move {
         let _turn = turn;
-        while let Some(Ok(frame)) = body.frame().await {
-            let Ok(piece) = frame.into_data() else {
-                continue;
+        loop {
+            let frame = tokio::select! {
+                frame = body.frame() => frame,
+                () = pieces.closed() => return,
             };
-            if pieces.send(piece).await.is_err() {
-                return; // the client has disconnected
+            let Some(Ok(frame)) = frame else { return };
+            if let Ok(piece) = frame.into_data() {
+                drop(pieces.send(piece).await); // the next turn notices a disconnected client
             }
         }
     });

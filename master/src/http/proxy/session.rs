@@ -19,12 +19,13 @@ use hyper_util::rt::TokioIo;
 use libproc::http::{Body, MESSAGE, Request, Response, StatusCode, header};
 use libproc::prelude::*;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 
 use super::upstream::{Failure, Upstream};
+use crate::access::{Permit, Purpose};
 use crate::http::api_error::ApiError;
 use crate::http::web_socket::Handshake;
 use crate::process::MasterProcess;
@@ -39,6 +40,8 @@ const WAITING_MAX: usize = 8;
 const PATIENCE: Duration = Duration::from_secs(30);
 /// Interval of pings, and time limit for the client to accept a message.
 const BEAT: Duration = Duration::from_secs(20);
+/// Time after the end of a permit in which the agent can end the session itself, and tell the client why.
+const LAST_OUTPUT: Duration = Duration::from_secs(3);
 
 /// A message for the client, and what is answered when it was sent.
 type Outgoing = (FromSession, Option<Answer<()>>);
@@ -49,7 +52,7 @@ type Messages = SplitStream<WebSocketStream<TokioIo<Upgraded>>>;
 impl MasterProcess {
     /// Opens a session with the agent that has this id or address, which checks the permissions of the client.
     pub(super) fn open_session(
-        &self,
+        &mut self,
         request: &Request,
         agent: &str,
         ctx: &Context<Self>,
@@ -62,12 +65,13 @@ impl MasterProcess {
         }
         let upstream = self.upstream(request, agent.pid.upid().address(), ctx)?;
         let node = ctx.node().clone();
-        handshake.accept(move |connection| serve(connection, upstream, node))
+        let permit = self.connections.open(self.client(request), Purpose::Session);
+        handshake.accept(move |connection| serve(connection, upstream, node, permit))
     }
 }
 
-/// Forwards messages until the client disconnects or the session is lost.
-async fn serve(connection: Upgraded, upstream: Upstream, node: Node) {
+/// Forwards messages until the client disconnects, the session is lost, or the permit ends.
+async fn serve(connection: Upgraded, upstream: Upstream, node: Node, permit: Permit) {
     let mut config = WebSocketConfig::default();
     config.max_message_size = Some(MESSAGE_MAX);
     let io = TokioIo::new(connection);
@@ -101,6 +105,7 @@ async fn serve(connection: Upgraded, upstream: Upstream, node: Node) {
     tokio::pin!(sending);
     let is_over = tokio::select! {
         () = &mut sending => true,
+        () = async { permit.ended().await; sleep(LAST_OUTPUT).await } => true,
         ended = forward(messages, (&upstream, &node), &client, (answered, sender)) => {
             if let Err(error) = ended {
                 tracing::debug!(%error, agent = %upstream.to, "session ended");
@@ -203,7 +208,9 @@ where
 {
     let failed = |why: String| {
         let agent = upstream.to;
-        SessionError::Refused(format!("the agent at {agent} does not answer: {why}"))
+        SessionError::Refused(format!(
+            "the agent at {agent} does not answer, so the outcome is unknown: {why}"
+        ))
     };
     let asked = timeout(PATIENCE, post(upstream, message)).await;
     let asked = asked.map_err(|_| failed(format!("it takes longer than {} s", PATIENCE.as_secs())));

@@ -15,6 +15,7 @@ use types::{FrameworkId, TaskId};
 
 use super::api_error::ApiError;
 use super::web_socket::Handshake;
+use crate::access::Purpose;
 use crate::audit::Action;
 use crate::process::MasterProcess;
 use session::ShellSession;
@@ -32,11 +33,16 @@ pub(super) fn serve(
 }
 
 impl MasterProcess {
-    fn open_terminal(&self, request: &Request, ctx: &Context<Self>) -> Result<Response, ApiError> {
+    fn open_terminal(
+        &mut self,
+        request: &Request,
+        ctx: &Context<Self>,
+    ) -> Result<Response, ApiError> {
         self.admit_client(request, Realm::MasterReadWrite)?;
         let handshake = Handshake::of(request, PROTOCOL)?;
         let session = self.session(request, ctx)?;
-        handshake.accept(move |connection| session.serve(connection))
+        let permit = self.connections.open(self.client(request), Purpose::Session);
+        handshake.accept(move |connection| session.serve(connection, permit))
     }
 
     /// Finds the task, and checks that the client may run programs as its user. The master checks this

@@ -29,6 +29,7 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 
+use crate::access::Permit;
 use crate::http::proxy::{Failure, Upstream};
 
 /// Starts bash if the image has it, with a prompt that shortens long paths.
@@ -56,14 +57,18 @@ pub(super) struct ShellSession {
 }
 
 impl ShellSession {
-    /// Serves a browser until the shell ends or the browser disconnects.
-    pub(super) async fn serve(self, connection: Upgraded) {
+    /// Serves a browser until the shell or the permit ends, or the browser disconnects.
+    pub(super) async fn serve(self, connection: Upgraded, permit: Permit) {
         let mut config = WebSocketConfig::default();
         config.max_message_size = Some(PASTE_MAX);
         let io = TokioIo::new(connection);
         let socket = WebSocketStream::from_raw_socket(io, Role::Server, Some(config)).await;
         let (mut screen, keys) = socket.split();
-        if let Err(error) = self.run(&mut screen, keys).await {
+        let ended = tokio::select! {
+            ended = self.run(&mut screen, keys) => ended,
+            reason = permit.ended() => Err(reason.into()),
+        };
+        if let Err(error) = ended {
             tracing::info!(%error, agent = %self.upstream.to, "terminal ended");
             let text = json!({"error": error.to_string()}).to_string();
             let _ = screen.send(Message::text(text)).await; // the browser may be gone

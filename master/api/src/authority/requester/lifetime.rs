@@ -61,6 +61,31 @@ impl Requester {
         rules.acls.is_some() || seen(before) == seen(&rules)
     }
 
+    /// Returns whether earlier rules allowed the client something that the present ones do not.
+    pub fn has_lost_grants(&self, before: &Rules) -> bool {
+        let rules = self.grants.rules();
+        let Some(names) = self.known_as(&rules).filter(|_| self.is_subject_to(&rules)) else {
+            return false;
+        };
+        let is_kept = |old: &Grant| {
+            let mut users: Vec<&str> = old.users.iter().map(String::as_str).collect();
+            if users.is_empty() {
+                users.extend(names.first());
+            }
+            rules.grants_of(&names).any(|new| {
+                let has_users = || users.iter().all(|user| new.includes_user(&names, user));
+                new.level >= old.level
+                    && new.covers(Some(&old.role))
+                    && (old.level == Level::View || has_users())
+            })
+        };
+        if self.is_subject_to(before) {
+            !before.grants_of(&names).all(is_kept)
+        } else {
+            !rules.grants_of(&names).any(|grant| grant.level == Level::Admin)
+        }
+    }
+
     /// Checks that the client may still run frameworks in the roles in which earlier rules allowed it. Roles that
     /// the earlier rules did not allow are not checked: the framework may have subscribed before the rules were enforced.
     ///

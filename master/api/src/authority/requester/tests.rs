@@ -189,6 +189,34 @@ fn clients_see_the_same_until_their_roles_change() {
 }
 
 #[test]
+fn grant_is_lost_unless_another_one_includes_it() {
+    let grant = |who, role: &str, level, users: &[&str]| {
+        let users = users.iter().map(|user| (*user).to_owned()).collect();
+        Grant { role: role.parse().unwrap(), level, users, ..grant_of(who) }
+    };
+    let rules = |mode, grant| Rules { mode, grants: vec![grant], ..Rules::default() };
+    let own = || grant("ci", "shop/web", Level::Run, &["web"]);
+    let client = Requester { has_principal: true, ..requester(Origin::Elsewhere, &["ci"], "") };
+    for (after, is_lost) in [
+        (own(), false),
+        (grant("ci", "shop", Level::Manage, &["db", "web"]), false),
+        (grant(EVERYONE, "*", Level::Run, &[EVERYONE]), false),
+        (grant("ci", "*", Level::Admin, &[]), false),
+        (grant("ci", "shop/web", Level::Run, &["db"]), true),
+        (grant("ci", "shop/web/a", Level::Run, &["web"]), true),
+        (grant(EVERYONE, "*", Level::View, &[]), true),
+        (grant("bob", "shop/web", Level::Run, &["web"]), true),
+    ] {
+        client.grants.set_rules(rules(Mode::Enforce, after.clone()));
+        assert_eq!(client.has_lost_grants(&rules(Mode::Enforce, own())), is_lost, "{after:?}");
+        assert_eq!(client.has_lost_grants(&rules(Mode::Off, own())), after.level < Level::Admin);
+        assert!(!client.has_lost_grants(&client.grants.rules()), "{after:?}");
+        client.grants.set_rules(rules(Mode::Off, after));
+        assert!(!client.has_lost_grants(&rules(Mode::Enforce, own())));
+    }
+}
+
+#[test]
 fn grants_to_others_do_not_end_frameworks_without_grants() {
     let client = Requester { has_principal: true, ..requester(Origin::Elsewhere, &["ci"], "") };
     let rules = |names: &[&str]| Rules {
