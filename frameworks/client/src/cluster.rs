@@ -14,7 +14,7 @@ use libproc::{Accepts, AskError, Node, Pid, Security, Wire};
 use sdk::HttpMaster;
 
 use crate::addresses::pid_at;
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Error, ErrorKind, Result, UNKNOWN};
 use crate::masters;
 use crate::operator::Operator;
 use crate::options::Options;
@@ -22,7 +22,7 @@ use crate::relay::Relay;
 use crate::route::{Route, To};
 
 /// Advice if there is no master at an address.
-const OTHER_MASTER: &str = "start one with `tepui up`, or name another with --master";
+pub(crate) const OTHER_MASTER: &str = "start one with `tepui up`, or name another with --master";
 /// Maximum time for the master to answer.
 pub(crate) const ANSWER: Duration = Duration::from_secs(3);
 /// Maximum time that clients with running tasks should wait for a master that does not answer. Masters wait as long for agents.
@@ -192,15 +192,15 @@ impl ClusterClient {
         // Over HTTP, a mismatch of TLS looks like a master that is missing or too old.
         let (has_token, has_tls) = (self.route.relay.is_some(), self.security().is_tls());
         error.advised(|cause| match cause {
-            AskError::Refused | AskError::Unreachable | AskError::Lost if has_token && has_tls => Some(format!(
-                "no master at {name} answers over TLS: check that one is running, that --tls-ca contains the authority of \
-                 its certificate, and that it has --http-access=pages"
+            AskError::Lost if has_token && has_tls => Some(format!(
+                "the master at {name} does not answer over TLS. {UNKNOWN}. If no request succeeds, check that --tls-ca \
+                 contains the authority of its certificate, and that it has --http-access=pages"
             )),
             AskError::NotAccepted | AskError::Undecodable if has_token && !has_tls => Some(format!(
                 "the master at {name} does not accept this request: if it uses TLS, add --tls-ca. Otherwise it has just \
                  lost its leadership, or has an earlier version: try again, or upgrade the masters"
             )),
-            AskError::Refused | AskError::Unreachable | AskError::Timeout | AskError::Lost => {
+            AskError::Refused => {
                 Some(format!("no master is running at {name}: {OTHER_MASTER}"))
             }
             AskError::NoProcess => Some(format!(

@@ -6,6 +6,10 @@ use api::agent::FileError;
 use libproc::text::Chain;
 use libproc::{AskError, Denied};
 
+/// Advice after a request that may have arrived.
+pub(crate) const UNKNOWN: &str =
+    "The outcome is unknown, so check whether a change was made before you repeat it";
+
 /// Result of a request.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
@@ -92,9 +96,17 @@ impl Error {
         ErrorKind::Unauthenticated.error(format!("no connection to {who}: {why}{flags}"))
     }
 
-    /// Explains why a message to `who` got no answer.
-    pub(crate) fn of_ask(who: &str, error: AskError) -> Error {
-        let silent = format!("{who} did not reply: {error}");
+    /// Explains why a message to `who` got no answer. Only a refused connection shows that the receiver is not running.
+    pub fn of_ask(who: &str, error: AskError) -> Error {
+        let silent = match error {
+            AskError::Timeout => {
+                format!("{who} does not answer in time: it may be overloaded. {UNKNOWN}")
+            }
+            AskError::Unreachable | AskError::Lost => format!(
+                "{who} does not answer: the connection failed, or the request was dropped. {UNKNOWN}"
+            ),
+            _ => format!("{who} did not reply: {error}"),
+        };
         let explained = match error {
             AskError::Denied(why) => return Error::denied(who, why),
             AskError::NotAccepted | AskError::Undecodable => ErrorKind::Unsupported.error(format!(
@@ -123,6 +135,11 @@ impl Error {
     pub(crate) fn context(self, attempt: &str) -> Error {
         let text = format!("{attempt}: {}", self.text);
         Error { text, ..self }
+    }
+
+    /// Returns true if the receiver may be running, and may have carried out the request.
+    pub(crate) fn has_unknown_outcome(&self) -> bool {
+        matches!(self.unanswered, Some(AskError::Timeout | AskError::Unreachable | AskError::Lost))
     }
 
     /// Returns true if the answer does not fit into a message.

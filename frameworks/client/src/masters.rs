@@ -114,7 +114,10 @@ async fn nobody_registered(masters: &Masters) -> Error {
 enum Reply {
     /// The name has no address.
     UnknownHost,
+    /// The port refuses connections.
     Nothing,
+    /// The master may be running, but does not answer.
+    Silent,
     /// The master rejects our credentials.
     Denied(Denied),
     Running {
@@ -141,6 +144,9 @@ async fn reply_of(node: &Node, place: &HostPort) -> Reply {
             }
         }
         Err(AskError::Denied(why)) => Reply::Denied(why),
+        Err(AskError::Timeout | AskError::Unreachable | AskError::Lost | AskError::Busy) => {
+            Reply::Silent
+        }
         Err(_) => Reply::Nothing,
     }
 }
@@ -195,7 +201,17 @@ fn explain(replies: &[(HostPort, Reply)]) -> Error {
         ));
     }
     let kind = if there.is_empty() { Unreachable } else { NoLeader };
+    let silent = named(|reply| *reply == Reply::Silent);
     kind.error(match there.len() {
+        count if count < required && count + silent.len() >= required => format!(
+            "no leading master was found, because there is no answer from {}: check whether their machines are \
+             overloaded, switched off or cut off. The request was not sent",
+            silent.join(", ")
+        ),
+        0 if !silent.is_empty() => format!(
+            "no leading master was found: there is no answer from {}, and the others are not running. Start these",
+            silent.join(", ")
+        ),
         count if has_new && count < replies.len() => format!(
             "no master leads yet: {}: {}",
             election::FIRST,
@@ -239,6 +255,9 @@ mod tests {
         let denied = Reply::Denied(Denied::WrongSecret);
         for (replies, part) in [
             ([Reply::Nothing; 3], "no master is running at a:5050,b:5050"),
+            ([Reply::Silent; 3], "no answer from a:5050, b:5050, c:5050"),
+            ([well, Reply::Silent, Reply::Nothing], "no answer from b:5050"),
+            ([Reply::Silent, Reply::Nothing, Reply::Nothing], "no answer from a:5050"),
             ([Reply::UnknownHost; 3], "have no addresses"),
             ([denied, denied, denied], "--secret-file"),
             ([Reply::Nothing, Reply::Nothing, denied], "--secret-file"),

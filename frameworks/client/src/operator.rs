@@ -86,6 +86,9 @@ impl Operator {
                 self.client.ask(GetMaster {}).await?; // its error has the cause and the advice
                 (ErrorKind::Unreachable, HttpError::Unreachable)
             }
+            Err(error @ (HttpError::Timeout | HttpError::Lost)) => {
+                return Err(self.client.explain(&error.into()));
+            }
             Err(error) => (ErrorKind::Unreachable, error),
         };
         let failed = format!("the request to {} has failed", self.client.who());

@@ -171,7 +171,12 @@ impl NodePages {
         let connection = match self.connection.take().filter(|it| !it.is_closed()) {
             Some(connection) => connection,
             None => connect(self.server, &self.security).await.map_err(|why| {
-                let failed = format!("no node is running at {name}: check the address");
+                let failed = match why.kind() {
+                    std::io::ErrorKind::ConnectionRefused => {
+                        format!("no node is running at {name}: check the address")
+                    }
+                    _ => format!("the node at {name} does not answer"),
+                };
                 Unreachable.caused(&failed, &why)
             })?,
         };

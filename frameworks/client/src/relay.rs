@@ -10,12 +10,12 @@ use api::error_code;
 use api::master::{GetAccess, GetMaster};
 use election::{Detector, Masters};
 use hyper::StatusCode;
-use libproc::{AskError, Security};
+use libproc::Security;
 use sdk::HttpMaster;
 use sdk::http::HttpError;
 
 use crate::addresses::{elected, reachable};
-use crate::cluster::{DETECTION, patiently};
+use crate::cluster::{DETECTION, OTHER_MASTER, patiently};
 use crate::earlier;
 use crate::error::{Error, ErrorKind, Result};
 use crate::options::Options;
@@ -124,6 +124,8 @@ fn explain(name: &str, who: &str, error: HttpError) -> Error {
     let HttpError::Status { status, code, text } = &error else {
         return match error {
             HttpError::NoLeader | HttpError::LeaderUnreachable(_) => no_leader(&error),
+            HttpError::Unreachable => ErrorKind::Unreachable
+                .error(format!("no master is running at {name}: {OTHER_MASTER}")),
             error => Error::of_ask(who, error.into()),
         };
     };
@@ -131,7 +133,9 @@ fn explain(name: &str, who: &str, error: HttpError) -> Error {
     let code = code.as_deref().or_else(|| earlier::error_code(text));
     match (code, *status) {
         (Some(error_code::NO_LEADER), _) => no_leader(&HttpError::NoLeader),
-        (Some(error_code::NOT_CONNECTED), _) => Error::of_ask(who, AskError::Unreachable),
+        (Some(error_code::NOT_CONNECTED), _) => ErrorKind::Unreachable.error(format!(
+            "{who} is not connected to the master: try again, since one of them may be restarting. `tepui status` lists what is missing"
+        )),
         (Some(error_code::INVALID_TOKEN | error_code::UNKNOWN_KEY), _) => {
             invalid_token(text.split_once(": ").map_or(text, |(_, why)| why))
         }
@@ -148,6 +152,22 @@ fn explain(name: &str, who: &str, error: HttpError) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn outcome_is_unknown_unless_the_request_was_not_sent() {
+        let silent =
+            HttpError::Status { status: StatusCode::BAD_GATEWAY, code: None, text: String::new() };
+        for (error, is_unknown) in [
+            (HttpError::Timeout, true),
+            (HttpError::Lost, true),
+            (silent, true),
+            (HttpError::Unreachable, false),
+        ] {
+            let text = explain("m", "the agent at a", error).to_string();
+            assert_eq!(text.contains("outcome is unknown"), is_unknown, "{text}");
+            assert_eq!(text.contains("tepui up"), !is_unknown, "{text}");
+        }
+    }
 
     #[test]
     fn kind_of_an_error_depends_on_its_code_and_not_on_its_words() {

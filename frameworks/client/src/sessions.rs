@@ -95,7 +95,7 @@ async fn socket(
         .with_header("Authorization", authorization);
     let opening = async {
         let stream = libproc::http::connect(master, cluster.security()).await;
-        match client_async(request, stream.map_err(|_| HttpError::Unreachable)?).await {
+        match client_async(request, stream.map_err(|_| HttpError::Lost)?).await {
             Ok((socket, _)) => Ok(socket),
             Err(Error::Http(response)) => {
                 let body = response.body().as_deref().unwrap_or_default();

@@ -1,8 +1,11 @@
 //! Addresses of masters as users write them.
 
 use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
 
 use api::MASTER_PORT;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
 
 use election::Leader;
 
@@ -50,6 +53,15 @@ impl MasterAddress {
     /// Resolves the address. IPv4 comes first, because most masters listen there.
     pub(crate) async fn look_up(&self) -> Result<SocketAddr, Error> {
         Ok(self.look_up_all().await?[0])
+    }
+
+    /// Returns false if the host has no address, or its port refuses connections.
+    pub(crate) async fn may_listen(&self) -> bool {
+        let Ok(address) = self.look_up().await else {
+            return false;
+        };
+        let connected = timeout(Duration::from_secs(1), TcpStream::connect(address)).await;
+        !matches!(connected, Ok(Err(why)) if why.kind() == std::io::ErrorKind::ConnectionRefused)
     }
 
     /// Returns all addresses of the host, at least one, and those of IPv4 first.

@@ -11,6 +11,7 @@ use libproc::security::LocalUser;
 use libproc::{Node, Security};
 use types::FrameworkInfo;
 
+use crate::address::MasterAddress;
 use crate::arguments::{Arguments, Request};
 use crate::error::{Error, ExitCode, Result};
 use crate::framework::Framework;
@@ -75,12 +76,32 @@ pub async fn run_beside<F: Framework>(
     options: Options,
     beside: impl FnOnce(&Node, Remote<F>),
 ) -> Result {
-    let running = match begin(Box::new(framework), info, options).await? {
-        ControlFlow::Continue(running) => running,
-        ControlFlow::Break(code) => return Ok(code),
+    let ended = match begin(Box::new(framework), info, options).await {
+        Ok(ControlFlow::Continue(running)) => {
+            beside(&running.node, running.handle.remote().of());
+            running.finish().await
+        }
+        Ok(ControlFlow::Break(code)) => Ok(code),
+        Err(error) => Err(error),
     };
-    beside(&running.node, running.handle.remote().of());
-    running.finish().await
+    match ended {
+        Err(Error::NoMaster { master }) => no_master(master).await,
+        ended => ended,
+    }
+}
+
+/// Returns the error for masters that have not answered. They are only missing if their ports refuse connections.
+fn no_master(master: String) -> Boxed<ExitCode> {
+    Box::pin(async move {
+        let places = master.trim_start_matches("http://").trim_start_matches("https://").split(',');
+        let places: Vec<_> = places.map_while(|it| MasterAddress::parse(it).ok()).collect();
+        for place in places {
+            if place.may_listen().await {
+                return Err(Error::NoAnswer { master });
+            }
+        }
+        Err(Error::NoMaster { master })
+    })
 }
 
 /// A running framework with its node.

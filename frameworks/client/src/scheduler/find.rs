@@ -138,7 +138,11 @@ impl Finder {
                         return Err(error);
                     }
                     let usual = SocketAddr::from((Ipv4Addr::LOCALHOST, self.kind.port));
-                    self.by_name(usual.to_string()).await
+                    let found = self.by_name(usual.to_string()).await?;
+                    // A master that is only slow may have its scheduler at another address.
+                    let is_unknown = error.has_unknown_outcome()
+                        && self.identify(&found.route, found.address).await == Identity::Silent;
+                    if is_unknown { Err(error) } else { Ok(found) }
                 }
                 found => Ok(found?),
             }
@@ -180,6 +184,8 @@ impl Finder {
         let (since, mut is_noted) = (Instant::now(), false);
         // Address of a scheduler that is connected to the master, but does not answer here.
         let mut silent = None;
+        // True if the master knows a scheduler, which may only be too slow to stay connected.
+        let mut is_registered = false;
         loop {
             let listed = self.list(&cluster).await;
             let is_supervised = listed.iter().flatten().any(|it| it.is_supervised);
@@ -205,7 +211,7 @@ impl Finder {
                     }
                     Selection::Disconnected => {
                         let active = listed.iter().find(|it| it.state == FrameworkState::Active);
-                        silent = active.and_then(|one| one.address);
+                        (silent, is_registered) = (active.and_then(|one| one.address), true);
                         RECONNECTION
                     }
                     // The schedulers of other roles may be hidden from a token.
@@ -221,7 +227,7 @@ impl Finder {
                 Err(error) => return Err(no_master(error)),
             };
             if since.elapsed() >= patience {
-                return Err(Missing::Scheduler(self.absent(name, silent)));
+                return Err(Missing::Scheduler(self.absent(name, silent, is_registered)));
             }
             if patience == RECONNECTION
                 && since.elapsed() > SILENCE
@@ -233,8 +239,8 @@ impl Finder {
         }
     }
 
-    /// Explains that the master at `name` has no scheduler, or only a `silent` one.
-    fn absent(&self, name: &str, silent: Option<SocketAddr>) -> Error {
+    /// Explains that the master at `name` has no scheduler, only a `silent` one, or one that is registered but not connected.
+    fn absent(&self, name: &str, silent: Option<SocketAddr>, is_registered: bool) -> Error {
         let Kind { id, what, .. } = self.kind;
         if let Some(address) = silent {
             return Unreachable.error(format!(
@@ -252,6 +258,12 @@ impl Finder {
             Some(role) => (format!(" of the role {role}"), format!(" --role={role}")),
             None => (String::new(), String::new()),
         };
+        if is_registered {
+            return NotFound.error(format!(
+                "the {what}{of_role} has lost its connection to the master at {name}, so the request was not sent: it may be \
+                 overloaded or cut off. If its process has ended, restart it with its state: `tepui {id} start{option}`"
+            ));
+        }
         NotFound.error(format!(
             "no {what}{of_role}{seen} is connected to the master at {name}: start one with `tepui {id} start{option}`, or name one with --{id}{grant}"
         ))

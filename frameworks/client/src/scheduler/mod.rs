@@ -240,22 +240,10 @@ impl<F: Served> SchedulerClient<F> {
 
 /// Adds the next step to the error of an unanswered request to a scheduler.
 fn advised(error: Error, Kind { id, what, .. }: Kind, found: &Found) -> Error {
-    let (name, is_relayed) = (&found.name, found.route.relay.is_some());
+    let name = &found.name;
     error.advised(|cause| match cause {
-        AskError::Refused | AskError::Unreachable | AskError::Lost | AskError::NoProcess if is_relayed => {
-            Some(format!(
-                "the {what} at {name} cannot be reached through the master: try again, since one of them may be restarting. If \
-                 `tepui frameworks` does not list it as active, start it with `tepui {id} start`"
-            ))
-        }
-        AskError::Refused | AskError::Unreachable | AskError::Lost | AskError::NoProcess => {
-            Some(format!(
-                "no {what} is running at {name}: start one with `tepui {id} start`, or name another with --{id}"
-            ))
-        }
-        AskError::Timeout => Some(format!(
-            "the {what} at {name} did not answer within {} s: it may still carry out the request",
-            ANSWER.as_secs()
+        AskError::Refused | AskError::NoProcess => Some(format!(
+            "no {what} is running at {name}: start one with `tepui {id} start`, or name another with --{id}"
         )),
         AskError::NotAccepted | AskError::Undecodable => Some(format!(
             "the {what} at {name} has another version, which does not support this request: upgrade it"

@@ -1,5 +1,6 @@
 //! Requests to the leading master over HTTP. With `POST /messages/NAME`, clients that are not nodes send it messages.
 
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::sync::PoisonError;
 use std::time::Duration;
@@ -13,7 +14,7 @@ use libproc::{AskError, Denied, Wire};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::HttpMaster;
-use super::exchange::{Connection, leader};
+use super::exchange::{Connection, Trouble, leader};
 use super::search::ROUND;
 use crate::address::MasterAddress;
 
@@ -33,11 +34,11 @@ const YEAR: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum HttpError {
-    /// No master accepts connections.
+    /// All masters refuse connections, or have no address.
     #[error("no master can be reached")]
     Unreachable,
     /// The running masters know no leader.
-    #[error("more than half of the masters must run, so start the others")]
+    #[error("more than half of the masters must run and answer, so check the others")]
     NoLeader,
     /// The masters redirect to this address, where none answers.
     #[error("the last leader is {0}, which cannot be reached from this machine")]
@@ -45,7 +46,7 @@ pub enum HttpError {
     /// There was no response in time. The request may have been carried out.
     #[error("there was no reply in time")]
     Timeout,
-    /// The connection broke. The request may have been carried out.
+    /// The connection failed or broke. The request may have been carried out.
     #[error("the connection was lost")]
     Lost,
     /// The request could not be encoded, or the answer could not be decoded.
@@ -71,6 +72,20 @@ impl HttpError {
             status: response.status(),
             code: code.and_then(|code| Some(code.to_str().ok()?.to_owned())),
             text: String::from_utf8_lossy(body).trim().to_owned(),
+        }
+    }
+}
+
+impl Trouble {
+    /// Returns the error of a request. Only a refused connection shows that no master is running.
+    pub(super) fn error(self) -> HttpError {
+        match self {
+            Trouble::Lookup(_) => HttpError::Unreachable,
+            Trouble::Connect(why) if why.kind() == ErrorKind::ConnectionRefused => {
+                HttpError::Unreachable
+            }
+            Trouble::Silent => HttpError::Timeout,
+            Trouble::Connect(_) | Trouble::Broken(_) | Trouble::Request(_) => HttpError::Lost,
         }
     }
 }
@@ -207,7 +222,7 @@ impl HttpMaster {
         let to = self.endpoint(self.search(until).await?.0);
         let opened = timeout_at(until, Connection::open(&to)).await;
         let opened = opened.map_err(|_| HttpError::Timeout)?;
-        Ok((to.at, opened.map_err(|_| HttpError::Unreachable)?))
+        Ok((to.at, opened.map_err(Trouble::error)?))
     }
 
     pub(super) fn answered(&self) -> Option<Answered> {

@@ -11,7 +11,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 
 use super::HttpMaster;
 use super::endpoint::Endpoint;
-use super::exchange::{Connection, leader};
+use super::exchange::{Connection, Trouble, leader};
 use super::messages::{HttpError, request_of};
 use crate::address::MasterAddress;
 
@@ -30,7 +30,8 @@ enum Reply {
     /// The master names this leader, which may have been lost a moment ago.
     Redirects(MasterAddress),
     NoLeader,
-    Unreachable,
+    /// The master has not replied, for this reason.
+    Failed(HttpError),
 }
 
 /// A master that may lead.
@@ -81,7 +82,7 @@ impl Search {
     /// Returns the master that leads, or else the one whose refusal is final. `is_late`: silent masters are given up.
     fn found(&self, is_late: bool) -> Option<(MasterAddress, SocketAddr)> {
         let is_out = |one: &Candidate| match one.reply {
-            Some(Reply::Refuses(_) | Reply::Unreachable) => true,
+            Some(Reply::Refuses(_) | Reply::Failed(_)) => true,
             Some(_) => false,
             None => is_late,
         };
@@ -98,10 +99,10 @@ impl Search {
         })
     }
 
-    /// Returns true if no master is running.
+    /// Returns true if the requests to all masters have failed.
     fn is_hopeless(&self) -> bool {
         let mut all = self.0.iter();
-        all.all(|one| one.reply == Some(Reply::Unreachable))
+        all.all(|one| matches!(one.reply, Some(Reply::Failed(_))))
     }
 
     /// Returns why no leader was found in time.
@@ -113,7 +114,13 @@ impl Search {
         match named {
             Some(leader) => HttpError::LeaderUnreachable(leader),
             None if self.replies().any(|it| *it == Reply::NoLeader) => HttpError::NoLeader,
-            None if self.is_hopeless() => HttpError::Unreachable,
+            None if self.is_hopeless() => {
+                let running = self.replies().find_map(|reply| match reply {
+                    Reply::Failed(error) if *error != HttpError::Unreachable => Some(error.clone()),
+                    _ => None,
+                });
+                running.unwrap_or(HttpError::Unreachable)
+            }
             None => HttpError::Timeout,
         }
     }
@@ -132,7 +139,7 @@ impl HttpMaster {
             tokio::select! {
                 biased;
                 Some(Ok((index, reply))) = replies.join_next() => {
-                    if reply == Reply::Unreachable {
+                    if matches!(reply, Reply::Failed(_)) {
                         self.detector.iter().for_each(Detector::miss);
                     }
                     if search.record(index, reply) {
@@ -145,7 +152,7 @@ impl HttpMaster {
                     }
                     for (index, at) in search.due() {
                         let to = self.endpoint(at);
-                        replies.spawn(async move { (index, ask(&to).await.unwrap_or(Reply::Unreachable)) });
+                        replies.spawn(async move { (index, ask(&to).await.unwrap_or_else(Reply::Failed)) });
                     }
                 }
                 () = sleep_until(until) => return Err(search.failure()),
@@ -155,7 +162,7 @@ impl HttpMaster {
             }
             // An election can name a master that is unknown here.
             if search.is_hopeless() && self.detector.is_none() {
-                return Err(HttpError::Unreachable);
+                return Err(search.failure());
             }
         }
     }
@@ -171,12 +178,12 @@ impl HttpMaster {
     }
 }
 
-/// Asks a master whether it leads, with a request that changes nothing. `None`: it cannot be reached.
-async fn ask(to: &Endpoint) -> Option<Reply> {
-    let request = request_of("", &GetMaster {}).ok()?;
-    let mut connection = Connection::open(to).await.ok()?;
-    let response = connection.send(to, &request).await.ok()?;
-    Some(match (leader(&response), response.status()) {
+/// Asks a master whether it leads, with a request that changes nothing.
+async fn ask(to: &Endpoint) -> Result<Reply, HttpError> {
+    let request = request_of("", &GetMaster {})?;
+    let mut connection = Connection::open(to).await.map_err(Trouble::error)?;
+    let response = connection.send(to, &request).await.map_err(Trouble::error)?;
+    Ok(match (leader(&response), response.status()) {
         (Some(leader), _) => Reply::Redirects(leader),
         (None, StatusCode::OK) => Reply::Leads(connection.peer),
         (None, StatusCode::SERVICE_UNAVAILABLE) => Reply::NoLeader,
@@ -229,14 +236,17 @@ mod tests {
         assert_eq!(electing.failure(), HttpError::NoLeader);
         let named = after([refuses.clone(), Some(Reply::Redirects(at(1))), None]);
         assert_eq!(named.found(false), final_one);
-        let silent = after([refuses, Some(Reply::Unreachable), None]);
+        let silent = after([refuses, Some(Reply::Failed(HttpError::Unreachable)), None]);
         assert_eq!((silent.found(false), silent.found(true)), (None, final_one));
     }
 
     #[test]
     fn search_ends_at_once_if_no_master_is_running() {
-        let down = Some(Reply::Unreachable);
+        let down = Some(Reply::Failed(HttpError::Unreachable));
         assert!(!after([down.clone(), down.clone(), None]).is_hopeless());
-        assert!(after([down.clone(), down.clone(), down]).is_hopeless());
+        let absent = after([down.clone(), down.clone(), down.clone()]);
+        assert!(absent.is_hopeless() && absent.failure() == HttpError::Unreachable);
+        let slow = after([down.clone(), Some(Reply::Failed(HttpError::Timeout)), down]);
+        assert_eq!(slow.failure(), HttpError::Timeout);
     }
 }

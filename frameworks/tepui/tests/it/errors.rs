@@ -57,7 +57,30 @@ fn foreign_service_is_not_mistaken_for_a_master() {
     let place = TestDir::new();
     let done = place.run(&["status", &format!("--master={address}")]);
     assert_eq!(done.code, Some(1));
-    assert_contains!(done.stderr, "no master is running");
+    assert_contains!(done.stderr, &format!("the master at {address} does not answer"));
+}
+
+#[test]
+fn silent_master_is_not_reported_as_missing() {
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap(); // the kernel accepts connections
+    let master = format!("--master={}", silent.local_addr().unwrap());
+    let place = TestDir::new();
+    let token = place.path().join("token");
+    let issuer = api::access::TokenSeed::random().unwrap().issuer().unwrap();
+    std::fs::write(&token, issuer.issue("ci", 0, u32::MAX.into())).unwrap();
+    let token = format!("--token-file={}", token.display());
+    std::thread::scope(|scope| {
+        for words in [&["agents"][..], &["jobs", "kill", "1"], &["admin", "quota"], &["ps", &token]]
+        {
+            let (place, words) = (&place, [words, &[master.as_str()]].concat());
+            scope.spawn(move || {
+                let done = place.run(&words);
+                assert_eq!(done.code, Some(1), "{}", done.stderr);
+                assert_contains!(done.stderr, "The outcome is unknown");
+                assert!(!done.stderr.contains("start one"), "{}", done.stderr);
+            });
+        }
+    });
 }
 
 #[test]

@@ -57,9 +57,14 @@ pub(super) async fn problems(name: &str, address: SocketAddr, security: &Securit
                 Err(_) => Vec::new(), // HTTP is not needed to run tasks
             }
         }
-        Err(_) => {
+        Err(error) => {
+            let advice = if error == AskError::Refused {
+                "start it"
+            } else {
+                "check its machine and its load"
+            };
             let text = format!(
-                "the master {name} does not answer at {address}: start it, or permit connections \
+                "the master {name} does not answer at {address}: {advice}, or permit connections \
                  to its TCP port {port} in the firewall"
             );
             vec![Problem::new(Level::Warning, text)]

@@ -126,19 +126,14 @@ fn explain(name: &str, error: LogError) -> anyhow::Error {
         ));
     };
     match asked {
-        AskError::Refused | AskError::Unreachable | AskError::Timeout | AskError::Lost => {
-            anyhow!("no log replica is running at {name}: {advice}")
-        }
+        AskError::Refused => anyhow!("no log replica is running at {name}: {advice}"),
         AskError::NoProcess => {
             anyhow!("the server at {name} is not a log replica: {advice}")
-        }
-        AskError::Denied(why) => {
-            client::Error::denied(&format!("the replica at {name}"), *why).into()
         }
         AskError::NotAccepted | AskError::Undecodable => {
             anyhow!("the replica at {name} has a version that does not support this request")
         }
-        _ => anyhow::Error::new(error).context(format!("the replica at {name} did not reply")),
+        _ => client::Error::of_ask(&format!("the replica at {name}"), asked.clone()).into(),
     }
 }
 

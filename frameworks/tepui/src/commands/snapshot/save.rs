@@ -196,7 +196,11 @@ async fn of_cluster(args: &Args) -> Result<(Snapshot, Vec<String>, Option<Origin
     let address = client.leader();
     let registry = registry_of(&client);
     let fetched = state::remote::fetch_snapshot(&client.node, &registry, |_, _| ());
-    let (entries, cluster) = fetched.await.map_err(|error| {
+    let fetched = fetched.await;
+    if fetched.is_err() {
+        client.ask(api::master::GetMaster {}).await?; // explains a master that is missing or slow
+    }
+    let (entries, cluster) = fetched.map_err(|error| {
         anyhow!(error).context(format!(
             "could not read the registry of the master at {address}: a master without --work-dir does not store it"
         ))
