@@ -1,12 +1,11 @@
 //! The bridge that connects the containers of an agent with each other and with its machine.
 
-use std::fs;
 use std::io;
 
 use nix::net::if_::if_nametoindex;
 
 use crate::netlink::Netlink;
-use crate::{Names, Subnet};
+use crate::{Names, Subnet, forwarding};
 
 /// The bridge of an agent.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,7 +17,7 @@ pub struct Bridge {
 }
 
 impl Bridge {
-    /// Creates the bridge, unless it exists, and lets the machine forward packets.
+    /// Creates the bridge, unless it exists. Its containers reach other machines after [`activate`](Bridge::activate).
     ///
     /// # Errors
     /// The kernel refuses it. The text contains the reason.
@@ -33,10 +32,9 @@ impl Bridge {
             machine.set_address(&name, gateway, self.subnet)?;
             Ok(())
         };
+        let is_new = !Bridge::exists(&self.names);
         create().map_err(explain)?;
-        // The second setting lets programs of the machine reach published ports at 127.0.0.1.
-        enable("net/ipv4/ip_forward")?;
-        enable(&format!("net/ipv4/conf/{name}/route_localnet"))
+        if is_new { forwarding::begin(&self.names) } else { Ok(()) }
     }
 
     /// Returns whether the agent, or the one before it, has created its bridge.
@@ -53,19 +51,6 @@ impl Bridge {
         let deleted = Netlink::open().and_then(|machine| Ok(machine.delete(&name)?));
         deleted.map_err(|error| format!("could not delete the bridge {name}: {error}"))
     }
-}
-
-/// Enables a setting of the kernel.
-fn enable(setting: &str) -> Result<(), String> {
-    let path = format!("/proc/sys/{setting}");
-    // It may be read-only for this process, and enabled already.
-    if fs::read_to_string(&path).is_ok_and(|value| value.trim() == "1") {
-        return Ok(());
-    }
-    fs::write(&path, "1").map_err(|error| {
-        let name = setting.replace('/', ".");
-        format!("could not enable {name}: {error}. Run `sysctl -w {name}=1` on the machine")
-    })
 }
 
 /// Derives a hardware address from an IP address. A container with the address of an ended one is

@@ -49,6 +49,36 @@ impl Blocked {
     }
 }
 
+/// The paths that are open although the rules of the agent should close them. See [`Bridge::probe`](crate::Bridge::probe).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Leaks {
+    /// From other machines to the addresses of containers.
+    pub to_containers: bool,
+    /// From one network of the machine to another, although the bridge is [exclusive](crate::Bridge::is_exclusive).
+    pub between_networks: bool,
+}
+
+impl Leaks {
+    /// Returns whether any path is open.
+    pub fn any(self) -> bool {
+        self != Leaks::default()
+    }
+
+    /// Describes the problem and the next step.
+    pub fn explain(self, names: &Names) -> String {
+        let problem = match self.to_containers {
+            true => "other machines reach ports of containers that are not published",
+            false => "this machine forwards packets between its networks",
+        };
+        format!(
+            "{problem}, although the agent has loaded rules against that. Find the program that changes or bypasses its table: \
+             nft list table ip {}",
+            names.table()
+        )
+    }
+}
+
 /// A program that manages the firewall of a machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "self-explanatory")]
@@ -74,11 +104,12 @@ pub fn advice_for_ports(ports: &[u16], firewall: Option<Firewall>) -> String {
     }
 }
 
-/// The firewall rules of a machine. The tables of agents are listed without their content.
+/// The firewall rules of a machine. Of the tables of agents, only the chains at the hook `forward` are kept.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ruleset {
     /// Names of the tables of agents.
     own: Vec<String>,
+    own_chains: Vec<Chain>,
     chains: Vec<Chain>,
 }
 
@@ -119,7 +150,7 @@ impl Ruleset {
             if let Some(name) = name("table ") {
                 let own = name.strip_prefix("ip ").filter(|it| it.starts_with(PREFIX));
                 ruleset.own.extend(own.map(str::to_owned));
-                table = own.is_none().then_some(name);
+                table = Some(name);
             } else if let Some((table, name)) = table.zip(name("\tchain ")) {
                 is_in_chain = true;
                 ruleset.chains.push(Chain {
@@ -136,6 +167,9 @@ impl Ruleset {
                 chain.lines.push(line.trim().to_owned());
             }
         }
+        let is_own = |chain: &Chain| chain.table.starts_with(&format!("ip {PREFIX}"));
+        (ruleset.own_chains, ruleset.chains) = ruleset.chains.into_iter().partition(is_own);
+        ruleset.own_chains.retain(|it| it.lines.iter().any(|line| line.contains(" hook forward ")));
         ruleset
     }
 
@@ -147,6 +181,14 @@ impl Ruleset {
     /// Returns whether the rules outside the tables of agents are the same.
     pub fn has_same_firewall(&self, other: &Ruleset) -> bool {
         self.chains == other.chains
+    }
+
+    /// Returns whether the table of an agent has the same rules for forwarded packets. They do not depend on its containers.
+    pub fn has_same_filter(&self, other: &Ruleset, names: &Names) -> bool {
+        let table = format!("ip {}", names.table());
+        let [own, other] =
+            [self, other].map(|it| it.own_chains.iter().filter(|it| it.table == table));
+        own.eq(other)
     }
 
     /// Returns the program that manages these rules. `None`: it is unknown.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use crate::programs::find;
-use crate::{Bridge, Names};
+use crate::{Bridge, Names, forwarding};
 
 /// Name of the program, which belongs to the package `nftables`.
 const PROGRAM: &str = "nft";
@@ -67,12 +67,13 @@ pub(crate) fn delete_table(table: &str) -> String {
     format!("table ip {table}\ndelete table ip {table}\n")
 }
 
-/// Removes the bridge and the firewall table of an agent. No effect if they do not exist.
+/// Removes the bridge and the firewall table of an agent, and disables the forwarding that only they needed. No effect if they do not exist.
 ///
 /// # Errors
 /// The kernel refuses it. The text contains the reason.
 pub fn remove(names: &Names) -> Result<(), String> {
+    let disabled = forwarding::end(names);
     let tables = [names.table(), names.probe_table()];
     let unloaded = load_rules(&tables.map(|table| delete_table(&table)).concat());
-    Bridge::delete(names).and(unloaded)
+    Bridge::delete(names).and(unloaded).and(disabled)
 }

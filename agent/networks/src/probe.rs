@@ -1,4 +1,4 @@
-//! Finds out whether a firewall of the machine lets containers communicate.
+//! Finds out whether a firewall of the machine lets containers communicate, and whether the paths that must be closed are.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -12,7 +12,7 @@ use nix::sched::{CloneFlags, setns};
 use crate::bridge::hardware_address;
 use crate::connection::INTERFACE;
 use crate::netlink::{Netlink, Pair};
-use crate::{Blocked, Bridge, BridgePort, Network, Subnet, nft};
+use crate::{Blocked, Bridge, BridgePort, Connection, Leaks, Network, Subnet, nft};
 
 /// Maximum time until a connection succeeds. The first packets are often lost, because the kernel enables new interfaces
 /// after a moment, which takes seconds on a busy machine.
@@ -21,53 +21,60 @@ const WAIT: Duration = Duration::from_secs(8);
 const ATTEMPT: Duration = Duration::from_millis(250);
 /// Range of addresses that no machine uses, since it is reserved for documentation (TEST-NET-1).
 const UNUSED: [u8; 3] = [192, 0, 2];
+/// A second such range (TEST-NET-2), for another network of the machine.
+const SECOND_UNUSED: [u8; 3] = [198, 51, 100];
+/// Time after which a path counts as closed. Between working interfaces of one machine, a connection takes microseconds.
+const CLOSED: Duration = Duration::from_millis(50);
 
 impl Bridge {
+    /// Like [`probe`](Bridge::probe), but returns only the blocked paths.
+    ///
+    /// # Errors
+    /// The kernel refuses the interfaces or rules of the test. The text contains the reason.
+    pub fn test(&self, has_earlier_containers: bool) -> Result<Blocked, String> {
+        self.probe(has_earlier_containers).map(|(blocked, _)| blocked)
+    }
+
     /// Opens a connection on each path that crosses the firewall, with a container that only exists for this test. Takes
     /// some seconds if a path fails. `has_earlier_containers`: whether the path for [`Blocked::services`] is in use.
     ///
     /// # Errors
     /// The kernel refuses the interfaces or rules of the test. The text contains the reason.
-    pub fn test(&self, has_earlier_containers: bool) -> Result<Blocked, String> {
+    pub fn probe(&self, has_earlier_containers: bool) -> Result<(Blocked, Leaks), String> {
         let address = self.subnet.last();
         let container = Network {
             bridge: Some(BridgePort { names: self.names.clone(), subnet: self.subnet, address }),
             ..Network::default()
         };
         let container = container.connect()?;
-        // A network beside that of the machine, as if the request came from another machine.
-        let other = Network::default().connect()?;
-        let [a, b, c] = UNUSED;
-        let first = (self.names.seed() % 64 * 4) as u8; // others may run the same test now
-        let [near, far] = [1, 2].map(|number| Ipv4Addr::new(a, b, c, first + number));
-        let subnet = Subnet::of(near, 30);
-        let port = self.names.interface(far);
-        let machine = Netlink::open().map_err(failed)?;
-        let pair = Pair {
-            port: &port,
-            bridge: None,
-            interface: INTERFACE,
-            hardware: hardware_address(far.octets()),
-            namespace: other.as_fd(),
+        let found = Neighbour::connect(self, UNUSED).and_then(|other| {
+            let (near, far) = (other.near, other.far);
+            let ends =
+                Ends { container: container.as_fd(), other: other.network.as_fd(), near, far };
+            let blocked = self.try_paths(&ends, has_earlier_containers)?;
+            Ok((blocked, self.try_closed_paths(&ends)?))
+        });
+        delete_interface(&self.names.interface(address));
+        found
+    }
+
+    /// Tries the paths that must be closed. The interfaces of `ends` must have been used, so that they lose no packets.
+    fn try_closed_paths(&self, ends: &Ends<'_>) -> Result<Leaks, String> {
+        let listen = |network, ip| within(network, || TcpListener::bind((ip, 0))).map_err(failed);
+        let is_open = |listener: &TcpListener| {
+            let connect =
+                || Ok(TcpStream::connect_timeout(&listener.local_addr()?, CLOSED).is_ok());
+            within(ends.other, connect).map_err(failed)
         };
-        let connect = || {
-            machine.create_pair(&pair)?;
-            machine.set_address(&port, near, subnet)?;
-            within(other.as_fd(), || {
-                let own = Netlink::open()?;
-                own.enable(INTERFACE)?;
-                own.set_address(INTERFACE, far, subnet)?;
-                own.add_default_route(near)?;
-                io::Result::Ok(())
-            })
-        };
-        let ends = Ends { container: container.as_fd(), other: other.as_fd(), near, far };
-        let connected = connect().map_err(failed);
-        let blocked = connected.and_then(|()| self.try_paths(&ends, has_earlier_containers));
-        // The kernel would delete both with their namespaces, but only after a moment.
-        let _ = machine.delete(&port);
-        let _ = machine.delete(&self.names.interface(address));
-        blocked
+        let to_containers = is_open(&listen(ends.container, self.subnet.last())?)?;
+        if !self.is_exclusive() {
+            return Ok(Leaks { to_containers, between_networks: false });
+        }
+        let second = Neighbour::connect(self, SECOND_UNUSED)?;
+        let server = listen(second.network.as_fd(), second.far)?;
+        // Waits for the new interface. If the machine cannot reach the server itself, its firewall is in the way.
+        drop(connect_soon(&server.local_addr().map_err(failed)?, 4 * ATTEMPT));
+        Ok(Leaks { to_containers, between_networks: is_open(&server)? })
     }
 
     /// Tries all paths at the same time. Addresses are translated as for real containers, because firewalls such as
@@ -100,7 +107,8 @@ impl Bridge {
         ];
         let [inbound, outbound, services] = thread::scope(|scope| {
             let attempts = paths.map(|(from, to, is_used)| {
-                scope.spawn(move || within(from, || Ok(is_used && connect_soon(&to).is_err())))
+                scope
+                    .spawn(move || within(from, || Ok(is_used && connect_soon(&to, WAIT).is_err())))
             });
             attempts.map(|attempt| attempt.join().unwrap_or_else(|_| Err(thread_failed())))
         });
@@ -111,6 +119,58 @@ impl Bridge {
             services: services.map_err(failed)?,
         })
     }
+}
+
+/// A network beside that of the machine, which stands for another machine.
+struct Neighbour {
+    network: Connection,
+    /// Name of the machine's interface to it.
+    port: String,
+    /// Address of this machine in that network.
+    near: Ipv4Addr,
+    /// Address of the other machine.
+    far: Ipv4Addr,
+}
+
+impl Neighbour {
+    /// Creates a neighbour with addresses in the range that begins with these bytes.
+    fn connect(bridge: &Bridge, [a, b, c]: [u8; 3]) -> Result<Neighbour, String> {
+        let first = (bridge.names.seed() % 64 * 4) as u8; // others may run the same test now
+        let [near, far] = [1, 2].map(|number| Ipv4Addr::new(a, b, c, first + number));
+        let (network, port) = (Network::default().connect()?, bridge.names.interface(far));
+        let neighbour = Neighbour { network, port, near, far };
+        neighbour.add_interfaces().map_err(failed)?;
+        Ok(neighbour)
+    }
+
+    fn add_interfaces(&self) -> io::Result<()> {
+        let (machine, subnet) = (Netlink::open()?, Subnet::of(self.near, 30));
+        machine.create_pair(&Pair {
+            port: &self.port,
+            bridge: None,
+            interface: INTERFACE,
+            hardware: hardware_address(self.far.octets()),
+            namespace: self.network.as_fd(),
+        })?;
+        machine.set_address(&self.port, self.near, subnet)?;
+        within(self.network.as_fd(), || {
+            let own = Netlink::open()?;
+            own.enable(INTERFACE)?;
+            own.set_address(INTERFACE, self.far, subnet)?;
+            Ok(own.add_default_route(self.near)?)
+        })
+    }
+}
+
+impl Drop for Neighbour {
+    fn drop(&mut self) {
+        delete_interface(&self.port);
+    }
+}
+
+/// Deletes an interface of a test. The kernel would do that with its namespace, but only after a moment.
+fn delete_interface(name: &str) {
+    drop(Netlink::open().map(|machine| machine.delete(name)));
 }
 
 /// The networks of a test.
@@ -133,8 +193,8 @@ fn thread_failed() -> io::Error {
 }
 
 /// Repeats the attempt to connect until it succeeds.
-fn connect_soon(to: &SocketAddr) -> io::Result<()> {
-    let until = Instant::now() + WAIT;
+fn connect_soon(to: &SocketAddr, wait: Duration) -> io::Result<()> {
+    let until = Instant::now() + wait;
     loop {
         match TcpStream::connect_timeout(to, ATTEMPT) {
             Ok(_) => return Ok(()),

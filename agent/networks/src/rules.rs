@@ -17,6 +17,8 @@ pub struct ServiceRanges {
 /// on the networks of its containers, in any order.
 ///
 /// - Published ports lead to containers, from the machine itself and from other machines.
+/// - Other machines reach containers only through published ports, also if they have a route to the bridge. The kernel
+///   translates addresses before it discards their packets to 127.0.0.1, so these are not translated.
 /// - The machine answers for containers (masquerading): other machines do not know their addresses.
 ///   This also applies to requests from 127.0.0.1, and from a container to its own published port.
 /// - Containers cannot reach services that listen on the loopback interface of the machine.
@@ -49,11 +51,11 @@ pub fn rules<'a>(
     let address = format!("ipv4_addr . {port}");
     map(&mut text, "ports_of_address", &address, on_one_address);
     let not_claimed = ServiceRange::not_claimed();
-    for (hook, priority) in [("prerouting", "-100"), ("output", "-100")] {
+    for (hook, exception) in [("prerouting", "\n    ip daddr 127.0.0.0/8 accept"), ("output", "")] {
         let _ = write!(
             text,
             "  chain {hook} {{
-    type nat hook {hook} priority {priority}; policy accept;
+    type nat hook {hook} priority -100; policy accept;{exception}
     fib daddr type local dnat ip to ip daddr . meta l4proto . th dport map @ports_of_address
     fib daddr type local {not_claimed} dnat ip to meta l4proto . th dport map @ports
   }}\n"
@@ -81,6 +83,14 @@ pub fn rules<'a>(
     oifname \"{bridge}\" ip saddr 127.0.0.0/8 masquerade
     oifname \"{bridge}\" ip saddr {subnet} ct status dnat masquerade
     oifname != \"{bridge}\" ip saddr {subnet} masquerade
+  }}
+  chain forward {{
+    type filter hook forward priority 0; policy accept;
+    oifname != \"{bridge}\" accept
+    iifname \"{bridge}\" accept
+    ct state established,related accept
+    ct status dnat accept
+    drop
   }}
   chain loopback {{
     type filter hook prerouting priority -300; policy accept;

@@ -10,7 +10,7 @@ use types::ContainerId;
 
 use crate::agent::Agent;
 use crate::network::containers::{DISCONNECT_RETRY, Loaded, has_earlier_containers};
-use crate::network::firewall::{self, Finding};
+use crate::network::firewall;
 use crate::published_ports::published_by;
 
 impl Agent {
@@ -99,7 +99,7 @@ impl Agent {
         ctx.defer(loading, |agent, tested, ctx| {
             let loaded = tested.map(|tested| {
                 if let Some(first) = tested {
-                    agent.networks.firewall.record(Finding::Tested(first));
+                    agent.networks.firewall.record(first.into());
                     agent.check_firewall_later(ctx);
                 }
             });
@@ -117,16 +117,18 @@ impl Agent {
     }
 
     fn check_firewall(&mut self, ctx: &mut Context<Self>) {
-        let bridge = self.networks.used_bridge(&self.state);
-        let bridge = bridge.filter(|_| self.stopping.is_none()).cloned();
+        // An unused bridge is checked too: without its rules, the machine would be a router.
+        let bridge = self.networks.bridge().filter(|_| self.stopping.is_none()).cloned();
+        let is_used = self.networks.used_bridge(&self.state).is_some();
         let has_earlier = has_earlier_containers(&self.state);
-        let Some(checking) = bridge.and_then(|it| self.networks.firewall.check(it, has_earlier))
+        let Some(checking) =
+            bridge.and_then(|it| self.networks.firewall.check(it, is_used, has_earlier))
         else {
             return self.check_firewall_later(ctx);
         };
         ctx.defer(checking, |agent, finding, ctx| {
-            if matches!(finding, Finding::MissingTable) {
-                tracing::warn!("another program has deleted the firewall rules of containers: loading them again");
+            if finding.is_changed {
+                tracing::warn!("another program has changed the firewall rules or kernel settings of containers: restoring them");
                 agent.load_rules(ctx);
             }
             agent.networks.firewall.record(finding);

@@ -168,6 +168,11 @@ impl ContainerNetworks {
         entry.map(|entry| entry.resolv_conf.clone())
     }
 
+    /// Returns the bridge. `None`: no container has needed it.
+    pub(crate) fn bridge(&self) -> Option<&Bridge> {
+        self.bridge.as_ref()
+    }
+
     /// Returns the bridge. `None`: no container uses it.
     pub(crate) fn used_bridge(&self, state: &AgentState) -> Option<&Bridge> {
         let is_used = state.living().any(|it| address(it).is_some());
@@ -274,11 +279,12 @@ impl ContainerNetworks {
         let rules = networks::rules(&bridge.names, bridge.subnet, services.as_ref(), networks);
         self.outdated = false;
         self.loading = std::mem::take(&mut self.waiting);
-        let untested = (!self.firewall.is_tested()).then(|| bridge.clone());
+        let (bridge, is_untested) = (bridge.clone(), !self.firewall.is_tested());
+        let may_route = self.options.as_ref().is_some_and(|it| it.cni_config.is_some());
         let (refuses, has_earlier) = (!self.is_inherited, has_earlier_containers(state));
         Some(libproc::blocking(move || {
-            networks::load_rules(&rules)?;
-            untested.map(|it| Tested::first(&it, refuses, has_earlier)).transpose()
+            bridge.activate(&rules, may_route)?;
+            is_untested.then(|| Tested::first(&bridge, refuses, has_earlier)).transpose()
         }))
     }
 
