@@ -239,7 +239,8 @@ protocol! {
         message GetUploads {} -> Result<UploadList, UploadRefusal>;
         /// Returns where an operator can read an upload.
         message LocateUpload { role: Role, digest: UploadDigest } -> Result<Location, UploadRefusal>;
-        /// Sets the uploads that a framework needs. They are kept until it sets others, or ends.
+        /// Sets the uploads that a framework needs. They are kept until it sets others, or ends. A digest stands for the
+        /// uploads that the roles of the framework would use, unless the list also names [roles](crate::uploads::in_role) for it.
         message SetUploads { framework_id: FrameworkId, digests: Vec<UploadDigest> } -> Result<(), UploadRefusal>;
         /// Returns where an agent can read an upload for one of its tasks.
         message FetchUpload { agent_id: AgentId, framework_id: FrameworkId, task_id: TaskId, digest: UploadDigest }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::uploads::{Hasher, UploadInfo};
+use api::uploads::{Hasher, UploadInfo, in_role, usable_roles};
 use serde::{Deserialize, Serialize};
 use types::{FrameworkId, Role, UploadDigest};
 
@@ -80,12 +80,24 @@ impl Catalog {
         self.uploads.get(&(digest, role.clone()))
     }
 
-    /// Returns the upload that a task of a role may name: that of its own role, or of a role above. Tasks of a scheduler in
-    /// `*` have another role while they have volumes, and keep their uploads there.
+    /// Returns the upload that a task of a role gets: that of its own role, or of the nearest role above.
     pub(crate) fn for_task(&self, digest: UploadDigest, role: &Role) -> Option<&UploadRecord> {
-        let any = Some(Role::any()).filter(|any| any.for_volumes() == *role);
-        let mut roles = std::iter::once(role.clone()).chain(role.ancestors()).chain(any);
-        roles.find_map(|role| self.uploads.get(&(digest, role)))
+        usable_roles(role).find_map(|role| self.uploads.get(&(digest, role)))
+    }
+
+    /// Returns the uploads that the list of a framework with these roles stands for.
+    pub(crate) fn listed_by(&self, id: &FrameworkId, roles: &[Role]) -> Vec<&UploadRecord> {
+        let Some(list) = self.needs.get(id) else { return Vec::new() };
+        let listed: Vec<_> = self.uploads().filter(|it| list.contains(&it.upload.digest)).collect();
+        let mut found = Vec::new();
+        for same in listed.chunk_by(|one, other| one.upload.digest == other.upload.digest) {
+            let (digest, before) = (same[0].upload.digest, found.len());
+            found.extend(same.iter().filter(|it| list.contains(&in_role(digest, &it.upload.role))));
+            if found.len() == before {
+                found.extend(roles.iter().filter_map(|role| self.for_task(digest, role)));
+            }
+        }
+        found
     }
 
     /// Returns the uploads that each framework needs.

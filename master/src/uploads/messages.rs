@@ -12,12 +12,12 @@ use libproc::prelude::*;
 use types::{Role, UploadDigest};
 
 use super::replication::Step;
-use super::retention::{self, REQUESTED_MS};
+use super::retention::{self, Limit, REQUESTED_MS};
 use super::{ClientAnswer, OpenTransfer, needed, users};
 use crate::audit::Action;
 use crate::change_error::ChangeError;
 use crate::process::MasterProcess;
-use crate::registry::{CatalogChange, UploadRecord};
+use crate::registry::{CatalogChange, UploadKey, UploadRecord};
 
 /// Maximum number of clients that wait for one transfer. Further ones ask again.
 const WAITING_MAX: usize = 64;
@@ -109,8 +109,9 @@ impl MasterProcess {
         let change = self.permit(&client, action).map_err(not_allowed)?;
         let (now, is_learning) = (self.upload_time(), self.is_learning());
         let (catalog, cluster) = (self.registrar.registry().uploads(), &self.cluster);
+        let limit = Limit::of(&upload.role, self.registrar.registry().quotas());
         let step = self.uploading.replication.piece(
-            upload,
+            (upload, limit.as_ref()),
             (message.offset, message.piece.0.len()),
             (catalog, || needed(catalog, cluster, is_learning)),
             now,
@@ -170,14 +171,14 @@ impl MasterProcess {
     }
 
     /// Returns the names of the frameworks that need each upload. Those that the viewer may not see are not named.
-    fn upload_users(&self, viewer: &Requester) -> BTreeMap<UploadDigest, Vec<String>> {
+    fn upload_users(&self, viewer: &Requester) -> BTreeMap<UploadKey, Vec<String>> {
         let users: BTreeSet<_> = users(self.catalog(), &self.cluster).collect();
-        let mut names: BTreeMap<UploadDigest, Vec<String>> = BTreeMap::new();
-        for (digest, id) in users {
+        let mut names: BTreeMap<UploadKey, Vec<String>> = BTreeMap::new();
+        for (key, id) in users {
             let shown = self.cluster.framework(id);
             let shown = shown.filter(|_| self.shows(viewer, id));
             let name = shown.map_or("another framework", |it| it.info.name.as_str());
-            names.entry(digest).or_default().push(name.to_owned());
+            names.entry(key).or_default().push(name.to_owned());
         }
         names
     }
@@ -194,7 +195,7 @@ impl MasterProcess {
             let mut summary = UploadSummary::new(upload, by, record.used_ms);
             let digest = record.upload.digest;
             summary.copies = replication.copies(digest);
-            summary.needed_by = users.get(&digest).cloned().unwrap_or_default();
+            summary.needed_by = users.get(&record.key()).cloned().unwrap_or_default();
             summary
         };
         let all = self.catalog().uploads();
@@ -226,10 +227,11 @@ impl MasterProcess {
         if self.catalog().get(digest, &role).is_none() {
             return Err(UploadRefusal::Unknown { role, digest });
         }
-        if let Some(users) = self.upload_users(client).remove(&digest) {
+        let key = (digest, role);
+        if let Some(users) = self.upload_users(client).remove(&key) {
             return Err(UploadRefusal::Needed(users));
         }
-        if self.uploading.replication.arriving().any(|it| it == digest) {
+        if self.uploading.replication.arriving().any(|it| it == key) {
             return Err(UploadRefusal::Busy);
         }
         Ok(())

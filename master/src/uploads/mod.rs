@@ -25,7 +25,7 @@ use std::time::Duration;
 use api::uploads::{KeeperOrders, Progress, UploadRefusal};
 use libproc::env::unix_ms;
 use libproc::prelude::*;
-use types::{FrameworkId, Task, UploadDigest};
+use types::{FrameworkId, Task};
 
 use crate::audit::Change;
 use crate::change_error::ChangeError;
@@ -150,7 +150,7 @@ impl MasterProcess {
         needed.extend(self.uploading.replication.arriving());
         let (catalog, now_ms) = (self.catalog(), unix_ms());
         let all = catalog.uploads();
-        let used = all.filter(|record| needed.contains(&record.upload.digest));
+        let used = all.filter(|record| needed.contains(&record.key()));
         let renewed = retention::renewed(used, NEEDED_MS, now_ms);
         let expired = retention::expired(catalog, &Some(needed), now_ms);
         drop(self.change_catalog(CatalogChange::Put(renewed)));
@@ -278,17 +278,20 @@ impl OpenTransfer {
 fn users<'a>(
     catalog: &'a Catalog,
     cluster: &'a crate::cluster::ClusterState,
-) -> impl Iterator<Item = (UploadDigest, &'a FrameworkId)> {
+) -> impl Iterator<Item = (UploadKey, &'a FrameworkId)> {
     cluster.frameworks().flat_map(move |framework| {
-        let listed = catalog.needs().get(&framework.id).into_iter().flatten();
+        let listed = catalog.listed_by(&framework.id, &framework.info.roles);
         let tasks = framework.tasks().chain(framework.unreachable_tasks());
         let tasks = tasks.filter(|entry| !entry.task.state.is_terminal());
-        let named = tasks.flat_map(|entry| &entry.task.uploads);
-        listed.chain(named).map(move |digest| (*digest, &framework.id))
+        let named = tasks.flat_map(|entry| {
+            let digests = entry.task.uploads.iter();
+            digests.filter_map(|digest| catalog.for_task(*digest, &entry.task.role))
+        });
+        listed.into_iter().chain(named).map(move |record| (record.key(), &framework.id))
     })
 }
 
 /// Returns the uploads that must not be removed. `is_learning`: agents have not reported their tasks yet.
 fn needed(catalog: &Catalog, cluster: &crate::cluster::ClusterState, is_learning: bool) -> Needed {
-    (!is_learning).then(|| users(catalog, cluster).map(|(digest, _)| digest).collect())
+    (!is_learning).then(|| users(catalog, cluster).map(|(key, _)| key).collect())
 }

@@ -12,7 +12,7 @@ use api::uploads::{MAX_NAME_BYTES, MAX_UPLOAD_BYTES, PIECE_BYTES, UploadInfo, Up
 use libproc::Pid;
 use types::UploadDigest;
 
-use super::retention::{self, Needed};
+use super::retention::{self, Limit, Needed};
 use crate::registry::{Catalog, UploadKey};
 
 /// Maximum number of uploads that arrive at once.
@@ -166,10 +166,10 @@ impl Replication {
         })
     }
 
-    /// Decides about a piece with `length` bytes.
+    /// Decides about a piece with `length` bytes. `limit`: that of the upload's role. `None`: it has none.
     pub(super) fn piece(
         &mut self,
-        upload: &UploadInfo,
+        (upload, limit): (&UploadInfo, Option<&Limit>),
         (offset, length): (u64, usize),
         (catalog, needed): (&Catalog, impl FnOnce() -> Needed),
         now: Now,
@@ -184,7 +184,7 @@ impl Replication {
             None => {
                 let record = catalog.get(upload.digest, &upload.role);
                 let is_known = record.is_some_and(|record| is_same(&record.upload));
-                let remove = self.admit(upload, is_known, (catalog, needed), now)?;
+                let remove = self.admit((upload, limit), is_known, (catalog, needed), now)?;
                 // Only the role that has sent the bytes before can skip them.
                 let is_received = is_known && self.copies(upload.digest) > 0;
                 self.count += 1;
@@ -223,7 +223,7 @@ impl Replication {
     /// Checks that a new transfer can succeed. Returns the uploads to remove for it.
     fn admit(
         &mut self,
-        upload: &UploadInfo,
+        (upload, limit): (&UploadInfo, Option<&Limit>),
         is_known: bool,
         (catalog, needed): (&Catalog, impl FnOnce() -> Needed),
         now: Now,
@@ -251,14 +251,20 @@ impl Replication {
         }
         let arriving = self.transfers.values().map(|it| &it.upload);
         let arriving = arriving.filter(|it| catalog.get(it.digest, &it.role).is_none());
-        let arriving: Vec<u64> = arriving.map(|it| it.size).collect();
+        let arriving: Vec<&UploadInfo> = arriving.collect();
         let needed = || Some(needed()?.into_iter().chain(self.arriving()).collect());
-        retention::make_room(catalog, (upload.size, &arriving), self.room, needed, now.unix_ms)
+        retention::make_room(
+            catalog,
+            (upload.size, &arriving),
+            (self.room, limit),
+            needed,
+            now.unix_ms,
+        )
     }
 
     /// Returns the uploads of the running transfers. Their records must not be removed.
-    pub(super) fn arriving(&self) -> impl Iterator<Item = UploadDigest> {
-        self.transfers.values().map(|it| it.upload.digest)
+    pub(super) fn arriving(&self) -> impl Iterator<Item = UploadKey> {
+        self.transfers.values().map(|it| (it.upload.digest, it.upload.role.clone()))
     }
 
     /// Returns whether a transfer is still running.
@@ -378,7 +384,8 @@ impl Replication {
         now: Now,
     ) -> Vec<UploadDigest> {
         let recorded = catalog.uploads().map(|record| record.upload.digest);
-        let wanted: BTreeSet<UploadDigest> = recorded.chain(self.arriving()).collect();
+        let wanted: BTreeSet<UploadDigest> =
+            recorded.chain(self.arriving().map(|it| it.0)).collect();
         let keeper = self.keepers.get(&keeper);
         let surplus = keeper.iter().flat_map(|it| it.held.difference(&wanted));
         let is_due =

@@ -1,18 +1,18 @@
 //! Simulates the leader's decisions with clients, three masters, crashes and delayed messages, by seed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
+use api::uploads::{Hasher, UploadInfo, UploadRefusal, in_role};
 use api::uploads::{KeeperKey, KeeperReport, MAX_UPLOAD_BYTES, Progress};
-use api::uploads::{UploadInfo, UploadRefusal};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
-use types::{Role, UploadDigest};
+use types::{FrameworkId, Quota, Role, UploadDigest};
 
 use super::replication::{
     MAJORITY_MS, Masters, Now, Replication, SETTLING_MS, Step, TRANSFERS_MAX,
 };
-use super::retention::{self, FRESH_MS, UNUSED_MS};
+use super::retention::{self, FRESH_MS, Limit, ROLE_UPLOADS_MAX, UNUSED_MS};
 use crate::registry::{Catalog, CatalogChange, UploadKey, UploadRecord};
 
 const MASTERS: usize = 3;
@@ -78,7 +78,7 @@ struct World {
     leader: Leader,
     /// The previous leader, which may not have noticed that. It cannot store anything.
     deposed: Option<Leader>,
-    needed: BTreeSet<UploadDigest>,
+    needed: BTreeSet<UploadKey>,
     /// Uploads whose bytes a client has sent completely.
     sent: BTreeSet<UploadKey>,
     confirmations: usize,
@@ -144,7 +144,7 @@ impl World {
 
     fn told_needs(&self) -> retention::Needed {
         let is_ignored = self.fault == Some(Fault::IgnoresNeeds);
-        Some(self.needed.iter().filter(|_| !is_ignored).copied().collect())
+        Some(self.needed.iter().filter(|_| !is_ignored).cloned().collect())
     }
 
     fn send_piece(&mut self) -> Result<(), String> {
@@ -155,7 +155,7 @@ impl World {
         let (needed, leader) = (self.told_needs(), &mut self.leader);
         let now = leader.now(self.now_ms);
         let known = (&leader.catalog, || needed);
-        let step = leader.replication.piece(&upload, (offset, length), known, now);
+        let step = leader.replication.piece((&upload, None), (offset, length), known, now);
         if let Ok(Step::Write { number, remove, is_last, .. }) = step {
             leader.writes.push((number, upload, is_last));
             self.remove(remove, FRESH_MS)?;
@@ -232,14 +232,14 @@ impl World {
     }
 
     fn change_needs(&mut self) {
-        let all = self.leader.catalog.uploads().map(|it| it.upload.digest);
+        let all = self.leader.catalog.uploads().map(UploadRecord::key);
         self.needed = all.filter(|_| self.random.random_ratio(1, 3)).collect();
     }
 
     /// An operator removes the first upload that is not needed.
     fn remove_unneeded(&mut self) -> Result<(), String> {
         let mut all = self.leader.catalog.uploads();
-        let first = all.find(|it| !self.needed.contains(&it.upload.digest));
+        let first = all.find(|it| !self.needed.contains(&it.key()));
         let keys = Vec::from_iter(first.map(UploadRecord::key));
         drop(all);
         self.remove(keys, 0)
@@ -256,7 +256,7 @@ impl World {
         let now = self.leader.now(self.now_ms);
         for (digest, role) in &keys {
             let used_ms = self.leader.catalog.get(*digest, role).unwrap().used_ms;
-            if self.needed.contains(digest) || self.now_ms < used_ms + unused_ms {
+            if self.needed.contains(&(*digest, role.clone())) || self.now_ms < used_ms + unused_ms {
                 return Err(format!("{digest:.2} is removed while it is needed"));
             }
             self.leader.replication.removed(*digest, now);
@@ -367,7 +367,7 @@ impl Stage {
 
     fn piece(&mut self, upload: &UploadInfo, length: usize) -> Result<Step, UploadRefusal> {
         let known = (&self.1, || Some(BTreeSet::new()));
-        self.0.piece(upload, (0, length), known, self.2)
+        self.0.piece((upload, None), (0, length), known, self.2)
     }
 }
 
@@ -443,4 +443,70 @@ fn upload_is_for_its_role_and_those_below() {
     };
     assert!(may(1, "shop/web") && may(1, "shop/web/a") && may(2, "*") && may(2, "services"));
     assert!(!may(1, "shop") && !may(1, "shop/webs") && !may(1, "*") && !may(2, "shop"));
+}
+
+#[test]
+fn framework_needs_only_the_uploads_of_its_roles() {
+    let (mut catalog, id) = (Catalog::default(), FrameworkId::new("f").unwrap());
+    for role in ["data", "shop", "shop/test"] {
+        put(&mut catalog, upload(1, role), 0);
+    }
+    let digest = upload(1, "*").digest;
+    let of_shop = in_role(digest, &upload(1, "shop").role);
+    for (roles, list, expected) in [
+        (&["shop"][..], &[digest][..], &["shop"][..]),
+        (&["shop/web"], &[digest], &["shop"]),
+        (&["ads"], &[digest], &[]),
+        (&["data", "shop"], &[digest], &["data", "shop"]),
+        (&["data", "shop"], &[digest, of_shop], &["shop"]),
+    ] {
+        catalog.apply(
+            CatalogChange::Need(id.clone(), list.iter().copied().collect()),
+            &mut Vec::new(),
+        );
+        let roles: Vec<Role> = roles.iter().map(|it| it.parse().unwrap()).collect();
+        let found = catalog.listed_by(&id, &roles);
+        assert_eq!(Vec::from_iter(found.iter().map(|it| it.upload.role.as_str())), expected);
+    }
+}
+
+#[test]
+fn limit_of_a_role_bounds_its_uploads_and_removes_only_its_own() {
+    const MB: u64 = 1 << 20;
+    let quota = Quota { limits: "disk:2".parse().unwrap(), ..Quota::default() };
+    let quotas = BTreeMap::from([("data".parse().unwrap(), quota)]);
+    let large = |content, role| {
+        let mut upload = upload(content, role);
+        upload.size = MB;
+        upload
+    };
+    let admit = |catalog: &Catalog, new: UploadInfo, arriving: &[&UploadInfo]| {
+        let limit = Limit::of(&new.role, &quotas);
+        let room = (100 * MB, limit.as_ref());
+        retention::make_room(
+            catalog,
+            (new.size, arriving),
+            room,
+            || Some(BTreeSet::new()),
+            UNUSED_MS,
+        )
+    };
+    let mut catalog = Catalog::default();
+    put(&mut catalog, large(1, "shop"), 0);
+    put(&mut catalog, large(2, "data/a"), UNUSED_MS);
+    assert_eq!(admit(&catalog, large(3, "data/b"), &[&large(4, "shop")]), Ok(Vec::new()));
+    let refusal = admit(&catalog, large(3, "data/b"), &[&large(4, "data")]).unwrap_err();
+    assert!(refusal.to_string().contains("the role data may keep at most 5000 uploads with 2MB"));
+    let old = large(4, "data");
+    put(&mut catalog, old.clone(), 1);
+    assert_eq!(admit(&catalog, large(3, "data"), &[]), Ok(vec![(old.digest, old.role)]));
+
+    let mut catalog = Catalog::default();
+    for number in 0..ROLE_UPLOADS_MAX {
+        let mut tiny = upload(0, "data");
+        tiny.digest = Hasher::digest_of(&number.to_be_bytes());
+        put(&mut catalog, tiny, UNUSED_MS);
+    }
+    assert!(admit(&catalog, upload(1, "data"), &[]).is_err());
+    assert_eq!(admit(&catalog, upload(1, "shop"), &[]), Ok(Vec::new()));
 }

@@ -319,7 +319,7 @@ impl<O: Origin> Queue<O> {
 
     /// Returns the URIs of the files that jobs need which have not ended.
     pub fn needed_files(&self) -> impl Iterator<Item = &str> {
-        open_files(&self.jobs)
+        self.jobs.values().filter(|job| !job.is_over()).flat_map(|job| job.spec.file_uris())
     }
 
     /// Returns the id of the job with a key.
@@ -362,11 +362,6 @@ impl<O: Origin> Queue<O> {
         });
         take_back(tasks, calls);
     }
-}
-
-fn open_files<O: Origin>(jobs: &BTreeMap<JobId, Job<O>>) -> impl Iterator<Item = &str> {
-    let open = jobs.values().filter(|job| !job.is_over());
-    open.flat_map(|job| job.spec.file_uris())
 }
 
 /// Name of the variable that stores a run.
@@ -433,8 +428,11 @@ impl Framework for Queue {
         self.schedule_page(calls);
         self.agents.told(agents);
         let of_apps = self.apps.values().flat_map(|app| &app.files);
-        let of_jobs = open_files(&self.jobs);
-        self.uploads.set(of_jobs.chain(of_apps.map(String::as_str)));
+        let of_jobs = self.jobs.values().filter(|job| !job.is_over()).flat_map(|job| {
+            let role = self.settings.role_of(&job.spec);
+            job.spec.file_uris().map(move |uri| (uri, Some(role)))
+        });
+        self.uploads.set_by_role(of_jobs.chain(of_apps.map(|uri| (uri.as_str(), None))));
     }
 
     fn uploads(&self) -> Option<Arc<[types::UploadDigest]>> {

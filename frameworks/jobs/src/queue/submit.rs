@@ -306,7 +306,7 @@ impl Queue {
     ) -> JobId {
         self.next += 1;
         let id = JobId(self.next);
-        self.uploads.add(spec.file_uris());
+        self.uploads.add_for_role(spec.file_uris(), self.settings.role_of(&spec));
         let job = Job::new(id, Arc::new(spec), origin, calls.now_ms());
         job.store_record(None, calls);
         calls.store("next", &self.next);

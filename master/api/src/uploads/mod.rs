@@ -41,6 +41,19 @@ crate::rights! {
     RIGHTS of Keeping { Serve: ReadPiece, CheckUpload; }
 }
 
+/// Returns the roles whose uploads a task of `role` may name, the nearest first: its own and those above. Tasks of a scheduler
+/// in `*` have another role while they have volumes, and keep their uploads there.
+pub fn usable_roles(role: &Role) -> impl Iterator<Item = Role> + use<> {
+    let any = Some(Role::any()).filter(|any| any.for_volumes() == *role);
+    std::iter::successors(Some(role.clone()), Role::parent).chain(any)
+}
+
+/// Returns the entry of [`SetUploads`](crate::master::SetUploads) that stands for the upload of one role. It has the form of a
+/// digest, so that masters of 0.1.5 can read and store the list.
+pub fn in_role(digest: UploadDigest, role: &Role) -> UploadDigest {
+    Hasher::digest_of(format!("{digest} {role}").as_bytes())
+}
+
 /// Computes the digest of an upload.
 #[derive(Clone)]
 pub struct Hasher(digest::Context);
