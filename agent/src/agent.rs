@@ -538,6 +538,7 @@ impl Actor for Agent {
     fn started(&mut self, ctx: &mut Context<Self>) {
         self.receive_checkpoint_events(ctx);
         let begun = Instant::now();
+        self.adopt_images();
         self.take_over(ctx);
         self.recovery_time += begun.elapsed();
         self.receive_launcher_events(ctx);

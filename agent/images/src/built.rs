@@ -13,6 +13,7 @@ use flate2::write::GzEncoder;
 use nix::fcntl::OFlag;
 
 use crate::archive::Archive;
+use crate::owner::Access;
 use crate::source::{MANIFEST_BYTES_MAX, read_small};
 use crate::store::{Record, name_of};
 use crate::{Config, Digest, ImageError, LAYERS_MAX, Meter, Reference, Store, layer};
@@ -69,6 +70,7 @@ impl Part {
 #[derive(Debug)]
 pub struct Unpacked<'a> {
     store: &'a Store,
+    access: Access,
     /// Names of the layers since the last config.
     below: Vec<String>,
 }
@@ -76,15 +78,21 @@ pub struct Unpacked<'a> {
 impl Unpacked<'_> {
     /// Starts with the first file of a task.
     pub fn new(store: &Store) -> Unpacked<'_> {
-        Unpacked { store, below: Vec::new() }
+        Unpacked { store, access: Access::of_role(None), below: Vec::new() }
     }
 
-    /// Returns whether the next file is a layer that the store has.
+    /// Sets the role of the task. Without one, only the layers of all roles count.
+    #[must_use]
+    pub fn in_role(self, role: &str) -> Self {
+        Unpacked { access: Access::of_role(Some(role)), ..self }
+    }
+
+    /// Returns whether the next file is a layer that the store has for the role.
     pub fn has(&mut self, file: &str) -> bool {
         match Part::of_file(file) {
             Some(Part::Layer(digest)) => {
                 let name = name_of(&self.below, &digest);
-                let has = self.store.is_whole(&name);
+                let has = self.store.has_layer(&self.access, &name);
                 self.below.push(name);
                 return has;
             }
@@ -95,10 +103,10 @@ impl Unpacked<'_> {
     }
 }
 
-/// Unpacks the layers that the store lacks. The config is read even if the image is known: the master has checked that the
+/// Unpacks the layers that the role lacks. The config is read even if the image is known: the master has checked that the
 /// role of the task may fetch it.
 pub(crate) fn unpack(
-    reference: &Reference,
+    (access, reference): (&Access, &Reference),
     sandbox: &Path,
     store: &Store,
     meter: &Meter,
@@ -112,7 +120,7 @@ pub(crate) fn unpack(
             eprintln!("image: unpacking the layer {digest}");
             Ok(Box::new(Part::Layer(digest.clone()).open(sandbox)?))
         };
-        let name = store.unpack(&layers, digest, None, meter, open)?;
+        let name = store.unpack(access, &layers, (digest, None), meter, open)?;
         layers.push(name);
     }
     Ok(Record {
@@ -120,6 +128,7 @@ pub(crate) fn unpack(
         digest: Some(id.clone()),
         run: config.config,
         layers,
+        has_owner: true,
     })
 }
 
@@ -234,8 +243,8 @@ mod tests {
     }
 
     /// Puts the parts that the store lacks into a sandbox. Returns the number of layers among them.
-    fn fetch(image: &Saved, store: &Store, sandbox: &Path) -> usize {
-        let (mut unpacked, mut count) = (Unpacked::new(store), 0);
+    fn fetch(image: &Saved, (store, role): (&Store, &str), sandbox: &Path) -> usize {
+        let (mut unpacked, mut count) = (Unpacked::new(store).in_role(role), 0);
         let config = Part::Config(Digest::of(&image.bytes)).file();
         assert!(!unpacked.has(&config));
         fs::write(sandbox.join(config), &image.bytes).unwrap();
@@ -253,17 +262,39 @@ mod tests {
     fn only_new_layers_are_fetched_and_the_config_is_always_needed() {
         let [top, sandbox] = [(); 2].map(|()| tempfile::tempdir().unwrap());
         let (store, sandbox) = (Store::new(top.path().join("store")), sandbox.path());
-        for (content, new_layers) in [("one", 2), ("two", 1), ("one", 0)] {
+        for (role, content, new_layers) in
+            [("a", "one", 2), ("a", "two", 1), ("a", "one", 0), ("b", "one", 2), ("b", "one", 0)]
+        {
+            let access = Access::of_role(Some(role));
             let image = saved(top.path(), content);
             let reference = image.name("shop-web").parse().unwrap();
-            let without = unpack(&reference, sandbox, &store, &Meter::default());
+            let without = unpack((&access, &reference), sandbox, &store, &Meter::default());
             assert!(matches!(without, Err(ImageError::NotFetched(_))), "{without:?}");
-            assert_eq!(fetch(&image, &store, sandbox), new_layers);
-            let record = unpack(&reference, sandbox, &store, &Meter::default()).unwrap();
+            assert_eq!(fetch(&image, (&store, role), sandbox), new_layers);
+            let record = unpack((&access, &reference), sandbox, &store, &Meter::default()).unwrap();
             let file = store.layer(&record.layers[1]).join("app");
             assert_eq!(fs::read_to_string(file).unwrap(), content);
             remove_parts(sandbox);
             assert_eq!(fs::read_dir(sandbox).unwrap().count(), 0);
         }
+    }
+
+    #[test]
+    fn layer_of_another_role_needs_its_bytes() {
+        let [top, sandbox] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let (store, sandbox) = (Store::new(top.path().join("store")), sandbox.path());
+        let image = saved(top.path(), "one");
+        let reference = image.name("web").parse().unwrap();
+        let start = |role| {
+            unpack((&Access::of_role(Some(role)), &reference), sandbox, &store, &Meter::default())
+        };
+        fetch(&image, (&store, "shop"), sandbox);
+        start("shop").unwrap();
+        let layer = sandbox.join(Part::Layer(image.config.rootfs.diff_ids[1].clone()).file());
+        fs::remove_file(&layer).unwrap();
+        assert!(matches!(start("data"), Err(ImageError::NotFetched(_))));
+        fs::write(&layer, tar_of(&[("app", b"guessed")])).unwrap();
+        assert!(matches!(start("data"), Err(ImageError::Different { .. })));
+        start("shop").unwrap();
     }
 }

@@ -25,6 +25,12 @@ pub struct Credentials {
     /// Other variables of these programs.
     #[serde(default)]
     environment: BTreeMap<String, String>,
+    /// Role that uses the credentials. `None`: it is unknown, so only the images of all roles are available.
+    #[serde(default)]
+    pub(crate) role: Option<String>,
+    /// True if other roles may not use the credentials.
+    #[serde(default)]
+    pub(crate) is_private: bool,
 }
 
 /// Credentials for one registry.
@@ -144,6 +150,18 @@ impl Credentials {
     ) -> Credentials {
         self.environment = variables.into_iter().collect();
         self
+    }
+
+    /// Names the role that uses these credentials, which all roles may use. It also gets the stored images of this role.
+    #[must_use]
+    pub fn used_by(self, role: &str) -> Credentials {
+        Credentials { role: Some(role.to_owned()), ..self }
+    }
+
+    /// Names the role that has provided these credentials. Other roles do not get the images that are pulled with them.
+    #[must_use]
+    pub fn owned_by(self, role: &str) -> Credentials {
+        Credentials { is_private: true, ..self.used_by(role) }
     }
 
     /// Returns the credentials for a registry. `None`: there are none.

@@ -49,7 +49,7 @@ pub enum ImageError {
     },
     /// The registry requires credentials.
     #[error(
-        "{0} requires credentials, or other ones than these: start `tepui up` or the agent with \
+        "{0} requires credentials, or other ones than these: name a secret with --pull-secret, or start `tepui up` or the agent with \
          MESOS_DOCKER_CONFIG=file://$HOME/.docker/config.json, the file of `docker login`"
     )]
     Unauthorized(String),
@@ -212,6 +212,11 @@ impl ImageError {
             | ImageError::Layers(_) => true,
             _ => false,
         }
+    }
+
+    /// Returns whether the registry has refused the credentials, or requires some.
+    pub fn is_denial(&self) -> bool {
+        matches!(self, ImageError::Unauthorized(_) | ImageError::Refused { status: 401 | 403, .. })
     }
 
     /// Returns whether another attempt may succeed.

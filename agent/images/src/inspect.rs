@@ -5,6 +5,8 @@ use std::os::unix::fs::MetadataExt as _;
 use serde::{Deserialize, Serialize};
 
 use crate::archive::Archive;
+use crate::owner::Access;
+use crate::provision::claim;
 use crate::source::{Found, Source};
 use crate::store::{Record, layer_names};
 use crate::{Digest, ImageError, Meter, Reference, Request, Run, Store};
@@ -47,9 +49,15 @@ impl From<Record> for Inspected {
 pub fn inspect(request: &Request) -> Result<Inspected, ImageError> {
     let (store, meter) = (Store::new(&request.store), Meter::default());
     let reference: Reference = request.name.parse()?;
-    let pulled = store.recall(&reference, &request.registry);
+    let access = Access::of(request, &reference);
     // A digest always means the same image.
-    let pulled = pulled.filter(|_| request.cached || reference.digest.is_some());
+    let takes_pulled = request.cached || reference.digest.is_some();
+    let mut pulled = store.recall(&access, &reference, &request.registry).filter(|_| takes_pulled);
+    if takes_pulled && pulled.is_none() {
+        let _guard = store.use_it(&meter)?;
+        let open = || open(request, &reference, &store, &meter);
+        pulled = claim(request, (&access, &reference), &store, &meter, open)?;
+    }
     if let Some(record) = pulled.as_ref().filter(|it| it.digest.is_some()) {
         return Ok(record.clone().into());
     }
@@ -65,19 +73,47 @@ pub fn inspect(request: &Request) -> Result<Inspected, ImageError> {
 
 /// Returns the image that was last pulled under a name, without asking its source. `None`: the store has none.
 pub fn inspect_pulled(request: &Request) -> Option<Inspected> {
-    let (store, from) = (Store::new(&request.store), &request.registry);
+    last_pulled(request, |store, access, name| store.recall(access, name, &request.registry))
+}
+
+/// Like [`inspect_pulled`], for an image that 0.1.5 or earlier has pulled. Its owner is unknown, so do not show it to a
+/// client that the registry has refused.
+pub fn inspect_unowned(request: &Request) -> Option<Inspected> {
+    last_pulled(request, |store, _, name| store.recall_unowned(name, &request.registry))
+}
+
+fn last_pulled(
+    request: &Request,
+    recall: impl Fn(&Store, &Access, &Reference) -> Option<Record>,
+) -> Option<Inspected> {
+    let store = Store::new(&request.store);
     let reference: Reference = request.name.parse().ok()?;
-    let last = store.last_lookup(&reference, from).map(|it| Some(it.digest));
+    let access = Access::of(request, &reference);
+    let last = store.last_lookup(&access, &reference, &request.registry).map(|it| Some(it.digest));
     let pinned = last.map(|digest| Reference { digest, ..reference.clone() });
-    let pinned = pinned.and_then(|it| store.recall(&it, from));
-    pinned.or_else(|| store.recall(&reference, from)).map(Inspected::from)
+    let pinned = pinned.and_then(|it| recall(&store, &access, &it));
+    pinned.or_else(|| recall(&store, &access, &reference)).map(Inspected::from)
 }
 
 /// Returns the result of the last inspection of a name, without asking its source. `None`: none has succeeded.
 pub fn inspect_last(request: &Request) -> Option<Inspected> {
     let reference: Reference = request.name.parse().ok()?;
-    let last = Store::new(&request.store).last_lookup(&reference, &request.registry)?;
+    let access = Access::of(request, &reference);
+    let last = Store::new(&request.store).last_lookup(&access, &reference, &request.registry)?;
     Some(Inspected { digest: Some(last.digest), run: last.run })
+}
+
+fn open(
+    request: &Request,
+    reference: &Reference,
+    store: &Store,
+    meter: &Meter,
+) -> Result<Source, ImageError> {
+    let mut source = Source::of(request, reference, store, meter)?;
+    if let Source::Registry(registry) = &mut source {
+        registry.attempts = ATTEMPTS;
+    }
+    Ok(source)
 }
 
 fn look_up(
@@ -86,13 +122,8 @@ fn look_up(
     store: &Store,
     meter: &Meter,
 ) -> Result<Lookup, ImageError> {
-    let open = || {
-        let mut source = Source::of(request, reference, store, meter)?;
-        if let Source::Registry(registry) = &mut source {
-            registry.attempts = ATTEMPTS;
-        }
-        Ok::<_, ImageError>(source)
-    };
+    let access = Access::of(request, reference);
+    let open = || open(request, reference, store, meter);
     let (stamp, source) = match request.directory_of(reference) {
         Some(directory) => {
             let file = Archive::path(reference, directory).metadata().ok();
@@ -106,7 +137,7 @@ fn look_up(
             (source.current(reference, meter)?.map(String::from), Some(source))
         }
     };
-    let last = store.last_lookup(reference, &request.registry);
+    let last = store.last_lookup(&access, reference, &request.registry);
     if let Some(last) = last.filter(|it| stamp.is_some() && it.stamp == stamp) {
         return Ok(last);
     }
@@ -114,6 +145,6 @@ fn look_up(
     let layers = layer_names(&config.rootfs.diff_ids);
     let lookup = Lookup { stamp, digest, run: config.config, layers };
     // On a full disk, the next inspection asks the source again.
-    drop(store.note_lookup(reference, &request.registry, &lookup));
+    drop(store.note_lookup(&access.owner, reference, &request.registry, &lookup));
     Ok(lookup)
 }

@@ -3,7 +3,7 @@
 //!
 //! [`provision`] prepares an image for a container. It blocks and should run in its own process,
 //! since layers are made by strangers. [`Store::image_of`] returns the result later, and [`prune`]
-//! removes unused images.
+//! removes unused images. The [`Credentials`] of a request decide which stored images it may use.
 //!
 //! ```no_run
 //! use images::{Credentials, Meter, Request, provision, registry::DOCKER_HUB};
@@ -41,6 +41,7 @@ mod layer;
 pub mod manifest;
 mod meter;
 mod overlay;
+mod owner;
 mod provision;
 mod prune;
 mod reference;
@@ -53,7 +54,7 @@ mod zstd;
 pub use credentials::Credentials;
 pub use digest::{Digest, Verified};
 pub use error::ImageError;
-pub use inspect::{Inspected, inspect, inspect_last, inspect_pulled};
+pub use inspect::{Inspected, inspect, inspect_last, inspect_pulled, inspect_unowned};
 pub use manifest::{Config, Descriptor, Kind, LAYERS_MAX, Manifest, Run};
 pub use meter::{Meter, Metered};
 pub use provision::{Request, provision, provision_built};

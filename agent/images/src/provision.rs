@@ -8,6 +8,7 @@ use std::time::Duration;
 use containers::{IMAGE_CHECK_VARIABLE, Image, Layers, Root, Rules, UserNamespace, signal_number};
 use serde::{Deserialize, Serialize};
 
+use crate::owner::Access;
 use crate::source::{Blob, Found, Source};
 use crate::store::{Provisioned, Record};
 use crate::{Credentials, Digest, ImageError, Meter, Reference, Run, Store, overlay};
@@ -57,10 +58,11 @@ pub fn provision(request: &Request, meter: &Meter) -> Result<Provisioned, ImageE
     let store = Store::new(&request.store);
     let reference: Reference = request.name.parse()?;
     let guard = store.use_it(meter)?;
-    let known = store.recall(&reference, &request.registry);
+    let access = Access::of(request, &reference);
+    let known = store.recall(&access, &reference, &request.registry);
     let record = match known.filter(|_| request.cached) {
         Some(record) => record,
-        None => pull(request, &reference, &store, meter)?,
+        None => pull(request, (&access, &reference), &store, meter)?,
     };
     let provisioned = make_container(request, &store, record, meter);
     drop(guard);
@@ -79,8 +81,9 @@ pub fn provision_built(
     let store = Store::new(&request.store);
     let reference: Reference = request.name.parse()?;
     let guard = store.use_it(meter)?;
-    let record = crate::built::unpack(&reference, sandbox, &store, meter)?;
-    store.remember(&reference, &request.registry, &record)?;
+    let access = Access::of_role(request.credentials.role.as_deref());
+    let record = crate::built::unpack((&access, &reference), sandbox, &store, meter)?;
+    store.remember(&access.owner, &reference, &request.registry, &record)?;
     let provisioned = make_container(request, &store, record, meter);
     drop(guard);
     provisioned
@@ -105,19 +108,44 @@ fn make_container(
     Ok(provisioned)
 }
 
+/// Returns the image that 0.1.5 or earlier has pulled under a name, and gives it to the request's owner. Its registry has
+/// to accept the request, but the tag may have moved. `None`: there is no such image.
+pub(crate) fn claim(
+    request: &Request,
+    (access, reference): (&Access, &Reference),
+    store: &Store,
+    meter: &Meter,
+    open: impl FnOnce() -> Result<Source, ImageError>,
+) -> Result<Option<Record>, ImageError> {
+    let Some(record) = store.recall_unowned(reference, &request.registry) else {
+        return Ok(None);
+    };
+    if request.directory_of(reference).is_none() {
+        let mut source = open()?;
+        if source.current(reference, meter)?.is_none() {
+            source.find(reference, meter)?;
+        }
+    }
+    store.claim(&access.owner, (reference, &request.registry), record).map(Some)
+}
+
 fn pull(
     request: &Request,
-    reference: &Reference,
+    (access, reference): (&Access, &Reference),
     store: &Store,
     meter: &Meter,
 ) -> Result<Record, ImageError> {
     eprintln!("image: pulling '{reference}'");
     let _turn = store.lead_pull(reference, &request.registry, meter)?;
-    let known = store.recall(reference, &request.registry);
+    let open = || Source::of(request, reference, store, meter);
+    let known = match store.recall(access, reference, &request.registry) {
+        None => claim(request, (access, reference), store, meter, open)?,
+        known => known,
+    };
     if let Some(record) = known.as_ref().filter(|_| request.cached) {
-        return Ok(record.clone()); // another process has just pulled it
+        return Ok(record.clone()); // another process or an earlier version has pulled it
     }
-    let mut source = Source::of(request, reference, store, meter)?;
+    let mut source = open()?;
     if let Some(record) = known.filter(|it| it.digest.is_some())
         && source.current(reference, meter)? == record.digest
     {
@@ -127,7 +155,7 @@ fn pull(
     let Found { digest, config, layers } = source.find(reference, meter)?;
     let mut names = Vec::new();
     for (blob, tar) in layers.iter().zip(&config.rootfs.diff_ids) {
-        let name = unpack(store, &mut source, &names, (blob, tar), meter)?;
+        let name = unpack((store, access), &mut source, &names, (blob, tar), meter)?;
         names.push(name);
     }
     let record = Record {
@@ -135,8 +163,9 @@ fn pull(
         digest: Some(digest),
         run: config.config,
         layers: names,
+        has_owner: true,
     };
-    store.remember(reference, &request.registry, &record)?;
+    store.remember(&access.owner, reference, &request.registry, &record)?;
     eprintln!("image: pulled '{reference}', {} layers", layers.len());
     if let Some(line) = record.run.health_line() {
         eprintln!(
@@ -147,7 +176,7 @@ fn pull(
 }
 
 fn unpack(
-    store: &Store,
+    (store, access): (&Store, &Access),
     source: &mut Source,
     below: &[String],
     (blob, tar): (&Blob, &Digest),
@@ -156,7 +185,7 @@ fn unpack(
     let mut attempt = 1;
     loop {
         let open = || -> Result<Box<dyn Read>, ImageError> { source.open(blob, meter) };
-        match store.unpack(below, tar, blob.digest.as_ref(), meter, open) {
+        match store.unpack(access, below, (tar, blob.digest.as_ref()), meter, open) {
             Err(error) if error.may_pass() && attempt < ATTEMPTS => {
                 eprintln!("image: retrying layer {tar}: {error}");
                 attempt += 1;

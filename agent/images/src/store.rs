@@ -4,14 +4,17 @@
 //! format                    number of the format of the whole store; missing in format 1
 //! lock                      shared while an image is pulled, exclusive while images are removed
 //! layers/DIGITS/            an unpacked layer
+//! owners/DIGITS/OWNER       an empty file for each owner of that layer
 //! staging/DIGITS            a layer that is being unpacked
 //! staging/PID-N.new         a file that is being written
 //! unsynced/DIGITS           id of the boot in which a layer was unpacked, until the layer is on disk
-//! images/DIGITS.json        a known image
-//! lookups/DIGITS.json       the image that a name referred to when it was last inspected
+//! images/DIGITS.json        a known image of all roles, or one without an owner, which 0.1.5 or earlier has pulled
+//! images/DIGITS.OWNER.json  a known image of one role
+//! lookups/DIGITS.json       the image that a name referred to when it was last inspected; with OWNER as for images
 //! containers/ID/            image.json, root, upper and work of a container
 //! ```
 
+use std::cmp::Reverse;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Read, Seek as _, Write as _};
 use std::os::unix::fs::DirBuilderExt as _;
@@ -22,6 +25,7 @@ use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::inspect::Lookup;
+use crate::owner::{Access, Owner};
 use crate::registry::DOCKER_HUB;
 use crate::{Digest, ImageError, Meter, Reference, Run, Verified, layer};
 
@@ -31,6 +35,9 @@ const DIGITS: usize = 32;
 
 /// Directory with a file for each layer that may not be on disk yet.
 const UNSYNCED: &str = "unsynced";
+
+/// Directory with the owners of layers.
+const OWNERS: &str = "owners";
 
 /// Directory with the results of inspections.
 const LOOKUPS: &str = "lookups";
@@ -57,6 +64,9 @@ pub(crate) struct Record {
     pub(crate) run: Run,
     /// Names of its layers, from the lowest up.
     pub(crate) layers: Vec<String>,
+    /// False if 0.1.5 or earlier has pulled it, with unknown credentials.
+    #[serde(default)]
+    pub(crate) has_owner: bool,
 }
 
 /// The image of a container.
@@ -123,27 +133,32 @@ impl Store {
     }
 
     /// Unpacks a layer, if that has not been done, and returns its name. Processes that need the
-    /// same layer wait for each other.
+    /// same layer wait for each other. A layer that only others own is read and verified, but not stored again.
     ///
     /// `below` are the names of the layers below, the lowest first; `tar` is the digest of the unpacked bytes, and
     /// `packed` that of the bytes that `open` returns, if it is known.
     pub(crate) fn unpack(
         &self,
+        access: &Access,
         below: &[String],
-        tar: &Digest,
-        packed: Option<&Digest>,
+        (tar, packed): (&Digest, Option<&Digest>),
         meter: &Meter,
         open: impl FnOnce() -> Result<Box<dyn Read>, ImageError>,
     ) -> Result<String, ImageError> {
         let name = name_of(below, tar);
         let done = self.make("layers")?.join(&name);
-        if self.is_whole(&name) {
+        if self.has_layer(access, &name) {
             return Ok(name);
         }
         let staging = self.make("staging")?.join(&name);
         let turn = File::create(staging.with_extension("lock")).map_err(ImageError::Write)?;
         lock(&turn, FlockOperation::NonBlockingLockExclusive, meter)?;
+        if self.has_layer(access, &name) {
+            return Ok(name);
+        }
         if self.is_whole(&name) {
+            verify(open()?, (tar, packed), meter)?;
+            self.add_owner(&access.owner, &name)?;
             return Ok(name);
         }
         remove_all(&done).map_err(ImageError::Write)?;
@@ -165,12 +180,24 @@ impl Store {
         let noted = fs::write(self.make(UNSYNCED)?.join(&name), boot_id());
         let named = noted.and_then(|()| fs::rename(&staging, &done));
         named.map_err(ImageError::Write)?;
+        self.add_owner(&access.owner, &name)?;
         Ok(name)
+    }
+
+    /// Returns whether a layer is complete, and may be used.
+    pub(crate) fn has_layer(&self, access: &Access, name: &str) -> bool {
+        let owners = self.directory.join(OWNERS).join(name);
+        access.readable().any(|it| owners.join(it.file_name()).exists()) && self.is_whole(name)
+    }
+
+    fn add_owner(&self, owner: &Owner, layer: &str) -> Result<(), ImageError> {
+        let owners = self.make(&format!("{OWNERS}/{layer}"))?;
+        fs::write(owners.join(owner.file_name()), "").map_err(ImageError::Write)
     }
 
     /// Returns whether a layer exists with all of its content. After a power failure, files of a layer that was not yet on
     /// disk can be empty.
-    pub(crate) fn is_whole(&self, name: &str) -> bool {
+    fn is_whole(&self, name: &str) -> bool {
         let unpacked = fs::read(self.directory.join(UNSYNCED).join(name)).ok();
         self.layer(name).exists() && unpacked.is_none_or(|boot| boot == boot_id())
     }
@@ -188,6 +215,7 @@ impl Store {
         for name in names {
             fs::rename(self.layer(name), staging.join(name)).map_err(ImageError::Write)?;
             drop(fs::remove_file(self.directory.join(UNSYNCED).join(name))); // most layers have none
+            remove_all(&self.directory.join(OWNERS).join(name)).map_err(ImageError::Write)?;
         }
         clear().map_err(ImageError::Write)
     }
@@ -213,27 +241,97 @@ impl Store {
         Ok(())
     }
 
-    /// Returns a known image, if all of its layers still exist.
-    pub(crate) fn recall(&self, reference: &Reference, from: &str) -> Option<Record> {
-        let by_tag = || {
-            let digest = reference.digest.as_ref()?;
-            let tag = Reference { digest: None, ..reference.clone() };
-            let record: Record = self.read(&self.record(&tag, from))?;
-            (record.digest.as_ref() == Some(digest)).then_some(record)
+    /// Returns a known image that may be used, if all of its layers still exist.
+    pub(crate) fn recall(
+        &self,
+        access: &Access,
+        reference: &Reference,
+        from: &str,
+    ) -> Option<Record> {
+        self.find(access, reference, from, true)
+    }
+
+    /// Like [`recall`](Store::recall), for an image without an owner. The caller has to check who may use it.
+    pub(crate) fn recall_unowned(&self, reference: &Reference, from: &str) -> Option<Record> {
+        self.find(&Access::of_role(None), reference, from, false)
+    }
+
+    fn find(
+        &self,
+        access: &Access,
+        reference: &Reference,
+        from: &str,
+        has_owner: bool,
+    ) -> Option<Record> {
+        let records = |reference: &Reference| {
+            let files = newest_first(access, &self.record(reference, from)).into_iter();
+            files.filter_map(|file| self.read::<Record>(&file))
         };
-        let record: Record = self.read(&self.record(reference, from)).or_else(by_tag)?;
-        let mut layers = record.layers.iter();
-        layers.all(|name| self.is_whole(name)).then_some(record)
+        let tag =
+            reference.digest.is_some().then(|| Reference { digest: None, ..reference.clone() });
+        let by_tag = tag.iter().flat_map(records).filter(|it| it.digest == reference.digest);
+        let mut all = records(reference).chain(by_tag);
+        all.find(|it| it.has_owner == has_owner && it.layers.iter().all(|name| self.is_whole(name)))
     }
 
     pub(crate) fn remember(
         &self,
+        owner: &Owner,
         reference: &Reference,
         from: &str,
         record: &Record,
     ) -> Result<(), ImageError> {
         self.make("images")?;
-        self.write(&self.record(reference, from), record)
+        self.write(&owned(&self.record(reference, from), owner), record)
+    }
+
+    /// Gives an owner the image without an owner that has this name, with its layers.
+    pub(crate) fn claim(
+        &self,
+        owner: &Owner,
+        (reference, from): (&Reference, &str),
+        record: Record,
+    ) -> Result<Record, ImageError> {
+        self.give(owner, &self.record(reference, from), record)
+    }
+
+    fn give(&self, owner: &Owner, path: &Path, record: Record) -> Result<Record, ImageError> {
+        record.layers.iter().try_for_each(|layer| self.add_owner(owner, layer))?;
+        let record = Record { has_owner: true, ..record };
+        self.write(&owned(path, owner), &record)?;
+        Ok(record)
+    }
+
+    /// Gives the images that 0.1.5 or earlier has pulled to the roles whose containers use them. These roles can then
+    /// start them again without the registry. `containers`: ids with their roles.
+    ///
+    /// # Errors
+    /// The store cannot be written.
+    pub fn adopt(&self, containers: &[(String, String)]) -> Result<(), ImageError> {
+        let mut unowned = self.records();
+        unowned.retain(|(_, record)| !record.has_owner);
+        if unowned.is_empty() {
+            return Ok(());
+        }
+        let _guard = self.use_it(&Meter::default())?;
+        for (container_id, role) in containers {
+            let Some(image) = self.image_of(container_id) else { continue };
+            let owner = Owner::Role(role.clone());
+            let is_used =
+                |it: &Record| it.reference == image.reference && it.layers == image.layers;
+            let Some((_, used)) = unowned.iter().find(|it| is_used(&it.1)) else { continue };
+            for (path, record) in &unowned {
+                // Services name the digest of an image, and other tasks its tag.
+                let is_same = is_used(record)
+                    || used.digest.is_some()
+                        && record.digest == used.digest
+                        && record.layers == used.layers;
+                if is_same && !owned(path, &owner).exists() {
+                    self.give(&owner, path, record.clone())?;
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Locks a name for a pull. If another process has locked it, waits for that one and returns `None`: processes that
@@ -253,17 +351,24 @@ impl Store {
         Ok(None)
     }
 
-    pub(crate) fn last_lookup(&self, reference: &Reference, from: &str) -> Option<Lookup> {
-        self.read(&self.directory.join(LOOKUPS).join(file_name(reference, from)))
+    pub(crate) fn last_lookup(
+        &self,
+        access: &Access,
+        reference: &Reference,
+        from: &str,
+    ) -> Option<Lookup> {
+        let path = self.directory.join(LOOKUPS).join(file_name(reference, from));
+        newest_first(access, &path).iter().find_map(|file| self.read(file))
     }
 
     pub(crate) fn note_lookup(
         &self,
+        owner: &Owner,
         reference: &Reference,
         from: &str,
         lookup: &Lookup,
     ) -> Result<(), ImageError> {
-        self.write(&self.make(LOOKUPS)?.join(file_name(reference, from)), lookup)
+        self.write(&owned(&self.make(LOOKUPS)?.join(file_name(reference, from)), owner), lookup)
     }
 
     /// Removes the lookups of images that the store does not have.
@@ -378,6 +483,38 @@ fn file_name(reference: &Reference, from: &str) -> String {
     };
     let digest = Digest::of(format!("{from} {}", reference.familiar()).as_bytes());
     format!("{}.json", &digest.digits()[..DIGITS])
+}
+
+/// Returns the path of an owner's version of a file about an image.
+fn owned(path: &Path, owner: &Owner) -> PathBuf {
+    match owner {
+        Owner::All => path.to_owned(),
+        Owner::Role(_) => path.with_extension(format!("{}.json", owner.file_name())),
+    }
+}
+
+/// Returns the readable versions of a file about an image. The newest has the latest meaning of a tag.
+fn newest_first(access: &Access, path: &Path) -> Vec<PathBuf> {
+    let mut files: Vec<PathBuf> = access.readable().map(|owner| owned(path, owner)).collect();
+    files.sort_by_cached_key(|file| Reverse(file.metadata().and_then(|it| it.modified()).ok()));
+    files
+}
+
+/// Reads a layer to its end, and checks its digests.
+fn verify(
+    layer: impl Read,
+    (tar, packed): (&Digest, Option<&Digest>),
+    meter: &Meter,
+) -> Result<(), ImageError> {
+    let mut bytes = Verified::new(layer, packed);
+    let tar_bytes = layer::decompressed(&mut bytes).map_err(ImageError::Read)?;
+    let mut verified = Verified::new(tar_bytes, Some(tar));
+    let mut buffer = vec![0; 1 << 16];
+    while verified.read(&mut buffer).map_err(ImageError::Read)? > 0 {
+        meter.others_work(); // progress that takes no disk space
+    }
+    verified.finish()?;
+    bytes.finish()
 }
 
 /// Returns the names of the layers with these digests, from the lowest up.

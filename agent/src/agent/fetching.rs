@@ -134,7 +134,8 @@ impl Agent {
         purpose: Purpose,
         ctx: &mut Context<Self>,
     ) {
-        let mut unpacked = Unpacked::new(&self.images);
+        let role = self.state.executor_in(container_id).map(Executor::role).unwrap_or_default();
+        let mut unpacked = Unpacked::new(&self.images).in_role(role.as_str());
         uris.retain(|uri| {
             UploadDigest::split(&uri.value).is_none_or(|(_, file)| !unpacked.has(file))
         });

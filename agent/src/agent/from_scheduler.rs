@@ -15,7 +15,7 @@ use libproc::prelude::*;
 use libproc::text::Chain;
 use networks::PublishedPort;
 use nix::unistd::geteuid;
-use types::{ResourceName, Scalar};
+use types::{ResourceName, Role, Scalar};
 
 use crate::agent::Agent;
 use crate::agent_state::RejectReason;
@@ -71,7 +71,10 @@ fn open_credentials(
 ) -> Result<Credentials, ImageProblem> {
     let sealed = answer.map_err(without_secret)?.map_err(without_secret)?;
     let value = recipient.open(&sealed).map_err(without_secret)?;
-    Credentials::read(&String::from_utf8_lossy(value.as_bytes())).map_err(|error| {
+    // An earlier master names no role. No task has the empty one, so none gets what these credentials find.
+    let role = sealed.borrower().map_or("", Role::as_str);
+    let credentials = Credentials::read(&String::from_utf8_lossy(value.as_bytes()));
+    credentials.map(|it| it.owned_by(role)).map_err(|error| {
         let mut problem = ImageProblem::passing(error.to_string());
         problem.is_final = true;
         problem
@@ -85,6 +88,7 @@ async fn inspect(request: Request) -> Result<ImageFacts, ImageProblem> {
     let found = tokio::time::timeout(INSPECTION, found).await;
     // A registry that is always this slow could otherwise never be used.
     let takes_last = found.is_err() && !request.cached;
+    let is_denied = matches!(&found, Ok(Err(error)) if error.is_denial());
     let mut problem = match found {
         Ok(Ok(found)) => return Ok(facts(found)),
         Ok(Err(error)) => {
@@ -98,7 +102,8 @@ async fn inspect(request: Request) -> Result<ImageFacts, ImageProblem> {
     };
     let pulled = libproc::blocking(move || {
         let last = || images::inspect_last(&request).filter(|_| takes_last);
-        images::inspect_pulled(&request).or_else(last)
+        let unowned = || images::inspect_unowned(&request).filter(|_| !is_denied);
+        images::inspect_pulled(&request).or_else(unowned).or_else(last)
     });
     let pulled = pulled.await;
     problem.pulled = pulled.map(|it| Box::new(facts(it)));

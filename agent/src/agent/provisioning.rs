@@ -13,7 +13,7 @@ use types::{ContainerId, ExecutorKind};
 
 use crate::agent::Agent;
 use crate::agent::members::outermost;
-use crate::agent_state::Prepared;
+use crate::agent_state::{Executor, Prepared};
 use crate::containerizer::{ContainerRequest, ImageRequest, remedy};
 use crate::detect::disk_usage_ppm;
 use crate::helper::{Helper, Purpose};
@@ -148,9 +148,13 @@ impl Agent {
     ) -> Result<(), String> {
         let mut wanted = self.image_request(asked.name, asked.cached);
         wanted.container_id = own_id.to_string();
-        if let Some(credentials) = asked.credentials.as_deref().map(Credentials::read) {
-            wanted.credentials = credentials.map_err(|error| error.to_string())?;
-        }
+        let Some(role) = self.state.executor_in(container_id).map(Executor::role) else {
+            return Ok(()); // killed meanwhile
+        };
+        wanted.credentials = match asked.credentials.as_deref().map(Credentials::read) {
+            Some(own) => own.map_err(|error| error.to_string())?.owned_by(role.as_str()),
+            None => wanted.credentials.used_by(role.as_str()),
+        };
         let Some(activity) = self.state.activity(container_id) else {
             return Ok(()); // killed meanwhile
         };
@@ -278,6 +282,18 @@ impl Agent {
         left.extend(had.map(|_| container_id.to_string()));
         if !left.is_empty() {
             self.forget_images(left, ctx);
+        }
+    }
+
+    /// Gives the images that an earlier version has pulled to the roles that use them. Call it before the containers that
+    /// have ended with the previous agent are forgotten.
+    pub(crate) fn adopt_images(&self) {
+        let with_role = self.images.containers().into_iter().filter_map(|own_id| {
+            let executor = self.state.executor_in(&ContainerId::new(outermost(&own_id)).ok()?)?;
+            Some((own_id, executor.role().to_string()))
+        });
+        if let Err(error) = self.images.adopt(&with_role.collect::<Vec<_>>()) {
+            tracing::warn!(error = %Chain(&error), "could not record the roles of stored images: their next start needs the registry");
         }
     }
 

@@ -231,6 +231,8 @@ pub struct Sealed {
     public_key: Vec<u8>,
     #[serde(with = "serde_bytes")]
     data: Vec<u8>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    borrower: Option<Role>,
 }
 
 impl Sealed {
@@ -244,7 +246,18 @@ impl Sealed {
         let key = agree(sender.private_key, recipient, (&public_key, recipient))?;
         let mut data = plain.to_vec();
         key.seal_in_place_append_tag(once(), Aad::empty(), &mut data)?;
-        Ok(Sealed { public_key, data })
+        Ok(Sealed { public_key, data, borrower: None })
+    }
+
+    /// Names the role for which a secret was [lent](crate::master::LendSecret).
+    #[must_use]
+    pub fn lent_to(self, role: Role) -> Sealed {
+        Sealed { borrower: Some(role), ..self }
+    }
+
+    /// Returns the role for which the secret was lent. `None`: it was not lent, or the master has version 0.1.5.
+    pub fn borrower(&self) -> Option<&Role> {
+        self.borrower.as_ref()
     }
 
     /// Encrypts several values for the recipient with this public key.

@@ -76,7 +76,8 @@ impl Handler<FetchLentSecret> for MasterProcess {
         };
         let value = self.secrets().value(&loan.name, &loan.role).map_err(|error| error.to_string());
         Reply(value.and_then(|value| {
-            Sealed::new(&public_key, value.as_bytes()).map_err(|error| error.to_string())
+            let sealed = Sealed::new(&public_key, value.as_bytes());
+            sealed.map(|it| it.lent_to(loan.role.clone())).map_err(|error| error.to_string())
         }))
     }
 }

@@ -5,6 +5,7 @@
 mod archives;
 mod digests;
 mod hostile;
+mod owners;
 mod registry;
 mod rig;
 mod tokens;
