@@ -58,5 +58,4 @@ pub use user::Ids;
 pub use user_namespace::{IdRange, UserNamespace, remove_files_of_containers};
 
 /// Former name of [`ProcessPlacement`].
-#[deprecated(note = "renamed to `ProcessPlacement`")]
-pub type Place = ProcessPlacement;
+pub use ProcessPlacement as Place;

@@ -63,8 +63,7 @@ pub enum ChildEnds {
 }
 
 /// Earlier name of [`ChildEnds`].
-#[deprecated(note = "renamed to `ChildEnds`")]
-pub type Far = ChildEnds;
+pub use ChildEnds as Far;
 
 impl Ends {
     /// Opens a terminal of this size, or three pipes if there is none.

@@ -76,8 +76,7 @@ pub use task_process::{Ended, TaskProcess};
 pub use usage::{usage_of_process, usage_with_cgroup, usage_with_other};
 
 /// Former name of [`BuiltinTasks`].
-#[deprecated(note = "renamed to `BuiltinTasks`")]
-pub type Work = BuiltinTasks;
+pub use BuiltinTasks as Work;
 
 /// Common imports for executors.
 pub mod prelude {
