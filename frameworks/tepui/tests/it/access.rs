@@ -80,9 +80,9 @@ fn forwarded_stream_ends_with_the_grants_and_with_the_removal_of_its_client() {
     for end in ["revoke", "remove"] {
         must(grant);
         let mut events = ask(&cluster, &folder.path().join("token"), &path);
-        assert!(wait(events.chunk()).is_some());
+        assert_contains!(wait(events.line()).unwrap(), "event_stream_attached");
         must(&format!("tepui admin access {end} ann"));
-        while wait(events.chunk()).is_some() {}
+        wait(events.rest()).unwrap();
     }
     assert!(!must("tepui admin access list").contains("ann"));
     must(grant);
