@@ -134,8 +134,7 @@ pub use record::{Base, Damage, Damaged, Record, Snapshot, Span};
 pub use replica::Replica;
 
 /// Previous name of [`RejectReason`].
-#[deprecated(note = "renamed to `RejectReason`")]
-pub type Refusal = RejectReason;
+pub use RejectReason as Refusal;
 
 pub(crate) use election::PreVote;
 pub(crate) use leader::Leader;

@@ -108,8 +108,7 @@ pub enum RejectReason {
 }
 
 /// Previous name of [`RejectReason`].
-#[deprecated(note = "renamed to `RejectReason`")]
-pub type Refusal = RejectReason;
+pub use RejectReason as Refusal;
 
 impl From<StorageError> for RejectReason {
     fn from(error: StorageError) -> RejectReason {
