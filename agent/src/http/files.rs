@@ -113,6 +113,8 @@ pub(super) fn download(agent: &mut Agent, request: Request, ctx: &mut Context<Ag
         if let Ok(disposition) = disposition.parse() {
             response.headers_mut().insert(header::CONTENT_DISPOSITION, disposition);
         }
+        // Otherwise a download that is cut off would look complete.
+        response.headers_mut().insert(header::CONTENT_LENGTH, size.into());
         let (pieces, body) = mpsc::channel(PIECES_MAX);
         sending.spawn(found.send(size, pieces));
         *response.body_mut() = Body::Stream(body);
