@@ -64,9 +64,9 @@ pub struct VolumeWriter {
     pub app: String,
     /// Name of its image, in the same form for all spellings.
     pub image: String,
-    /// Digest of the image. Empty: unknown.
+    /// Digest of the image. Empty unless release 0.1.5 has recorded it.
     pub digest: String,
-    /// Directories that the image declares as volumes.
+    /// Directories that the image declares as volumes. Empty unless release 0.1.5 has recorded them.
     pub volumes: Vec<String>,
     /// True if it runs as the user of its task, and not as that of its image.
     pub as_submitter: bool,
