@@ -71,6 +71,9 @@ pub async fn at_least_once<P: Accepts<M>, M: Wire + Clone>(
                 | AskError::Interrupted
                 | AskError::Expired
                 | AskError::IdReused
+                | AskError::InvalidReceiver
+                | AskError::StateTooLarge
+                | AskError::Erased
                 | AskError::StoreFull
                 | AskError::Deadlock
                 | AskError::Denied(_),

@@ -297,7 +297,7 @@ impl<A: Process + Handler<Exited>> Context<A> {
             // The id stays reserved until the exit of its previous process has been delivered.
             return Err(SpawnOnError::IdTaken(id.to_owned()));
         }
-        let watcher = Watcher::Process(self.at());
+        let watcher = Watcher::Process(self.own_handle());
         let (upid, _) = factory(self.node(), id, args, Some(watcher))?;
         self.adopt(&upid);
         Ok(upid)
@@ -343,7 +343,7 @@ impl<A: Process + Handler<Exited>, K: Spawnable> Deferred<A> for SpawnedOn<K> {
             Err(error) => return report(Err(error)),
         };
         let owner = Owner {
-            at: ctx.at(),
+            at: ctx.own_handle(),
             upid: ctx.upid().clone(),
             report: Some(Box::new(report)),
             accepted: Some(accepted),

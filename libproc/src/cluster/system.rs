@@ -155,7 +155,7 @@ impl Handler<Spawn> for System {
             // The exit of the previous process has not been delivered yet.
             return Err(SpawnOnError::IdTaken(id));
         }
-        let watcher = Some(Watcher::Process(ctx.at()));
+        let watcher = Some(Watcher::Process(ctx.own_handle()));
         let (child, stopper) = factory(ctx.node(), &id, &args, watcher)?;
         ctx.adopt(&child);
         ctx.link(tie.upid());

@@ -33,7 +33,7 @@ impl<A: Process> Context<A> {
         let due = due_after(Instant::now(), after);
         let (timer, tell_node) = self.extras().timers.add(due, closure(then));
         if tell_node {
-            self.node().alarms().set(due, self.at());
+            self.node().alarms().set(due, self.own_handle());
         }
         timer
     }
@@ -84,7 +84,7 @@ impl<A: Process> Context<A> {
         });
         let (timer, tell_node) = self.extras().timers.repeat(number, due, run);
         if tell_node {
-            self.node().alarms().set(due, self.at());
+            self.node().alarms().set(due, self.own_handle());
         }
         timer
     }

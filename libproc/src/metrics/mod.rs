@@ -76,6 +76,17 @@ pub(crate) use registry::{Owned, Registry};
 use name::Labels;
 use registry::{Entry, Metric, Question, Ticket};
 
+/// Returns all metrics of a node as text, for a server of the program's own. Waits for pulled metrics until `deadline`.
+#[cfg(feature = "http")]
+#[doc(hidden)]
+pub async fn page(
+    node: &crate::Node,
+    format: TextFormat,
+    deadline: tokio::time::Instant,
+) -> String {
+    openmetrics::page(&gather_all(node, "", deadline).await, format)
+}
+
 /// Why a metric could not be registered.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]

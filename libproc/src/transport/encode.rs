@@ -96,6 +96,9 @@ pub(super) fn failure(bytes: &mut Vec<u8>, kind: Kind, number: u64, error: &AskE
         | AskError::Expired
         | AskError::StoreFull
         | AskError::IdReused
+        | AskError::InvalidReceiver
+        | AskError::StateTooLarge
+        | AskError::Erased
         | AskError::NoParcel => body::encode(&AskError::Lost, bytes) && body::encode(error, bytes),
         error => body::encode(error, bytes),
     })
@@ -127,6 +130,9 @@ mod tests {
             AskError::StoreFull,
             AskError::IdReused,
             AskError::NoParcel,
+            AskError::InvalidReceiver,
+            AskError::StateTooLarge,
+            AskError::Erased,
         ];
         for error in later.into_iter().chain([AskError::Lost, AskError::Busy]) {
             let mut frame = Vec::new();

@@ -40,6 +40,7 @@ mod logs;
 mod many_simulation;
 #[cfg(feature = "sim")]
 mod members_simulation;
+mod methods;
 mod metrics;
 mod mistakes;
 mod mixing;

@@ -147,7 +147,7 @@ impl<A: Process + Handler<GroupEvent>> Context<A> {
     /// [`GroupError`].
     pub fn watch_group(&mut self, name: &str) -> Result<(), GroupError> {
         let group = checked(name)?;
-        let (at, local) = (self.at(), self.local());
+        let (at, local) = (self.own_handle(), self.local());
         let mut state = self.node().cluster_state().lock();
         if state.groups.subscriber_count(name) >= SUBSCRIBERS_MAX {
             return Err(GroupError::TooMany);
@@ -162,7 +162,7 @@ impl<A: Process + Handler<GroupEvent>> Context<A> {
 
     /// Ends a subscription made with [`watch_group`](Context::watch_group).
     pub fn unwatch_group(&mut self, name: &str) {
-        let at = self.at();
+        let at = self.own_handle();
         let mut state = self.node().cluster_state().lock();
         state.groups.unsubscribe(name, at);
         state.release(self.node(), at);

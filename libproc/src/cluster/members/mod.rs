@@ -284,7 +284,7 @@ impl<A: Process + Handler<MemberEvent>> Context<A> {
     /// # Errors
     /// [`ClusterError::TooManySubscribers`].
     pub fn watch_members(&mut self) -> Result<(), ClusterError> {
-        let (at, local) = (self.at(), self.local());
+        let (at, local) = (self.own_handle(), self.local());
         let mut state = self.node().cluster_state().lock();
         if !state.view.knows(at) && state.view.subscriber_count() >= SUBSCRIBERS_MAX {
             return Err(ClusterError::TooManySubscribers);
@@ -298,7 +298,7 @@ impl<A: Process + Handler<MemberEvent>> Context<A> {
 
     /// Ends a subscription made with [`watch_members`](Context::watch_members).
     pub fn unwatch_members(&mut self) {
-        let at = self.at();
+        let at = self.own_handle();
         let mut state = self.node().cluster_state().lock();
         state.view.unsubscribe(at);
         state.release(self.node(), at);

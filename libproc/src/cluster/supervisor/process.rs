@@ -176,11 +176,12 @@ impl Supervisor {
         let ready = Box::new(move || {
             local.run(move |supervisor: &mut Supervisor, ctx| supervisor.started(index, ctx));
         });
-        let (upid, stopper) = make(ctx.node(), &spec.id, Watcher::Process(ctx.at()), ready)?;
+        let (upid, stopper) =
+            make(ctx.node(), &spec.id, Watcher::Process(ctx.own_handle()), ready)?;
         ctx.adopt(&upid);
         let at = upid.handle().expect("the address of a new process has a handle");
         // Stop the child whenever this supervisor exits, for whatever reason.
-        ctx.node().watch(ctx.at(), ctx.upid(), Watcher::Bound(at));
+        ctx.node().watch(ctx.own_handle(), ctx.upid(), Watcher::Bound(at));
         self.keep(index, upid, StopHandle::Local(at, stopper));
         Ok(())
     }
@@ -207,7 +208,7 @@ impl Supervisor {
             });
         };
         let owner = Owner {
-            at: ctx.at(),
+            at: ctx.own_handle(),
             upid: ctx.upid().clone(),
             report: Some(Box::new(report)),
             accepted: None,
@@ -425,7 +426,7 @@ impl Handler<Exited> for Supervisor {
         child.upid = None;
         if let Some(StopHandle::Local(gone, _)) = child.stop_handle.take() {
             let bound = |other: &Watcher| matches!(other, Watcher::Bound(at) if *at == gone);
-            ctx.node().unwatch(ctx.at(), bound);
+            ctx.node().unwatch(ctx.own_handle(), bound);
         }
         let lost = matches!(
             reason,

@@ -1,0 +1,217 @@
+//! `#[entity]`: a durable actor whose messages are the methods of a block.
+
+mod handles;
+mod rules;
+
+use proc_macro2::{Ident, TokenStream};
+use quote::{format_ident, quote, quote_spanned};
+use syn::ext::IdentExt as _;
+use syn::spanned::Spanned as _;
+use syn::{Error, ItemImpl, Type, Visibility};
+
+use crate::block::{self, Method, Receiver};
+use crate::messages::{self, Messages, local};
+use crate::options::Options;
+use crate::syntax;
+
+/// Constants of the block that configure its kind.
+const CONSTANTS: [&str; 5] = ["KIND", "VERSION", "IDLE", "REPLIES", "NAMED_REPLIES"];
+
+pub(crate) fn expand(options: TokenStream, mut block: ItemImpl) -> TokenStream {
+    let mut errors = Vec::new();
+    let options = Options::parse(options, &["kind", "version", "event", "protocol"], &mut errors);
+    let functions = block::read(&mut block, &["Cx", "Step", "Scope"]);
+    if !block.generics.params.is_empty() {
+        let text = "each kind of entities is one type: remove the generic parameters";
+        let error = Error::new(block.generics.span(), text).into_compile_error();
+        return quote! { #block #error };
+    }
+    let (hooks, methods) = rules::check(functions, &block, &options, &mut errors);
+
+    let own = &*block.self_ty;
+    let name = syntax::last_name(own).expect("the type was checked");
+    let mut messages = Messages::new(quote!(durable::libproc), options.protocol.is_some());
+    let valid = || methods.iter().filter(|method| method.mistake.is_none());
+    let mut handlers = TokenStream::new();
+    for method in valid().filter(|method| method.step.is_none()) {
+        messages.declare(method, &method.output);
+        handlers.extend(handler(method, own, &messages));
+    }
+    let (step_types, steps): (TokenStream, TokenStream) =
+        valid().filter(|it| it.step.is_some()).map(|it| step(it, own, &mut messages)).unzip();
+    let table = valid().filter(|method| method.step.is_none()).map(describe);
+    let kind = kind(&block, name, &options);
+    let (client, handles) = handles::write(name, own, &kind, &methods, &mut messages);
+
+    let protocol = options.protocol.clone().unwrap_or_else(|| format_ident!("__{name}Protocol"));
+    let settings = settings(&block, &kind, &options, &hooks);
+    let (quiet, errors) = (messages::quiet(), errors.iter().map(Error::to_compile_error));
+    let docs = match options.protocol {
+        Some(_) => {
+            let text = format!("The messages of a `{name}`.");
+            quote!(#[doc = #text])
+        }
+        None => quote!(#[doc(hidden)]),
+    };
+    let (exported, hidden) =
+        messages.finish(&protocol, &quote! { #docs #quiet pub enum #protocol {} });
+    let (step_name, body) = (local("name"), local("body"));
+    let header = quote_spanned! {own.span()=> impl durable::entities::Entity for #own };
+    quote! {
+        #block
+        #(#errors)*
+        #exported
+        #client
+        #quiet
+        const _: () = {
+            use durable::__private::probes::*;
+            #hidden
+            #header {
+                type Protocol = #protocol;
+                const METHODS: ::core::option::Option<&'static [durable::__private::Method]> =
+                    ::core::option::Option::Some(&[#(#table),*]);
+                #settings
+                fn prepare_step(#step_name: &str, #body: &[u8]) -> durable::__private::PreparedStep {
+                    match #step_name {
+                        #steps
+                        _ => durable::__private::unknown_step(#step_name),
+                    }
+                }
+            }
+            #step_types
+            #handlers
+            #handles
+        };
+    }
+}
+
+/// Returns the expression for the name of the kind.
+fn kind(block: &ItemImpl, name: &Ident, options: &Options) -> TokenStream {
+    let (own, default) = (&block.self_ty, syntax::snake_case(&name.unraw().to_string()));
+    match (&options.kind, block::constants(block, &["KIND"]).is_empty()) {
+        (Some(kind), _) => quote!(#kind),
+        (None, false) => quote!(<#own>::KIND),
+        (None, true) => quote!(#default),
+    }
+}
+
+/// Returns the items of `Entity` that the options, the constants and the hooks determine.
+fn settings(
+    block: &ItemImpl,
+    kind: &TokenStream,
+    options: &Options,
+    hooks: &[Method],
+) -> TokenStream {
+    let (own, constants) = (&block.self_ty, block::constants(block, &CONSTANTS));
+    let has = |wanted: &str| constants.iter().any(|(name, _)| *name == wanted);
+    let hook = |wanted: &str| hooks.iter().find(|hook| hook.name == wanted).map(|hook| &hook.name);
+    let forwarded = constants.iter().map(|(name, ty)| quote! { const #name: #ty = <#own>::#name; });
+    let mut items: TokenStream = forwarded.collect();
+    if options.kind.is_some() || !has("KIND") {
+        items.extend(quote! { const KIND: &'static str = #kind; });
+    }
+    if let Some(version) = &options.version {
+        items.extend(quote! { const VERSION: u32 = #version; });
+    }
+    // Callers that use the exported messages choose their own ids, and rely on the longer default.
+    if !has("REPLIES") && options.protocol.is_none() {
+        items.extend(
+            quote! { const REPLIES: ::core::time::Duration = durable::__private::REPLIES; },
+        );
+    }
+    let (event, scope, reminder) = (local("event"), local("scope"), local("name"));
+    let event_type = options.event.as_ref().map(|ty| quote!(#ty));
+    let event_type = event_type.unwrap_or(quote!(durable::__private::NoEvent));
+    let apply = hook("apply").map(|name| quote! { <#own>::#name(self, #event) });
+    let scope_type = quote! { &mut durable::entities::Scope<'_, Self> };
+    let started = hook("started").map(|name| {
+        quote! { fn started(&mut self, #scope: #scope_type) { <#own>::#name(self, #scope) } }
+    });
+    let reminded = match hook("reminded") {
+        Some(name) => quote! { <#own>::#name(self, #reminder, #scope) },
+        None => quote! { durable::__private::unknown_reminder(#reminder) },
+    };
+    quote! {
+        #items
+        type Event = #event_type;
+        fn apply(&mut self, #event: #event_type) { #apply }
+        #started
+        fn reminded(&mut self, #reminder: &str, #scope: #scope_type) { #reminded }
+    }
+}
+
+/// Returns true if a method can change nothing, so that its calls need no stored reply.
+fn is_read(method: &Method) -> bool {
+    method.receiver == Receiver::Shared && method.context().is_none()
+}
+
+/// Returns the entry of a method in `Entity::METHODS`.
+fn describe(method: &Method) -> TokenStream {
+    let Method { wire_name, output, .. } = method;
+    let (name, is_read) = (method.name.unraw().to_string(), is_read(method));
+    let is_public = matches!(method.visibility, Visibility::Public(_));
+    quote! {
+        durable::__private::Method::new(#name, #wire_name)
+            .public(#is_public)
+            .read(#is_read)
+            .fallible(Returned::<#output>::IS_FALLIBLE)
+    }
+}
+
+fn handler(method: &Method, own: &Type, messages: &Messages) -> TokenStream {
+    let (name, ty) = (&method.name, messages.name(method));
+    let (message, scope, cx, value) =
+        (local("message"), local("scope"), local("cx"), local("value"));
+    let arguments = messages.arguments(method, &quote!(&#cx));
+    let wrapped = messages.wrap_reply(method, &quote!(#value));
+    let begin = if method.receiver == Receiver::Mutable { quote!(change) } else { quote!(read) };
+    // The bound always holds. It keeps a state without its derives from being reported again for each method.
+    quote! {
+        impl durable::entities::On<#ty> for #own where for<'__any> #own: durable::entities::Entity {
+            fn on(
+                &mut self, #message: #ty, #scope: &mut durable::entities::Scope<'_, Self>,
+            ) -> <#ty as durable::libproc::prelude::Message>::Result {
+                let #cx = durable::__private::#begin(self, #scope);
+                let #value = <#own>::#name(self, #arguments);
+                durable::__private::finish(self, #scope, #cx, (&&&&&Outcome(&#value)).error_text());
+                #wrapped
+            }
+        }
+    }
+}
+
+/// Returns the struct with the arguments of a step, and its arm in `Entity::prepare_step`.
+fn step(method: &Method, own: &Type, messages: &mut Messages) -> (TokenStream, TokenStream) {
+    let (Method { name, wire_name, output, .. }, ty) = (method, messages.name(method));
+    let (message, step, value, body) =
+        (local("message"), local("step"), local("value"), local("body"));
+    let fields = messages.fields(method.fields());
+    let is_borrowed = matches!(method.context().map(syntax::plain), Some(Type::Reference(_)));
+    let context = if is_borrowed { quote!(&#step) } else { quote!(#step) };
+    let arguments = messages.arguments(method, &context);
+    let checked = messages.checked(&step_value(method), "reply", output.span());
+    let declaration = quote! {
+        #[derive(durable::libproc::__private::serde::Serialize, durable::libproc::__private::serde::Deserialize)]
+        #[serde(crate = "durable::libproc::__private::serde")]
+        struct #ty { #fields }
+    };
+    // With this span, a future that is not `Send` is reported at the step.
+    let attempt = quote_spanned! {name.span()=>
+        ::std::boxed::Box::pin(async move {
+            let #value = <#own>::#name(#arguments).await;
+            let error = (&&&&&Outcome(&#value)).error_text();
+            let #value = #value.ok().map(|it| -> #checked { durable::libproc::__private::Checked(it) });
+            durable::__private::step_outcome(#value, error)
+        })
+    };
+    let arm = quote! {
+        #wire_name => durable::__private::prepare_step(#body, |#message: #ty, #step| #attempt),
+    };
+    (declaration, arm)
+}
+
+/// Returns the type of the value in the `Ok` of a step.
+fn step_value(method: &Method) -> TokenStream {
+    let output = &method.output;
+    quote_spanned! {output.span()=> <#output as durable::__private::StepResult>::Value }
+}

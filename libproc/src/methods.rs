@@ -1,0 +1,234 @@
+//! Typed handles for the processes of [`#[actor]`](crate::actor): `node.at(&pid).add(1).await`.
+
+use std::future::{Future, IntoFuture, Pending, pending};
+use std::marker::PhantomData;
+use std::pin::Pin;
+use std::time::Duration;
+
+use crate::ask::AskError;
+use crate::async_context::AsyncContext;
+use crate::context::Context;
+use crate::node::Node;
+use crate::pid::Pid;
+use crate::process::Process;
+use crate::protocol::{Accepts, Wire};
+
+/// A protocol whose messages are the methods of an actor. Implemented by `#[actor]`.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` was not declared by `#[libproc::actor]`, so it has no methods",
+    note = "send its messages with `ask` or `tell`"
+)]
+pub trait Methods: Sized + 'static {
+    /// The handle, which has a function for each method.
+    type Client<'a, From: 'a>;
+
+    #[doc(hidden)]
+    fn client<From>(target: Target<'_, From, Self>) -> Self::Client<'_, From>;
+}
+
+/// # Calling methods
+/// Send the messages of an [`#[actor]`](crate::actor) by the names of its methods.
+impl Node {
+    /// Returns the methods of the process at an address. Each returns a [`Call`]: await it like [`ask`](Node::ask), or
+    /// [`tell`](Call::tell) it.
+    pub fn at<'a, P: Methods>(&'a self, to: &'a Pid<P>) -> P::Client<'a, Node> {
+        P::client(Target { from: self, to })
+    }
+}
+
+impl<A: Process> Context<A> {
+    /// Like [`Node::at`]. Receivers of [`tell`](Call::tell) see this process as the sender. To wait for a reply, use an
+    /// `async` method, or pass `call.into_future()` to [`defer`](Context::defer).
+    pub fn at<'a, P: Methods>(&'a self, to: &'a Pid<P>) -> P::Client<'a, Self> {
+        P::client(Target { from: self, to })
+    }
+}
+
+impl<A: Process> AsyncContext<A> {
+    /// Like [`Node::at`], with this process as the sender, and the timeout of [`ask`](AsyncContext::ask).
+    pub fn at<'a, P: Methods>(&'a self, to: &'a Pid<P>) -> P::Client<'a, Self> {
+        P::client(Target { from: self, to })
+    }
+}
+
+/// A message that was not sent yet. Awaiting it sends it, and returns the reply or an [`AskError`].
+#[must_use = "a call does nothing until you use `.await` or `.tell()`"]
+pub struct Call<D>(D);
+
+impl<D: Dispatch> Call<D> {
+    /// Sends the message without waiting for a reply. It is delivered at most once.
+    #[inline]
+    pub fn tell(self) {
+        self.0.tell();
+    }
+
+    /// Sends the message, and returns its reply. Fails with [`AskError::Timeout`] after this time.
+    ///
+    /// # Errors
+    /// [`AskError`] if there is no reply.
+    pub fn within(
+        self,
+        within: Duration,
+    ) -> impl Future<Output = Result<D::Reply, AskError>> + Send + 'static + use<D> {
+        self.0.ask_within(within)
+    }
+}
+
+impl<D: Dispatch> IntoFuture for Call<D> {
+    type Output = Result<D::Reply, AskError>;
+    type IntoFuture = D::Asked;
+
+    #[inline]
+    fn into_future(self) -> D::Asked {
+        self.0.ask()
+    }
+}
+
+type Boxed<T> = Pin<Box<dyn Future<Output = Result<T, AskError>> + Send>>;
+
+/// Sends a message whose type callers cannot name.
+#[doc(hidden)]
+pub trait Dispatch {
+    type Reply: 'static;
+    type Asked: Future<Output = Result<Self::Reply, AskError>> + Send + 'static;
+
+    fn tell(self);
+    fn ask(self) -> Self::Asked;
+    fn ask_within(self, within: Duration) -> Boxed<Self::Reply>;
+}
+
+/// A node, or the context of a process.
+#[doc(hidden)]
+pub trait Sends: 'static {
+    fn tell<P: Accepts<M>, M: Wire>(&self, to: &Pid<P>, message: M);
+
+    fn ask<P: Accepts<M>, M: Wire>(
+        &self,
+        to: &Pid<P>,
+        message: M,
+    ) -> impl Future<Output = Result<M::Result, AskError>> + Send + 'static + use<Self, P, M>;
+
+    fn ask_within<P: Accepts<M>, M: Wire>(
+        &self,
+        to: &Pid<P>,
+        message: M,
+        within: Duration,
+    ) -> Boxed<M::Result>;
+}
+
+/// Implements [`Sends`]. `$asker` returns the value whose `ask` needs no `&mut`.
+macro_rules! sends {
+    ($type:ty, [$($actor:ident)?], |$this:ident| $asker:expr) => {
+        impl<$($actor: Process)?> Sends for $type {
+            #[inline]
+            fn tell<P: Accepts<M>, M: Wire>(&self, to: &Pid<P>, message: M) {
+                <$type>::tell(self, to, message);
+            }
+
+            #[inline]
+            fn ask<P: Accepts<M>, M: Wire>(
+                &self,
+                to: &Pid<P>,
+                message: M,
+            ) -> impl Future<Output = Result<M::Result, AskError>> + Send + 'static + use<$($actor,)? P, M> {
+                let $this = self;
+                $asker.ask(to, message)
+            }
+
+            fn ask_within<P: Accepts<M>, M: Wire>(
+                &self,
+                to: &Pid<P>,
+                message: M,
+                within: Duration,
+            ) -> Boxed<M::Result> {
+                let $this = self;
+                Box::pin($asker.ask_within(to, message, within))
+            }
+        }
+    };
+}
+
+sends!(Node, [], |node| node);
+sends!(Context<A>, [A], |ctx| ctx.node());
+sends!(AsyncContext<A>, [A], |ctx| ctx);
+
+/// The sender and the receiver of the messages of a handle.
+#[doc(hidden)]
+pub struct Target<'a, From, P> {
+    from: &'a From,
+    to: &'a Pid<P>,
+}
+
+impl<'a, From: Sends, P: 'static> Target<'a, From, P> {
+    /// Returns the call of a message. `unwrap` converts its reply to the type of the method.
+    #[inline]
+    pub fn call<M: Wire, R: 'static, U>(
+        &self,
+        message: M,
+        unwrap: U,
+    ) -> Call<impl Dispatch<Reply = R> + use<'a, From, P, M, R, U>>
+    where
+        P: Accepts<M>,
+        U: FnOnce(M::Result) -> R + Copy + Send + 'static,
+    {
+        let ask = move |from: &From, to: &Pid<P>, message: M| {
+            let asked = Sends::ask(from, to, message);
+            futures_util::FutureExt::map(asked, move |reply| reply.map(unwrap))
+        };
+        Call(Message { from: self.from, to: self.to, message, unwrap, ask })
+    }
+}
+
+struct Message<'a, From, P, M, U, Ask> {
+    from: &'a From,
+    to: &'a Pid<P>,
+    message: M,
+    unwrap: U,
+    /// A closure, because its future has no name.
+    ask: Ask,
+}
+
+impl<From: Sends, P: Accepts<M>, M: Wire, R: 'static, U, Ask, Asked> Dispatch
+    for Message<'_, From, P, M, U, Ask>
+where
+    U: FnOnce(M::Result) -> R + Send + 'static,
+    Ask: FnOnce(&From, &Pid<P>, M) -> Asked,
+    Asked: Future<Output = Result<R, AskError>> + Send + 'static,
+{
+    type Reply = R;
+    type Asked = Asked;
+
+    #[inline]
+    fn tell(self) {
+        self.from.tell(self.to, self.message);
+    }
+
+    #[inline]
+    fn ask(self) -> Asked {
+        (self.ask)(self.from, self.to, self.message)
+    }
+
+    fn ask_within(self, within: Duration) -> Boxed<R> {
+        let (asked, unwrap) = (self.from.ask_within(self.to, self.message, within), self.unwrap);
+        Box::pin(async move { asked.await.map(unwrap) })
+    }
+}
+
+/// Stands in for the message of a method that does not compile.
+#[doc(hidden)]
+pub struct NotSent<R>(PhantomData<R>);
+
+impl<R: 'static> Dispatch for NotSent<R> {
+    type Reply = R;
+    type Asked = Pending<Result<R, AskError>>;
+
+    fn tell(self) {}
+
+    fn ask(self) -> Self::Asked {
+        pending()
+    }
+
+    fn ask_within(self, _: Duration) -> Boxed<R> {
+        Box::pin(pending())
+    }
+}
