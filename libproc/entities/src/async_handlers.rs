@@ -15,6 +15,7 @@ use crate::async_scope::{AsyncOn, AsyncScope};
 use crate::entity::Entity;
 use crate::open_letters::{OpenLetter, WorkToken};
 use crate::origin::Origin;
+use crate::record::encode;
 use crate::scope::Scope;
 use crate::shell::{Inner, Shell};
 
@@ -72,12 +73,21 @@ impl<A: Entity> Scope<'_, A> {
         let origin = self.inner.origin.take_if(is_message);
         self.inner.inbox.is_handling |= matches!(origin, Some(Origin::Letter(_)));
         let request = origin.as_ref().and_then(Origin::request);
+        let then = match &origin {
+            Some(Origin::Letter(posted)) => posted.letter.then.clone(),
+            _ => None,
+        };
         self.queue(Some(M::NAME), origin, move |state, scope| {
             Box::pin(async move {
                 let answer = answer.begin();
+                scope.inner.get_mut().audit.begin(state);
                 let value = state.on_async(message, scope).await;
+                scope.inner.get_mut().audit.finish(state);
                 if let Some(request) = request {
                     scope.remember(request, &value);
+                }
+                if let Some(then) = then {
+                    scope.inner.get_mut().send_reply(&then, &encode(&value));
                 }
                 scope.check_lease().await;
                 scope.delete_if_requested();

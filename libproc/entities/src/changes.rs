@@ -41,7 +41,7 @@ protocol! {
 }
 
 /// Returns the name of the group of processes that follow a kind.
-fn followers(kind: &str) -> String {
+pub(crate) fn followers(kind: &str) -> String {
     format!("{kind}.followers")
 }
 

@@ -12,11 +12,12 @@ use state::{StorageError, Version};
 
 use crate::entity::Entity;
 use crate::key::{escape, unescape};
-use crate::lost_values::{Recode, lost_field, recode};
-use crate::mail::{self, FAILED, Posted, WORK};
+use crate::lost_values::{Recode, lost_field, recode, unknown_fields};
+use crate::mail::{self, Continuation, FAILED, Posted, WORK};
 use crate::opening::{self, EntityStore, Readable, StoredState};
 use crate::record::{Names, RECORDS, Record, decode, encode, set};
 use crate::reminding::Order;
+use crate::scheduled::{PreparedStep, Scheduled, Task};
 use crate::schema::Schema;
 use crate::shell::Shell;
 use crate::store::Store;
@@ -95,6 +96,19 @@ pub enum CheckError {
         /// Name of the message, and its problem.
         error: String,
     },
+    /// A delayed post or a step of an entity does not fit this program.
+    #[error(
+        "{kind}/{key} has a delayed post or a step that cannot be read: {error}: keep its method as it is until all of them have run"
+    )]
+    #[non_exhaustive]
+    UnreadableScheduled {
+        /// Kind of the entity.
+        kind: String,
+        /// Key of the entity.
+        key: String,
+        /// Name of the message or the step, and its problem.
+        error: String,
+    },
     /// The store cannot be read at the moment.
     #[error("{}", Chain(.0))]
     Storage(StorageError),
@@ -130,6 +144,9 @@ struct Kind {
     state: Recode,
     event: Recode,
     messages: Messages,
+    /// True if it stores its whole state, so that it can only keep unknown fields at the top of it.
+    has_methods: bool,
+    prepare_step: fn(&str, &[u8]) -> PreparedStep,
 }
 
 /// The messages of a kind, by name.
@@ -170,6 +187,10 @@ impl Messages {
         if Order::of(&posted.letter).is_some() {
             return Ok(());
         }
+        self.check_body(name, body)
+    }
+
+    fn check_body(&self, name: &str, body: &[u8]) -> Result<(), String> {
         match lost_field(body, self.decode(name, body)?) {
             Some(field) => Err(format!("`{name}` has a value in {field:?}, which would be lost")),
             None => Ok(()),
@@ -187,6 +208,9 @@ impl Kind {
             || (served.is_empty() && stored.covers(&own.events));
         // A version that lacks stored names writes no snapshot, so their values remain.
         let keeps_all = is_rollback && !own.snapshot.covers(&stored);
+        if keeps_all && self.has_methods && self.readable.version <= record.version {
+            return unknown_fields(past, self.state, self.event).err();
+        }
         if keeps_all || self.readable.version > record.version {
             return None;
         }
@@ -229,6 +253,31 @@ impl Kinds {
         Kinds::default()
     }
 
+    /// Fails if a stored message has no receiver in this version. Its reply is not known yet, so only the name is checked.
+    fn check_continuation(&self, then: Option<&Continuation>) -> Result<(), String> {
+        let Some(Continuation { kind, message, .. }) = then else { return Ok(()) };
+        let has_message = |own: &Kind| own.messages.0.iter().any(|(name, _)| name == message);
+        match self.0.get(kind).is_some_and(has_message) {
+            true => Ok(()),
+            false => {
+                Err(format!("its reply is for `{message}` of {kind}, which this version lacks"))
+            }
+        }
+    }
+
+    /// Fails if this version cannot run a delayed post or a step of an entity of the kind `own`.
+    fn check_scheduled(&self, own: &Kind, scheduled: &Scheduled) -> Result<(), String> {
+        let Scheduled { task, message, body, then } = scheduled;
+        match task {
+            Task::Step { .. } => drop((own.prepare_step)(message, body)?),
+            Task::Post { kind, .. } => match self.0.get(kind) {
+                Some(receiver) => receiver.messages.check_body(message, body)?,
+                None => return Err(format!("this program does not host the kind `{kind}`")),
+            },
+        }
+        self.check_continuation(then.as_ref())
+    }
+
     /// Adds the kind `A`.
     pub fn add<A: Entity>(&mut self) {
         let kind = Kind {
@@ -237,6 +286,8 @@ impl Kinds {
             state: recode::<A>,
             event: recode::<A::Event>,
             messages: Messages::of::<A>(),
+            has_methods: A::METHODS.is_some(),
+            prepare_step: A::prepare_step,
         };
         self.0.insert(A::KIND, kind);
     }
@@ -362,7 +413,10 @@ impl EntityStore {
         if mail::is_letter(name) {
             let Some(entry) = self.storage.get(name).await? else { return Ok(()) };
             let checked = match (Posted::of(&entry), own) {
-                (Some(posted), Some(own)) => own.messages.check(&posted),
+                (Some(posted), Some(own)) => own
+                    .messages
+                    .check(&posted)
+                    .and_then(|()| kinds.check_continuation(posted.letter.then.as_ref())),
                 (None, Some(_)) => Err(mail::LATER_FORMAT.to_owned()),
                 (_, None) if name.starts_with(WORK) => {
                     return Err(CheckError::MissingKind { kind, key });
@@ -380,11 +434,15 @@ impl EntityStore {
             return Ok(());
         }
         let replay = |record: &Record, past: &StoredState| {
-            (own.replay)(past).map(|()| own.lost_field(record, past, &served[entity.0]))
+            (own.replay)(past)?;
+            let mut scheduled = record.scheduled.values();
+            let unreadable = scheduled.find_map(|it| kinds.check_scheduled(own, it).err());
+            Ok((own.lost_field(record, past, &served[entity.0]), unreadable))
         };
-        match self.read_as(entity, &own.readable, replay).await?.flatten() {
-            Some(field) => Err(CheckError::LostValue { kind, key, field }),
-            None => Ok(()),
+        match self.read_as(entity, &own.readable, replay).await?.unwrap_or_default() {
+            (Some(field), _) => Err(CheckError::LostValue { kind, key, field }),
+            (None, Some(error)) => Err(CheckError::UnreadableScheduled { kind, key, error }),
+            (None, None) => Ok(()),
         }
     }
 

@@ -364,6 +364,9 @@ fn may_ask_again(error: &EntityError) -> bool {
                 | AskError::Interrupted
                 | AskError::Expired
                 | AskError::IdReused
+                | AskError::InvalidReceiver
+                | AskError::StateTooLarge
+                | AskError::Erased
                 | AskError::StoreFull
                 | AskError::Deadlock
                 | AskError::Denied(_)

@@ -6,8 +6,10 @@ use libproc::{Soon, Speak, Wire};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::scheduled::PreparedStep;
 use crate::scope::Scope;
 use crate::shell::Shell;
+use crate::transaction::Method;
 
 /// An actor with durable state. It is addressed by key, runs on one node of the cluster at a time,
 /// and is restarted with its state on another node if that one fails.
@@ -15,6 +17,9 @@ use crate::shell::Shell;
 /// The value itself is the state. It starts as the default and is changed only by events. Events
 /// are stored in order and replayed when the entity is started again. From time to time a snapshot,
 /// the encoded value, replaces them. Mark fields that must not be stored with `#[serde(skip)]`.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` is not an entity: add `#[entity]` to the `impl` block with its methods"
+)]
 pub trait Entity: Default + Serialize + DeserializeOwned + Send + Unpin + 'static {
     /// Name of this kind of entities, on every node and in the store. Must never change.
     const KIND: &'static str;
@@ -45,6 +50,10 @@ pub trait Entity: Default + Serialize + DeserializeOwned + Send + Unpin + 'stati
     /// [`Lost`](libproc::AskError::Lost). `None`: no limit. A warning is logged after 30 seconds in any case.
     const HANDLER_LIMIT: Option<Duration> = None;
 
+    /// The methods of an `#[entity]`. `None`: it was written in another way.
+    #[doc(hidden)]
+    const METHODS: Option<&'static [Method]> = None;
+
     /// Protocol of the messages that it handles.
     type Protocol: Speak<Shell<Self>>;
 
@@ -68,6 +77,12 @@ pub trait Entity: Default + Serialize + DeserializeOwned + Send + Unpin + 'stati
     /// If this panics, it stores nothing, and the reminder is postponed: by five seconds at first, and twice as
     /// long each time, up to an hour.
     fn reminded(&mut self, _name: &str, _scope: &mut Scope<'_, Self>) {}
+
+    /// Decodes the arguments of the step with this name.
+    #[doc(hidden)]
+    fn prepare_step(name: &str, _body: &[u8]) -> PreparedStep {
+        Err(format!("this version has no step `{name}`"))
+    }
 }
 
 /// Handles messages of type `M`.

@@ -13,9 +13,9 @@ use crate::protocol::NotStarted;
 const KINDS_MAX: usize = 1024;
 
 /// The name of a kind. An alias, because serde would borrow a `&str` from its input.
-type Kind = &'static str;
+pub(crate) type Kind = &'static str;
 
-fn decode_kind<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Kind, D::Error> {
+pub(crate) fn decode_kind<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Kind, D::Error> {
     static KINDS: Mutex<BTreeSet<Kind>> = Mutex::new(BTreeSet::new());
     let (name, mut kinds) = (String::deserialize(deserializer)?, KINDS.lock());
     if !kinds.contains(&*name) && kinds.len() < KINDS_MAX && name.len() <= libproc::ID_MAX {

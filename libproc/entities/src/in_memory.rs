@@ -15,7 +15,7 @@ use crate::rendezvous;
 use crate::store::Store;
 
 /// Duration of the lease of a node that needs none, because no other node can take over its entities.
-const ENDLESS: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
+pub(crate) const ENDLESS: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 /// Number of hosts that may have been responsible for an entity before, and are asked whether they still
 /// run it. One is enough if hosts join one after the other.
 const EARLIER_HOSTS: usize = 2;

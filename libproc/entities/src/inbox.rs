@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures_util::future::try_join_all;
 use libproc::Soon;
 use libproc::prelude::*;
+use serde::Serialize;
 use state::{Entry, Storage, StorageError};
 use tokio::time::Instant;
 
@@ -19,6 +20,7 @@ use crate::entity::Entity;
 use crate::mail::{self, Posted};
 use crate::open_letters::{OpenLetter, OpenLetters, WorkToken};
 use crate::origin::Origin;
+use crate::record::encode;
 use crate::reminding::Order;
 use crate::shell::{Inner, Shell};
 
@@ -104,7 +106,7 @@ impl<A: Entity> Inner<A> {
     }
 
     /// Removes a letter whose handler has returned `reply`, unless it has only begun to wait for something.
-    pub(crate) fn handled_letter<R: Send + 'static>(
+    pub(crate) fn handled_letter<R: Serialize + Send + 'static>(
         &mut self,
         posted: Box<Posted>,
         reply: Soon<R>,
@@ -118,6 +120,7 @@ impl<A: Entity> Inner<A> {
             runs_async,
         };
         let is_open = letter.has_work() && !self.journal.has_changed() && !self.is_closing;
+        let then = letter.posted.letter.then.clone();
         let open_name = is_open.then(|| letter.posted.name.clone());
         match is_open {
             true => self.inbox.open.open(letter),
@@ -128,8 +131,12 @@ impl<A: Entity> Inner<A> {
         };
         // Counts as a promised answer, so that a closing host waits for it.
         let promised = self.changes.clone();
-        ctx.defer(later, move |shell, _, ctx| {
+        ctx.defer(later, move |shell, reply, ctx| {
             drop(promised);
+            // Only after a conversion back to `entity!`: methods reply at once.
+            if let Some((then, reply)) = then.zip(reply) {
+                let _ = shell.enter(ctx, |_, scope| scope.inner.send_reply(&then, &encode(&reply)));
+            }
             if let Some(name) = open_name {
                 // An error means that the entity stops.
                 let _ = shell.enter(ctx, |_, scope| scope.inner.inbox.open.replied(&name));

@@ -50,6 +50,11 @@ pub(crate) fn entity_id(kind: &str, key: &str) -> String {
     }
 }
 
+/// Returns true if an unescaped key is neither empty nor too long.
+pub(crate) fn is_valid_key(kind: &str, key: &str) -> bool {
+    !key.is_empty() && entity_id(kind, &escape(key)).len() <= libproc::ID_MAX
+}
+
 /// Returns the key in the id of an entity of this kind.
 pub(crate) fn key_of(kind: &str, id: &str) -> Option<String> {
     let rest = id.strip_prefix(kind)?;

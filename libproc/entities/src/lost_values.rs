@@ -9,12 +9,15 @@ use std::collections::{HashMap, HashSet};
 use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 
+use crate::encoded_fields::EncodedFields;
+use crate::opening::StoredState;
 use crate::record::decode;
 
 /// MessagePack of `["probe:lost-value", true]`, and the text in it.
 const PROBE: &[u8] = b"\x92\xb0probe:lost-value\xc3";
 const PROBE_TEXT: &[u8] = b"probe:lost-value";
 const NIL: &[u8] = b"\xc0";
+const EMPTY_MAP: &[u8] = b"\x80";
 /// Maximum number of probes for one value. Each one decodes all of it.
 const PROBES_MAX: usize = 100;
 
@@ -53,6 +56,29 @@ pub(crate) fn lost_field(stored: &[u8], recode: Recode) -> Option<String> {
         pending.extend(items(before).into_iter().zip(kept).map(|(a, b)| (a, b, depth + 1)));
     }
     None
+}
+
+/// Returns the fields at the top of a stored state that `state` ignores, which can be stored again beside its own. Fails with
+/// the name of a field if another value would be lost.
+pub(crate) fn unknown_fields(
+    past: &StoredState,
+    state: Recode,
+    event: Recode,
+) -> Result<EncodedFields, String> {
+    if let Some(field) = past.events.iter().find_map(|stored| lost_field(stored, event)) {
+        return Err(field);
+    }
+    let Some(stored) = past.snapshot.as_deref() else { return Ok(EncodedFields::default()) };
+    let written = state(stored).unwrap_or_default();
+    let is_written = |name| entries(&written).iter().any(|(own, _)| *own == name);
+    let (unknown, known): (Vec<_>, Vec<_>) = entries(stored)
+        .into_iter()
+        .partition(|(name, value)| !is_written(*name) && is_ignored(stored, value, state));
+    let rest = match unknown.is_empty() {
+        true => stored.to_vec(),
+        false => EncodedFields::of(&known).added_to(EMPTY_MAP),
+    };
+    lost_field(&rest, state).map_or_else(|| Ok(EncodedFields::of(&unknown)), Err)
 }
 
 /// Returns true if `recode` ignores `value`, which is a part of `stored`.

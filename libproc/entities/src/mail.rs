@@ -15,7 +15,9 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use state::{Change, Entry, Version};
 
-use crate::record::{FORMAT, decode, encode, set};
+use crate::encoded_fields::EncodedFields;
+use crate::error::{Kind, decode_kind};
+use crate::record::{FIRST_FORMAT, FORMAT, decode, encode, set};
 use crate::stuck::shortened;
 
 pub(crate) const WORK: &str = "work/";
@@ -47,6 +49,34 @@ pub(crate) struct Letter {
     /// Number of its [counted attempts](crate::attempts).
     #[serde(default)]
     pub(crate) attempts: u32,
+    /// Receives the reply. `None`: it is discarded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) then: Option<Continuation>,
+}
+
+/// A message that is posted when a reply or the result of a step is known.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Continuation {
+    #[serde(deserialize_with = "decode_kind")]
+    pub(crate) kind: Kind,
+    /// Escaped key of its receiver.
+    pub(crate) key: String,
+    pub(crate) message: String,
+    /// The message without the field for the reply.
+    pub(crate) body: ByteBuf,
+    pub(crate) field: String,
+}
+
+impl Continuation {
+    /// Returns the whole message.
+    pub(crate) fn body_with(&self, reply: &[u8]) -> Vec<u8> {
+        EncodedFields::one(&self.field, reply).added_to(&self.body)
+    }
+
+    /// Returns its approximate stored size in bytes.
+    pub(crate) fn size(&self) -> usize {
+        self.kind.len() + self.key.len() + self.message.len() + self.body.len() + self.field.len()
+    }
 }
 
 /// A letter in the store.
@@ -118,7 +148,7 @@ pub(crate) fn keys_with_work(names: &[String]) -> BTreeMap<&str, bool> {
 impl Letter {
     pub(crate) fn new(from: String, message: &str, body: Vec<u8>, posted_ms: u64) -> Letter {
         Letter {
-            format: FORMAT,
+            format: FIRST_FORMAT,
             from,
             message: message.to_owned(),
             body: body.into(),
@@ -126,7 +156,13 @@ impl Letter {
             is_begun: false,
             posted_ms,
             attempts: 0,
+            then: None,
         }
+    }
+
+    /// Adds the receiver of the reply. Releases that would discard the reply do not handle such a letter.
+    pub(crate) fn followed_by(self, then: Option<Continuation>) -> Letter {
+        Letter { format: if then.is_some() { FORMAT } else { self.format }, then, ..self }
     }
 
     /// Returns the change that posts this letter. It has this `number` in this `epoch` of its sender.

@@ -31,6 +31,7 @@ impl<A: Entity> Inner<A> {
             Recalled::Begun if self.begun == Some(request) => Ok(None),
             Recalled::Begun => Err(AskError::Interrupted),
             Recalled::Replied(reply) => decode(reply).map(Some).map_err(|_| AskError::Undecodable),
+            Recalled::Erased => Err(AskError::Erased),
             Recalled::Expired => Err(AskError::Expired),
             Recalled::Full => Err(AskError::Busy),
         }

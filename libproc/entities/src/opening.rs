@@ -1,10 +1,11 @@
 //! Taking over an entity: writes this node into its record as the owner, which locks out the
 //! previous owner, and then reads its state.
 
+use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,10 +20,12 @@ use crate::commit::commit;
 use crate::entity::Entity;
 use crate::journal::{Journal, Stored};
 use crate::lease::{Lease, Sightings, is_over};
+use crate::meters::Meters;
 use crate::record::{FORMAT, Names, Owner, Record, decode, encode, set};
 use crate::replies::{self, MARGIN_MS, Replies};
 use crate::router::Router;
 use crate::schema::{Schema, Schemas};
+use crate::watching::Watched;
 
 /// How long a storage may fail before the start of an entity is given up.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -39,6 +42,10 @@ pub(crate) struct EntityStore {
     pub(crate) noted: Mutex<BTreeSet<&'static str>>,
     /// Held while a letter [runs alone](crate::attempts).
     pub(crate) counted_letter: tokio::sync::Mutex<()>,
+    pub(crate) meters: Meters,
+    pub(crate) watched: Watched,
+    /// See [`Store::set_context`](crate::Store::set_context).
+    pub(crate) context: OnceLock<Arc<dyn Any + Send + Sync>>,
     clock: SteadyClock,
     /// True while the [`Store`](crate::Store) closes.
     pub(crate) is_closing: Arc<AtomicBool>,
@@ -134,6 +141,9 @@ impl EntityStore {
             removed: Mutex::default(),
             noted: Mutex::default(),
             counted_letter: tokio::sync::Mutex::default(),
+            meters: Meters::default(),
+            watched: Watched::default(),
+            context: OnceLock::new(),
             clock: SteadyClock::start(),
             is_closing: Arc::default(),
         }
@@ -181,7 +191,7 @@ impl EntityStore {
                 changes.push(Change::Check { name: names.removed(), expected: removed.version });
             }
             record.epoch += 1;
-            record.format = FORMAT;
+            record.set_format();
             record.owner = Some(Owner { lease: lease.id.clone(), address: lease.address });
             let becomes = Version::fresh();
             changes.push(set(&names.record, becomes, record.to_bytes(), was));
@@ -222,9 +232,13 @@ impl EntityStore {
             archives,
             unfinished: unfinished.map(|entry| entry.version),
         };
-        let schema = knows_all.then(|| own_snapshot.to_bytes());
+        let own_schema = knows_all.then(|| own_snapshot.to_bytes());
+        let mut journal = Journal::new(names, record, stored, own_schema, replies);
+        if !knows_all {
+            journal.set_shared_schema(own_snapshot.with(&schema).to_bytes());
+        }
         Ok(Opening::Opened(Box::new(Opened {
-            journal: Journal::new(names, record, stored, schema, replies),
+            journal,
             past,
             taken_over_ms: is_taken_over.then(|| self.now_ms()),
         })))
@@ -268,6 +282,10 @@ impl EntityStore {
                 return Ok((!record.is_blank()).then_some((record, past)));
             }
             let past = self.past(names, &record).await;
+            // Each snapshot alone is a state that was stored. Entities without events may replace it faster than it is read.
+            if record.events.is_empty() && record.archives == 0 && past.is_ok() {
+                return Ok(Some((record, past?.0)));
+            }
             // The owner may have replaced the snapshot and the archives meanwhile, which changes both
             // numbers.
             let after = read(self.storage.get(&names.record).await?)?;

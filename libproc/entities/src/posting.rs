@@ -3,16 +3,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use libproc::{Accepts, ID_MAX, Wire};
+use libproc::__private::refuse;
+use libproc::{Accepts, AskError, ID_MAX, Wire};
+use serde_bytes::ByteBuf;
 use state::StorageError;
 use tokio::time::Instant;
 
 use crate::async_scope::AsyncScope;
 use crate::entity::Entity;
 use crate::key::{entity_id, escape, unescape};
-use crate::mail::{self, Letter, Posted};
+use crate::mail::{self, Continuation, Letter, Posted};
 use crate::router::Router;
 use crate::scope::Scope;
+use crate::shell::Inner;
 use crate::store::Store;
 
 /// Maximum size of a posted message in bytes, and their maximum number per handler. They are stored in one
@@ -32,9 +35,11 @@ impl<A: Entity> Scope<'_, A> {
     /// Both kinds must be hosted with the same store. If the receiver's handler panics, the message is set aside:
     /// see [`Store::failed_posts`].
     ///
+    /// If the key is [too long](crate::EntityError::InvalidKey), the handler ends here and stores nothing, and its ask fails
+    /// with [`InvalidReceiver`](AskError::InvalidReceiver).
+    ///
     /// # Panics
-    /// If the key is [too long](crate::EntityError::InvalidKey), the message exceeds 64 KiB, or the handler
-    /// posts more than 1,000. It then stores nothing.
+    /// If the message exceeds 64 KiB, or the handler posts more than 1,000. It then stores nothing.
     pub fn post<B: Entity, M: Wire>(&mut self, key: &str, message: M)
     where
         B::Protocol: Accepts<M>,
@@ -47,23 +52,47 @@ impl<A: Entity> Scope<'_, A> {
             );
         }
         let (key, mut body) = (escape(key), Vec::new());
-        assert!(
-            entity_id(B::KIND, &key).len() <= ID_MAX,
-            "cannot post `{}`: the key of its receiver is too long",
-            M::NAME
-        );
-        assert!(
-            message.to_wire(&mut body) && body.len() <= POST_BYTES,
-            "cannot post `{}`: it must be encoded in at most {POST_BYTES} bytes",
-            M::NAME
-        );
-        assert!(
-            self.inner.journal.new_posts() < POSTS_MAX,
-            "a handler can post at most {POSTS_MAX} messages: post a message to itself for the rest"
-        );
-        let from = format!("{}/{}", A::KIND, self.inner.key);
-        let letter = Letter::new(from, M::NAME, body, self.inner.entity_store.now_ms());
-        self.inner.journal.post(B::KIND, &key, &letter);
+        if entity_id(B::KIND, &key).len() > ID_MAX {
+            refuse(AskError::InvalidReceiver);
+        }
+        let size = message.to_wire(&mut body).then_some(body.len());
+        check_limits(M::NAME, size, self.inner.journal.new_posts());
+        self.inner.send((B::KIND, &key), M::NAME.to_owned(), body.into(), None);
+    }
+}
+
+/// Checks the `size` of a message in bytes, which is `None` if it cannot be encoded, and the number of `earlier` posts.
+///
+/// # Panics
+/// Beyond the limits.
+pub(crate) fn check_limits(name: &str, size: Option<usize>, earlier: usize) {
+    assert!(
+        size.is_some_and(|size| size <= POST_BYTES),
+        "cannot post `{name}`: it must be encoded in at most {POST_BYTES} bytes"
+    );
+    assert!(
+        earlier < POSTS_MAX,
+        "a handler can post at most {POSTS_MAX} messages: post a message to itself for the rest"
+    );
+}
+
+impl<A: Entity> Inner<A> {
+    /// Adds a letter to the entity with this kind and escaped key to the next write.
+    pub(crate) fn send(
+        &mut self,
+        (kind, key): (&'static str, &str),
+        message: String,
+        body: ByteBuf,
+        then: Option<Continuation>,
+    ) {
+        let from = format!("{}/{}", A::KIND, self.key);
+        let letter = Letter::new(from, &message, body.into_vec(), self.entity_store.now_ms());
+        self.journal.post(kind, key, &letter.followed_by(then));
+    }
+
+    /// Posts an encoded reply, or the result of a step.
+    pub(crate) fn send_reply(&mut self, to: &Continuation, reply: &[u8]) {
+        self.send((to.kind, &to.key), to.message.clone(), to.body_with(reply).into(), None);
     }
 }
 

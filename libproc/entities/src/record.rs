@@ -12,10 +12,13 @@ use serde_bytes::ByteBuf;
 use state::{Change, Entry, Version};
 
 use crate::fingerprint::Fingerprint;
+use crate::scheduled::Scheduled;
 
 /// Format of records, and of the replies and letters that belong to them. Nodes do not use later formats. Releases
 /// that do not know this number can use format 1, and ignore its batches of replies and its letters.
-pub(crate) const FORMAT: u32 = 1;
+pub(crate) const FORMAT: u32 = 2;
+/// Format of records without delayed posts and steps, and of letters whose reply is discarded. All releases can use them.
+pub(crate) const FIRST_FORMAT: u32 = 1;
 
 /// Beginning of the names of all records.
 pub(crate) const RECORDS: &str = "entities/";
@@ -102,6 +105,9 @@ pub(crate) struct Record {
     /// version, or it is 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) raised_at: Option<u64>,
+    /// Delayed posts and steps, by the names of their reminders.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) scheduled: BTreeMap<String, Scheduled>,
     /// See [`FORMAT`]. 0: written by a release without this number.
     #[serde(default)]
     pub(crate) format: u32,
@@ -119,6 +125,9 @@ pub(crate) struct Replied {
     /// Identifies the message. Unknown if the id was one of its fields, as for [`Scope::once`](crate::Scope::once).
     #[serde(default, skip_serializing_if = "Fingerprint::is_unknown")]
     pub(crate) message: Fingerprint,
+    /// True if the request has changed nothing.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_read: bool,
 }
 
 /// A record that releases without archives, versions and reminders must not use. They cannot decode it.
@@ -141,6 +150,11 @@ impl Record {
     /// Returns the time of the next reminder.
     pub(crate) fn next_reminder(&self) -> Option<u64> {
         self.reminders.values().min().copied()
+    }
+
+    /// Sets the lowest format that can hold this record.
+    pub(crate) fn set_format(&mut self) {
+        self.format = if self.scheduled.is_empty() { FIRST_FORMAT } else { FORMAT };
     }
 
     pub(crate) fn to_bytes(&self) -> Vec<u8> {

@@ -87,6 +87,12 @@ impl<A: Entity> Shell<A> {
             let Some((name, panics)) = self.inner.journal.take_due(now_ms) else {
                 break;
             };
+            if self.inner.journal.scheduled(&name).is_some() {
+                if self.run(ctx, |_, scope| scope.run_scheduled(&name, panics)).is_err() {
+                    return;
+                }
+                continue;
+            }
             // The reminder may have ended the previous host.
             let is_suspect = |taken_over_ms| panics > 0 || due_ms <= Some(taken_over_ms);
             if self.inner.taken_over_ms.is_some_and(is_suspect)
@@ -154,7 +160,10 @@ impl<A: Entity> Shell<A> {
         let (now_ms, journal) = (self.inner.entity_store.now_ms(), &mut self.inner.journal);
         match order {
             Order::Retry => journal.hasten(name, now_ms),
-            Order::Discard if journal.is_waiting(name, now_ms) => journal.remind(name, None),
+            Order::Discard if journal.is_waiting(name, now_ms) => {
+                journal.schedule(name, None);
+                journal.remind(name, None);
+            }
             Order::Discard => {}
         }
         self.write(ctx);

@@ -13,6 +13,7 @@ use futures_util::stream::{StreamExt as _, TryStreamExt as _, iter};
 use serde_bytes::ByteBuf;
 use state::{Change, Storage, StorageError, Version};
 
+use crate::erasing::ERASED;
 use crate::fingerprint::Fingerprint;
 use crate::record::{Names, Record, Replied, decode, encode, set};
 
@@ -45,6 +46,8 @@ pub(crate) enum Recalled<'a> {
     /// The handler has begun, and has not stored a reply.
     Begun,
     Replied(&'a [u8]),
+    /// The request was handled, and its entity was deleted later.
+    Erased,
     /// The id is so old that a reply may have been removed.
     Expired,
 }
@@ -150,6 +153,7 @@ impl Replies {
         let is_expired = |issued_ms: u64| issued_ms.abs_diff(now_ms) > self.valid_ms;
         match self.find(record, request).map(|(reply, _)| reply) {
             Some(reply) if reply.is_empty() => Recalled::Begun,
+            Some(reply) if reply == ERASED => Recalled::Erased,
             Some(reply) => Recalled::Replied(reply),
             None if request.issued_ms().is_some_and(is_expired) => Recalled::Expired,
             None if self.bytes > MOVED_BYTES => Recalled::Full,
@@ -179,6 +183,7 @@ impl Replies {
             reply: ByteBuf::from(reply),
             at_ms,
             message: message.unwrap_or_default(),
+            is_read: false,
         });
     }
 

@@ -6,6 +6,7 @@ use libproc::prelude::*;
 
 use crate::entities::Entities;
 use crate::entity::Entity;
+use crate::erasing::Erase;
 use crate::error::EntityError;
 use crate::record::encode;
 use crate::shell::{Inner, Shell};
@@ -19,11 +20,19 @@ pub struct Scope<'a, A: Entity> {
     pub(crate) ctx: &'a mut Context<Shell<A>>,
 }
 
+impl<A: Entity> Inner<A> {
+    pub(crate) fn keep(&mut self, state: &mut A, event: A::Event) {
+        self.audit.check(state);
+        self.journal.append(encode(&event));
+        state.apply(event);
+        self.audit.accept(state);
+    }
+}
+
 impl<A: Entity> Scope<'_, A> {
     /// Applies an event to the state and stores it.
     pub fn keep(&mut self, state: &mut A, event: A::Event) {
-        self.inner.journal.append(encode(&event));
-        state.apply(event);
+        self.inner.keep(state, event);
     }
 
     /// Returns the key of this entity.
@@ -166,7 +175,10 @@ impl<A: Entity> Scope<'_, A> {
 
     /// Deletes the entity: its events, snapshot and reminders, including what this handler stores. The
     /// reply is sent once it is deleted. The next message starts a new entity with this key. Posted messages are
-    /// still delivered, and stored replies remain until they expire.
+    /// still delivered.
+    ///
+    /// Repeats of requests that have changed something still get their stored replies, until these expire. Other repeats fail
+    /// with [`Erased`](AskError::Erased).
     pub fn delete(&mut self) {
         if let Some(deletes) = &mut self.inner.deletes {
             // The steps of an `async` handler are stored as usual until it completes.
@@ -176,8 +188,15 @@ impl<A: Entity> Scope<'_, A> {
         self.delete_now();
     }
 
+    /// Like [`delete`](Scope::delete), and erases the values of all earlier replies. Their repeats fail with
+    /// [`Erased`](AskError::Erased).
+    pub fn erase(&mut self) {
+        self.inner.erases = Erase::All;
+        self.delete();
+    }
+
     pub(crate) fn delete_now(&mut self) {
-        self.inner.journal.delete();
+        self.inner.journal.delete(self.inner.erases);
         self.inner.is_closing = true;
         self.ctx.pause(); // messages that have arrived are for the new entity
     }

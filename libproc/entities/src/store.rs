@@ -1,5 +1,6 @@
 //! The store of entities and their leases.
 
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -12,7 +13,7 @@ use libproc::Node;
 use libproc::prelude::*;
 use parking_lot::Mutex;
 use replog::{Log, LogOptions, NodeId, Place};
-use state::Storage;
+use state::{Change, Storage, StorageError};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -20,6 +21,7 @@ use crate::entities::Entities;
 use crate::entity::Entity;
 use crate::error::StoreError;
 use crate::host::{Host, Kind};
+use crate::in_memory::ENDLESS;
 use crate::key::escape;
 use crate::lease::{self, Lease};
 use crate::leases;
@@ -180,7 +182,7 @@ impl Store {
 
     /// Uses any storage shared by all nodes that host these entities: for example a
     /// [`FileStorage`](state::FileStorage) for a program with one node, or
-    /// [ZooKeeper](state::zookeeper).
+    /// ZooKeeper.
     #[must_use]
     pub fn with(node: &Node, storage: impl Storage) -> Store {
         Store {
@@ -190,6 +192,26 @@ impl Store {
             length: lease::LENGTH,
             local: Arc::default(),
         }
+    }
+
+    /// Like [`with`](Store::with), for a storage that no other node uses, such as a locked file. Entities start at once after a
+    /// crash, because there is no lease to wait for.
+    ///
+    /// # Errors
+    /// [`StorageError`] if the leases of earlier processes cannot be removed.
+    pub async fn exclusive(node: &Node, storage: impl Storage) -> Result<Store, StorageError> {
+        while let Some(name) = storage.names_after(lease::LEASES, "", 1).await?.pop() {
+            let found = storage.get(&name).await?;
+            let removal = found.map(|entry| Change::Expunge { name, expected: entry.version });
+            storage.commit(removal.into_iter().collect()).await?;
+        }
+        Ok(Store::with(node, storage).lease(ENDLESS))
+    }
+
+    /// Gives methods and steps a value of their program. Only the first call has an effect.
+    #[doc(hidden)]
+    pub fn set_context(&self, context: Arc<dyn Any + Send + Sync>) {
+        self.entity_store.context.get_or_init(|| context);
     }
 
     /// Sets the duration of the node's lease. Default: 5 seconds; minimum: 0.5 seconds. If the node

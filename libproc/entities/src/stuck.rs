@@ -3,7 +3,7 @@
 //! | variable | meaning |
 //! | --- | --- |
 //! | `stuck/KIND/KEY/start` | the entity cannot start |
-//! | `stuck/KIND/KEY/reminder/NAME` | the last attempts of a reminder have failed |
+//! | `stuck/KIND/KEY/reminder/NAME` | the last attempts of a reminder or a step have failed |
 //!
 //! A note is not part of a commit of its entity, and earlier releases do not remove it. So it only counts while the record
 //! of the entity [confirms](Stuck::is_current) it. Hosts remove the others.
@@ -30,6 +30,9 @@ pub(crate) struct Stuck {
     pub(crate) what: Work,
     /// Name of the reminder. Empty for a start.
     pub(crate) name: String,
+    /// Name of the step that the reminder runs. Empty for other work.
+    #[serde(default)]
+    pub(crate) step: String,
     pub(crate) error: String,
     /// Number of failures in a row.
     pub(crate) attempts: u32,
@@ -49,7 +52,7 @@ impl Stuck {
     /// Describes the latest of `attempts` failures in a row, in this `epoch` of the entity.
     pub(crate) fn new(what: Work, name: &str, error: &str, attempts: u32, epoch: u64) -> Stuck {
         let (name, error) = (name.to_owned(), shortened(error));
-        Stuck { what, name, error, attempts, epoch, since_ms: 0, last_ms: 0 }
+        Stuck { what, name, step: String::new(), error, attempts, epoch, since_ms: 0, last_ms: 0 }
     }
 
     fn variable(&self, kind: &str, key: &str) -> String {

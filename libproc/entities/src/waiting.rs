@@ -10,9 +10,10 @@ use state::{Change, Entry, StorageError};
 use crate::key::{escape, unescape};
 use crate::mail::{self, FAILED, Letter, Posted, WORK};
 use crate::opening::{self, EntityStore};
-use crate::record::{Names, decode};
+use crate::record::{Names, RECORDS, decode};
 use crate::reminders;
 use crate::reminding::Order;
+use crate::scheduled::{Scheduled, Task};
 use crate::store::Store;
 use crate::stuck::{Noted, STUCK};
 
@@ -32,6 +33,8 @@ pub enum Work {
     FailedPost,
     /// A reminder that is late, or has failed and runs again after a pause.
     Reminder,
+    /// A step that is late, or has failed and runs again after a pause.
+    Step,
     /// The start of an entity, which hosts keep attempting.
     Start,
     /// Work of a later release.
@@ -45,6 +48,7 @@ impl std::fmt::Display for Work {
             Work::Post => "post",
             Work::FailedPost => "failed post",
             Work::Reminder => "reminder",
+            Work::Step => "step",
             Work::Start => "start",
             Work::Other => "work",
         })
@@ -61,7 +65,7 @@ pub struct Waiting {
     pub key: String,
     /// Type of the work.
     pub what: Work,
-    /// Name of the message or the reminder. Empty for a start.
+    /// Name of the message, the step or the reminder. Empty for a start.
     pub name: String,
     /// Sender of a post, as `KIND/KEY`. `None` for other work.
     pub from: Option<String>,
@@ -71,6 +75,8 @@ pub struct Waiting {
     pub attempts: u32,
     /// Reason of the last failure. `None`: the work is only late.
     pub error: Option<String>,
+    /// Name of the reminder in the record. `None`: the work has none.
+    reminder: Option<String>,
     /// Removes the letter or the note. `None`: the work has neither.
     removal: Option<Change>,
     /// `None`: the work is not a letter, or has the format of a later release.
@@ -88,6 +94,7 @@ impl Waiting {
             age: None,
             attempts: 0,
             error: None,
+            reminder: None,
             removal: None,
             posted: None,
         }
@@ -111,12 +118,14 @@ impl Waiting {
     }
 
     fn of_note(variable: &str, Noted { stuck, removal, .. }: Noted, now_ms: u64) -> Waiting {
+        let name = if stuck.what == Work::Step { stuck.step } else { stuck.name.clone() };
         Waiting {
+            reminder: matches!(stuck.what, Work::Reminder | Work::Step).then_some(stuck.name),
             age: Some(age(stuck.since_ms, now_ms)),
             attempts: stuck.attempts,
             error: Some(stuck.error),
             removal: Some(removal),
-            ..Waiting::new(mail::entity_of(variable), stuck.what, stuck.name)
+            ..Waiting::new(mail::entity_of(variable), stuck.what, name)
         }
     }
 }
@@ -165,10 +174,18 @@ impl EntityStore {
     /// Returns the reminders of an entity that are late.
     async fn late_reminders(&self, kind: &str, key: &str) -> Result<Vec<Waiting>, StorageError> {
         let record = opening::read(self.storage.get(&Names::record(kind, key)).await?)?;
-        let row = |(name, due_ms): (&String, &u64)| Waiting {
-            age: Some(age(*due_ms, self.now_ms())),
-            attempts: record.panics.get(name).copied().unwrap_or(0),
-            ..Waiting::new((kind, key), Work::Reminder, name.clone())
+        let row = |(name, due_ms): (&String, &u64)| {
+            let (what, shown) = match record.scheduled.get(name) {
+                Some(Scheduled { task: Task::Step { .. }, message, .. }) => (Work::Step, message),
+                Some(Scheduled { message, .. }) => (Work::Reminder, message),
+                None => (Work::Reminder, name),
+            };
+            Waiting {
+                age: Some(age(*due_ms, self.now_ms())),
+                attempts: record.panics.get(name).copied().unwrap_or(0),
+                reminder: Some(name.clone()),
+                ..Waiting::new((kind, key), what, shown.clone())
+            }
         };
         Ok(record.reminders.iter().map(row).filter(|row| row.age >= Some(LATE)).collect())
     }
@@ -184,7 +201,7 @@ impl EntityStore {
         let prefixes = [STUCK, FAILED, WORK].map(|prefix| format!("{prefix}{scope}"));
         let listed = try_join_all(prefixes.iter().map(|prefix| self.rows(prefix, most))).await?;
         let mut rows: Vec<Waiting> = listed.into_iter().flatten().collect();
-        let name = |row: &Waiting| (row.kind.clone(), row.key.clone(), row.name.clone());
+        let name = |row: &Waiting| (row.kind.clone(), row.key.clone(), row.reminder.clone());
         let noted: BTreeSet<_> = rows.iter().filter(|it| it.from.is_none()).map(name).collect();
         for page in reminded.chunks(PAGE) {
             let late = page.iter().map(|(kind, key)| self.late_reminders(kind, key));
@@ -215,6 +232,21 @@ impl Store {
         store.waiting("", &reminded, most).await
     }
 
+    /// Returns the time until a post or a reminder is due. `None`: there is none. Reads the whole store, so it is for tests.
+    ///
+    /// # Errors
+    /// [`StorageError`] if the store cannot be read.
+    #[doc(hidden)]
+    pub async fn next_work(&self) -> Result<Option<Duration>, StorageError> {
+        let store = self.entity_store();
+        let due_ms = |entry: Entry| match entry.name.starts_with(RECORDS) {
+            true => opening::read(Some(entry)).ok()?.next_reminder(),
+            false => (entry.name.starts_with(WORK) && mail::is_letter(&entry.name)).then_some(0),
+        };
+        let first = store.storage.entries().await?.into_iter().filter_map(due_ms).min();
+        Ok(first.map(|due_ms| age(store.now_ms(), due_ms)))
+    }
+
     /// Like [`waiting`](Store::waiting), for one entity.
     ///
     /// # Errors
@@ -238,7 +270,9 @@ impl Store {
         let now_ms = self.entity_store().now_ms();
         let changes = match (work.what, &work.posted) {
             (Work::FailedPost, Some(posted)) => posted.retried(now_ms).into(),
-            (Work::Reminder, _) if work.error.is_some() => order(work, Order::Retry, now_ms),
+            (Work::Reminder | Work::Step, _) if work.error.is_some() => {
+                order(work, Order::Retry, now_ms)
+            }
             _ => return Ok(false),
         };
         self.entity_store().storage.commit(changes).await
@@ -251,7 +285,9 @@ impl Store {
     /// [`StorageError`] if the store cannot be written. Calling this again is safe.
     pub async fn discard(&self, work: &Waiting) -> Result<bool, StorageError> {
         let changes = match work.what {
-            Work::Reminder => order(work, Order::Discard, self.entity_store().now_ms()),
+            Work::Reminder | Work::Step => {
+                order(work, Order::Discard, self.entity_store().now_ms())
+            }
             _ => work.removal.iter().cloned().collect(),
         };
         self.entity_store().storage.commit(changes).await
@@ -261,7 +297,7 @@ impl Store {
 /// Returns the changes that post an order about a reminder, and remove its note.
 fn order(work: &Waiting, order: Order, now_ms: u64) -> Vec<Change> {
     let receiver = (&*work.kind, &*escape(&work.key));
-    let letter = order.letter(&work.name, now_ms);
-    let posted = letter.post(receiver, now_ms, libproc::__private::fnv1a(&work.name));
+    let name = work.reminder.as_deref().unwrap_or_default();
+    let posted = order.letter(name, now_ms).post(receiver, now_ms, libproc::__private::fnv1a(name));
     work.removal.iter().cloned().chain([posted]).collect()
 }

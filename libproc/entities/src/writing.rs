@@ -136,7 +136,10 @@ async fn store(
         reminders::schedule(storage, kind, key, after).await?;
     }
     let stored = match write.removes.as_deref() {
-        Some((names, record)) => {
+        Some((names, record, erase)) => {
+            if record.batches_until_ms > 0 {
+                Box::pin(erase.in_batches(storage, names)).await?;
+            }
             let removed = entity_store.remove(names, record, write.was, &write.changes);
             removed.await?
         }

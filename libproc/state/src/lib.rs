@@ -55,6 +55,7 @@ pub mod remote;
 mod snapshot;
 mod storage;
 mod variable;
+#[cfg(feature = "zookeeper")]
 pub mod zookeeper;
 
 pub use encoded::Encoded;

@@ -1,0 +1,289 @@
+//! Runs a method of `#[entity]` as a transaction: its new state and all its effects are stored together, or none of them.
+//!
+//! The crate `durable` collects the effects while the method runs. Nothing reaches the journal before the method has returned.
+
+use std::any::Any;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use delivery::RequestId;
+use libproc::__private::refuse;
+use libproc::AskError;
+use serde::{Deserialize, Deserializer, Serialize, de};
+
+use crate::entity::Entity;
+use crate::key::{escape, is_valid_key};
+use crate::mail::Continuation;
+use crate::posting::check_limits;
+use crate::record::{decode, encode};
+use crate::scheduled::{Scheduled, Task};
+use crate::scope::Scope;
+
+/// Size of a state from which each change is slow, and its maximum, in bytes. Each commit contains the whole state.
+const STATE_WARNING: usize = 64 << 10;
+const STATE_MAX: usize = 1 << 20;
+/// Maximum size of the delayed posts and steps of an entity, in bytes. Each commit contains all of them.
+const SCHEDULED_MAX: usize = 256 << 10;
+/// Longest delay in milliseconds: a century. Longer ones would overflow timers.
+const DELAY_MAX_MS: u128 = 100 * 365 * 24 * 3_600_000;
+
+/// Describes a method of `#[entity]`.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct Method {
+    /// Name in Rust.
+    pub name: &'static str,
+    /// Name of its message.
+    pub message: &'static str,
+    /// True if it is served over HTTP.
+    pub is_public: bool,
+    /// True if it can change nothing.
+    pub is_read: bool,
+    /// True if it returns `Result<T, Failure>`.
+    pub is_fallible: bool,
+}
+
+impl Method {
+    pub const fn new(name: &'static str, message: &'static str) -> Method {
+        Method { name, message, is_public: false, is_read: false, is_fallible: false }
+    }
+
+    pub const fn public(self, is_public: bool) -> Method {
+        Method { is_public, ..self }
+    }
+
+    pub const fn read(self, is_read: bool) -> Method {
+        Method { is_read, ..self }
+    }
+
+    pub const fn fallible(self, is_fallible: bool) -> Method {
+        Method { is_fallible, ..self }
+    }
+}
+
+/// The type of the events of an `#[entity]` that declares none. It accepts no stored event, so that none is skipped.
+#[doc(hidden)]
+#[derive(Serialize)]
+pub struct NoEvent(());
+
+impl<'de> Deserialize<'de> for NoEvent {
+    fn deserialize<D: Deserializer<'de>>(_: D) -> Result<NoEvent, D::Error> {
+        Err(de::Error::custom(
+            "it has stored events, so its type needs `#[entity(event = …)]` and its method `apply`",
+        ))
+    }
+}
+
+/// A message to an entity.
+#[doc(hidden)]
+pub struct Message {
+    pub kind: &'static str,
+    pub key: String,
+    pub name: &'static str,
+    pub body: Vec<u8>,
+}
+
+/// A post or a step.
+#[doc(hidden)]
+pub struct Outgoing {
+    pub message: Message,
+    pub is_step: bool,
+    /// Receives the reply, in the field with this name.
+    pub then: Option<(Message, &'static str)>,
+    pub delay: Option<Duration>,
+    pub name: Option<String>,
+}
+
+/// A request of a method.
+#[doc(hidden)]
+pub enum Effect {
+    Send(Outgoing),
+    /// Removes the delayed post or the step with this name.
+    Cancel(String),
+    /// An encoded event.
+    Keep(Vec<u8>),
+    Delete,
+}
+
+impl Outgoing {
+    fn is_scheduled(&self) -> bool {
+        self.is_step || self.delay.is_some() || self.name.is_some()
+    }
+}
+
+/// Returns the name in the record for a name of the program. Unnamed posts and steps have `#` in place of `=`.
+fn stored_name(name: &str) -> String {
+    format!("scheduled:={name}")
+}
+
+#[doc(hidden)]
+impl<A: Entity> Scope<'_, A> {
+    /// Returns the key, the time in milliseconds since 1970, and the [context](crate::Store::set_context).
+    pub fn surroundings(&self) -> (Arc<str>, u64, Option<Arc<dyn Any + Send + Sync>>) {
+        let store = &self.inner.entity_store;
+        (self.inner.unescaped_key.clone(), store.now_ms(), store.context.get().cloned())
+    }
+
+    /// Returns the encoded state, before a method that can change it.
+    pub fn state_before(&mut self, state: &A) -> Bytes {
+        self.inner.journal.current_state(|| encode(state))
+    }
+
+    /// Runs `act` once everything so far is stored.
+    pub fn when_stored(&mut self, act: impl FnOnce() + Send + 'static) {
+        self.inner.hold(self.ctx, |_, _| act());
+    }
+
+    /// Undoes a method that has returned an error. `before`: `None` if it cannot change the state.
+    pub fn roll_back(&mut self, state: &mut A, before: Option<&[u8]>, error: String) {
+        restore(state, before);
+        self.inner.audit.accept(state);
+        self.inner.method_error = Some(error);
+    }
+
+    /// Stores the state and the effects of a method. Beyond a limit, it stores nothing, and ends the handler.
+    pub fn commit(&mut self, state: &mut A, before: Option<&[u8]>, effects: Vec<Effect>) {
+        let after = before.map(|_| encode(state)).filter(|after| Some(&after[..]) != before);
+        let sizes = before.zip(after.as_ref()).map(|(before, after)| (before.len(), after.len()));
+        if let Err(error) = self.admit(sizes, &effects) {
+            restore(state, before);
+            refuse(error);
+        }
+        if let Some(after) = after {
+            if cfg!(debug_assertions) && after.len() <= STATE_WARNING {
+                // Otherwise the entity would answer now, and never start again.
+                if let Err(error) = decode::<A>(&after) {
+                    panic!(
+                        "the state of `{}` cannot be decoded after it was encoded: {error}",
+                        A::KIND
+                    );
+                }
+            }
+            self.inner.journal.replace_state(after.into());
+            self.inner.audit.accept(state);
+        }
+        let mut deletes = false;
+        for effect in effects {
+            match effect {
+                Effect::Send(outgoing) => self.send(outgoing),
+                Effect::Cancel(name) => self.inner.journal.schedule(&stored_name(&name), None),
+                Effect::Keep(event) => {
+                    self.keep(state, decode(&event).expect("the type of the event can be decoded"));
+                }
+                Effect::Delete => deletes = true,
+            }
+        }
+        if deletes {
+            self.erase();
+        }
+    }
+
+    /// Checks the limits. `sizes`: those of the state before and after the method, if it has changed.
+    fn admit(&self, sizes: Option<(usize, usize)>, effects: &[Effect]) -> Result<(), AskError> {
+        let (before, after) = sizes.unwrap_or_default();
+        if after > STATE_MAX.max(before) {
+            return Err(AskError::StateTooLarge);
+        }
+        if before <= STATE_WARNING && after > STATE_WARNING {
+            tracing::warn!(
+                kind = A::KIND,
+                key = self.key(),
+                bytes = after,
+                "a state is large, and each change stores all of it: split the entity before it reaches 1 MiB, or use events"
+            );
+        }
+        let (added, replaced) = check_effects(effects)?;
+        let kept =
+            || self.inner.journal.scheduled_bytes(|name| replaced.iter().any(|it| it == name));
+        match added > 0 && added + kept() > SCHEDULED_MAX {
+            true => Err(AskError::StateTooLarge),
+            false => Ok(()),
+        }
+    }
+
+    fn send(&mut self, outgoing: Outgoing) {
+        let is_scheduled = outgoing.is_scheduled();
+        let (scheduled, Outgoing { delay, name, is_step, .. }) =
+            (to_scheduled(&outgoing), outgoing);
+        let inner = &mut *self.inner;
+        if let (Task::Post { kind, key }, false) = (&scheduled.task, is_scheduled) {
+            return inner.send((kind, key), scheduled.message, scheduled.body, scheduled.then);
+        }
+        let journal = &mut inner.journal;
+        let name = match name {
+            Some(name) => stored_name(&name),
+            None => format!("scheduled:#{:08x}{:012x}", journal.epoch(), journal.length()),
+        };
+        // Rounded up, because the clock is rounded down.
+        let delay_ms = delay.map_or(0, |delay| delay.as_micros().div_ceil(1000) + 1);
+        let due_ms = inner.entity_store.now_ms().saturating_add(delay_ms.min(DELAY_MAX_MS) as u64);
+        journal.schedule(&name, Some((scheduled, due_ms)));
+        if is_step && delay.is_none() {
+            self.run_scheduled(&name, 0);
+        }
+    }
+}
+
+/// Gives `state` its value before a method. Fields that are not stored keep their values, unless others have changed.
+fn restore<A: Entity>(state: &mut A, before: Option<&[u8]>) {
+    if let Some(before) = before.filter(|before| encode(state) != *before) {
+        *state = decode(before).expect("the type of the state can be decoded");
+    }
+}
+
+fn to_scheduled(Outgoing { message, is_step, then, .. }: &Outgoing) -> Scheduled {
+    let task = match is_step {
+        true => {
+            let idempotency_key = format!("{:032x}", RequestId::new().to_bits());
+            Task::Step { idempotency_key }
+        }
+        false => Task::Post { kind: message.kind, key: escape(&message.key).into_owned() },
+    };
+    let then = then.as_ref().map(|(message, field)| Continuation {
+        kind: message.kind,
+        key: escape(&message.key).into_owned(),
+        message: message.name.to_owned(),
+        body: message.body.clone().into(),
+        field: (*field).to_owned(),
+    });
+    Scheduled { task, message: message.name.to_owned(), body: message.body.clone().into(), then }
+}
+
+/// Returns the size in bytes of the delayed posts and steps among some effects, and the names that they replace or remove.
+///
+/// # Panics
+/// If the effects exceed the limits of posts, or contradict each other.
+fn check_effects(effects: &[Effect]) -> Result<(usize, Vec<String>), AskError> {
+    let deletes = effects.iter().any(|effect| matches!(effect, Effect::Delete));
+    let (mut added, mut replaced, mut posts) = (0, Vec::new(), 0);
+    for effect in effects {
+        let outgoing = match effect {
+            Effect::Send(outgoing) => outgoing,
+            Effect::Cancel(name) => {
+                replaced.push(stored_name(name));
+                continue;
+            }
+            Effect::Keep(_) | Effect::Delete => continue,
+        };
+        let then = outgoing.then.as_ref().map(|(message, _)| message);
+        for message in [Some(&outgoing.message), then].into_iter().flatten() {
+            if !is_valid_key(message.kind, &message.key) {
+                return Err(AskError::InvalidReceiver);
+            }
+            check_limits(message.name, Some(message.body.len()), posts);
+        }
+        posts += 1;
+        if outgoing.is_scheduled() {
+            assert!(
+                !deletes,
+                "`{}` would be deleted with its entity before it runs: delete the entity in a later method, such as that of `.then`",
+                outgoing.message.name
+            );
+            added += to_scheduled(outgoing).size();
+            replaced.extend(outgoing.name.as_deref().map(stored_name));
+        }
+    }
+    Ok((added, replaced))
+}
