@@ -13,7 +13,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
 BOOK = ROOT / "target/book"
-GUIDE = Path("libproc/src/guide")
+GUIDES = [Path("libproc/src/guide"), Path("libproc/durable/src/guide")]
 # The text of a link can contain code with brackets, such as `#[tokio::main]`.
 LINK = re.compile(r"\[((?:[^\[\]`]|`[^`]*`)*)\]\(([^()\s]+)\)")
 CODE_BLOCK = re.compile(r"(^```.*?^```$)", re.MULTILINE | re.DOTALL)
@@ -27,7 +27,7 @@ def from_rustdoc(title: str, text: str) -> str:
     '# A\n\n## B\n[c](asking.md#d), `Node`\n```rust,no_run\n# use x;\n```\n'
     """
     def link(found: re.Match[str]) -> str:
-        chapter = re.fullmatch(r"crate::guide::(\w+)(#.*)?", found[2])
+        chapter = re.fullmatch(r"(?:crate::guide|super)::(\w+)(#.*)?", found[2])
         if chapter:
             return f"[{found[1]}]({chapter[1]}.md{chapter[2] or ''})"
         return found[1] if found[2].startswith("crate::") else found[0]
@@ -50,7 +50,7 @@ def copy_page(page: Path, title: str, pages: set[Path]) -> None:
         return found[0]
 
     text = (ROOT / page).read_text()
-    parts = CODE_BLOCK.split(from_rustdoc(title, text) if page.parent == GUIDE else text)
+    parts = CODE_BLOCK.split(from_rustdoc(title, text) if page.parent in GUIDES else text)
     parts[0::2] = [LINK.sub(link, prose) for prose in parts[0::2]]
     in_site(page).write_text("".join(parts))
 
@@ -74,12 +74,12 @@ def main() -> None:
     os.chdir(ROOT)
     os.environ["PATH"] = f"{ROOT}/target/tools/bin:{os.environ['PATH']}"
     # The guide has the links of rustdoc, so it is only checked in the site. texts/ contains sample data.
-    listing = ["git", "ls-files", "*.md", f":!{GUIDE}", ":!frameworks/examples/texts"]
+    listing = ["git", "ls-files", "*.md", *(f":!{guide}" for guide in GUIDES), ":!frameworks/examples/texts"]
     run(*CHECK_LINKS, *subprocess.check_output(listing, text=True).splitlines())
 
     summary = LINK.sub(lambda found: f"[{found[1]}]({os.path.normpath('docs/' + found[2])})", Path("docs/SUMMARY.md").read_text())
     titles = {Path(page): title for title, page in LINK.findall(summary)}
-    missing = {*Path("docs").glob("*.md"), *GUIDE.glob("*.md")} - {*titles, Path("docs/SUMMARY.md")}
+    missing = {*Path("docs").glob("*.md"), *(page for guide in GUIDES for page in guide.glob("*.md"))} - {*titles, Path("docs/SUMMARY.md")}
     if missing:
         sys.exit(f"docs/SUMMARY.md does not list {', '.join(sorted(map(str, missing)))}: add a line for each")
 

@@ -3,19 +3,15 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use libproc::{Node, Pid, Upid};
+use durable::__private::{Hosted, JOIN, hosted};
+use libproc::Node;
 use sdk::MasterClient;
 use sdk::programs::{self, Opened, ProgramError, ProgramRefusal};
 use tokio::time::{Instant, sleep};
 use types::Role;
 
 use crate::error::{Error, Result};
-use crate::member::JOIN;
-use crate::protocol::{ListKinds, RESIDENT, Residing};
 
-/// Time that a host has to answer.
-const ANSWER: Duration = Duration::from_secs(2);
 /// Pause before the master is asked again for the tasks.
 const AGAIN: Duration = Duration::from_millis(250);
 
@@ -29,17 +25,6 @@ pub(crate) struct Wanted<'a> {
     /// Path of the executable.
     pub(crate) path: &'a str,
     pub(crate) kinds: Vec<String>,
-}
-
-/// What the tasks of a deployment have answered.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Hosted {
-    /// A host has all kinds.
-    All,
-    /// No host that has answered has all kinds. One of them lacks this one.
-    Without(String),
-    /// No host has answered.
-    Unknown,
 }
 
 impl Wanted<'_> {
@@ -108,24 +93,4 @@ impl Wanted<'_> {
         }
         command
     }
-}
-
-/// Asks the tasks at these addresses whether they host `kinds`. During an upgrade, only some of them may.
-pub(crate) async fn hosted(node: &Node, tasks: &[SocketAddr], kinds: &[String]) -> Hosted {
-    let hosts = tasks.iter().filter_map(|at| Upid::new(RESIDENT, *at).ok());
-    let ask = async |host| {
-        let host = Pid::<Residing>::assume(host);
-        node.ask_within(&host, ListKinds {}, ANSWER).await
-    };
-    let mut answers: FuturesUnordered<_> = hosts.map(ask).collect();
-    let mut hosted = Hosted::Unknown;
-    while let Some(answer) = answers.next().await {
-        // Replicas do not have this process.
-        let Ok(has) = answer else { continue };
-        match kinds.iter().find(|kind| !has.contains(kind)) {
-            Some(kind) => hosted = Hosted::Without(kind.clone()),
-            None => return Hosted::All,
-        }
-    }
-    hosted
 }

@@ -4,9 +4,8 @@
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use durable::__private::EntityKinds;
 use libproc::{Node, SpawnOnError, Spawnable, Upid};
-
-use crate::entity_kinds::EntityKinds;
 
 /// The kinds of a program.
 #[derive(Clone, Default)]

@@ -35,10 +35,10 @@
 //! }
 //! ```
 //!
-//! Actors end with `main`. *Entities* keep their state: [`Program::entity`] registers them, and `tepui actors deploy` starts
-//! hosts for them. [`libproc::guide::deploying`] begins with such a program.
+//! Actors end with `main`. *Entities* keep their state: see the crate [`durable`]. `Program::from(app)` gives such a program a
+//! `main` with actors.
 //!
-//! [`fleet`] makes all decisions and does no I/O. `README.md` is the user's guide.
+//! The module `fleet` makes all decisions and does no I/O. `README.md` is the user's guide.
 
 #![cfg_attr(test, allow(clippy::unwrap_used, reason = "a test may panic"))]
 
@@ -47,31 +47,28 @@
 #[doc = include_str!("../README.md")]
 pub struct Manual;
 
-#[cfg(doctest)]
-#[doc = include_str!("../../../libproc/src/guide/deploying.md")]
-struct Deploying;
-
 mod builds;
 mod cluster;
+#[doc(hidden)]
 pub mod deployment;
 mod directory;
-mod entity_kinds;
+mod entity_access;
 mod error;
+#[doc(hidden)]
 pub mod fleet;
-mod gateway;
 mod host;
 mod joining;
 mod kinds;
 mod losses;
+#[doc(hidden)]
 pub mod member;
 mod operator_service;
 mod overseer;
 mod program;
+#[doc(hidden)]
 pub mod protocol;
-mod resident;
 mod scheduler;
 mod sending;
-mod stderr_log;
 mod team;
 mod trust;
 mod worker;
@@ -84,7 +81,7 @@ pub use losses::Losses;
 pub use program::{Program, is_host};
 pub use team::Team;
 /// The crates below this one, so that a program needs no other dependency.
-pub use {delivery, entities, libproc};
+pub use {delivery, durable, entities, libproc, state};
 
 /// Commonly used items, for `use actors::prelude::*`.
 pub mod prelude {

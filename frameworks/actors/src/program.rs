@@ -7,6 +7,8 @@ use std::path::PathBuf;
 use std::process::exit;
 use std::time::Duration;
 
+use durable::__private::run_host;
+use durable::App;
 use entities::Entity;
 use libproc::{Node, Pid, SecurityError, Spawnable, Upid};
 use sdk::programs::{KEY_VARIABLE, ProgramKey};
@@ -27,7 +29,6 @@ use crate::member::{Access, Protection, Settings};
 use crate::operator_service::OperatorService;
 use crate::overseer::Overseer;
 use crate::protocol::{ACTORS, HOST, LABEL, OVERSEER};
-use crate::resident;
 use crate::scheduler::{Scheduler, task_of};
 use crate::sending::Source;
 use crate::trust::{HostCredentials, Trust};
@@ -63,6 +64,8 @@ fn is_deployed() -> bool {
 /// A program with actors.
 pub struct Program {
     kinds: Kinds,
+    /// The values and routes of deployed hosts. Their kinds are in `kinds`.
+    app: App,
     info: FrameworkInfo,
     options: Option<Options>,
     limits: Limits,
@@ -90,6 +93,15 @@ pub(crate) struct HostConfig {
     deployment: Option<Protection>,
 }
 
+/// Gives the entities of an [`App`] a `main`, which can also start actors and teams on the cluster.
+impl From<App> for Program {
+    fn from(app: App) -> Program {
+        let mut program = Program::new(app.name());
+        program.kinds.entities = app.kinds().clone();
+        Program { app, ..program }
+    }
+}
+
 impl Program {
     /// Creates a program. The cluster shows this name.
     pub fn new(name: impl Into<String>) -> Program {
@@ -100,6 +112,7 @@ impl Program {
         info.labels = info.labels.with(LABEL, "1");
         Program {
             kinds: Kinds::default(),
+            app: App::new(&info.name),
             info,
             options: None,
             limits: Limits::default(),
@@ -204,7 +217,7 @@ impl Program {
     /// permanently. A program with entities fails before `main` if it is not deployed.
     pub fn run(self, main: impl AsyncFnOnce(Cluster) -> Result) -> Result {
         match env::var(VARIABLE) {
-            Ok(_) if is_deployed() => resident::run(&self.info.name, self.kinds.entities),
+            Ok(_) if is_deployed() => run_host(self.app.with_kinds(self.kinds.entities)),
             Ok(config) => self.host(&config),
             Err(_) => libproc::run(async { Ok(self.run_async(main).await) })?,
         }
@@ -216,10 +229,10 @@ impl Program {
     /// See [`run`](Program::run).
     pub async fn run_async(self, main: impl AsyncFnOnce(Cluster) -> Result) -> Result {
         if is_deployed() {
-            let (name, kinds) = (self.info.name, self.kinds.entities);
+            let app = self.app.with_kinds(self.kinds.entities);
             // The thread ends the process, unless it panics.
             let host = std::thread::Builder::new().stack_size(STACK);
-            let host = host.spawn(move || resident::run(&name, kinds))?;
+            let host = host.spawn(move || run_host(app))?;
             let _ = libproc::blocking(|| host.join().is_ok()).await;
             exit(PANICKED)
         }

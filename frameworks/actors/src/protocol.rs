@@ -17,8 +17,6 @@ pub const LABEL: &str = "tepui.actors";
 pub(crate) const OVERSEER: &str = "overseer";
 /// Id of the process on a host that receives commands of the program.
 pub(crate) const HOST: &str = "host";
-/// Id of the process on a deployed host that answers runs. It exists once the host is ready.
-pub(crate) const RESIDENT: &str = "resident";
 /// Maximum number of actors in the answer to [`ListActors`].
 pub const LIST_MAX: u32 = 10_000;
 
@@ -63,14 +61,6 @@ protocol! {
         message Stop { actor: ActorNumber };
         /// Ends a host that was unreachable, in case it can be reached again.
         message Leave {} -> ();
-    }
-}
-
-protocol! {
-    /// Messages to a deployed host.
-    pub(crate) protocol Residing {
-        /// Returns the kinds of entities that it hosts.
-        message ListKinds {} -> Vec<String>;
     }
 }
 

@@ -97,7 +97,7 @@ impl Trust {
 }
 
 /// Issues the certificate of a node with this IP address.
-pub(crate) fn certify(authority: &Authority, ip: IpAddr) -> Result<HostCredentials, SecurityError> {
+fn certify(authority: &Authority, ip: IpAddr) -> Result<HostCredentials, SecurityError> {
     let names = Names {
         common_name: "a host of actors".to_owned(),
         addresses: vec![ip],
@@ -111,7 +111,7 @@ pub(crate) fn certify(authority: &Authority, ip: IpAddr) -> Result<HostCredentia
     })
 }
 
-pub(crate) fn hex(bytes: &[u8]) -> String {
+fn hex(bytes: &[u8]) -> String {
     let digits = bytes.iter().map(|byte| format!("{byte:02x}"));
     digits.collect()
 }

@@ -12,8 +12,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The pages that contain programs.
-const PAGES: [&str; 8] = [
+const PAGES: [&str; 9] = [
     "README.md",
+    "libproc/durable/README.md",
     "libproc/README.md",
     "frameworks/actors/README.md",
     "docs/FRAMEWORKS.md",
@@ -42,7 +43,8 @@ fn root() -> PathBuf {
 
 /// Returns the crates in the `cargo add` commands of a line.
 fn added(line: &str) -> impl Iterator<Item = String> {
-    let commands = line.split('#').next().unwrap_or_default().split(" && ");
+    let commands =
+        line.trim_start_matches("$ ").split('#').next().unwrap_or_default().split(" && ");
     let commands = commands.filter_map(|command| command.strip_prefix(ADD));
     let words = commands.map(|words| words.trim_start_matches("--git URL "));
     let names =

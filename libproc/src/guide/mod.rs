@@ -1,10 +1,7 @@
-//! The guide. It begins with a program on a cluster, and continues with the processes on which that is built.
+//! The guide to processes. For actors that keep their state, begin with the crate `durable` instead.
 //!
 //! | chapter | topic |
 //! | --- | --- |
-//! | [deploying] | from an empty folder to actors that keep their state on a cluster |
-//! | [entities] | actors found by key: transfers, repeated requests, reminders, read models |
-//! | [single] | an entity of which the cluster always runs exactly one |
 //! | [first_process] | actors without stored state: two programs that communicate |
 //! | [messages] | protocols, addresses and local messages |
 //! | [asking] | answers now, later or never; waiting without blocking |
@@ -22,18 +19,17 @@
 //! | [tracing] | what a request has caused on all nodes, in Jaeger or Grafana Tempo |
 //! | [semantics] | the exact guarantees |
 //! | [coming_from] | the terms of OTP, Akka, Orleans, ractor, kameo, actix and libprocess |
+//! | [entities] | reference for the macro `entity!`: events, and all ways to send and to wait |
+//! | [single] | an entity of which the cluster always runs exactly one |
 //! | [standalone] | without a cluster manager: stores, seeds, leases, and the order of [stopping] |
 //!
 //! # Frequent questions
 //! - [What happens at SIGTERM, and in which order do I stop?](stopping)
 //! - [How do I use it beside `#[tokio::main]`?](embedding#beside-tokiomain) [In axum
 //!   handlers?](embedding#in-axum-handlers)
-//! - [How does a handler ask another process?](asking#from-a-process) [Another
-//!   entity?](entities#entities-that-ask-each-other) [What about
-//!   circles?](entities#entities-that-ask-each-other-in-a-circle)
+//! - [How does a handler ask another process?](asking#from-a-process)
 //! - [How often is a message handled, and how long do I wait?](asking#what-ask-and-tell-mean)
-//! - [How do I move money between entities?](entities#messages-that-survive-a-crash)
-//! - [How do I test processes?](testing) [Entities?](entities#testing-entities)
+//! - [How do I test processes?](testing)
 //! - [How do I change messages?](upgrading#messages) [Stored state?](upgrading#stored-state)
 //! - [Where did a request spend its time?](tracing)
 //! - [Which messages can be lost, and which can arrive twice?](semantics#delivery)
@@ -61,15 +57,13 @@ pub mod spawning {}
 #[doc = include_str!("clusters.md")]
 pub mod clusters {}
 
-// The examples of these chapters need crates that depend on this one, and are tested there.
-#[cfg(not(doctest))]
-#[doc = include_str!("deploying.md")]
+/// This chapter has moved to the crate `durable`.
 pub mod deploying {}
 
-/// Former name of [`deploying`].
-#[cfg(not(doctest))]
+/// This chapter has moved to the crate `durable`.
 pub mod surviving {}
 
+// The examples of these chapters need crates that depend on this one, and are tested there.
 #[cfg(not(doctest))]
 #[doc = include_str!("entities.md")]
 pub mod entities {}

@@ -104,6 +104,12 @@ impl ProgramKey {
     }
 }
 
+impl AsRef<[u8]> for ProgramKey {
+    fn as_ref(&self) -> &[u8] {
+        &self.0
+    }
+}
+
 impl FromStr for ProgramKey {
     type Err = InvalidProgramKey;
 

@@ -1,4 +1,4 @@
-//! "Actors" of the README and docs/ACTORS.md: a program is deployed, called, upgraded, and survives the loss of a machine.
+//! frameworks/actors/README.md and docs/ACTORS.md: a program is deployed, called, upgraded, and survives the loss of a machine.
 //!
 //! The examples `bank` and `bank-variants` of the crate `actors` stand in for the builds of the user.
 
@@ -158,7 +158,7 @@ fn distance_from_leader() -> u8 {
 fn readme_prints_the_example_that_is_tested() {
     let example = include_str!("../../../actors/examples/bank.rs");
     let program = &example[example.find("use actors::prelude").unwrap()..];
-    assert_eq!(manual::block("../README.md", "struct Account"), program);
+    assert_eq!(manual::block("../frameworks/actors/README.md", "struct Account"), program);
 }
 
 #[test]
@@ -183,7 +183,9 @@ fn bank_keeps_every_cent_through_an_upgrade_a_lost_machine_and_a_restore() {
     shell.eventually("tepui services list", |_| true);
 
     // The last line of the block is the upgrade.
-    let printed = manual::block("../README.md", "tepui actors deploy");
+    let printed = ["cargo new", "tepui actors deploy"]
+        .map(|part| manual::block("../frameworks/actors/README.md", part))
+        .concat();
     let (first, upgrade) = printed.trim_end().rsplit_once('\n').unwrap();
     let output = shell.sh(first);
     let ready = "bank is ready: 3 hosts, 3 replicas, http://n";

@@ -1,15 +1,16 @@
 //! The entity types of a program. Deployed hosts run them, and runs send messages to them.
 
-use entities::{Entities, Entity, Single, Store, StoreError};
+use std::any::{Any, TypeId};
+
+use entities::{Entities, Entity, Store, StoreError};
 use libproc::Node;
 
-use crate::cluster::Cluster;
 use crate::error::{Error, Result};
 use crate::gateway::Calls;
 
 /// The kinds, in the order of their registration.
 #[derive(Clone, Default)]
-pub(crate) struct EntityKinds(Vec<EntityKind>);
+pub struct EntityKinds(Vec<EntityKind>);
 
 /// The functions of one type of entities.
 #[derive(Clone)]
@@ -18,16 +19,20 @@ pub(crate) struct EntityKind {
     /// Key of the only entity of this kind. `None`: any key is valid.
     pub(crate) single: Option<String>,
     pub(crate) calls: fn(&Node, &Store) -> Calls,
+    /// Returns the type, and its `Entities`.
+    pub(crate) entities: fn(&Node) -> (TypeId, Box<dyn Any + Send + Sync>),
     list: fn(&mut entities::Kinds),
     host: fn(&Store, Option<&str>) -> std::result::Result<(), StoreError>,
 }
 
 impl EntityKinds {
-    pub(crate) fn add<A: Entity>(&mut self, single: Option<String>) {
+    /// Adds a kind. `single`: the key of its only entity. `None`: any key is valid.
+    pub fn add<A: Entity>(&mut self, single: Option<String>) {
         self.0.push(EntityKind {
             name: A::KIND,
             single,
             calls: Calls::of::<A>,
+            entities: |node| (TypeId::of::<A>(), Box::new(Entities::<A>::of(node))),
             list: |kinds| {
                 drop(A::default()); // a type that always panics here must not get ready
                 kinds.add::<A>();
@@ -39,7 +44,8 @@ impl EntityKinds {
         });
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    /// Returns true if there is no kind.
+    pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
@@ -47,12 +53,13 @@ impl EntityKinds {
         self.0.iter()
     }
 
-    pub(crate) fn names(&self) -> Vec<String> {
+    /// Returns the names of the kinds.
+    pub fn names(&self) -> Vec<String> {
         self.iter().map(|kind| kind.name.to_owned()).collect()
     }
 
     /// Fails if two kinds have the same name.
-    pub(crate) fn check_names(&self) -> Result {
+    pub fn check_names(&self) -> Result {
         for (index, EntityKind { name, .. }) in self.0.iter().enumerate() {
             if self.0[..index].iter().any(|earlier| earlier.name == *name) {
                 return Err(Error::new(format!(
@@ -61,6 +68,16 @@ impl EntityKinds {
             }
         }
         Ok(())
+    }
+
+    /// Fails unless there is a kind, and each has its own name.
+    pub(crate) fn check(&self) -> Result {
+        match self.is_empty() {
+            true => {
+                Err(Error::new("the program has no entities: add their types with `App::entity`"))
+            }
+            false => self.check_names(),
+        }
     }
 
     /// Returns the kinds for [`Store::check`].
@@ -75,43 +92,8 @@ impl EntityKinds {
         self.iter().try_for_each(|kind| (kind.host)(store, kind.single.as_deref()))
     }
 
-    fn get(&self, name: &str) -> Option<&EntityKind> {
-        self.iter().find(|kind| kind.name == name)
-    }
-}
-
-/// # Entities
-/// Reach the entities of the deployed program. Inside an actor, use [`Entities::of`] and [`Single::of`] with the node of its
-/// context.
-impl Cluster {
-    /// Returns the entities of the type `A`.
-    ///
-    /// # Panics
-    /// If `A` was not registered with [`Program::entity`](crate::Program::entity).
-    #[track_caller]
-    pub fn entities<A: Entity>(&self) -> Entities<A> {
-        let kind = self.kinds.entities.get(A::KIND);
-        assert!(
-            kind.is_some_and(|kind| kind.single.is_none()),
-            "the program has no entities of the kind `{}`: register it with Program::entity",
-            A::KIND
-        );
-        Entities::of(&self.node)
-    }
-
-    /// Returns the single of the type `A`.
-    ///
-    /// # Panics
-    /// If `A` was not registered with [`Program::single`](crate::Program::single).
-    #[track_caller]
-    pub fn single<A: Entity>(&self) -> Single<A> {
-        let kind = self.kinds.entities.get(A::KIND);
-        let Some(name) = kind.and_then(|kind| kind.single.as_deref()) else {
-            panic!(
-                "the program has no single of the kind `{}`: register it with Program::single",
-                A::KIND
-            );
-        };
-        Single::of(&self.node, name)
+    /// Returns the key of the single of a kind. `None`: the kind is unknown. `Some(None)`: it is not a single.
+    pub fn single_key(&self, name: &str) -> Option<Option<&str>> {
+        self.iter().find(|kind| kind.name == name).map(|kind| kind.single.as_deref())
     }
 }

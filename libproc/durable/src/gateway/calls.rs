@@ -6,14 +6,14 @@
 use std::panic::AssertUnwindSafe;
 
 use bytes::Bytes;
+use entities::__private::Method;
 use entities::{CheckError, Entities, Entity, RequestId, Store};
 use futures_util::FutureExt as _;
 use futures_util::future::LocalBoxFuture;
-use hyper::StatusCode;
 use libproc::{Accepts, MessageTable as _, MessageVisitor, Node, Wire};
 
 use super::Outcome;
-use super::failure::Failure;
+use crate::failure::Failure;
 
 type Answer = LocalBoxFuture<'static, Outcome>;
 
@@ -22,7 +22,7 @@ pub(super) type Sender = Box<dyn Fn(String, Option<RequestId>, Bytes) -> Answer>
 
 /// The requests that one kind of entities answers.
 pub(crate) struct Calls {
-    messages: Vec<(&'static str, Sender)>,
+    messages: Vec<(Method, Sender)>,
     state: Box<dyn Fn(String) -> Answer>,
 }
 
@@ -39,12 +39,12 @@ impl Calls {
 
     /// Returns the names of the messages.
     pub(super) fn names(&self) -> Vec<&'static str> {
-        self.messages.iter().map(|(name, _)| *name).collect()
+        self.messages.iter().map(|(method, _)| method.name).collect()
     }
 
     pub(super) fn message(&self, name: &str) -> Option<&Sender> {
         let mut messages = self.messages.iter();
-        messages.find_map(|(own, send)| (*own == name).then_some(send))
+        messages.find_map(|(own, send)| [own.name, own.message].contains(&name).then_some(send))
     }
 
     /// Returns the stored state of an entity. Does not start it.
@@ -58,7 +58,7 @@ impl Calls {
 
 struct Collector<A: Entity> {
     entities: Entities<A>,
-    messages: Vec<(&'static str, Sender)>,
+    messages: Vec<(Method, Sender)>,
 }
 
 impl<A: Entity> MessageVisitor<A::Protocol> for Collector<A> {
@@ -66,32 +66,49 @@ impl<A: Entity> MessageVisitor<A::Protocol> for Collector<A> {
     where
         A::Protocol: Accepts<M>,
     {
+        let method = match A::METHODS {
+            Some(methods) => methods.iter().copied().find(|method| method.message == M::NAME),
+            None => Some(Method::new(M::NAME, M::NAME).public(true)),
+        };
+        let Some(method) = method.filter(|method| method.is_public) else { return };
         let entities = self.entities.clone();
         let send: Sender = Box::new(move |key, request, body| {
             let entities = entities.clone();
             Box::pin(async move {
-                let message = parse::<M>(&body)?;
+                let message = parse::<M>(method.name, &body)?;
                 drop(body);
                 let reply = match request {
-                    Some(request) => entities.ask_once(&key, request, message).await?,
-                    None => entities.ask(&key, message).await?,
+                    _ if method.is_read => entities.ask_at_least_once(&key, message).await,
+                    Some(request) => entities.ask_once(&key, request, message).await,
+                    None => entities.ask(&key, message).await,
                 };
-                serde_json::to_vec(&reply).map_err(|error| {
+                let reply = reply.map_err(|error| Failure::of_request(error, A::KIND, &key))?;
+                let json = serde_json::to_vec(&reply).map_err(|error| {
                     Failure::internal(format!(
                         "the message was handled, but its reply cannot be written as JSON: {error}"
                     ))
-                })
+                })?;
+                if method.is_fallible { unwrap(&json) } else { Ok(json) }
             })
         });
-        self.messages.push((M::NAME, send));
+        self.messages.push((method, send));
     }
+}
+
+/// Returns the value or the failure in the JSON of a `Result<T, Failure>`.
+fn unwrap(json: &[u8]) -> Outcome {
+    if let Some([value @ .., b'}']) = json.strip_prefix(br#"{"Ok":"#) {
+        return Ok(value.to_vec());
+    }
+    let result: Result<(), Failure> = serde_json::from_slice(json).expect("the reply is an `Err`");
+    result.map(|()| Vec::new())
 }
 
 /// Decodes a message. Unlike nodes, which may be of other versions, clients must not send unknown fields: a misspelled
 /// one would silently get its default.
-fn parse<M: Wire>(body: &[u8]) -> Result<M, Failure> {
+fn parse<M: Wire>(name: &str, body: &[u8]) -> Result<M, Failure> {
     let invalid =
-        |why: &dyn std::fmt::Display| Failure::invalid(format!("invalid {}: {why}", M::NAME));
+        |why: &dyn std::fmt::Display| Failure::bad_request(format!("invalid {name}: {why}"));
     let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body); // a byte order mark
     let body = match body.trim_ascii() {
         [] => b"{}",
@@ -120,7 +137,7 @@ async fn state<A: Entity>(store: Store, key: String) -> Outcome {
         }),
         Ok(None) => {
             let text = format!("{kind}/{key} has not stored anything");
-            Err(Failure::new(StatusCode::NOT_FOUND, text))
+            Err(Failure::not_found(text))
         }
         Err(error @ CheckError::Storage(_)) => Err(Failure::unavailable(error)),
         Err(error) => Err(Failure::internal(error.to_string())),

@@ -3,28 +3,29 @@
 use std::cell::Cell;
 use std::convert::Infallible;
 use std::net::SocketAddr;
+use std::panic::AssertUnwindSafe;
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
+use axum_core::response::{IntoResponse as _, Response};
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt as _;
-use http_body_util::{BodyExt as _, Full};
+use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Incoming};
 use hyper::header::{self, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
-use hyper::{Request, Response, StatusCode};
+use hyper::{Request, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use serde_json::json;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::failure::Failure;
-use super::{Gateway, Outcome, REPLY, Route, Served};
+use super::{Gateway, REPLY, Route, Routes, Served};
 use crate::error::{Error, Result};
+use crate::failure::Failure;
 
 /// Maximum size of a request body, in bytes.
 pub(super) const BODY_MAX: usize = 1 << 20;
@@ -48,7 +49,7 @@ const LINGER: Duration = Duration::from_millis(250);
 /// Pause after a failed `accept`, which usually means that file descriptors have run out.
 const ACCEPT_AGAIN: Duration = Duration::from_millis(50);
 /// Stack size of the thread, in bytes. It runs code of the program, like the workers.
-const STACK: usize = 8 << 20;
+pub(crate) const STACK: usize = 8 << 20;
 
 /// A port that is reserved for the gateway. It refuses connections until the host is ready.
 pub(crate) struct Port(TcpSocket);
@@ -66,9 +67,8 @@ impl Port {
         bind().map_err(|error| Error::new(format!("cannot listen on {address}: {error}")))
     }
 
-    #[cfg(test)]
-    pub(crate) fn address(&self) -> SocketAddr {
-        self.0.local_addr().unwrap()
+    pub(crate) fn address(&self) -> std::io::Result<SocketAddr> {
+        self.0.local_addr()
     }
 }
 
@@ -88,7 +88,7 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    pub(crate) fn start(port: Port, served: Served) -> Result<Server> {
+    pub(crate) fn start(port: Port, served: Served, routes: Option<Routes>) -> Result<Server> {
         let listener = port.0.listen(BACKLOG)?.into_std()?;
         let (phase, phases) = watch::channel(Phase::Serving);
         let (end, ended) = oneshot::channel();
@@ -96,7 +96,7 @@ impl Server {
         thread.stack_size(STACK).spawn(move || {
             let served = libproc::run_alone(async {
                 let listener = TcpListener::from_std(listener)?;
-                accept(listener, Rc::new(Gateway::new(served)), phases).await;
+                accept(listener, Rc::new(Gateway::new(served, routes)), phases).await;
                 Ok(())
             });
             // The host then fails its health checks, and is replaced.
@@ -196,7 +196,8 @@ impl Connection {
         http.timer(TokioTimer::new())
             .header_read_timeout(self.slot.as_ref().map_or(EXCESS_IDLE, |_| IDLE))
             .max_buf_size(HEADERS_MAX);
-        let mut connection = pin!(http.serve_connection(TokioIo::new(stream), service));
+        let mut connection =
+            pin!(http.serve_connection(TokioIo::new(stream), service).with_upgrades());
         let lingered = closed(self.phase.clone()).then(|()| sleep(LINGER));
         // Errors concern only the client.
         tokio::select! {
@@ -210,16 +211,17 @@ impl Connection {
         *self.phase.borrow() != Phase::Serving
     }
 
-    async fn respond(&self, request: Request<Incoming>) -> Response<Full<Bytes>> {
-        let mut response = response(self.answer(request).await);
-        if self.is_ending() || self.slot.is_none() {
+    async fn respond(&self, request: Request<Incoming>) -> Response {
+        let mut response = self.answer(request).await.into_response();
+        let is_upgraded = response.status() == StatusCode::SWITCHING_PROTOCOLS;
+        if (self.is_ending() || self.slot.is_none()) && !is_upgraded {
             let close = HeaderValue::from_static("close");
             response.headers_mut().insert(header::CONNECTION, close);
         }
         response
     }
 
-    async fn answer(&self, request: Request<Incoming>) -> Outcome {
+    async fn answer(&self, request: Request<Incoming>) -> std::result::Result<Response, Failure> {
         let (head, body) = request.into_parts();
         let route = self.gateway.route(&head)?;
         let body = match route {
@@ -231,13 +233,19 @@ impl Connection {
                 let why = format_args!("this host has {CONNECTIONS_MAX} connections");
                 return Err(Failure::unavailable(why));
             }
-            Route::Kinds | Route::State(..) => Bytes::new(),
+            Route::Own(routes) => {
+                let response =
+                    AssertUnwindSafe(routes(Request::from_parts(head, body))).catch_unwind();
+                let text = "the route has panicked: see the log of the hosts";
+                return response.await.map_err(|_| Failure::internal(text));
+            }
+            Route::Kinds | Route::Metrics(_) | Route::State(..) => Bytes::new(),
             Route::Message(..) => {
                 let read = read(body, head.headers.contains_key(header::EXPECT));
                 timeout(BODY, read).await.map_err(|_| {
                     let text =
                         format!("the body did not arrive within {BODY:?}: send the request again");
-                    Failure::new(StatusCode::REQUEST_TIMEOUT, text)
+                    Failure::new(408, text)
                 })??
             }
         };
@@ -249,7 +257,7 @@ impl Connection {
 async fn read(mut body: Incoming, is_withheld: bool) -> std::result::Result<Bytes, Failure> {
     let too_large = || {
         let text = "the body is larger than 1 MiB: split the request into several messages";
-        Failure::new(StatusCode::PAYLOAD_TOO_LARGE, text)
+        Failure::new(413, text)
     };
     if is_withheld && body.size_hint().lower() > BODY_MAX as u64 {
         return Err(too_large());
@@ -258,8 +266,8 @@ async fn read(mut body: Incoming, is_withheld: bool) -> std::result::Result<Byte
     while length <= DISCARDED_MAX
         && let Some(frame) = body.frame().await
     {
-        let frame =
-            frame.map_err(|error| Failure::invalid(format!("cannot read the body: {error}")))?;
+        let frame = frame
+            .map_err(|error| Failure::bad_request(format!("cannot read the body: {error}")))?;
         let data = frame.into_data().unwrap_or_default();
         length += data.len();
         if length <= BODY_MAX {
@@ -270,21 +278,4 @@ async fn read(mut body: Incoming, is_withheld: bool) -> std::result::Result<Byte
         true => Ok(bytes.freeze()),
         false => Err(too_large()),
     }
-}
-
-fn response(outcome: Outcome) -> Response<Full<Bytes>> {
-    let (status, mut body, extra) = match outcome {
-        Ok(body) => (StatusCode::OK, body, None),
-        Err(Failure { status, text, header }) => {
-            (status, json!({"error": text}).to_string().into_bytes(), header)
-        }
-    };
-    body.push(b'\n');
-    let mut response = Response::new(Full::from(body));
-    *response.status_mut() = status;
-    for (name, value) in [(header::CONTENT_TYPE, "application/json")].into_iter().chain(extra) {
-        let value = HeaderValue::from_static(value);
-        response.headers_mut().insert(name, value);
-    }
-    response
 }

@@ -3,39 +3,46 @@
 //! It has a port of its own. The node's port would take the forwarder of services for a local user, and show its status pages
 //! to every client.
 //!
-//! This file checks and routes requests. `calls` converts between JSON and the types of a kind, `failure` chooses the
-//! status codes, and `server` handles connections.
+//! This file checks and routes requests. `calls` converts between JSON and the types of a kind, `headers` checks what HTTP lets a
+//! client demand, and `server` handles connections.
 
 mod calls;
-mod failure;
+mod headers;
 mod server;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::time::Duration;
 
+use axum_core::response::{IntoResponse, Response};
 use bytes::Bytes;
 use entities::{RequestId, Store};
-use futures_util::future::join_all;
+use futures_util::future::{LocalBoxFuture, join_all, poll_fn};
+use hyper::body::Incoming;
 use hyper::http::request::Parts;
-use hyper::{HeaderMap, Method, StatusCode, header};
+use hyper::{HeaderMap, Method, Request, header};
+use libproc::metrics::TextFormat;
 use libproc::{Node, Pid};
 use percent_encoding::percent_decode_str;
-use ring::digest::{SHA256, digest};
 use serde_json::json;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
+use tower_service::Service;
 
 use crate::entity_kinds::EntityKinds;
-use crate::protocol::{ListKinds, Residing};
+use crate::failure::{Failure, json_response};
+use crate::tokens::{self, Tokens};
+use crate::witness::{ListKinds, Residing};
 use calls::Sender;
-use failure::Failure;
 
 pub(crate) use calls::Calls;
-pub(crate) use server::{Port, Server};
+pub(crate) use server::{Port, STACK, Server};
 
 /// Path of the health check, which needs no token.
 const HEALTH: &str = "/health";
+/// Path of the metrics.
+const METRICS: &str = "/metrics";
 /// Time that each worker has to answer a health check.
 const WORKER: Duration = Duration::from_secs(4);
 /// Time after which an entity's reply is not awaited any longer. A little more than the 30 seconds of `Entities::ask`, whose
@@ -46,13 +53,30 @@ const USAGE: &str = "use POST /KIND/KEY/MESSAGE or GET /KIND/KEY, and write / in
 /// The JSON of a successful response, or the reason for another status.
 type Outcome = Result<Vec<u8>, Failure>;
 
+/// The program's own routes.
+pub(crate) type Routes = Box<dyn Fn(Request<Incoming>) -> LocalBoxFuture<'static, Response> + Send>;
+
+pub(crate) fn routes<S>(service: S) -> Routes
+where
+    S: Service<Request<Incoming>, Response: IntoResponse, Error = Infallible>,
+    S: Clone + Send + 'static,
+{
+    Box::new(move |request| {
+        let mut service = service.clone();
+        Box::pin(async move {
+            let Ok(()) = poll_fn(|cx| service.poll_ready(cx)).await;
+            let Ok(response) = service.call(request).await;
+            response.into_response()
+        })
+    })
+}
+
 /// What a gateway serves.
 #[derive(Clone)]
 pub(crate) struct Served {
     /// Name of the program.
     pub(crate) name: String,
-    /// `None`: clients need no token.
-    pub(crate) token: Option<String>,
+    pub(crate) tokens: Tokens,
     pub(crate) node: Node,
     pub(crate) store: Store,
     pub(crate) kinds: EntityKinds,
@@ -64,6 +88,8 @@ pub(crate) struct Served {
 struct Gateway {
     served: Served,
     kinds: BTreeMap<&'static str, Kind>,
+    /// `None`: the program has no routes.
+    routes: Option<Routes>,
 }
 
 struct Kind {
@@ -75,33 +101,66 @@ struct Kind {
 /// A valid request.
 enum Route<'a> {
     Health,
+    Metrics(TextFormat),
     Kinds,
+    /// A request to the program's own routes.
+    Own(&'a Routes),
     State(&'a Calls, String),
     Message(&'a Sender, String, Option<RequestId>),
 }
 
 impl Gateway {
-    fn new(served: Served) -> Gateway {
+    fn new(served: Served, routes: Option<Routes>) -> Gateway {
         let mut kinds = BTreeMap::new();
         for kind in served.kinds.iter() {
             let calls = (kind.calls)(&served.node, &served.store);
             let single = kind.single.clone();
             kinds.insert(kind.name, Kind { single, calls });
         }
-        Gateway { served, kinds }
+        Gateway { served, kinds, routes }
     }
 
     /// Checks everything but the body.
     fn route(&self, head: &Parts) -> Result<Route<'_>, Failure> {
         let reads = matches!(head.method, Method::GET | Method::HEAD);
-        if reads && head.uri.path() == HEALTH {
+        let path = head.uri.path();
+        if reads && path == HEALTH {
             return Ok(Route::Health);
         }
+        headers::check_host(head)?;
+        let first = path.strip_prefix('/').and_then(|rest| rest.split_once('/'));
+        let kind = first.and_then(|(first, _)| decode(first).ok());
+        let kind = kind.filter(|kind| self.kinds.contains_key(kind.as_str()));
+        match (&self.routes, kind) {
+            // Commands of `tepui` ask for the list of kinds.
+            (Some(_), None) if path == "/" && self.served.tokens.is_shown(&head.headers) => {}
+            (Some(routes), None) if path != METRICS => return Ok(Route::Own(routes)),
+            (Some(_), Some(kind)) => {
+                let advice = format!(
+                    "Paths below /{kind}/ belong to entities, not to the routes of the program"
+                );
+                return self.route_to_entities(head, reads).map_err(|failure| {
+                    match failure.status() {
+                        401 | 404 | 405 => failure.and(&advice),
+                        _ => failure,
+                    }
+                });
+            }
+            _ => {}
+        }
+        if reads && path == METRICS {
+            self.admit(&head.headers, reads)?;
+            return Ok(Route::Metrics(TextFormat::preferred(&head.headers)));
+        }
+        self.route_to_entities(head, reads)
+    }
+
+    fn route_to_entities(&self, head: &Parts, reads: bool) -> Result<Route<'_>, Failure> {
         self.admit(&head.headers, reads)?;
         if head.uri.query().is_some_and(|query| !query.is_empty()) {
             let text =
                 "the URL has a query: send fields as JSON in the body, and write ? in a key as %3F";
-            return Err(Failure::invalid(text));
+            return Err(Failure::bad_request(text));
         }
         let parts = head.uri.path().split('/').skip(1).map(decode);
         let parts = parts.collect::<Result<Vec<_>, _>>()?;
@@ -118,42 +177,39 @@ impl Gateway {
                     let known = calls.names().join(", ");
                     let text =
                         format!("{kind} has no message `{message}`: its messages are {known}");
-                    return Err(Failure::new(StatusCode::NOT_FOUND, text));
+                    return Err(Failure::not_found(text));
                 };
                 if head.method != Method::POST {
                     return Err(Failure::method("POST", "send messages with POST"));
                 }
-                Ok(Route::Message(send, key.clone(), request_id(&head.headers)?))
+                headers::check_message(&head.headers)?;
+                Ok(Route::Message(send, key.clone(), headers::request_id(&head.headers)?))
             }
-            _ => Err(Failure::new(StatusCode::NOT_FOUND, format!("unknown path: {USAGE}"))),
+            _ => Err(Failure::not_found(format!("unknown path: {USAGE}"))),
         }
     }
 
     fn admit(&self, headers: &HeaderMap, reads: bool) -> Result<(), Failure> {
-        let Some(token) = &self.served.token else {
+        let tokens = &self.served.tokens;
+        if !tokens.is_required() {
             // Browsers send requests for pages of any site, but only show them the responses of their own.
             return match reads || !libproc::http::is_foreign(headers) {
                 true => Ok(()),
                 false => Err(Failure::new(
-                    StatusCode::FORBIDDEN,
+                    403,
                     "a page of another site may not send messages: send them from its server",
                 )),
             };
-        };
-        let shown = headers.get(header::AUTHORIZATION);
-        let shown = shown.and_then(|value| value.to_str().ok()?.split_once(' '));
-        let shown = shown.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
-        // The time for comparing digests reveals nothing about the token.
-        let hash = |text: &str| digest(&SHA256, text.trim().as_bytes());
-        if shown.is_some_and(|(_, shown)| hash(shown).as_ref() == hash(token).as_ref()) {
+        }
+        if tokens.is_shown(headers) {
             return Ok(());
         }
-        let problem = if shown.is_some() { "wrong" } else { "missing" };
-        let name = &self.served.name;
-        let text = format!(
-            "the token is {problem}: send the header that `tepui actors token {name}` prints"
-        );
-        Err(Failure::new(StatusCode::UNAUTHORIZED, text).with(header::WWW_AUTHENTICATE, "Bearer"))
+        let problem = if tokens::bearer(headers).is_some() { "wrong" } else { "missing" };
+        let advice = match tokens.generation() {
+            Some(_) => format!("the header that `tepui actors token {}` prints", self.served.name),
+            None => "`Authorization: Bearer TOKEN`, with the value of TEPUI_TOKEN".to_owned(),
+        };
+        Err(Failure::new(401, format!("the token is {problem}: send {advice}")))
     }
 
     fn calls(&self, kind: &str, key: &str) -> Result<&Calls, Failure> {
@@ -161,28 +217,41 @@ impl Gateway {
             let known: Vec<&str> = self.kinds.keys().copied().collect();
             let (name, known) = (&self.served.name, known.join(", "));
             let text = format!("{name} has no kind `{kind}`: its kinds are {known}");
-            return Err(Failure::new(StatusCode::NOT_FOUND, text));
+            return Err(Failure::not_found(text));
         };
         match single {
             Some(name) if name != key => {
                 let text = format!("{kind} is a single: use the key `{name}`");
-                Err(Failure::new(StatusCode::NOT_FOUND, text))
+                Err(Failure::not_found(text))
             }
             // Usually an unset variable of a script.
-            None if key.is_empty() => Err(Failure::invalid(format!("the key is empty: {USAGE}"))),
+            None if key.is_empty() => {
+                Err(Failure::bad_request(format!("the key is empty: {USAGE}")))
+            }
             _ => Ok(calls),
         }
     }
 
-    async fn answer(&self, route: Route<'_>, body: Bytes) -> Outcome {
-        match route {
+    async fn answer(&self, route: Route<'_>, body: Bytes) -> Result<Response, Failure> {
+        let json = match route {
             Route::Health => self.health().await,
+            Route::Own(_) => unreachable!("the server passes these requests on"),
+            Route::Metrics(format) => {
+                let deadline = Instant::now() + WORKER;
+                let page =
+                    libproc::__private::metrics_page(&self.served.node, format, deadline).await;
+                return Ok(([(header::CONTENT_TYPE, format.content_type())], page).into_response());
+            }
             Route::Kinds => {
                 let kinds = self.kinds.iter();
                 let kinds =
                     kinds.map(|(name, kind)| ((*name).to_owned(), json!(kind.calls.names())));
                 let kinds: serde_json::Map<_, _> = kinds.collect();
-                Ok(json!({"name": self.served.name, "kinds": kinds}).to_string().into_bytes())
+                let mut page = json!({"name": self.served.name, "kinds": kinds});
+                if let Some(generation) = self.served.tokens.generation() {
+                    page["token_generation"] = json!(generation);
+                }
+                Ok(page.to_string().into_bytes())
             }
             Route::State(calls, key) => {
                 let state = timeout(REPLY, calls.state(key)).await;
@@ -192,7 +261,8 @@ impl Gateway {
                 let reply = timeout(REPLY, send(key, request, body)).await;
                 reply.unwrap_or_else(|_| Err(Failure::unknown("the entity did not reply in time")))
             }
-        }
+        };
+        json.map(json_response)
     }
 
     /// Succeeds if all workers run. Does not depend on the store, because replacing hosts would not repair that.
@@ -207,22 +277,6 @@ impl Gateway {
 }
 
 fn decode(part: &str) -> Result<String, Failure> {
-    let invalid = |_| Failure::invalid("the path is not valid UTF-8: encode keys as UTF-8");
+    let invalid = |_| Failure::bad_request("the path is not valid UTF-8: encode keys as UTF-8");
     Ok(percent_decode_str(part).decode_utf8().map_err(invalid)?.into_owned())
-}
-
-/// Returns the id in `Idempotency-Key`, which may be in quotes.
-fn request_id(headers: &HeaderMap) -> Result<Option<RequestId>, Failure> {
-    let mut values = headers.get_all("idempotency-key").iter();
-    let Some(value) = values.next() else {
-        return Ok(None);
-    };
-    let text = std::str::from_utf8(value.as_bytes()).unwrap_or_default();
-    let unquoted = text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
-    match unquoted.unwrap_or(text) {
-        name if !name.is_empty() && values.next().is_none() => Ok(Some(RequestId::named(name))),
-        _ => Err(Failure::invalid(
-            "invalid Idempotency-Key: send it once, with a text that identifies the request",
-        )),
-    }
 }

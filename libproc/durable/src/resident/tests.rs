@@ -2,22 +2,26 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::rc::Rc;
 use std::sync::{Condvar, Mutex};
 
-use entities::{Entities, Entity, entity};
-use sdk::programs::ProgramKey;
+use entities::{Entities, Entity, Store, entity};
+use libproc::Node;
 use serde::{Deserialize, Serialize};
 use state::MemoryStorage;
+use std::time::Duration;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, spawn_local};
+use tokio::time::{sleep, timeout};
 
-use super::*;
-use crate::joining::{Hosted, hosted};
-use crate::member::Access;
+use super::{
+    App, Check, EntityKinds, Instance, Port, Resident, Result, Settings, Tokens, check_program,
+};
+use crate::member::{Access, Protection};
+use crate::witness::{Hosted, hosted};
 
 const HERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 const POLL: Duration = Duration::from_millis(5);
@@ -114,6 +118,7 @@ pub(crate) struct Deployment {
 pub(crate) struct Running {
     pub(crate) http: SocketAddr,
     node: Node,
+    pub(crate) store: Store,
     stop: oneshot::Sender<()>,
     ended: JoinHandle<Result>,
 }
@@ -122,7 +127,7 @@ impl Deployment {
     pub(crate) fn new(protection: Protection) -> Deployment {
         let instance = Instance {
             settings: Settings::new("bank", protection),
-            access: Access::new(&ProgramKey::new([7; 32]), protection),
+            access: Access::new(&[7; 32], protection),
             address: HERE,
             seeds: Vec::new(),
         };
@@ -131,18 +136,25 @@ impl Deployment {
 
     /// Starts a host, and returns it once it is healthy, or the reason why it has ended.
     pub(crate) async fn start(&mut self, kinds: EntityKinds) -> Result<Running> {
+        self.start_app(App::new("bank").with_kinds(kinds)).await
+    }
+
+    pub(crate) async fn start_app(&mut self, app: App) -> Result<Running> {
         let builder = Node::builder().workers(2).reserve_worker();
         let node = self.instance.bind_with(builder).await?;
         self.instance.seeds.push(node.address());
         let store = Store::with(&node, self.storage.clone()).lease(self.lease);
-        let host = Resident::new(&self.instance, node.clone(), store, kinds);
+        let check =
+            if self.instance.settings.force { Check::Skipped } else { Check::Deployed(None) };
+        let tokens = Tokens::derived(self.instance.access.clone());
+        let host = Resident::new(app, node.clone(), store.clone(), tokens, check);
         let (port, (stop, stopped)) = (Port::bind(HERE)?, oneshot::channel());
-        let http = port.address();
-        let ended = spawn_local(host.serve(1, port, stopped));
+        let http = port.address()?;
+        let ended = spawn_local(host.serve(1, port, stopped, || {}));
         while !ended.is_finished() {
             if let Some(mut client) = Client::try_connect(http).await {
                 assert_eq!(client.send("GET /health", "").await.0, 200);
-                return Ok(Running { http, node, stop, ended });
+                return Ok(Running { http, node, store, stop, ended });
             }
             sleep(POLL).await;
         }

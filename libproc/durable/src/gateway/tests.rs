@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::server::{BODY_MAX, CONNECTIONS_MAX};
 use crate::member::Protection;
 use crate::resident::tests::{Account, Clerk, Client, Deployment, kinds_of, run_test, send};
+use crate::tokens::{OPERATOR_HEADER, rotate_token};
 
 const FIVE: &str = r#"{"amount": 5}"#;
 
@@ -52,7 +53,12 @@ fn requests_get_their_reply_or_the_reason() {
         ("POST /account/ada/deposit", FIVE, 404, "its messages are Deposit, Total"),
         ("POST /account/a/b/Deposit", FIVE, 404, "%2F"),
         ("GET /clerk/other", "", 404, "use the key `main`"),
-        ("GET /metrics", "", 404, "unknown path"),
+        ("GET /metrics", "", 200, r#"entities_calls_total{kind="account",message="Deposit"}"#),
+        ("GET /other", "", 404, "unknown path"),
+        ("POST /account/ada/Deposit\nContent-Type: application/xml", FIVE, 415, "send JSON"),
+        ("POST /account/ada/Deposit\nContent-Encoding: gzip", FIVE, 415, "uncompressed"),
+        ("POST /account/ada/Deposit\nIf-Match: \"x\"", FIVE, 412, "no ETags"),
+        ("POST /account/ada/Total\nContent-Type: application/x-www-form-urlencoded", "", 200, "5"),
         ("GET /account/ada/Total", "", 405, "POST"),
         ("DELETE /account/ada", "", 405, "GET /KIND/KEY"),
         ("POST /account/ada/Deposit", &large, 413, "1 MiB"),
@@ -85,7 +91,13 @@ fn secured_cluster_requires_the_token_except_for_health_checks() {
         let host = deployment.start(kinds_of::<Account>()).await?;
         let token = deployment.instance.access.token();
         let wrong = ["Bearer", "Bearer 00", &format!("Basic {token}"), &format!("Bearer {token}0")];
-        for request in ["GET /", "GET /account/ada", "POST /account/ada/Deposit", "GET /no/such"] {
+        for request in [
+            "GET /",
+            "GET /account/ada",
+            "POST /account/ada/Deposit",
+            "GET /no/such",
+            "GET /metrics",
+        ] {
             let (status, body) = send(&host, request, FIVE).await;
             assert!(status == 401 && body.contains("tepui actors token bank"));
             for wrong in wrong {
@@ -96,6 +108,29 @@ fn secured_cluster_requires_the_token_except_for_health_checks() {
         let head = format!("POST /account/ada/Deposit\nAuthorization: Bearer {token}");
         assert_eq!(send(&host, &head, FIVE).await, (200, "5".to_owned()));
         host.stop().await;
+        Ok(())
+    });
+}
+
+#[test]
+fn replaced_token_ends_and_commands_keep_their_access() {
+    run_test(async {
+        let mut deployment = Deployment::new(Protection::Secret);
+        let first = deployment.start(kinds_of::<Account>()).await?;
+        assert_eq!(rotate_token(&first.store, Duration::ZERO).await?, 1);
+        let second = deployment.start(kinds_of::<Account>()).await?;
+        let access = &deployment.instance.access;
+        let bearer = |number| format!("GET /\nAuthorization: Bearer {}", access.token_of(number));
+        for host in [&second, &first] {
+            assert_eq!(send(host, &bearer(1), "").await.0, 200);
+        }
+        assert_eq!(send(&second, &bearer(0), "").await.0, 401);
+        while send(&first, &bearer(0), "").await.0 != 401 {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        let command = format!("{}\n{OPERATOR_HEADER}: {}", bearer(0), access.operator_token());
+        assert!(send(&first, &command, "").await.1.contains(r#""token_generation":1"#));
+        tokio::join!(first.stop(), second.stop());
         Ok(())
     });
 }

@@ -1,0 +1,297 @@
+//! The context of a method. It collects what the method asks for, which is stored when the method returns.
+
+use std::cell::RefCell;
+use std::marker::PhantomData;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use bytes::Bytes;
+use entities::__private::{Effect, Message, Outgoing};
+use entities::{Entity, Scope};
+use libproc::metrics::Counter;
+use libproc::{Accepts, Wire};
+use serde::Serialize;
+use tracing::span::EnteredSpan;
+
+use crate::shared::{self, Shared};
+use crate::{Methods, log};
+
+/// The context of a method: its key, the time, and posts to other entities.
+///
+/// Posts, steps and deletions are stored together with the new state when the method returns. After `Err` or a panic, none of
+/// them happens.
+pub struct Cx<A> {
+    inner: Inner,
+    of: PhantomData<fn() -> A>,
+}
+
+struct Inner {
+    key: Arc<str>,
+    now_ms: u64,
+    shared: Option<Arc<Shared>>,
+    /// The encoded state before the method. `None`: the method cannot change it.
+    before: Option<Bytes>,
+    effects: RefCell<Vec<Effect>>,
+    counts: RefCell<Vec<(Counter, u64)>>,
+    _span: EnteredSpan,
+}
+
+impl<A> Cx<A> {
+    /// Returns the key of this entity.
+    pub fn key(&self) -> &str {
+        &self.inner.key
+    }
+
+    /// Returns the time at which the method began. In [tests](crate::App::test) it follows the simulated clock.
+    pub fn now(&self) -> SystemTime {
+        SystemTime::UNIX_EPOCH + Duration::from_millis(self.inner.now_ms)
+    }
+
+    /// Returns the methods of another entity. Calling one [posts](crate::guide::posts) a message: it is stored with this
+    /// method's changes, and handled exactly once.
+    ///
+    /// If the key is empty or too long, this method stores nothing, and its call fails with status 400.
+    ///
+    /// # Panics
+    /// If `B` was not added with [`App::entity`](crate::App::entity).
+    #[track_caller]
+    pub fn post<B: Methods>(&self, key: impl AsRef<str>) -> B::Posts<'_> {
+        B::__posts(self.inner.recipient(B::KIND_NAME, key.as_ref()))
+    }
+
+    /// Like [`post`](Cx::post), for this entity. It also has its [steps](crate::guide::steps).
+    pub fn me(&self) -> A::OwnPosts<'_>
+    where
+        A: Methods,
+    {
+        A::__own_posts(self.inner.recipient(A::KIND_NAME, self.key()))
+    }
+
+    /// Posts a message to an entity that was written with the macro `entity!`.
+    ///
+    /// # Panics
+    /// Like [`post`](Cx::post).
+    #[track_caller]
+    pub fn send<B: Entity, M: Wire>(&self, key: impl AsRef<str>, message: M) -> Post<'_, NoReply>
+    where
+        B::Protocol: Accepts<M>,
+    {
+        self.inner.recipient(B::KIND, key.as_ref()).post(M::NAME, &message)
+    }
+
+    /// Removes the delayed post or the step with this [name](Post::named). No effect if there is none, or if its message was
+    /// already posted. An attempt that is running continues, and its result is discarded.
+    pub fn cancel(&self, name: impl Into<String>) {
+        self.inner.effects.borrow_mut().push(Effect::Cancel(name.into()));
+    }
+
+    /// Deletes this entity when the method returns: its state, its delayed posts, its steps and the values of its stored
+    /// replies. Other posts are still delivered. The next message finds the default state.
+    pub fn delete(&self) {
+        self.inner.effects.borrow_mut().push(Effect::Delete);
+    }
+
+    /// Stores an [event](crate::guide::entities#large-states), and applies it when the method returns.
+    pub fn keep(&self, event: A::Event)
+    where
+        A: Entity,
+    {
+        self.inner.effects.borrow_mut().push(Effect::Keep(encode("an event", &event)));
+    }
+
+    /// Returns the value of this type that was passed to [`App::with`](crate::App::with), such as settings.
+    ///
+    /// # Panics
+    /// If there is none.
+    #[track_caller]
+    pub fn get<T: 'static>(&self) -> &T {
+        shared::value(self.inner.shared.as_deref())
+    }
+
+    /// Adds to a counter of `/metrics`, once the changes of this method are stored.
+    ///
+    /// # Panics
+    /// If the name has other characters than letters, digits and `_`.
+    #[track_caller]
+    pub fn count(&self, name: &'static str, by: u64) {
+        if let Some(shared) = &self.inner.shared {
+            self.inner.counts.borrow_mut().push((shared.counter(name), by));
+        }
+    }
+}
+
+impl Inner {
+    #[track_caller]
+    fn recipient(&self, kind: &'static str, key: &str) -> Recipient<'_> {
+        let is_known = self.shared.as_ref().is_none_or(|shared| shared.has_kind(kind));
+        assert!(is_known, "{}", shared::unknown_kind(kind));
+        Recipient { effects: &self.effects, kind, key: key.to_owned() }
+    }
+}
+
+/// # Panics
+/// If serde cannot encode the value.
+fn encode(what: &str, value: &impl Serialize) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    assert!(libproc::__private::encode(value, &mut bytes), "{what} cannot be encoded");
+    bytes
+}
+
+/// Begins a method with `&self`.
+pub fn read<A: Entity>(_: &A, scope: &mut Scope<'_, A>) -> Cx<A> {
+    let (key, now_ms, context) = scope.surroundings();
+    let inner = Inner {
+        _span: log::span(A::KIND, &key).entered(),
+        key,
+        now_ms,
+        shared: Shared::of(context),
+        before: None,
+        effects: RefCell::default(),
+        counts: RefCell::default(),
+    };
+    Cx { inner, of: PhantomData }
+}
+
+/// Begins a method with `&mut self`.
+pub fn change<A: Entity>(state: &A, scope: &mut Scope<'_, A>) -> Cx<A> {
+    let mut cx = read(state, scope);
+    cx.inner.before = Some(scope.state_before(state));
+    cx
+}
+
+/// Stores what a method has done, or undoes it if it has returned an `error`.
+pub fn finish<A: Entity>(
+    state: &mut A,
+    scope: &mut Scope<'_, A>,
+    cx: Cx<A>,
+    error: Option<String>,
+) {
+    let Inner { before, effects, counts, .. } = cx.inner;
+    if let Some(error) = error {
+        return scope.roll_back(state, before.as_deref(), error);
+    }
+    scope.commit(state, before.as_deref(), effects.into_inner());
+    let counts = counts.into_inner();
+    if !counts.is_empty() {
+        scope.when_stored(move || counts.iter().for_each(|(counter, by)| counter.add(*by)));
+    }
+}
+
+/// The entity to which a handle posts.
+pub struct Recipient<'a> {
+    effects: &'a RefCell<Vec<Effect>>,
+    kind: &'static str,
+    key: String,
+}
+
+impl<'a> Recipient<'a> {
+    /// Adds a post to the effects of the method.
+    pub fn post<R>(&self, name: &'static str, fields: &impl Serialize) -> Post<'a, R> {
+        Post { handle: self.add(name, encode(name, fields), false), of: PhantomData }
+    }
+
+    /// Adds a step to the effects of the method.
+    pub fn step<R>(&self, name: &'static str, fields: &impl Serialize) -> Post<'a, R> {
+        Post { handle: self.add(name, encode(name, fields), true), of: PhantomData }
+    }
+
+    /// Returns a message that lacks the field with the name `reply`.
+    pub fn then<R>(
+        &self,
+        name: &'static str,
+        fields: &impl Serialize,
+        reply: &'static str,
+    ) -> Then<R> {
+        Then { message: self.message(name, encode(name, fields)), field: reply, of: PhantomData }
+    }
+
+    fn message(&self, name: &'static str, body: Vec<u8>) -> Message {
+        Message { kind: self.kind, key: self.key.clone(), name, body }
+    }
+
+    fn add(&self, name: &'static str, body: Vec<u8>, is_step: bool) -> Handle<'a> {
+        let message = self.message(name, body);
+        let mut effects = self.effects.borrow_mut();
+        effects.push(Effect::Send(Outgoing {
+            message,
+            is_step,
+            then: None,
+            delay: None,
+            name: None,
+        }));
+        Handle { effects: self.effects, index: effects.len() - 1 }
+    }
+}
+
+/// The position of a post among the effects of its method.
+struct Handle<'a> {
+    effects: &'a RefCell<Vec<Effect>>,
+    index: usize,
+}
+
+impl Handle<'_> {
+    fn change(&self, change: impl FnOnce(&mut Outgoing)) {
+        if let Effect::Send(outgoing) = &mut self.effects.borrow_mut()[self.index] {
+            change(outgoing);
+        }
+    }
+}
+
+/// A [post](crate::guide::posts) or a [step](crate::guide::steps) whose reply has the type `R`. It is stored when the method
+/// returns, without a further call.
+pub struct Post<'a, R> {
+    handle: Handle<'a>,
+    of: PhantomData<fn() -> R>,
+}
+
+/// The reply of a post for which [`then`](Post::then) is not available: it already has a receiver, or its message was declared by
+/// `entity!`.
+#[non_exhaustive]
+pub struct NoReply;
+
+impl<'a, R> Post<'a, R> {
+    /// Delays the post or the step, by up to years. It survives restarts, and may be five seconds late.
+    pub fn after(self, delay: Duration) -> Self {
+        self.handle.change(|outgoing| outgoing.delay = Some(delay));
+        self
+    }
+
+    /// Names a delayed post or a step, for [`Cx::cancel`]. It replaces an earlier one of this entity with the same name.
+    pub fn named(self, name: impl Into<String>) -> Self {
+        let name = name.into();
+        self.handle.change(|outgoing| outgoing.name = Some(name));
+        self
+    }
+
+    /// Posts the reply to a method whose `#[reply]` argument has its type: `.then(cx.me().held())`.
+    pub fn then(self, receiver: impl ReceivesReply<R>) -> Post<'a, NoReply> {
+        let Then { message, field, .. } = receiver.into_then();
+        self.handle.change(|outgoing| outgoing.then = Some((message, field)));
+        Post { handle: self.handle, of: PhantomData }
+    }
+}
+
+/// The call of a method without its `#[reply]` argument, which has the type `R`. Pass it to [`Post::then`].
+#[must_use = "a method with `#[reply]` only runs if you pass this to `.then(…)` of a post or a step"]
+pub struct Then<R> {
+    message: Message,
+    field: &'static str,
+    of: PhantomData<fn(R)>,
+}
+
+/// The call of a method that receives a reply of the type `R`.
+#[diagnostic::on_unimplemented(
+    message = "this method cannot receive the reply: give it an argument `#[reply] reply: {R}`",
+    label = "has no `#[reply]` argument of the type `{R}`"
+)]
+pub trait ReceivesReply<R> {
+    #[doc(hidden)]
+    fn into_then(self) -> Then<R>;
+}
+
+#[diagnostic::do_not_recommend]
+impl<R> ReceivesReply<R> for Then<R> {
+    fn into_then(self) -> Then<R> {
+        self
+    }
+}

@@ -1,0 +1,40 @@
+//! The reason why a program has failed. The crate `actors` exports it.
+
+use std::fmt;
+
+use libproc::text::Chain;
+
+/// The result of a program's `main`.
+pub type Result<T = ()> = std::result::Result<T, Error>;
+
+/// The reason why a program failed.
+///
+/// `Debug` prints the same text as `Display`, including the causes, because Rust prints errors
+/// returned by `main` with `Debug`.
+pub struct Error(Box<dyn std::error::Error + Send + Sync>);
+
+impl Error {
+    /// Creates an error from a text, or from an error type that does not implement
+    /// [`std::error::Error`].
+    pub fn new(cause: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
+        Error(cause.into())
+    }
+
+    /// Returns the cause.
+    pub fn into_inner(self) -> Box<dyn std::error::Error + Send + Sync> {
+        self.0
+    }
+}
+
+/// Converts any error of the program's own code.
+impl<E: std::error::Error + Send + Sync + 'static> From<E> for Error {
+    fn from(error: E) -> Error {
+        Error(error.into())
+    }
+}
+
+impl fmt::Debug for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(&Chain(&*self.0), f)
+    }
+}

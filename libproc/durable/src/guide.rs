@@ -1,0 +1,26 @@
+//! The guide: one page for each idea. Read them in this order.
+//!
+//! 1. [`entities`]: state, and the methods that change it.
+//! 2. [`calls`]: from Rust, and over HTTP.
+//! 3. [`posts`]: messages between entities, with replies and delays.
+//! 4. [`steps`]: calls to the outside.
+//! 5. [`routes`]: webhooks and live views.
+//!
+//! Then: [`testing`], [`running`] and [`upgrades`].
+
+#[doc = include_str!("guide/calls.md")]
+pub mod calls {}
+#[doc = include_str!("guide/entities.md")]
+pub mod entities {}
+#[doc = include_str!("guide/posts.md")]
+pub mod posts {}
+#[doc = include_str!("guide/routes.md")]
+pub mod routes {}
+#[doc = include_str!("guide/running.md")]
+pub mod running {}
+#[doc = include_str!("guide/steps.md")]
+pub mod steps {}
+#[doc = include_str!("guide/testing.md")]
+pub mod testing {}
+#[doc = include_str!("guide/upgrades.md")]
+pub mod upgrades {}

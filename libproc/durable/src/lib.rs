@@ -1,0 +1,85 @@
+#![doc = include_str!("../README.md")]
+#![cfg_attr(test, allow(clippy::unwrap_used, reason = "a test may panic"))]
+
+#[cfg(test)]
+#[allow(unused_extern_crates, reason = "`#[entity]` names this crate, also in its tests")]
+extern crate self as durable;
+
+#[doc(hidden)]
+pub mod __private;
+mod app;
+mod client;
+mod cx;
+mod entity_kinds;
+mod error;
+mod failure;
+mod gateway;
+pub mod guide;
+mod local;
+mod log;
+mod member;
+mod resident;
+mod shared;
+mod step;
+#[cfg(feature = "test")]
+mod testing;
+mod tokens;
+mod witness;
+
+pub use app::App;
+pub use client::{Call, Client};
+pub use cx::{Cx, NoReply, Post, ReceivesReply, Then};
+pub use failure::{Failure, Result};
+/// Makes a type an entity. Each method of the `impl` block becomes one of its messages: see [entities](guide::entities).
+///
+/// | option | meaning | default |
+/// | --- | --- | --- |
+/// | `kind = "cart"` | name of the kind, in URLs and in the store | the type's name in snake case |
+/// | `version = 2` | allows this version to [drop stored fields](guide::upgrades) | 0 |
+/// | `event = Event` | stores [events](guide::entities#large-states), which `fn apply` applies | none |
+/// | `protocol = Carts` | exports the messages as structs, for code that uses `entity!` | none |
+///
+/// | in the block | meaning |
+/// | --- | --- |
+/// | `#[step]` | the function is a [step](guide::steps) |
+/// | `#[reply]` on an argument | it receives the [reply](guide::posts#replies) to a post or a step |
+/// | `#[name("Add")]` on a method | its stored name, which by default is `AddItem` for `add_item`. It lets you rename the method |
+/// | `#[serde(default)]` on an argument | it may be missing. It then needs `Debug` and `PartialEq`, too |
+/// | `const IDLE: Duration` | time without messages after which the entity leaves the memory (default: five minutes) |
+/// | `const NAMED_REPLIES: Duration` | time for which idempotency keys are kept (default: a day) |
+///
+/// The attribute keeps the block, and adds the type that [`Client::get`] returns, such as `CartClient`.
+pub use libproc_macros::entity;
+pub use step::Step;
+#[cfg(feature = "test")]
+pub use testing::Test;
+/// The crates below this one, so that a program needs no other dependency.
+pub use {entities, libproc};
+
+/// The imports that most files need, for `use durable::prelude::*`.
+pub mod prelude {
+    pub use crate::{App, Client, Cx, Failure, Step, entity};
+}
+
+/// An entity whose messages are methods. Implemented by [`#[entity]`](entity).
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` is not an entity: add `#[entity]` to the `impl` block with its methods",
+    note = "a type that uses the macro `entity!` receives messages through `send`"
+)]
+pub trait Methods {
+    /// Returned by [`Client::get`].
+    type Client;
+    /// Returned by [`Cx::post`].
+    type Posts<'a>;
+    /// Returned by [`Cx::me`].
+    type OwnPosts<'a>;
+
+    #[doc(hidden)]
+    const KIND_NAME: &'static str;
+    #[doc(hidden)]
+    fn __client(target: client::Target) -> Self::Client;
+    #[doc(hidden)]
+    fn __posts(to: cx::Recipient<'_>) -> Self::Posts<'_>;
+    #[doc(hidden)]
+    fn __own_posts(to: cx::Recipient<'_>) -> Self::OwnPosts<'_>;
+}

@@ -1,0 +1,26 @@
+//! `--waiting`, `--retry` and `--drop` of a program that runs without a cluster.
+
+use entities::{Store, Waiting};
+
+use super::options::Decision;
+use crate::error::Result;
+
+/// Lists the stored work that has failed or is late, and applies a decision to all of it that has failed.
+pub(super) async fn run(store: &Store, decision: Option<Decision>) -> Result {
+    let rows = store.waiting(usize::MAX).await?;
+    for row in &rows {
+        let Waiting { kind, key, what, name, attempts, error, .. } = row;
+        // Other work is only late because the program is not running.
+        let done = match decision.filter(|_| error.is_some()) {
+            Some(Decision::Retry) if store.retry(row).await? => " (runs again at the next start)",
+            Some(Decision::Drop) if store.discard(row).await? => " (dropped)",
+            Some(_) | None => "",
+        };
+        let error = error.as_deref().unwrap_or("it runs at the next start");
+        println!("{kind}/{} {what} {name}: {attempts} attempts, {error}{done}", key.escape_debug());
+    }
+    if rows.is_empty() {
+        println!("nothing has failed or is late");
+    }
+    Ok(())
+}

@@ -1,0 +1,207 @@
+//! A host. It runs the entities of its program, and serves them over HTTP.
+//!
+//! The scheduler of services starts, checks and replaces a deployed host. It has no connection to a master or to a run, and does not end
+//! when it loses contact with others: leases ensure that its entities do not run twice.
+
+#[cfg(test)]
+pub(crate) mod tests;
+
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::process::exit;
+use std::time::Duration;
+
+use entities::{CheckError, Store};
+use libproc::prelude::*;
+use tokio::time::{sleep, timeout};
+
+use crate::app::App;
+use crate::client::Client;
+use crate::entity_kinds::EntityKinds;
+use crate::error::{Error, Result};
+use crate::gateway::{Port, Routes, Served, Server};
+use crate::log;
+use crate::member::{Instance, Settings, variable};
+use crate::tokens::Tokens;
+use crate::witness::{Witness, witness_id};
+
+/// Interval at which a starting host reports that it waits for the store.
+const REPORT: Duration = Duration::from_secs(10);
+/// Pause before the store is read again.
+const AGAIN: Duration = Duration::from_millis(100);
+/// Maximum time for the last messages of a host whose entities and HTTP requests have ended.
+const DRAIN: Duration = Duration::from_secs(2);
+
+/// Runs a deployed host until it receives SIGTERM, and exits. If it cannot start, the reason is the last line of standard error,
+/// which `tepui actors deploy` shows.
+pub fn run(app: App) -> ! {
+    log::install();
+    let hosted = libproc::run_main(async {
+        let instance = Instance::from_env()?;
+        check_program(&app.name, &instance.settings, &app.kinds)?;
+        let cpus: f64 = variable("MARATHON_APP_RESOURCE_CPUS")?;
+        let port = Port::bind(SocketAddr::new(instance.http_ip(), variable("PORT1")?))?;
+        let workers = cpus.ceil().max(1.0) as usize;
+        let builder = Node::builder().workers(1 + workers).reserve_worker();
+        let node = instance.bind_with(builder).await?;
+        let check = match instance.settings.force {
+            true => Check::Skipped,
+            // All hosts with the same definition have the same version.
+            false => Check::Deployed(variable("MARATHON_APP_VERSION").ok()),
+        };
+        let (store, tokens) = (Store::of_members(&node), Tokens::derived(instance.access));
+        let host = Resident::new(app, node, store, tokens, check);
+        host.serve(workers, port, libproc::stop_signal(), || {}).await
+    });
+    match hosted {
+        Ok(()) => exit(0),
+        Err::<_, Error>(error) => {
+            eprintln!("{}", format!("{error:?}").replace('\n', " "));
+            exit(1)
+        }
+    }
+}
+
+/// Fails if this executable cannot be the deployment with these settings.
+fn check_program(name: &str, settings: &Settings, kinds: &EntityKinds) -> Result {
+    // Its runs would not find it.
+    if name != settings.name {
+        return Err(Error::new(format!(
+            "this executable is the program {name}: deploy it with --name={name}"
+        )));
+    }
+    if kinds.is_empty() {
+        return Err(Error::new(format!(
+            "{name} has no entities, so there is nothing to deploy: register them with `entity`, or just run it"
+        )));
+    }
+    kinds.check_names()
+}
+
+/// How a host checks that its version can run the stored entities.
+pub(crate) enum Check {
+    Skipped,
+    /// The program runs without a cluster.
+    Alone,
+    /// The hosts of the deployment with this name share the work. `None`: the name is unknown.
+    Deployed(Option<String>),
+}
+
+impl Check {
+    /// Returns the text of an error, with the next step for this way of running.
+    fn advised(&self, error: &CheckError, name: &str) -> String {
+        let is_post = matches!(error, CheckError::UnreadablePost { .. });
+        match self {
+            Check::Alone if is_post => format!("{error}. The option --waiting lists them"),
+            Check::Alone if !matches!(error, CheckError::Storage(_)) => {
+                format!(
+                    "{error}. To begin without data, choose another file with --store=file:PATH"
+                )
+            }
+            _ if is_post => format!("{error}. `tepui actors show {name} --waiting` lists them"),
+            _ => error.to_string(),
+        }
+    }
+}
+
+pub(crate) struct Resident {
+    served: Served,
+    client: Client,
+    /// `None`: the program has no routes.
+    routes: Option<Routes>,
+    check: Check,
+}
+
+impl Resident {
+    pub(crate) fn new(
+        app: App,
+        node: Node,
+        store: Store,
+        tokens: Tokens,
+        check: Check,
+    ) -> Resident {
+        let App { name, kinds, values, routes } = app;
+        let client = Client::new(&node, store.clone(), &kinds, values);
+        let routes = routes.into_inner().map(|routes| routes(client.clone()));
+        let served = Served { name, tokens, node, store, kinds, witnesses: Vec::new() };
+        Resident { served, client, routes, check }
+    }
+
+    /// Hosts the entities until `stop` completes. The node has `workers` threads besides its reserved one. Calls `ready` when
+    /// the port is open.
+    pub(crate) async fn serve(
+        mut self,
+        workers: usize,
+        port: Port,
+        stop: impl Future,
+        ready: impl FnOnce(),
+    ) -> Result {
+        let mut stop = pin!(stop);
+        let started = tokio::select! {
+            biased;
+            _ = &mut stop => None,
+            started = self.start(workers) => Some(started),
+        };
+        let (served, routes) = (self.served.clone(), self.routes.take());
+        let server =
+            started.map(|started| started.and_then(|()| Server::start(port, served, routes)));
+        if let Some(Ok(server)) = &server {
+            ready();
+            tokio::select! {
+                _ = stop => {}
+                () = self.served.tokens.follow(&self.served.store) => {}
+            }
+            server.announce_end();
+            self.client.announce_end();
+        }
+        // The gateway still answers, from the hosts to which the entities move.
+        self.served.store.retire().await;
+        let ended = match server.transpose() {
+            Ok(Some(server)) => {
+                server.finish().await;
+                Ok(())
+            }
+            other => other.map(drop),
+        };
+        self.served.node.drain(DRAIN).await;
+        ended
+    }
+
+    /// Checks the stored entities, hosts all kinds, and waits for a lease.
+    async fn start(&mut self, workers: usize) -> Result {
+        let Served { name, node, store, kinds, witnesses, tokens } = &mut self.served;
+        let checked = kinds.for_check();
+        let waiting = |why: &dyn std::fmt::Display| {
+            tracing::warn!("waiting for the store of {name}: {why}");
+        };
+        let prepare = async || {
+            tokens.refresh(store).await?;
+            match &self.check {
+                Check::Skipped => Ok(()),
+                Check::Deployed(Some(deployment)) => store.check_once(&checked, deployment).await,
+                Check::Deployed(None) | Check::Alone => store.check(&checked).await,
+            }
+        };
+        let mut report = tokio::time::Instant::now() + REPORT;
+        while let Err(error) = prepare().await {
+            let error = match (error, &self.check) {
+                (CheckError::Storage(error), Check::Skipped | Check::Deployed(_)) => error,
+                (error, check) => return Err(Error::new(check.advised(&error, name))),
+            };
+            if report <= tokio::time::Instant::now() {
+                waiting(&error);
+                report += REPORT;
+            }
+            sleep(AGAIN).await;
+        }
+        kinds.host(store)?;
+        while timeout(REPORT, store.ready()).await.is_err() {
+            waiting(&"this host has no lease");
+        }
+        for worker in 0..=workers {
+            let (id, names) = (witness_id(worker), kinds.names());
+            witnesses.push(node.spawn_pinned(&id, worker, || Witness(names))?);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,87 @@
+//! The context of a step, and the start of its attempts.
+
+use std::sync::Arc;
+
+use entities::__private::{Attempt, PreparedStep, StepOutcome};
+use futures_util::future::BoxFuture;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tracing::Instrument as _;
+
+use crate::log;
+use crate::shared::{self, Shared};
+
+/// The context of one attempt of a [step](crate::guide::steps).
+pub struct Step {
+    idempotency_key: String,
+    attempt: u32,
+    entity_key: Arc<str>,
+    shared: Option<Arc<Shared>>,
+}
+
+impl Step {
+    /// Returns the idempotency key of this step: 32 hexadecimal digits, the same in all its attempts. Send it to the outside
+    /// system, so that a repeat has no further effect.
+    #[doc(alias = "idempotency_key")]
+    pub fn key(&self) -> &str {
+        &self.idempotency_key
+    }
+
+    /// Returns the number of this attempt, from 1. To give up after some, return an `Ok` that says so.
+    pub fn attempt(&self) -> u32 {
+        self.attempt
+    }
+
+    /// Returns the key of the entity that has started the step.
+    pub fn entity_key(&self) -> &str {
+        &self.entity_key
+    }
+
+    /// Returns the value of this type that was passed to [`App::with`](crate::App::with), such as an HTTP client.
+    ///
+    /// # Panics
+    /// If there is none.
+    #[track_caller]
+    pub fn get<T: 'static>(&self) -> &T {
+        shared::value(self.shared.as_deref())
+    }
+}
+
+/// The return type of a step.
+#[diagnostic::on_unimplemented(message = "a step must return a `Result`, and `{Self}` is not one")]
+pub trait StepResult {
+    /// The type in `Ok`.
+    type Value;
+}
+
+impl<T, E> StepResult for Result<T, E> {
+    type Value = T;
+}
+
+/// Decodes the arguments of a step.
+pub fn prepare_step<M: DeserializeOwned + Send + 'static>(
+    body: &[u8],
+    run: fn(M, Step) -> BoxFuture<'static, StepOutcome>,
+) -> PreparedStep {
+    let arguments: M = libproc::decode(body)
+        .map_err(|error| format!("its arguments do not fit this version: {error}"))?;
+    Ok(Box::new(move |attempt: Attempt| {
+        let span = log::span(attempt.kind, &attempt.entity_key);
+        let step = Step {
+            idempotency_key: attempt.idempotency_key,
+            attempt: attempt.number,
+            entity_key: attempt.entity_key,
+            shared: Shared::of(attempt.context),
+        };
+        Box::pin(run(arguments, step).instrument(span))
+    }))
+}
+
+/// Encodes the result of an attempt. Without a `value`, it has failed with `error`.
+pub fn step_outcome(value: Option<impl Serialize>, error: Option<String>) -> StepOutcome {
+    let (value, mut bytes) = (value.ok_or_else(|| error.unwrap_or_default())?, Vec::new());
+    match libproc::__private::encode(&value, &mut bytes) {
+        true => Ok(bytes),
+        false => Err("its result cannot be encoded".to_owned()),
+    }
+}

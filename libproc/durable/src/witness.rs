@@ -1,0 +1,78 @@
+//! The processes by which a host shows that it is ready, and which kinds it has.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use libproc::prelude::*;
+
+/// Id of the witness that answers runs. It exists once its host is ready.
+const RESIDENT: &str = "resident";
+/// Time that a host has to answer.
+const ANSWER: Duration = Duration::from_secs(2);
+
+protocol! {
+    /// Messages to a deployed host.
+    pub(crate) protocol Residing {
+        /// Returns the kinds of entities that it hosts.
+        message ListKinds {} -> Vec<String>;
+    }
+}
+
+/// Answers runs and health checks. A host has one on each worker, so that a check notices a worker that is blocked.
+pub(crate) struct Witness(pub(crate) Vec<String>);
+
+impl Actor for Witness {
+    type Context = Context<Self>;
+}
+
+impl Process for Witness {
+    type Protocol = Residing;
+    const STARTS_TRACES: bool = false;
+}
+
+impl Handler<ListKinds> for Witness {
+    type Result = Reply<Vec<String>>;
+    fn handle(&mut self, _: ListKinds, _: &mut Context<Self>) -> Self::Result {
+        Reply(self.0.clone())
+    }
+}
+
+/// Returns the id of the witness on a worker. Runs ask that of the reserved worker.
+pub(crate) fn witness_id(worker: usize) -> String {
+    match worker {
+        0 => RESIDENT.to_owned(),
+        _ => format!("{RESIDENT}.worker{worker}"),
+    }
+}
+
+/// What the tasks of a deployment have answered.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Hosted {
+    /// A host has all kinds.
+    All,
+    /// No host that has answered has all kinds. One of them lacks this one.
+    Without(String),
+    /// No host has answered.
+    Unknown,
+}
+
+/// Asks the tasks at these addresses whether they host `kinds`. During an upgrade, only some of them may.
+pub async fn hosted(node: &Node, tasks: &[SocketAddr], kinds: &[String]) -> Hosted {
+    let hosts = tasks.iter().filter_map(|at| Upid::new(RESIDENT, *at).ok());
+    let ask = async |host| {
+        let host = Pid::<Residing>::assume(host);
+        node.ask_within(&host, ListKinds {}, ANSWER).await
+    };
+    let mut answers: FuturesUnordered<_> = hosts.map(ask).collect();
+    let mut hosted = Hosted::Unknown;
+    while let Some(answer) = answers.next().await {
+        // Replicas do not have this process.
+        let Ok(has) = answer else { continue };
+        match kinds.iter().find(|kind| !has.contains(kind)) {
+            Some(kind) => hosted = Hosted::Without(kind.clone()),
+            None => return Hosted::All,
+        }
+    }
+    hosted
+}

@@ -1,0 +1,17 @@
+//! Tests of `durable`, as its users write programs.
+#![allow(clippy::unwrap_used, reason = "a test may panic")]
+#![allow(unreachable_pub, reason = "`pub` serves a method over HTTP")]
+
+mod methods;
+mod mistakes;
+mod planted;
+mod running;
+mod scheduling;
+mod simulated;
+mod versions;
+
+// The tests of the shop. Cargo builds an example either as a program or as a test, and `running` needs the program.
+#[allow(dead_code, reason = "only its tests run")]
+#[path = "../../examples/shop/main.rs"]
+mod example;
+use example::{cart, customer, order, payments, shop, stock};

@@ -1,0 +1,123 @@
+//! A storage that is slow and loses answers, with faults that the simulation must find.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, FutureExt as _};
+use rand::rngs::StdRng;
+use rand::{Rng as _, SeedableRng as _};
+use state::{Change, Entry, MemoryStorage, Storage, StorageError};
+use tokio::time::sleep;
+
+type Outcome<T> = BoxFuture<'static, Result<T, StorageError>>;
+
+/// Each fault has the effect of a mistake that the runtime could make.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Fault {
+    /// The state is stored after the commit with its reply.
+    StateApart,
+    /// The reply to a post is stored after the commit that removes the post.
+    RepliesApart,
+    /// A step has another idempotency key after its entity has moved.
+    ChangingKeys,
+    /// A host of an earlier release takes a record with delayed posts, and drops what it does not know.
+    FirstFormat,
+}
+
+#[derive(Clone)]
+pub(crate) struct Unreliable {
+    memory: MemoryStorage,
+    /// `None`: the storage is quick and reliable again.
+    chance: Arc<Mutex<Option<StdRng>>>,
+    fault: Option<Fault>,
+}
+
+fn position(bytes: &[u8], text: &str) -> Option<usize> {
+    bytes.windows(text.len()).position(|it| it == text.as_bytes())
+}
+
+impl Unreliable {
+    pub(crate) fn new(memory: MemoryStorage, seed: u64, fault: Option<Fault>) -> Unreliable {
+        Unreliable {
+            memory,
+            chance: Arc::new(Mutex::new(Some(StdRng::seed_from_u64(seed)))),
+            fault,
+        }
+    }
+
+    pub(crate) fn repair(&self) {
+        self.chance.lock().unwrap().take();
+    }
+
+    /// Returns a random number below `limit`, or 0 after the repair.
+    fn below(&self, limit: u64) -> u64 {
+        self.chance.lock().unwrap().as_mut().map_or(0, |chance| chance.random_range(0..limit))
+    }
+
+    fn is_apart(&self, change: &Change) -> bool {
+        let Change::Set { entry, .. } = change else { return false };
+        match self.fault {
+            Some(Fault::StateApart) => entry.name.starts_with("snapshots/"),
+            Some(Fault::RepliesApart) => {
+                entry.name.starts_with("work/")
+                    && position(&entry.value, "Replied").is_some()
+                    && position(&entry.value, "Serve").is_none()
+            }
+            _ => false,
+        }
+    }
+
+    fn altered(&self, mut entry: Entry) -> Entry {
+        let mut bytes = entry.value.to_vec();
+        let place = match self.fault {
+            // After the name and the two bytes that begin the text.
+            Some(Fault::ChangingKeys) => position(&bytes, "idempotency_key").map(|at| at + 17),
+            // The first letter of the field, not that of the names of its reminders.
+            Some(Fault::FirstFormat) => {
+                bytes.windows(10).position(|it| it == b"\xa9scheduled").map(|at| at + 1)
+            }
+            _ => None,
+        };
+        if let Some(at) = place.filter(|_| entry.name.starts_with("entities/")) {
+            bytes[at] = b'X';
+        }
+        entry.value = bytes.into();
+        entry
+    }
+}
+
+impl Storage for Unreliable {
+    fn get(&self, name: &str) -> Outcome<Option<Entry>> {
+        let own = self.clone();
+        self.memory.get(name).map(move |found| Ok(found?.map(|entry| own.altered(entry)))).boxed()
+    }
+
+    fn names(&self) -> Outcome<Vec<String>> {
+        self.memory.names()
+    }
+
+    fn names_after(&self, prefix: &str, after: &str, most: usize) -> Outcome<Vec<String>> {
+        self.memory.names_after(prefix, after, most)
+    }
+
+    fn commit(&self, changes: Vec<Change>) -> Outcome<bool> {
+        let own = self.clone();
+        async move {
+            let (apart, rest): (Vec<_>, Vec<_>) =
+                changes.into_iter().partition(|it| own.is_apart(it));
+            sleep(Duration::from_millis(own.below(100))).await;
+            let is_applied = own.memory.commit(rest).await?;
+            sleep(Duration::from_millis(own.below(100))).await;
+            if own.below(20) == 1 {
+                return Err(StorageError::Unknown(Arc::new(std::io::Error::other(
+                    "the answer was lost",
+                ))));
+            }
+            if is_applied && !apart.is_empty() {
+                own.memory.commit(apart).await?;
+            }
+            Ok(is_applied)
+        }
+        .boxed()
+    }
+}

@@ -1,0 +1,116 @@
+//! The shop as a real process without a cluster: its HTTP port, its file, and `kill -9`.
+
+use std::io::{BufRead as _, BufReader};
+use std::path::Path;
+use std::process::Command;
+use std::sync::mpsc;
+
+use serde_json::{Value, json};
+use test_rig::http::try_request;
+use test_rig::{Program, assert_contains, eventually, finish, server};
+
+const TOKEN: (&str, &str) = ("Authorization", "Bearer sesame");
+const JSON: (&str, &str) = ("Content-Type", "application/json");
+
+/// Returns the command of the shop. `None`: it was not built.
+fn shop(directory: &Path, provider: &str) -> Option<Command> {
+    let tests = std::env::current_exe().unwrap();
+    let program = tests.ancestors().nth(2).unwrap().join("examples/shop");
+    if !program.exists() {
+        test_rig::not_tried("the shop needs `cargo test -p durable --no-run`");
+        return None;
+    }
+    let mut command = Command::new(program);
+    command.current_dir(directory).arg("--listen=127.0.0.1:0").env("TEPUI_TOKEN", "sesame");
+    command.env("PAYMENT_URL", format!("http://{provider}/charges"));
+    command.envs([("PAYMENT_KEY", "key"), ("WEBHOOK_SECRET", "secret"), ("NO_PROXY", "*")]);
+    Some(command)
+}
+
+/// Returns the running shop, and its address.
+fn start(command: Command) -> (Program, String) {
+    let program = Program::start(command);
+    let line = program.line(|line| line.starts_with("shop serves http://"));
+    assert!(line.ends_with(", with its data in ./shop.data"), "{line}");
+    let address = line.split(['/', ',']).nth(2).unwrap().to_owned();
+    (program, address)
+}
+
+fn send(to: &str, line: &str, headers: &[(&str, &str)], body: &Value) -> (u16, String) {
+    let body = if body.is_null() { String::new() } else { body.to_string() };
+    let response = try_request(to, line, headers, body.as_bytes()).unwrap();
+    (response.status, response.text().trim().to_owned())
+}
+
+#[test]
+fn payment_that_is_cut_off_by_a_kill_continues_with_its_key() {
+    let (directory, (listener, provider)) = (tempfile::tempdir().unwrap(), server::listen());
+    let command = || shop(directory.path(), &provider);
+    let Some(first) = command() else { return };
+    let (seen, keys) = mpsc::channel();
+    let is_up = std::sync::Arc::new(std::sync::atomic::AtomicBool::new(false));
+    let answers = is_up.clone();
+    server::serve(listener, move |request| {
+        let status = if answers.load(std::sync::atomic::Ordering::SeqCst) { 200 } else { 503 };
+        seen.send(request.header("idempotency-key").unwrap().to_owned()).unwrap();
+        server::response(status, &[], b"")
+    });
+
+    let (program, at) = start(first);
+    let call =
+        |at: &str, path: &str, body| send(at, &format!("POST {path}"), &[TOKEN, JSON], &body);
+    assert_eq!(call(&at, "/stock/pear/restock", json!({"quantity": 5})), (200, "null".into()));
+    let empty = (409, r#"{"error":"the cart is empty"}"#.to_owned());
+    assert_eq!(call(&at, "/cart/ada/checkout", json!({"address": "here"})), empty);
+    assert_eq!(call(&at, "/cart/ada/Add", json!({"article": "pear", "quantity": 2})).0, 200);
+    let id: String =
+        serde_json::from_str(&call(&at, "/cart/ada/checkout", json!({"address": "here"})).1)
+            .unwrap();
+    eventually("the goods are held", || {
+        call(&at, &format!("/order/{id}/pay"), Value::Null).0 == 200
+    });
+    let key = keys.recv().unwrap();
+    assert_contains!(
+        program.error_line(|line| line.contains("a step has failed")),
+        "WARN",
+        "503",
+        &id
+    );
+    assert_contains!(finish(command().unwrap()).stderr, "shop.data");
+    drop(program);
+
+    is_up.store(true, std::sync::atomic::Ordering::SeqCst);
+    let (_program, at) = start(command().unwrap());
+    let live =
+        ureq::get(format!("http://{at}/live/{id}")).config().proxy(None).build().call().unwrap();
+    let mut events = BufReader::new(live.into_body().into_reader()).lines().map(Result::unwrap);
+    assert!(events.any(|line| line == r#"data: "Charged""#));
+    assert!(keys.try_iter().all(|other| other == key));
+
+    let hook = |secret| {
+        send(
+            &at,
+            "POST /webhook",
+            &[JSON, ("Webhook-Secret", secret)],
+            &json!({"id": "1", "order": id}),
+        )
+        .0
+    };
+    assert_eq!([hook("wrong"), hook("secret"), hook("secret")], [403, 200, 200]);
+    assert!(events.any(|line| line == r#"data: "Paid""#));
+    assert_eq!(call(&at, "/stock/pear/count", Value::Null).1, r#"{"free":3,"held":0,"sold":2}"#);
+
+    // Only `pub` methods are served, and only routes need no token.
+    assert_eq!(call(&at, &format!("/order/{id}/settle"), Value::Null).0, 404);
+    let status = |line| send(&at, line, &[], &Value::Null).0;
+    assert_eq!(
+        ["GET /stock/pear", "GET /metrics", "GET /", "GET /health"].map(status),
+        [401, 401, 404, 200]
+    );
+    let (_, metrics) = send(&at, "GET /metrics", &[TOKEN], &Value::Null);
+    assert_contains!(
+        metrics,
+        "orders_charged_total 1",
+        r#"entities_calls_total{kind="order",message="Settle"} 2"#
+    );
+}

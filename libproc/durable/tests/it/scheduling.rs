@@ -1,0 +1,156 @@
+//! Delayed posts and steps, with a simulated clock.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use durable::Test;
+use durable::entities::Work;
+use durable::prelude::*;
+use serde::{Deserialize, Serialize};
+
+const SECOND: Duration = Duration::from_secs(1);
+const DAY: Duration = Duration::from_secs(24 * 3600);
+
+#[derive(Default, Serialize, Deserialize)]
+struct Clock {
+    rung: Vec<String>,
+}
+
+/// True while steps fail.
+#[derive(Clone, Default)]
+struct IsDown(Arc<AtomicBool>);
+
+#[entity]
+impl Clock {
+    pub fn set(&self, cx: &Cx<Self>, name: String, text: String, delay: Duration) {
+        cx.me().ring(text).after(delay).named(name);
+    }
+
+    pub fn unset(&self, cx: &Cx<Self>, name: String) {
+        cx.cancel(name);
+    }
+
+    pub fn start(&self, cx: &Cx<Self>, text: String, takes: Duration) {
+        cx.me().fetch(text, takes).named("fetch").then(cx.me().fetched("got".into()));
+    }
+
+    pub fn erase(&self, cx: &Cx<Self>, starts: bool) {
+        if starts {
+            cx.me().fetch(String::new(), SECOND);
+        }
+        cx.delete();
+    }
+
+    pub fn rung(&self) -> Vec<String> {
+        self.rung.clone()
+    }
+
+    fn ring(&mut self, text: String) {
+        self.rung.push(text);
+    }
+
+    fn fetched(&mut self, #[reply] text: String, prefix: String) {
+        self.rung.push(format!("{prefix} {text}"));
+    }
+
+    #[step]
+    async fn fetch(step: &Step, text: String, takes: Duration) -> std::io::Result<String> {
+        tokio::time::sleep(takes).await;
+        assert!(text != "panic" || step.attempt() > 1, "as requested");
+        match step.get::<IsDown>().0.load(Ordering::Relaxed) {
+            true => Err(std::io::Error::other("connection refused")),
+            false => Ok(format!("{text} in attempt {}", step.attempt())),
+        }
+    }
+}
+
+fn clocks(is_down: &IsDown) -> App {
+    App::new("clocks").entity::<Clock>().with(is_down.clone())
+}
+
+async fn rung_after(test: &Test, time: Duration) -> Vec<String> {
+    test.pass(time).await;
+    test.get::<Clock>("a").rung().await.unwrap()
+}
+
+#[test]
+fn delayed_posts_are_replaced_and_cancelled_by_name() {
+    clocks(&IsDown::default()).test(async |test| {
+        let clock = test.get::<Clock>("a");
+        for (name, text, days) in
+            [("x", "replaced", 1), ("x", "x", 300), ("y", "y", 2), ("z", "z", 3)]
+        {
+            clock.set(name.into(), text.into(), days * DAY).await?;
+        }
+        clock.set("never".into(), "never".into(), Duration::MAX).await?;
+        clock.unset("z".into()).await?;
+        assert_eq!(rung_after(&test, 2 * DAY - SECOND).await, [""; 0]);
+        assert_eq!(rung_after(&test, 2 * SECOND).await, ["y"]);
+        assert_eq!(rung_after(&test, 365 * DAY).await, ["y", "x"]);
+
+        clock.set("x".into(), "deleted".into(), DAY).await?;
+        clock.erase(false).await?;
+        assert_eq!(rung_after(&test, 2 * DAY).await, [""; 0]);
+        assert!(clock.erase(true).await.is_err(), "the step would never run");
+        Ok(())
+    });
+}
+
+#[test]
+fn too_many_delayed_posts_are_refused() {
+    clocks(&IsDown::default()).test(async |test| {
+        let set = |name: u8| test.get::<Clock>("a").set(name.to_string(), "x".repeat(60_000), DAY);
+        for name in [0, 1, 2, 3, 3] {
+            set(name).await?;
+        }
+        assert_eq!(set(4).await.unwrap_err().status(), 507);
+        Ok(())
+    });
+}
+
+#[test]
+fn step_runs_beside_methods_and_only_its_latest_start_counts() {
+    clocks(&IsDown::default()).test(async |test| {
+        let clock = test.get::<Clock>("a");
+        clock.start("replaced".into(), 10 * SECOND).await?;
+        clock.start("slow".into(), 25 * SECOND).await?;
+        assert_eq!(rung_after(&test, 24 * SECOND).await, [""; 0]);
+        assert_eq!(rung_after(&test, 2 * SECOND).await, ["got slow in attempt 1"]);
+
+        clock.start("cancelled".into(), 10 * SECOND).await?;
+        clock.unset("fetch".into()).await?;
+        test.get::<Clock>("b").start("panic".into(), SECOND).await?;
+        assert_eq!(rung_after(&test, DAY).await.len(), 1);
+        assert_eq!(test.get::<Clock>("b").rung().await?, ["got panic in attempt 2"]);
+        Ok(())
+    });
+}
+
+#[test]
+fn failing_step_is_listed_and_can_be_retried_or_dropped() {
+    let is_down = IsDown(Arc::new(AtomicBool::new(true)));
+    clocks(&is_down).test(async |test| {
+        for key in ["a", "b"] {
+            test.get::<Clock>(key).start(key.into(), Duration::ZERO).await?;
+        }
+        test.pass(200 * SECOND).await;
+        let mut rows = test.store().waiting(9).await.unwrap();
+        rows.sort_by_key(|row| row.key.clone());
+        let row = &rows[0];
+        assert_eq!((rows.len(), row.what, &*row.name, row.attempts), (2, Work::Step, "Fetch", 8));
+        assert!(
+            row.age >= Some(199 * SECOND) && row.error.as_deref() == Some("connection refused")
+        );
+
+        is_down.0.store(false, Ordering::Relaxed);
+        assert!(test.store().retry(&rows[0]).await.unwrap());
+        assert!(test.store().discard(&rows[1]).await.unwrap());
+        assert_eq!(rung_after(&test, 10 * SECOND).await, ["got a in attempt 9"]);
+        test.pass(DAY).await;
+        assert_eq!(test.get::<Clock>("b").rung().await?, [""; 0]);
+        assert!(test.store().waiting(9).await.unwrap().is_empty());
+        assert_eq!(test.store().next_work().await.unwrap(), None);
+        Ok(())
+    });
+}

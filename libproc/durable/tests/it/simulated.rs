@@ -1,0 +1,250 @@
+//! Three hosts with replies, steps, delayed posts and watchers, while hosts crash, links fail and the store loses answers.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, SystemTime};
+
+use durable::entities::Store;
+use durable::libproc::sim::{self, Simulation, World};
+use durable::libproc::{ClusterOptions, Node};
+use durable::prelude::*;
+use futures_util::StreamExt as _;
+use rand::rngs::StdRng;
+use rand::{Rng as _, SeedableRng as _};
+use serde::{Deserialize, Serialize};
+use state::MemoryStorage;
+use tokio::time::sleep;
+
+use crate::planted::{Fault, Unreliable};
+
+const SECOND: Duration = Duration::from_secs(1);
+const HOSTS: [&str; 3] = ["a", "b", "c"];
+const KEYS: [&str; 3] = ["x", "y", "z"];
+/// Delay of the posts. Those of odd jobs are cancelled by the next job, if that comes in time.
+const DELAY: Duration = Duration::from_secs(4);
+
+/// Each job posts to another worker, starts a step, and sets a delayed post.
+#[derive(Debug, Default, Clone, PartialEq, Serialize, Deserialize)]
+struct Worker {
+    jobs: BTreeMap<u32, Job>,
+    /// Numbers of the jobs of others that this worker has served.
+    served: Vec<u32>,
+}
+
+#[derive(Debug, Default, Clone, PartialEq, Serialize, Deserialize)]
+struct Job {
+    starts: u32,
+    replies: u32,
+    results: u32,
+    alarms: u32,
+    is_cancelled: bool,
+    was_early: bool,
+    due: Option<SystemTime>,
+}
+
+/// The idempotency keys that the outside has seen, by job.
+#[derive(Clone, Default)]
+struct Outside(Arc<Mutex<BTreeMap<u32, BTreeSet<String>>>>);
+
+#[entity]
+impl Worker {
+    pub fn begin(&mut self, cx: &Cx<Self>, job: u32, other: String) -> Result<(), Failure> {
+        let is_pending = |it: &Job| it.due > Some(cx.now() + SECOND);
+        if let Some((earlier, it)) =
+            self.jobs.iter_mut().find(|(n, it)| *n % 2 == 1 && is_pending(it))
+        {
+            cx.cancel(earlier.to_string());
+            it.is_cancelled = true;
+        }
+        let own = self.jobs.entry(job).or_default();
+        (own.starts, own.due) = (own.starts + 1, Some(cx.now() + DELAY));
+        cx.post::<Worker>(other).serve(job).then(cx.me().replied(job));
+        cx.me().call(job).then(cx.me().called());
+        cx.me().alarm(job).after(DELAY).named(job.to_string());
+        assert!(!job.is_multiple_of(11), "as requested");
+        if job.is_multiple_of(7) { Err(Failure::conflict("as requested")) } else { Ok(()) }
+    }
+
+    fn serve(&mut self, job: u32) -> Result<(), Failure> {
+        self.served.push(job);
+        if job.is_multiple_of(5) { Err(Failure::conflict("as requested")) } else { Ok(()) }
+    }
+
+    fn replied(&mut self, job: u32, #[reply] reply: Result<(), Failure>) {
+        self.jobs.entry(job).or_default().replies +=
+            u32::from(reply.is_err() == job.is_multiple_of(5));
+    }
+
+    #[step]
+    async fn call(step: Step, job: u32) -> Result<u32, String> {
+        step.get::<Outside>().0.lock().unwrap().entry(job).or_default().insert(step.key().into());
+        sleep(SECOND * (job % 4) / 2).await;
+        if step.attempt() <= job % 3 { Err("as requested".into()) } else { Ok(job) }
+    }
+
+    fn called(&mut self, #[reply] job: u32) {
+        self.jobs.entry(job).or_default().results += 1;
+    }
+
+    fn alarm(&mut self, cx: &Cx<Self>, job: u32) {
+        let job = self.jobs.entry(job).or_default();
+        job.alarms += 1;
+        // The simulated hosts read their clocks up to one step apart.
+        job.was_early |= Some(cx.now() + SECOND / 10) < job.due;
+    }
+}
+
+async fn disturb(world: &World, chance: &mut StdRng) {
+    let host = HOSTS[chance.random_range(0..3)];
+    let others = || HOSTS.into_iter().chain(["script"]).filter(move |other| *other != host);
+    let time = SECOND * chance.random_range(1..5);
+    match chance.random_range(0..3) {
+        0 => {
+            world.crash(host).await;
+            world.sleep(time).await;
+            world.bounce(host).await;
+            world.node(host).await;
+        }
+        1 => {
+            others().for_each(|other| world.partition(host, other));
+            world.sleep(time).await;
+            others().for_each(|other| world.repair(host, other));
+        }
+        _ => {
+            others().for_each(|other| world.hold(host, other));
+            world.sleep(time).await;
+            others().for_each(|other| world.release(host, other));
+        }
+    }
+    world.sleep(SECOND).await;
+}
+
+/// Runs one history, and returns the properties that it has violated.
+fn violations(seed: u64, fault: Option<Fault>) -> BTreeSet<&'static str> {
+    Simulation::new(seed).step(SECOND / 50).run(async move |world| {
+        let (memory, outside) = (MemoryStorage::default(), Outside::default());
+        let storage = Unreliable::new(memory.clone(), seed, fault);
+        let builder = |world: &World| {
+            let cluster = ClusterOptions::new().seeds(HOSTS.map(|host| world.address(host)));
+            Node::builder().cluster(cluster).silence(3 * SECOND)
+        };
+        for host in HOSTS {
+            let (storage, outside) = (storage.clone(), outside.clone());
+            world.host_with(host, builder(&world), move |node| {
+                let store = Store::with(&node, storage.clone()).lease(2 * SECOND);
+                let app = App::new("work").entity::<Worker>().with(outside.clone());
+                async move { drop(app.host(&node, &store).unwrap()) }
+            });
+        }
+        for host in HOSTS {
+            world.node(host).await;
+        }
+        let node = world.here().await;
+        node.cluster(HOSTS.map(|host| world.address(host))).unwrap();
+        let client =
+            durable::__private::client_of(&node, App::new("work").entity::<Worker>().kinds());
+        let reader = Store::with(&node, memory);
+        let watched = Rc::new(RefCell::new(Worker::default()));
+        let (states, latest) = (reader.watch::<Worker>("x"), watched.clone());
+        tokio::task::spawn_local(states.for_each(move |state| {
+            latest.replace(state);
+            std::future::ready(())
+        }));
+
+        let is_over = Cell::new(false);
+        let load = async {
+            let mut calls = Vec::new();
+            for job in (1..).take_while(|_| !is_over.get()) {
+                let (key, other) = (KEYS[job as usize % 3], KEYS[job as usize / 3 % 3]);
+                let call = client.get::<Worker>(key).begin(job, other.into());
+                calls.push((job, tokio::task::spawn_local(call.into_future())));
+                sleep(SECOND / 3).await;
+            }
+            calls
+        };
+        let faults = async {
+            let mut chance = StdRng::seed_from_u64(seed);
+            for _ in 0..8 {
+                disturb(&world, &mut chance).await;
+            }
+            world.heal().await;
+            is_over.set(true);
+        };
+        let (calls, ()) = tokio::join!(load, faults);
+        storage.repair();
+        let mut outcomes = BTreeMap::new();
+        for (job, call) in calls {
+            outcomes.insert(job, call.await.unwrap().map_err(|failure| failure.status()));
+        }
+        world.sleep(45 * SECOND).await;
+
+        let mut workers = Vec::new();
+        for key in KEYS {
+            workers.push(reader.read::<Worker>(key).await.unwrap().unwrap());
+        }
+        let mut violated = check(&workers, &outcomes, &outside);
+        if *watched.borrow() != workers[0] {
+            violated.insert("a watcher reaches the latest state");
+        }
+        if reader.next_work().await.unwrap().is_some()
+            || !reader.waiting(1).await.unwrap().is_empty()
+        {
+            violated.insert("no work is left");
+        }
+        violated
+    })
+}
+
+fn check(
+    workers: &[Worker],
+    outcomes: &BTreeMap<u32, Result<(), u16>>,
+    outside: &Outside,
+) -> BTreeSet<&'static str> {
+    let (mut violated, keys) = (BTreeSet::new(), outside.0.lock().unwrap());
+    let mut require = |holds: bool, property| violated.extend((!holds).then_some(property));
+    require(outcomes.values().filter(|outcome| outcome.is_ok()).count() > 20, "most calls succeed");
+    for (number, outcome) in outcomes {
+        let job = workers[*number as usize % 3].jobs.get(number).cloned().unwrap_or_default();
+        let served =
+            workers.iter().flat_map(|it| &it.served).filter(|it| *it == number).count() as u32;
+        let (starts, keys) = (job.starts, keys.get(number).map_or(0, BTreeSet::len) as u32);
+        let expected = match outcome {
+            Ok(()) => 1..=1,
+            Err(504) => 0..=u32::from(!number.is_multiple_of(7) && !number.is_multiple_of(11)),
+            Err(_) => 0..=0,
+        };
+        require(expected.contains(&starts), "replies match the stored state");
+        require(
+            served == starts * u32::from(!number.is_multiple_of(5)),
+            "a post is handled once, and its `Err` changes nothing",
+        );
+        require(job.replies == starts, "each post with `then` gets one reply");
+        require(keys == starts, "a step starts after its commit, and keeps its key");
+        require(job.results == starts, "a step delivers one result");
+        require(
+            job.alarms == starts * u32::from(!job.is_cancelled) && !job.was_early,
+            "a delayed post arrives once, in time",
+        );
+    }
+    violated
+}
+
+#[test]
+fn work_takes_effect_once_despite_faults() {
+    sim::check(sim::seeds(3), |seed| assert_eq!(violations(seed, None), BTreeSet::new()));
+}
+
+#[test]
+fn planted_faults_are_found() {
+    for (fault, property) in [
+        (Fault::StateApart, "replies match the stored state"),
+        (Fault::RepliesApart, "each post with `then` gets one reply"),
+        (Fault::ChangingKeys, "a step starts after its commit, and keeps its key"),
+        (Fault::FirstFormat, "a delayed post arrives once, in time"),
+    ] {
+        let is_found = (1..=8).any(|seed| violations(seed, Some(fault)).contains(property));
+        assert!(is_found, "{fault:?}");
+    }
+}

@@ -1,0 +1,228 @@
+//! Versions of one kind that take turns on a store: conversions between `entity!` and `#[entity]`, and rollbacks.
+
+use std::time::Duration;
+
+use durable::entities::{CheckError, Entity, Kinds, Store};
+use durable::libproc::{self, Node};
+use durable::prelude::*;
+use state::MemoryStorage;
+
+/// Written with `entity!`, as by the releases.
+mod released {
+    use durable::entities::{Entity, Scope, entity};
+
+    #[derive(Default, serde::Serialize, serde::Deserialize)]
+    pub(super) struct Account {
+        total: u64,
+    }
+
+    impl Entity for Account {
+        const KIND: &'static str = "account";
+        type Protocol = Banking;
+        type Event = u64;
+        fn apply(&mut self, amount: u64) {
+            self.total += amount;
+        }
+        fn reminded(&mut self, _: &str, scope: &mut Scope<'_, Self>) {
+            scope.keep(self, 1000);
+        }
+    }
+
+    entity! { pub(super) protocol Banking for Account with scope {
+        fn Deposit(&mut self, amount: u64) -> u64 {
+            scope.keep(self, amount);
+            self.total
+        }
+        fn Remind(&mut self) { scope.remind("bonus", std::time::Duration::from_secs(3600)) }
+    } }
+}
+
+/// Declares a module with a version of the account. It has these further fields, options and items.
+macro_rules! version {
+    ($name:ident { $($field:ident: $ty:ty),* } ($($option:tt)*) $($item:tt)*) => {
+        mod $name {
+            use durable::prelude::*;
+
+            #[derive(Default, serde::Serialize, serde::Deserialize)]
+            pub(super) struct Account {
+                total: u64,
+                $(#[serde(default)] pub(super) $field: $ty,)*
+            }
+
+            #[entity($($option)*)]
+            impl Account {
+                pub(super) fn deposit(&mut self, amount: u64) -> u64 {
+                    self.total += amount;
+                    self.total
+                }
+                $($item)*
+            }
+        }
+    };
+}
+
+version! { converted {} (event = u64, protocol = Banking)
+    fn apply(&mut self, amount: u64) { self.total += amount }
+    fn reminded(&mut self, _: &str, scope: &mut durable::entities::Scope<'_, Self>) { scope.keep(self, 1000) }
+}
+version! { plain {} () }
+version! { raised {} (version = 1) }
+version! { named { owner: String } ()
+    pub(super) fn rename(&mut self, owner: String) { self.owner = owner }
+}
+version! { shallow { address: super::City } () }
+version! { deep { address: super::Street } ()
+    pub(super) fn settle(&mut self) { self.address.street = "Main Street".into() }
+}
+version! { scheduling {} ()
+    pub(super) fn later(&self, cx: &Cx<Self>) {
+        cx.me().fetch().after(std::time::Duration::from_secs(3600)).then(cx.me().fetched());
+    }
+    #[step]
+    async fn fetch() -> Result<u64, String> { Ok(5) }
+    fn fetched(&mut self, #[reply] amount: u64) { self.total += amount }
+}
+version! { without_receiver {} ()
+    #[step]
+    async fn fetch() -> Result<u64, String> { Ok(5) }
+}
+
+#[derive(Default, serde::Serialize, serde::Deserialize)]
+struct City {
+    city: String,
+}
+
+#[derive(Default, serde::Serialize, serde::Deserialize)]
+struct Street {
+    city: String,
+    #[serde(default)]
+    street: String,
+}
+
+/// Checks the store for the version `A`, and then lets it serve while `work` runs.
+fn serve<A: Entity, T>(
+    storage: &MemoryStorage,
+    work: impl AsyncFnOnce(Client) -> Result<T, Failure>,
+) -> Result<T, CheckError> {
+    let served = libproc::run_paused(async {
+        let node = Node::bind("127.0.0.1:0").await?;
+        let (store, mut kinds) =
+            (Store::exclusive(&node, storage.clone()).await.unwrap(), Kinds::new());
+        kinds.add::<A>();
+        if let Err(error) = store.check(&kinds).await {
+            return Ok(Err(error));
+        }
+        let client = App::new("bank").entity::<A>().host(&node, &store).unwrap();
+        let done = work(client).await.unwrap();
+        tokio::time::sleep(Duration::from_secs(6)).await;
+        store.close().await;
+        node.shutdown().await;
+        Ok(Ok(done))
+    });
+    served.unwrap()
+}
+
+/// Deposits 1 with a version that uses `#[entity]`, and returns the total.
+macro_rules! deposit {
+    ($version:ident, $storage:expr) => {
+        serve::<$version::Account, _>($storage, async |bank| {
+            bank.get::<$version::Account>("a").deposit(1).await
+        })
+    };
+}
+
+fn deposit_released(storage: &MemoryStorage, times: usize) -> u64 {
+    let deposits = async |bank: Client| {
+        let mut total = 0;
+        for _ in 0..times {
+            total = bank.send::<released::Account, _>("a", released::Deposit { amount: 1 }).await?;
+        }
+        Ok(total)
+    };
+    serve::<released::Account, _>(storage, deposits).unwrap()
+}
+
+#[test]
+fn kind_is_converted_and_back_with_its_events_reminders_and_replies() {
+    let storage = MemoryStorage::default();
+    assert_eq!(deposit_released(&storage, 70), 70); // a snapshot, and events after it
+    let first = serve::<released::Account, _>(&storage, async |bank| {
+        bank.send::<released::Account, _>("a", released::Remind {}).await?;
+        bank.send::<released::Account, _>("a", released::Deposit { amount: 1 }).key("once").await
+    });
+    let error = deposit!(plain, &storage).unwrap_err().to_string();
+    assert!(error.contains("#[entity(event = …)]"), "{error}");
+
+    let totals = serve::<converted::Account, _>(&storage, async |bank| {
+        let repeated = bank.get::<converted::Account>("a").deposit(1).key("once").await?;
+        tokio::time::sleep(Duration::from_secs(3700)).await;
+        Ok((
+            repeated,
+            bank.send::<converted::Account, _>("a", converted::Deposit { amount: 1 }).await?,
+        ))
+    });
+    assert_eq!((first.unwrap(), totals.unwrap()), (71, (71, 1072)));
+    assert_eq!(deposit_released(&storage, 70), 1142);
+    assert_eq!(deposit!(converted, &storage).unwrap(), 1143);
+    assert_eq!(deposit!(plain, &storage).unwrap(), 1144, "no event is left");
+}
+
+#[test]
+fn rollback_keeps_an_added_field() {
+    let storage = MemoryStorage::default();
+    deposit!(plain, &storage).unwrap();
+    let owner = || {
+        let read = async |bank: Client| Ok(bank.store().read::<named::Account>("a").await);
+        serve::<named::Account, _>(&storage, read).unwrap().unwrap().unwrap().owner
+    };
+    serve::<named::Account, _>(&storage, async |bank| {
+        bank.get::<named::Account>("a").rename("Ada".into()).await
+    })
+    .unwrap();
+    for total in [2, 3] {
+        assert_eq!(deposit!(plain, &storage).unwrap(), total);
+    }
+    assert_eq!(owner(), "Ada");
+    assert_eq!(deposit!(raised, &storage).unwrap(), 4);
+    let entries = libproc::run_alone(async { Ok(state::Storage::entries(&storage).await) });
+    assert!(
+        entries.unwrap().unwrap().iter().all(|it| !it.value.windows(3).any(|text| text == b"Ada"))
+    );
+}
+
+#[test]
+fn rollback_that_would_lose_a_nested_field_is_refused() {
+    let storage = MemoryStorage::default();
+    deposit!(shallow, &storage).unwrap();
+    serve::<deep::Account, _>(&storage, async |bank| bank.get::<deep::Account>("a").settle().await)
+        .unwrap();
+    let error = deposit!(shallow, &storage).unwrap_err().to_string();
+    assert!(error.contains("has a value in \"street\""), "{error}");
+
+    // Hosts of the earlier version are still running during an upgrade.
+    let unchecked = libproc::run_paused(async {
+        let node = Node::bind("127.0.0.1:0").await?;
+        let store = Store::exclusive(&node, storage.clone()).await.unwrap();
+        let bank = App::new("bank").entity::<shallow::Account>().host(&node, &store).unwrap();
+        Ok(bank.get::<shallow::Account>("a").deposit(1).await)
+    });
+    assert!(unchecked.unwrap().unwrap_err().message().contains("would lose"));
+}
+
+#[test]
+fn version_without_a_stored_step_or_its_receiver_is_refused() {
+    let storage = MemoryStorage::default();
+    serve::<scheduling::Account, _>(&storage, async |bank| {
+        bank.get::<scheduling::Account>("a").later().await
+    })
+    .unwrap();
+    let errors = [deposit!(plain, &storage), deposit!(without_receiver, &storage)];
+    let [first, second] = errors.map(|error| error.unwrap_err().to_string());
+    assert!(first.contains("no step `Fetch`") && second.contains("`Fetched`"), "{first}\n{second}");
+    let waits = async |_| {
+        tokio::time::sleep(Duration::from_secs(3700)).await;
+        Ok(())
+    };
+    serve::<scheduling::Account, _>(&storage, waits).unwrap();
+    assert_eq!(deposit!(plain, &storage).unwrap(), 6);
+}
