@@ -1,8 +1,9 @@
-//! `tepui actors token` and `ask`, and other requests to the HTTP port of hosts.
+//! `tepui actors ask`, and other requests to the HTTP port of hosts.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use actors::durable::__private::OPERATOR_HEADER;
 use actors::member::Access;
 use anyhow::{Context as _, Result, anyhow, bail};
 use client::http::connect;
@@ -27,22 +28,6 @@ const ANSWER: Duration = Duration::from_secs(35);
 const ANSWER_MAX: usize = 64 << 20;
 /// Maximum size of a request in bytes. Hosts refuse larger ones.
 const REQUEST_MAX: u64 = 1 << 20;
-
-/// Prints the header with which clients reach the entities of a deployed program over HTTP.
-///
-/// The token allows all messages to all entities. It stays the same until the program is removed with its data.
-#[derive(Debug, clap::Args)]
-#[command(after_help = "\
-Examples:
-  tepui actors token bank > bank.header
-  curl -H @<(tepui actors token bank) --json '{\"amount\": 5}' n1:8000/account/ada/Deposit
-")]
-pub(super) struct TokenArgs {
-    /// Name of the program
-    program: String,
-    #[command(flatten)]
-    services: ServicesFlag,
-}
 
 /// Sends a message to an entity of a deployed program, and prints the reply as JSON.
 #[derive(Debug, clap::Args)]
@@ -110,7 +95,7 @@ pub(super) enum Missed {
 }
 
 /// Sends a request to a task, and returns the status and the body of its answer.
-async fn send(
+pub(super) async fn send(
     address: SocketAddr,
     mut request: Request<Full<Bytes>>,
 ) -> Result<(StatusCode, Bytes), Missed> {
@@ -127,14 +112,16 @@ async fn send(
     tokio::time::timeout(ANSWER, answer).await.ok().flatten().ok_or(Missed::Lost)
 }
 
-fn request(
+pub(super) fn request(
     method: Method,
     path: &str,
     access: &Access,
     body: String,
 ) -> Result<Request<Full<Bytes>>> {
     let request = Request::builder().method(method).uri(path);
+    // Hosts of releases only know the first header, and later ones may have replaced its token.
     let request = request.header(header::AUTHORIZATION, format!("Bearer {}", access.token()));
+    let request = request.header(OPERATOR_HEADER, access.operator_token());
     Ok(request.header(header::CONTENT_TYPE, "application/json").body(Full::from(body))?)
 }
 
@@ -209,13 +196,6 @@ pub(super) async fn print(
         true => bail!("{last}. The message may have been handled: repeat it with the same --id"),
         false => Err(last),
     }
-}
-
-pub(super) async fn token(args: &TokenArgs) -> Result<()> {
-    let cluster = Cluster::connect(&args.services).await?;
-    let apps = cluster.deployed(&args.program).await?;
-    let token = cluster.access(&apps).await?.token();
-    output::line(&format!("Authorization: Bearer {token}"))
 }
 
 pub(super) async fn ask(args: &AskArgs) -> Result<()> {

@@ -14,6 +14,7 @@ mod rollout;
 mod room;
 mod runs;
 mod show;
+mod token;
 mod waiting;
 
 use std::process::ExitCode;
@@ -38,8 +39,8 @@ Examples:
 
 /// Deploys, shows and scales programs that run their actors on the cluster.
 ///
-/// The entities of a deployed program keep their state, and run until you remove it: see docs/ACTORS.md. Other actors run as
-/// long as `main`, which is started like any other program: frameworks/actors/README.md explains how to write one.
+/// The entities of a deployed program keep their state, and run until you remove it: see docs/ACTORS.md. libproc/durable/README.md
+/// explains how to write one. Other actors run as long as `main`: see frameworks/actors/README.md.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
@@ -55,7 +56,7 @@ enum Command {
     Keys(keys::Args),
     Scale(show::ScaleArgs),
     Ask(gateway::AskArgs),
-    Token(gateway::TokenArgs),
+    Token(token::Args),
     Backup(backup::BackupArgs),
     Restore(backup::RestoreArgs),
     Remove(remove::Args),
@@ -75,7 +76,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
         Command::Keys(args) => super::alone(keys::run(args)),
         Command::Scale(args) => super::alone(show::scale(args)),
         Command::Ask(args) => super::alone(gateway::ask(args)),
-        Command::Token(args) => super::alone(gateway::token(args)),
+        Command::Token(args) => super::alone(token::run(args)),
         Command::Backup(args) => super::alone(backup::backup(args)),
         Command::Restore(args) => super::alone(backup::restore(args)),
         Command::Remove(args) => super::alone(remove::run(args)),
