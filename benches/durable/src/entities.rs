@@ -1,0 +1,150 @@
+//! Calls to entities: compared with `entity!`, with large states, and with many delayed posts.
+
+use std::cell::Cell;
+use std::time::{Duration, Instant};
+
+use durable::Call;
+use durable::entities::{Entity, Store};
+use durable::libproc::Node;
+use durable::prelude::*;
+use futures_util::future::try_join_all;
+use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
+use tempfile::TempDir;
+
+use crate::Result;
+
+/// Number of times that two variants take turns. The median counts.
+const ROUNDS: usize = 9;
+const HOUR: Duration = Duration::from_secs(3600);
+
+#[derive(Default, Serialize, Deserialize)]
+struct WithMethods {
+    total: u64,
+    #[serde(default, skip_serializing_if = "<[u8]>::is_empty")]
+    padding: ByteBuf,
+}
+
+#[entity]
+impl WithMethods {
+    fn add(&mut self, amount: u64) -> u64 {
+        self.total += amount;
+        self.total
+    }
+
+    fn pad(&mut self, bytes: usize) {
+        self.padding.resize(bytes, 7);
+    }
+
+    fn add_later(&self, cx: &Cx<Self>) -> u64 {
+        cx.me().add(1).after(HOUR);
+        self.total
+    }
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct WithEvents {
+    total: u64,
+}
+
+impl Entity for WithEvents {
+    const KIND: &'static str = "with_events";
+    type Protocol = Adding;
+    type Event = u64;
+    fn apply(&mut self, amount: u64) {
+        self.total += amount;
+    }
+}
+
+durable::entities::entity! { protocol Adding for WithEvents with scope {
+    fn Add(&mut self, amount: u64) -> u64 {
+        scope.keep(self, amount);
+        self.total
+    }
+} }
+
+/// Starts three replicas, and hosts both kinds beside the first one. The nodes run until the runtime ends.
+async fn start() -> Result<(Client, Vec<Node>, TempDir)> {
+    let directory = tempfile::tempdir()?;
+    let nodes = try_join_all((0..3).map(|_| Node::bind("127.0.0.1:0"))).await?;
+    let mut stores = Vec::new();
+    for (number, node) in nodes.iter().enumerate() {
+        let replicas = nodes.iter().map(Node::address);
+        stores.push(Store::open(node, replicas, directory.path().join(number.to_string())).await?);
+    }
+    let app = App::new("bench").entity::<WithMethods>().entity::<WithEvents>();
+    let client = app.host(&nodes[0], &stores[0]).map_err(|error| format!("{error:?}"))?;
+    stores[0].ready().await;
+    Ok((client, nodes, directory))
+}
+
+/// Makes `count` calls, `at_once` at a time, and returns their rate per second. `call` gets the number of its caller, and its own.
+async fn rate(
+    count: usize,
+    at_once: usize,
+    call: impl Fn(usize, usize) -> Call<u64>,
+) -> Result<f64> {
+    let (next, began) = (Cell::new(0), Instant::now());
+    let caller = async |caller| {
+        while next.get() < count {
+            call(caller, next.replace(next.get() + 1)).await?;
+        }
+        Ok::<_, Failure>(())
+    };
+    try_join_all((0..at_once).map(caller)).await?;
+    Ok(count as f64 / began.elapsed().as_secs_f64())
+}
+
+fn median(mut values: Vec<f64>) -> f64 {
+    values.sort_by(f64::total_cmp);
+    values[values.len() / 2]
+}
+
+/// Compares a counter with methods and one with events. Each caller has its own entity.
+pub(crate) async fn calls() -> Result {
+    let (client, _nodes, _directory) = start().await?;
+    println!("calls at once\tentity! per s\t#[entity] per s\tratio of times");
+    for (at_once, count) in [(1, 500), (64, 5000), (512, 10_000)] {
+        let (mut events, mut methods) = (Vec::new(), Vec::new());
+        for _ in 0..ROUNDS {
+            let send =
+                |key: usize, _| client.send::<WithEvents, _>(key.to_string(), Add { amount: 1 });
+            events.push(rate(count, at_once, send).await?);
+            let call = |key: usize, _| client.get::<WithMethods>(key.to_string()).add(1);
+            methods.push(rate(count, at_once, call).await?);
+        }
+        let ratio =
+            median(events.iter().zip(&methods).map(|(events, methods)| events / methods).collect());
+        println!("{at_once}\t{:.0}\t{:.0}\t{ratio:.2}", median(events), median(methods));
+    }
+    Ok(())
+}
+
+/// Changes 16 entities whose states have one size.
+pub(crate) async fn states() -> Result {
+    let (client, _nodes, _directory) = start().await?;
+    println!("bytes of a state\tchanges per s\tMB per s");
+    for (bytes, count) in [(0, 10_000), (1 << 10, 10_000), (64 << 10, 2000), ((1 << 20) - 100, 200)]
+    {
+        let entity = |key: usize| client.get::<WithMethods>(key.to_string());
+        try_join_all((0..16).map(|key| entity(key).pad(bytes).into_future())).await?;
+        let rate = rate(count, 16, |key, _| entity(key).add(1)).await?;
+        println!("{bytes}\t{rate:.0}\t{:.1}", rate * bytes as f64 / 1e6);
+    }
+    Ok(())
+}
+
+/// Gives more and more entities a delayed post, which adds each of them to the index of reminders.
+pub(crate) async fn delays() -> Result {
+    let (client, _nodes, _directory) = start().await?;
+    println!("delayed posts that wait\tnew ones per s");
+    let mut waiting = 0;
+    for total in [1000, 10_000, 30_000, 100_000] {
+        let call = |_, number: usize| {
+            client.get::<WithMethods>((waiting + number).to_string()).add_later()
+        };
+        println!("{waiting} to {total}\t{:.0}", rate(total - waiting, 32, call).await?);
+        waiting = total;
+    }
+    Ok(())
+}

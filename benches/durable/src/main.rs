@@ -1,0 +1,37 @@
+//! Measures what methods cost: `cargo run --release -p durable-bench [calls | states | delays | instructions]`.
+//!
+//! Entities use three replicas of the log in this process, with their files in a temporary directory.
+
+mod entities;
+mod processes;
+
+type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
+
+fn main() -> Result {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        [] => ["calls", "states", "delays", "instructions"].into_iter().try_for_each(run),
+        [name] => run(name),
+        // Run under callgrind by `instructions`.
+        [written, pattern, count] => processes::send(written, pattern, count.parse()?),
+        _ => Err("expected one of calls, states, delays and instructions".into()),
+    }
+}
+
+fn run(name: &str) -> Result {
+    if cfg!(debug_assertions) {
+        eprintln!(
+            "this build is not optimized, so its figures are not representative: add --release"
+        );
+    }
+    match name {
+        "calls" => durable::libproc::run_main(entities::calls()),
+        "states" => durable::libproc::run_main(entities::states()),
+        "delays" => durable::libproc::run_main(entities::delays()),
+        "instructions" => processes::instructions(),
+        _ => Err(format!(
+            "unknown benchmark `{name}`: expected calls, states, delays or instructions"
+        )
+        .into()),
+    }
+}
