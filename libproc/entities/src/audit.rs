@@ -53,6 +53,11 @@ impl Audit {
     /// Called after a handler. Like [`check`](Audit::check).
     pub(crate) fn finish<A: Entity>(&mut self, state: &A) {
         self.check(state);
+        self.cancel();
+    }
+
+    /// Ends the check of a handler whose state no longer matters.
+    pub(crate) fn cancel(&mut self) {
         self.expected = None;
     }
 }

@@ -405,6 +405,7 @@ mod tests {
             reply: ByteBuf::from(vec![0; MOVED_BYTES]),
             at_ms: now_ms,
             message: Fingerprint::default(),
+            is_read: false,
         };
         record.replies.push_back(large);
         replies.move_all(&names, &mut record);

@@ -180,6 +180,7 @@ impl<A: Entity> Scope<'_, A> {
     /// Repeats of requests that have changed something still get their stored replies, until these expire. Other repeats fail
     /// with [`Erased`](AskError::Erased).
     pub fn delete(&mut self) {
+        self.inner.audit.cancel();
         if let Some(deletes) = &mut self.inner.deletes {
             // The steps of an `async` handler are stored as usual until it completes.
             *deletes = true;

@@ -13,7 +13,7 @@ pub(super) async fn run(store: &Store, decision: Option<Decision>) -> Result {
         // Other work is only late because the program is not running.
         let done = match decision.filter(|_| error.is_some()) {
             Some(Decision::Retry) if store.retry(row).await? => " (runs again at the next start)",
-            Some(Decision::Drop) if store.discard(row).await? => " (dropped)",
+            Some(Decision::Drop) if store.discard(row).await? => " (dropped by the next start)",
             Some(_) | None => "",
         };
         let error = error.as_deref().unwrap_or("it runs at the next start");
