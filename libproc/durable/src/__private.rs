@@ -4,7 +4,7 @@ pub mod probes;
 
 use std::time::Duration;
 
-pub use entities::__private::{Method, NoEvent, PreparedStep};
+pub use entities::__private::{Method, NoEvent, PreparedStep, Recode, recode};
 
 pub use crate::client::{Target, client_of};
 pub use crate::cx::{Recipient, change, finish, read};

@@ -175,8 +175,12 @@ impl Gateway {
                 let calls = self.calls(kind, key)?;
                 let Some(send) = calls.message(message) else {
                     let known = calls.names().join(", ");
-                    let text =
-                        format!("{kind} has no message `{message}`: its messages are {known}");
+                    let text = match known.is_empty() {
+                        true => format!("{kind} has no public methods: add `pub` to serve one"),
+                        false => {
+                            format!("{kind} has no message `{message}`: its messages are {known}")
+                        }
+                    };
                     return Err(Failure::not_found(text));
                 };
                 if head.method != Method::POST {

@@ -17,7 +17,7 @@ use crate::mail::{self, Continuation, FAILED, Posted, WORK};
 use crate::opening::{self, EntityStore, Readable, StoredState};
 use crate::record::{Names, RECORDS, Record, decode, encode, set};
 use crate::reminding::Order;
-use crate::scheduled::{PreparedStep, Scheduled, Task};
+use crate::scheduled::{Scheduled, Task};
 use crate::schema::Schema;
 use crate::shell::Shell;
 use crate::store::Store;
@@ -72,7 +72,7 @@ pub enum CheckError {
     },
     /// The state or an event of an entity has a value that the types of this program ignore.
     #[error(
-        "{kind}/{key} has a value in {field:?}, which this version would lose: keep the field, add #[serde(alias = {field:?})] to its successor, or raise VERSION"
+        "{kind}/{key} has a value in {field:?}, which this version would lose: keep the field, add #[serde(rename = {field:?})] to its successor (an alias would prevent a rollback), or raise VERSION"
     )]
     #[non_exhaustive]
     LostValue {
@@ -109,6 +109,19 @@ pub enum CheckError {
         /// Name of the message or the step, and its problem.
         error: String,
     },
+    /// An entity has a reminder, and its type has no method for it.
+    #[error(
+        "{kind}/{key} has the reminder `{name}`: keep `fn reminded` in the block of `#[entity]` until all reminders have run"
+    )]
+    #[non_exhaustive]
+    UnhandledReminder {
+        /// Kind of the entity.
+        kind: String,
+        /// Key of the entity.
+        key: String,
+        /// Name of the reminder.
+        name: String,
+    },
     /// The store cannot be read at the moment.
     #[error("{}", Chain(.0))]
     Storage(StorageError),
@@ -125,7 +138,7 @@ fn advice(error: &str) -> &'static str {
     if error.contains("missing field") {
         "add #[serde(default)]"
     } else if error.contains("unknown variant") {
-        "keep the variant, or add #[serde(alias)] to its successor"
+        "keep the variant, or keep its stored name with #[serde(rename)] (an alias would prevent a rollback)"
     } else if error.contains("unknown field") {
         "keep the field, or remove #[serde(deny_unknown_fields)]"
     } else {
@@ -146,7 +159,8 @@ struct Kind {
     messages: Messages,
     /// True if it stores its whole state, so that it can only keep unknown fields at the top of it.
     has_methods: bool,
-    prepare_step: fn(&str, &[u8]) -> PreparedStep,
+    handles_reminders: bool,
+    stored_arguments: fn(&str, Option<&str>) -> Option<Recode>,
 }
 
 /// The messages of a kind, by name.
@@ -177,8 +191,7 @@ impl Messages {
     pub(crate) fn decode(&self, name: &str, body: &[u8]) -> Result<Recode, String> {
         let found = self.0.iter().find(|(own, _)| *own == name);
         let (_, recode) = found.ok_or_else(|| format!("this version has no message `{name}`"))?;
-        recode(body).map_err(|error| format!("`{name}` does not fit this version: {error}"))?;
-        Ok(*recode)
+        check_decoding(name, body, *recode).map(|()| *recode)
     }
 
     /// Fails if a letter cannot be decoded completely.
@@ -191,10 +204,20 @@ impl Messages {
     }
 
     fn check_body(&self, name: &str, body: &[u8]) -> Result<(), String> {
-        match lost_field(body, self.decode(name, body)?) {
-            Some(field) => Err(format!("`{name}` has a value in {field:?}, which would be lost")),
-            None => Ok(()),
-        }
+        check_arguments(name, body, self.decode(name, body)?)
+    }
+}
+
+fn check_decoding(name: &str, body: &[u8], recode: Recode) -> Result<(), String> {
+    recode(body).map(drop).map_err(|error| format!("`{name}` does not fit this version: {error}"))
+}
+
+/// Fails if the stored arguments of a message or a step cannot be decoded completely.
+fn check_arguments(name: &str, body: &[u8], recode: Recode) -> Result<(), String> {
+    check_decoding(name, body, recode)?;
+    match lost_field(body, recode) {
+        Some(field) => Err(format!("`{name}` has a value in {field:?}, which would be lost")),
+        None => Ok(()),
     }
 }
 
@@ -253,15 +276,14 @@ impl Kinds {
         Kinds::default()
     }
 
-    /// Fails if a stored message has no receiver in this version. Its reply is not known yet, so only the name is checked.
+    /// Fails if this version cannot pass a reply and the stored arguments to their receiver.
     fn check_continuation(&self, then: Option<&Continuation>) -> Result<(), String> {
-        let Some(Continuation { kind, message, .. }) = then else { return Ok(()) };
-        let has_message = |own: &Kind| own.messages.0.iter().any(|(name, _)| name == message);
-        match self.0.get(kind).is_some_and(has_message) {
-            true => Ok(()),
-            false => {
-                Err(format!("its reply is for `{message}` of {kind}, which this version lacks"))
-            }
+        let Some(Continuation { kind, message, body, field, .. }) = then else { return Ok(()) };
+        match self.0.get(kind).and_then(|own| (own.stored_arguments)(message, Some(field))) {
+            Some(recode) => check_arguments(message, body, recode),
+            None => Err(format!(
+                "its reply is for `#[reply] {field}` in `{message}` of {kind}, which this version lacks"
+            )),
         }
     }
 
@@ -269,7 +291,10 @@ impl Kinds {
     fn check_scheduled(&self, own: &Kind, scheduled: &Scheduled) -> Result<(), String> {
         let Scheduled { task, message, body, then } = scheduled;
         match task {
-            Task::Step { .. } => drop((own.prepare_step)(message, body)?),
+            Task::Step { .. } => match (own.stored_arguments)(message, None) {
+                Some(recode) => check_arguments(message, body, recode)?,
+                None => return Err(format!("this version has no step `{message}`")),
+            },
             Task::Post { kind, .. } => match self.0.get(kind) {
                 Some(receiver) => receiver.messages.check_body(message, body)?,
                 None => return Err(format!("this program does not host the kind `{kind}`")),
@@ -287,7 +312,8 @@ impl Kinds {
             event: recode::<A::Event>,
             messages: Messages::of::<A>(),
             has_methods: A::METHODS.is_some(),
-            prepare_step: A::prepare_step,
+            handles_reminders: A::HANDLES_REMINDERS,
+            stored_arguments: A::stored_arguments,
         };
         self.0.insert(A::KIND, kind);
     }
@@ -437,12 +463,15 @@ impl EntityStore {
             (own.replay)(past)?;
             let mut scheduled = record.scheduled.values();
             let unreadable = scheduled.find_map(|it| kinds.check_scheduled(own, it).err());
-            Ok((own.lost_field(record, past, &served[entity.0]), unreadable))
+            let mut reminders = record.reminders.keys().filter(|_| !own.handles_reminders);
+            let unhandled = reminders.find(|name| !record.scheduled.contains_key(*name)).cloned();
+            Ok((own.lost_field(record, past, &served[entity.0]), unreadable, unhandled))
         };
         match self.read_as(entity, &own.readable, replay).await?.unwrap_or_default() {
-            (Some(field), _) => Err(CheckError::LostValue { kind, key, field }),
-            (None, Some(error)) => Err(CheckError::UnreadableScheduled { kind, key, error }),
-            (None, None) => Ok(()),
+            (Some(field), _, _) => Err(CheckError::LostValue { kind, key, field }),
+            (_, Some(error), _) => Err(CheckError::UnreadableScheduled { kind, key, error }),
+            (_, _, Some(name)) => Err(CheckError::UnhandledReminder { kind, key, name }),
+            (None, None, None) => Ok(()),
         }
     }
 

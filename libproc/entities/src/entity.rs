@@ -6,6 +6,7 @@ use libproc::{Soon, Speak, Wire};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::lost_values::Recode;
 use crate::scheduled::PreparedStep;
 use crate::scope::Scope;
 use crate::shell::Shell;
@@ -83,6 +84,17 @@ pub trait Entity: Default + Serialize + DeserializeOwned + Send + Unpin + 'stati
     fn prepare_step(name: &str, _body: &[u8]) -> PreparedStep {
         Err(format!("this version has no step `{name}`"))
     }
+
+    /// Returns the decoder of the stored arguments of a step, or of a method that gets a reply in the argument `reply`.
+    #[doc(hidden)]
+    #[must_use]
+    fn stored_arguments(_name: &str, _reply: Option<&str>) -> Option<Recode> {
+        None
+    }
+
+    /// False if the block of `#[entity]` has no `reminded`.
+    #[doc(hidden)]
+    const HANDLES_REMINDERS: bool = true;
 }
 
 /// Handles messages of type `M`.

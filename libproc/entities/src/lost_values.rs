@@ -22,10 +22,12 @@ const EMPTY_MAP: &[u8] = b"\x80";
 const PROBES_MAX: usize = 100;
 
 /// Decodes a value, and encodes it again. Returns the text of the decoder's error if that fails.
-pub(crate) type Recode = fn(&[u8]) -> Result<Vec<u8>, String>;
+#[doc(hidden)]
+pub type Recode = fn(&[u8]) -> Result<Vec<u8>, String>;
 
-/// The [`Recode`] of a state or an event.
-pub(crate) fn recode<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<Vec<u8>, String> {
+/// The [`Recode`] of a state, an event or stored arguments.
+#[doc(hidden)]
+pub fn recode<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<Vec<u8>, String> {
     let value: T = decode(bytes).map_err(|error| error.to_string())?;
     rmp_serde::to_vec_named(&value).map_err(|error| error.to_string())
 }

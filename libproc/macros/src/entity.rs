@@ -39,6 +39,7 @@ pub(crate) fn expand(options: TokenStream, mut block: ItemImpl) -> TokenStream {
     }
     let (step_types, steps): (TokenStream, TokenStream) =
         valid().filter(|it| it.step.is_some()).map(|it| step(it, own, &mut messages)).unzip();
+    let stored: TokenStream = valid().map(|it| stored_arguments(it, &mut messages)).collect();
     let table = valid().filter(|method| method.step.is_none()).map(describe);
     let kind = kind(&block, name, &options);
     let (client, handles) = handles::write(name, own, &kind, &methods, &mut messages);
@@ -55,7 +56,7 @@ pub(crate) fn expand(options: TokenStream, mut block: ItemImpl) -> TokenStream {
     };
     let (exported, hidden) =
         messages.finish(&protocol, &quote! { #docs #quiet pub enum #protocol {} });
-    let (step_name, body) = (local("name"), local("body"));
+    let (step_name, body, reply) = (local("name"), local("body"), local("reply"));
     let header = quote_spanned! {own.span()=> impl durable::entities::Entity for #own };
     quote! {
         #block
@@ -75,6 +76,14 @@ pub(crate) fn expand(options: TokenStream, mut block: ItemImpl) -> TokenStream {
                     match #step_name {
                         #steps
                         _ => durable::__private::unknown_step(#step_name),
+                    }
+                }
+                fn stored_arguments(
+                    #step_name: &str, #reply: ::core::option::Option<&str>,
+                ) -> ::core::option::Option<durable::__private::Recode> {
+                    match (#step_name, #reply) {
+                        #stored
+                        _ => ::core::option::Option::None,
                     }
                 }
             }
@@ -131,8 +140,10 @@ fn settings(
         Some(name) => quote! { <#own>::#name(self, #reminder, #scope) },
         None => quote! { durable::__private::unknown_reminder(#reminder) },
     };
+    let handles_reminders = hook("reminded").is_some();
     quote! {
         #items
+        const HANDLES_REMINDERS: bool = #handles_reminders;
         type Event = #event_type;
         fn apply(&mut self, #event: #event_type) { #apply }
         #started
@@ -208,6 +219,28 @@ fn step(method: &Method, own: &Type, messages: &mut Messages) -> (TokenStream, T
         #wire_name => durable::__private::prepare_step(#body, |#message: #ty, #step| #attempt),
     };
     (declaration, arm)
+}
+
+/// Returns the arm in `Entity::stored_arguments` of a step, or of a method with `#[reply]`. Empty for other methods.
+fn stored_arguments(method: &Method, messages: &mut Messages) -> TokenStream {
+    let reply = match method.fields().find(|field| field.reply.is_some()) {
+        Some(field) => {
+            let name = field.name.unraw().to_string();
+            quote!(::core::option::Option::Some(#name))
+        }
+        None if method.step.is_some() => quote!(::core::option::Option::None),
+        None => return TokenStream::new(),
+    };
+    let wire_name = &method.wire_name;
+    let fields = messages.fields(method.fields().filter(|field| field.reply.is_none()));
+    quote! {
+        (#wire_name, #reply) => {
+            #[derive(durable::libproc::__private::serde::Serialize, durable::libproc::__private::serde::Deserialize)]
+            #[serde(crate = "durable::libproc::__private::serde")]
+            struct __Stored { #fields }
+            ::core::option::Option::Some(durable::__private::recode::<__Stored>)
+        }
+    }
 }
 
 /// Returns the type of the value in the `Ok` of a step.

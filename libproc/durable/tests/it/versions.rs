@@ -86,6 +86,32 @@ version! { without_receiver {} ()
     #[step]
     async fn fetch() -> Result<u64, String> { Ok(5) }
 }
+version! { without_reminded {} (event = u64)
+    fn apply(&mut self, amount: u64) { self.total += amount }
+}
+
+/// Declares a version with these arguments of a step and of the method that gets its result.
+macro_rules! charging {
+    ($name:ident, $card:ident, $note:ident: $ty:ty, $reply:ident) => {
+        version! { $name {} ()
+            pub(super) fn later(&self, cx: &Cx<Self>) {
+                let then = cx.me().charged(Some(Default::default()));
+                cx.me().charge(Some(4)).after(std::time::Duration::from_secs(3600)).then(then);
+            }
+            #[step]
+            async fn charge($card: Option<u64>) -> Result<u64, String> { Ok($card.unwrap_or(0)) }
+            fn charged(&mut self, $note: Option<$ty>, #[reply] $reply: u64) {
+                self.total += $reply + u64::from($note.is_some());
+            }
+        }
+    };
+}
+
+charging! { charging, card, note: u8, amount }
+charging! { other_step_argument, account, note: u8, amount }
+charging! { other_argument, card, reason: u8, amount }
+charging! { other_type, card, note: bool, amount }
+charging! { other_reply, card, note: u8, paid }
 
 #[derive(Default, serde::Serialize, serde::Deserialize)]
 struct City {
@@ -152,6 +178,8 @@ fn kind_is_converted_and_back_with_its_events_reminders_and_replies() {
     });
     let error = deposit!(plain, &storage).unwrap_err().to_string();
     assert!(error.contains("#[entity(event = …)]"), "{error}");
+    let error = deposit!(without_reminded, &storage).unwrap_err().to_string();
+    assert!(error.contains("has the reminder `bonus`"), "{error}");
 
     let totals = serve::<converted::Account, _>(&storage, async |bank| {
         let repeated = bank.get::<converted::Account>("a").deposit(1).key("once").await?;
@@ -225,4 +253,23 @@ fn version_without_a_stored_step_or_its_receiver_is_refused() {
     };
     serve::<scheduling::Account, _>(&storage, waits).unwrap();
     assert_eq!(deposit!(plain, &storage).unwrap(), 6);
+}
+
+#[test]
+fn version_that_would_lose_a_stored_argument_is_refused() {
+    let storage = MemoryStorage::default();
+    serve::<charging::Account, _>(&storage, async |bank| {
+        bank.get::<charging::Account>("a").later().await
+    })
+    .unwrap();
+    for (result, expected) in [
+        (deposit!(other_step_argument, &storage), "`Charge` has a value in \"card\""),
+        (deposit!(other_argument, &storage), "`Charged` has a value in \"note\""),
+        (deposit!(other_type, &storage), "`Charged` does not fit"),
+        (deposit!(other_reply, &storage), "`#[reply] amount` in `Charged`"),
+    ] {
+        let error = result.unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+    assert_eq!(deposit!(charging, &storage).unwrap(), 1);
 }
