@@ -84,7 +84,8 @@ impl ServiceScheduler {
             }
             let peers = self.peers_by_image(app, draft);
             let differs = |it: &&&App| {
-                changes_image(it, app) && !draft.request.volumes.orphans.contains(&it.id)
+                let runs = draft.change.apps.contains_key(&it.id) || !self.has_ended(&it.id);
+                changes_image(it, app) && runs && !draft.request.volumes.orphans.contains(&it.id)
             };
             if let Some(other) = peers.iter().find(differs).filter(|_| peers[0].id == app.id) {
                 let text = format!(

@@ -5,6 +5,7 @@ use sdk::Calls;
 use super::service::variable;
 use super::{Failure, Service, ServiceScheduler};
 use crate::instance::{Instance, InstanceId};
+use crate::path::PathId;
 
 impl ServiceScheduler {
     /// Puts back an instance that has failed, so that no other one starts in its place.
@@ -22,6 +23,13 @@ impl ServiceScheduler {
         self.service_mut(&instance.app).members.insert(id);
         self.instances.insert(id, instance);
         self.failed.insert(id, failure);
+    }
+
+    /// Returns whether all instances of an app have run to their end, so that a change would run them again.
+    pub(super) fn has_ended(&self, app: &PathId) -> bool {
+        let mut members = self.service(app).into_iter().flat_map(|it| &it.members).peekable();
+        members.peek().is_some()
+            && members.all(|id| self.instance(*id).is_some_and(|it| it.complete))
     }
 
     /// Returns whether an instance has exited with 0.

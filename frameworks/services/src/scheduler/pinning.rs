@@ -222,8 +222,25 @@ impl ServiceScheduler {
     /// Returns the image of an app with this name, and why it does not follow its tag.
     fn choice(&self, app: &App, name: &str, draft: &Draft) -> (Choice, Option<Hold>) {
         let (known, hold) = (self.known(app, draft), self.hold(app, draft));
-        let answer = draft.request.images.get(name);
+        let answer = self.answer(app, name, draft);
         (choose(Situation { known, stays: hold.is_some(), answer }), hold)
+    }
+
+    /// Returns what the name of an app's image refers to now. All spellings in a project, such as `web` and `web:latest`, share
+    /// the first answer.
+    fn answer<'a>(&'a self, app: &'a App, name: &str, draft: &'a Draft) -> Option<&'a Inspected> {
+        let peers = self.peers_by_image(app, draft);
+        let mut answers =
+            peers.iter().filter_map(|it| draft.request.images.get(&it.docker()?.image));
+        answers.find(|it| it.is_ok()).or_else(|| draft.request.images.get(name))
+    }
+
+    /// Returns an image with its digest, if it would replace another that the app runs. The registry may have deleted it since
+    /// it was recorded.
+    fn not_yet_run(&self, app: &App, image: Option<&ImageFacts>) -> Option<String> {
+        let (runs, digest) = (self.with_same_image(app)?.pinned_digest()?, &image?.digest);
+        let name = &app.docker()?.image;
+        (!digest.is_empty() && digest != runs).then(|| format!("{name}@{digest}"))
     }
 
     /// Returns the questions about the images of a draft.
@@ -268,6 +285,12 @@ impl ServiceScheduler {
                     queries.push(Query { name, pulled_by, secret, agents, is_needed: false });
                 }
             }
+            if let Some(name) = self.not_yet_run(app, known.as_ref())
+                && !draft.request.images.contains_key(&name)
+            {
+                let (secret, agents) = (secret.clone(), self.agents_for(app, CANDIDATES));
+                queries.push(Query { name, pulled_by: None, secret, agents, is_needed: false });
+            }
             if (known.is_none() || pull != Pull::Missing)
                 && !draft.request.images.contains_key(name)
             {
@@ -295,7 +318,8 @@ impl ServiceScheduler {
             && self.with_same_image(app).is_none()
     }
 
-    /// Sets the digests of the apps in a draft, and adds the other apps of their project whose images change with theirs.
+    /// Sets the digests of the apps in a draft, and adds the other apps of their project whose images change with theirs. An
+    /// app that has ended, such as a migration, gets the new image when it is selected again.
     pub(super) fn pin_images(&self, draft: &mut Draft) -> Result<(), String> {
         let follows = |app: &&App| {
             let is_shared = draft.change.apps.values().flatten().any(|it| it.has_image_of(app));
@@ -306,6 +330,7 @@ impl ServiceScheduler {
             });
             app.pinned_digest().zip(facts).is_some_and(|(own, it)| own != it.digest)
                 && !draft.request.volumes.orphans.contains(&app.id)
+                && !self.has_ended(&app.id)
         };
         let others = self.unselected(draft).filter(|_| !draft.is_task && !draft.request.only_pull);
         for app in Vec::from_iter(others.filter(follows).cloned()) {
@@ -334,7 +359,7 @@ impl ServiceScheduler {
         };
         let (id, name) = (app.id.clone(), name.clone());
         let (choice, hold) = self.choice(app, &name, draft);
-        if hold.is_none() && draft.request.images.get(&name).is_some_and(Result::is_ok) {
+        if hold.is_none() && self.answer(app, &name, draft).is_some_and(Result::is_ok) {
             draft.renewed.insert(id.clone());
         }
         let update = match (&draft.group, id.names().next_back()) {
@@ -361,6 +386,16 @@ impl ServiceScheduler {
             return Err(format!(
                 "nothing was changed: {id} would start without the volumes of its image, because {name} could not be looked up: \
                  {why}. Try again"
+            ));
+        }
+        if let Choice::Outdated(facts) | Choice::Unconfirmed(facts, _) = &choice
+            && let Some(pulled) = self.not_yet_run(app, Some(facts))
+            && let Some(Err(problem)) = draft.request.images.get(&pulled)
+            && problem.is_final
+        {
+            return Err(format!(
+                "nothing was changed: {id} cannot get the image that was pulled for it: {}. {update} gives it the present {name}",
+                problem.text
             ));
         }
         let facts = match choice {

@@ -110,6 +110,52 @@ fn image_of_a_service_with_data_changes_only_on_request_and_for_all_services() {
 }
 
 #[test]
+fn ended_service_runs_again_only_when_it_is_selected() {
+    let mut stage = stage(5, 1, 4.0);
+    let request = |pull, digest: &str| {
+        let request = shop(pull, facts(digest));
+        let mut apps: Value = serde_json::from_str(&request.json).unwrap();
+        (apps[1]["cmd"], apps[1]["completes"]) = (json!("finish"), json!("MUST"));
+        Request { json: apps.to_string(), ..request }
+    };
+    let digest = |stage: &Scheduler| {
+        stage.framework().wanted(&path("/my-shop/web")).unwrap().pinned_digest().map(str::to_owned)
+    };
+    send(&mut stage, request(Pull::Newer, "1")).unwrap();
+    let notes = send(&mut stage, only(0, request(Pull::Always, "2"))).unwrap();
+    assert!(!notes.contains("/my-shop/web"), "{notes}");
+    assert_eq!(digest(&stage).as_deref(), Some("1"));
+    send(&mut stage, only(1, request(Pull::Newer, "3"))).unwrap();
+    assert_eq!(digest(&stage).as_deref(), Some("2"));
+}
+
+#[test]
+fn pulled_image_that_the_registry_has_deleted_replaces_nothing() {
+    let mut stage = stage(5, 1, 4.0);
+    send(&mut stage, shop(Pull::Newer, facts("1"))).unwrap();
+    send(&mut stage, Request { only_pull: true, ..shop(Pull::Always, facts("2")) }).unwrap();
+    let mut request = shop(Pull::Newer, facts("3"));
+    request.images.insert("shop:1@2".to_owned(), problem(true));
+    let error = send(&mut stage, request).unwrap_err();
+    assert!(error.contains("cannot get the image that was pulled"), "{error}");
+    assert_eq!(running(&stage), ["@1", "@1"]);
+}
+
+#[test]
+fn two_spellings_of_an_image_change_together() {
+    let mut stage = stage(5, 1, 4.0);
+    let request = |pull, digest: &str| {
+        let mut request = shop(pull, facts(digest));
+        request.json = request.json.replacen("shop:1", "shop:latest", 1).replace("shop:1", "shop");
+        request.images = [("shop".to_owned(), facts(digest))].into();
+        request
+    };
+    send(&mut stage, request(Pull::Newer, "1")).unwrap();
+    send(&mut stage, only(1, request(Pull::Always, "2"))).unwrap();
+    assert!(running(&stage).iter().all(|image| image.ends_with("@2")), "{:?}", running(&stage));
+}
+
+#[test]
 fn services_without_data_follow_their_tag_together() {
     let mut stage = stage(5, 1, 4.0);
     let without_data = |digest: &str| {

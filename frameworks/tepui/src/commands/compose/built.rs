@@ -12,6 +12,7 @@ use images::manifest::architecture_of;
 use sdk::uploads::Content;
 use services::app::App;
 use services::compose::{Buildable, Project};
+use services::view::AppView;
 use types::{ARCH, Ability, Constraint, UploadDigest};
 
 use super::build::{build_all, planned, processors};
@@ -99,6 +100,17 @@ impl Image {
         app.constraints.push(format!("{ARCH}:LIKE:{}", self.summary.processor).parse()?);
         Ok(())
     }
+}
+
+/// Returns the running apps outside of `apps` that have another build of one of their images.
+pub(super) fn left_behind<'a>(apps: &[App], views: &'a [AppView]) -> Vec<&'a AppView> {
+    let new: Vec<Image> = apps.iter().filter_map(Image::of).collect();
+    let is_outdated =
+        |old: Image| new.iter().any(|it| it.summary.tag == old.summary.tag && it.name != old.name);
+    let others = views.iter().filter(|view| apps.iter().all(|app| app.id != view.app.id));
+    others
+        .filter(|view| !view.tasks.is_empty() && Image::of(&view.app).is_some_and(is_outdated))
+        .collect()
 }
 
 /// Builds images, and gives them to the apps that use them. `deployed`: the apps of the project in the cluster.

@@ -14,10 +14,10 @@ use services::request::{Existing, Request};
 use services::scheduler::Impossibles;
 use services::view::AppView;
 
-use super::built::Building;
+use super::built::{self, Building};
 use super::images::{self, When};
 use super::project::{ProjectFlags, target, warn};
-use super::stop::TimeoutFlag;
+use super::stop::{self, TimeoutFlag};
 use super::uploads::Outgoing;
 use super::users::{self, RunAsFlag};
 use super::waiting::{Deploying, WaitFlags, wait};
@@ -134,7 +134,7 @@ pub(in crate::commands) fn apply(
     };
     args.with_exit_code(commands::alone(async {
         let client = Client::new(&args.scheduler).await?;
-        match start(&client, &flags, &args).await? {
+        match start(&client, &flags, &args, &[]).await? {
             Started::Preview(code) => Ok(code),
             Started::Deployment(started, _) => {
                 let apps = started.apps.iter().filter_map(|id| id.parse().ok()).collect();
@@ -209,14 +209,14 @@ pub(super) async fn up_services(
 ) -> Result<()> {
     let (run_as, pull) = (run_as.clone(), Some(When::Missing));
     let args = Args { services, run_as, pull, is_indirect: true, ..Args::with(scheduler) };
-    match start(client, flags, &args).await? {
+    match start(client, flags, &args, &[]).await? {
         Started::Preview(_) => Ok(()),
         Started::Deployment(started, _) => wait((client, scheduler), &started, &args.waiting).await,
     }
 }
 
 async fn up(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
-    let (started, (project, master)) = match start(client, flags, args).await? {
+    let (started, (project, master)) = match start(client, flags, args, &[]).await? {
         Started::Preview(code) => return Ok(code),
         Started::Deployment(started, rest) => (started, *rest),
     };
@@ -237,11 +237,17 @@ async fn up(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<ExitCo
     Ok(ExitCode::SUCCESS)
 }
 
-/// Sends the services of a project to the scheduler.
-async fn start(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<Started> {
+/// Sends the services of a project to the scheduler. `peers` are selected beside the named ones, because they share an image.
+async fn start(
+    client: &Client,
+    flags: &ProjectFlags,
+    args: &Args,
+    peers: &[String],
+) -> Result<Started> {
     let master = Master::new(args.scheduler.master()).await?;
     let target = target(&master).await?;
-    let (project, mut converted) = flags.convert(&args.services, args.no_deps, target)?;
+    let (project, mut converted) =
+        flags.convert(&[&args.services, peers].concat(), args.no_deps, target)?;
     let mut state = deployed::State::read(client, &project).await?;
     let role = deployed::role(client, &master).await?;
     volumes::find_data((&master, &role), (&project, &mut converted), (&mut state, target)).await?;
@@ -298,6 +304,21 @@ async fn start(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<Sta
     images::set_policy(&mut request, &project, &args.services, args.pull.unwrap_or(When::Policy));
     // A change that is refused must leave no directories or secrets behind.
     let rehearsed = client.ask(Rehearse { request: request.clone() }).await?;
+    // Services that change because of a shared image must get their definitions from the file, too.
+    let changing = rehearsed.preview.apps.iter().filter(|it| it.after.is_some());
+    let following = Vec::from_iter(changing.filter(|it| !ids.contains(it.app.as_str())));
+    let mut behind = built::left_behind(&apps, &state.views);
+    behind
+        .extend(state.views.iter().filter(|view| following.iter().any(|it| it.app == view.app.id)));
+    behind.retain(|view| project.has_app(view.app.id.as_str()));
+    if !behind.is_empty()
+        && peers.is_empty()
+        && !(args.services.is_empty() || args.no_recreate || args.is_indirect)
+    {
+        let peers = Vec::from_iter(behind.into_iter().map(stop::name));
+        output::note(&format!("also updating {}, because of the same image", peers.join(", ")));
+        return Box::pin(start(client, flags, args, &peers)).await;
+    }
     print_notes(&rehearsed.notes);
     let lacks_secret = secrets::warn_about_missing((&master, &role), &apps, &converted.files).await;
     if args.strict && (lacks_secret || lacks_link || rehearsed.notes.iter().any(|it| it.is_warning))

@@ -92,6 +92,19 @@ pub(super) async fn wait(
         let is_complete = !deployments.iter().any(|deployment| deployment.id == last.id);
         let all = List { group: group.clone() };
         let mut views = client.ask_patiently(all).await?;
+        // A deployment never gets past a service that is not started again.
+        let steps = deployments.iter().filter(|it| it.id == last.id).flat_map(|it| &it.reasons);
+        let others =
+            Vec::from_iter(steps.map(|(id, _)| id).filter(|id| !apps.contains(id.as_str())));
+        let is_failed =
+            |view: &&AppView| others.contains(&&view.app.id) && view.final_failure().is_some();
+        if let Some(view) = views.iter().find(is_failed) {
+            let name = short(view.app.id.as_str(), group);
+            bail!(
+                "the last change of these services waits for {name}, which has failed: `tepui compose logs {name}` prints its \
+                 output, and `tepui compose up` runs it again"
+            );
+        }
         views.retain(|view| apps.contains(view.app.id.as_str()));
         let is_newer = |view: &&AppView| own.is_some_and(|own| view.config > own);
         if let Some(view) = views.iter().find(is_newer) {
