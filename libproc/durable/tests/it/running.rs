@@ -98,7 +98,9 @@ fn payment_that_is_cut_off_by_a_kill_continues_with_its_key() {
     };
     assert_eq!([hook("wrong"), hook("secret"), hook("secret")], [403, 200, 200]);
     assert!(events.any(|line| line == r#"data: "Paid""#));
-    assert_eq!(call(&at, "/stock/pear/count", Value::Null).1, r#"{"free":3,"held":0,"sold":2}"#);
+    eventually("the stock has got the post of the order", || {
+        call(&at, "/stock/pear/count", Value::Null).1 == r#"{"free":3,"held":0,"sold":2}"#
+    });
 
     // Only `pub` methods are served, and only routes need no token.
     assert_eq!(call(&at, &format!("/order/{id}/settle"), Value::Null).0, 404);
