@@ -138,7 +138,8 @@ mod tests {
         assert!(ServiceRange::used().is_superset(&[first.0, second.0].into()));
         let range = first.0;
         drop(first);
-        assert_eq!(claim().0, range);
+        // A child process of another test has a copy of the socket until it executes its program.
+        test_rig::eventually("the range is claimed again", || claim().0 == range);
         // The forwarder continues when the agent ends.
         let other = second.0;
         let listener = TcpListener::bind((other.address(300), 0)).unwrap();
