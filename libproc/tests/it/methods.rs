@@ -88,5 +88,5 @@ fn methods_are_called_from_nodes_and_from_handlers() {
         there.shutdown().await;
         Ok(())
     });
-    tested.unwrap();
+    tested.expect("all calls are answered");
 }
