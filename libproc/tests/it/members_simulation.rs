@@ -65,6 +65,30 @@ fn fixed_node_must_have_the_role() {
     });
 }
 
+#[test]
+fn members_that_change_their_information_at_once_learn_of_each_other() {
+    sim::check(sim::seeds(2), |seed| {
+        for size in 2..=5 {
+            Simulation::new(seed).step(STEP).run(async move |world| {
+                let nodes = cluster(&world, size).await;
+                world.sleep(10 * SECOND).await;
+                for node in &nodes {
+                    node.set_member_info(MemberInfo::new().name("changed")).unwrap();
+                }
+                let knows_all = |node: &Node| {
+                    node.members().iter().filter(|it| it.info.get_name() == "changed").count()
+                        == size
+                };
+                world.eventually("the change", 3 * SECOND, || nodes.iter().all(knows_all)).await;
+                // They still probe each other.
+                world.crash("n1").await;
+                let has_noticed = || nodes[0].members().len() == size - 1;
+                world.eventually("the loss", 20 * SECOND, has_noticed).await;
+            });
+        }
+    });
+}
+
 /// Handles no messages.
 struct Stalled;
 

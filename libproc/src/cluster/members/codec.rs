@@ -60,10 +60,25 @@ struct MemberPage {
 pub(crate) struct PacketFilter {
     /// Sender of the current packet.
     pub(crate) sender: Option<SocketAddr>,
+    /// Current identity of this node.
+    pub(crate) own: Option<Identity>,
+    /// Generation with which this node joined. Lower ones belong to earlier nodes at its address.
+    pub(crate) first_generation: u64,
     /// Identity in the header of the current packet.
     source: Option<Identity>,
     /// This node, and the members that packets have described so far.
     pub(crate) known: HashSet<SocketAddr>,
+}
+
+impl PacketFilter {
+    /// Returns the current identity of this node if `to` is one that it had before, and otherwise `to`.
+    fn latest(&self, to: Identity) -> Identity {
+        let was_own = |own: &&Identity| {
+            own.address == to.address
+                && (self.first_generation..own.generation).contains(&to.generation)
+        };
+        self.own.as_ref().filter(was_own).cloned().unwrap_or(to)
+    }
 }
 
 /// Encodes, decodes and validates packets.
@@ -106,13 +121,15 @@ impl foca::Codec<Identity> for Codec {
             return Err(CodecError::Impostor);
         }
         let src = self.admit(page.from)?;
-        self.0.lock().source = Some(src.clone());
-        Ok(Header {
-            src,
-            src_incarnation: page.from_incarnation,
-            dst: page.to,
-            message: page.message,
-        })
+        let mut filter = self.0.lock();
+        filter.source = Some(src.clone());
+        // foca drops packets for an earlier identity. Two members that change their identities at the same time would
+        // then never learn the other's new one.
+        let dst = match page.message {
+            Message::Gossip => filter.latest(page.to),
+            _ => page.to,
+        };
+        Ok(Header { src, src_incarnation: page.from_incarnation, dst, message: page.message })
     }
 
     fn encode_member(

@@ -119,7 +119,8 @@ impl MembersProcess {
         seeds.sort_unstable();
         seeds.dedup();
         seeds.retain(|seed| *seed != node.address());
-        let packet_filter = Arc::default();
+        let packet_filter: Arc<Mutex<PacketFilter>> = Arc::default();
+        packet_filter.lock().first_generation = identity.generation;
         let codec = Codec(Arc::clone(&packet_filter));
         MembersProcess {
             swim: Foca::new(identity, config(period), cluster::rng(), codec),
@@ -335,6 +336,8 @@ impl MembersProcess {
     pub(crate) fn publish(&mut self, info: MemberInfo, ctx: &mut Context<Self>) {
         ctx.node().cluster_state().lock().own_info = Some(info.clone());
         self.update_identity(info, false, ctx);
+        // A new identity stops the timers of foca until it next applies updates, even an empty list of them.
+        self.swim(ctx, |swim, effects| swim.apply_many(std::iter::empty(), true, effects));
     }
 
     fn update_identity(&mut self, info: MemberInfo, leaves: bool, ctx: &mut Context<Self>) {
@@ -430,7 +433,10 @@ impl Handler<Packet> for MembersProcess {
     type Result = ();
     fn handle(&mut self, Packet { bytes }: Packet, ctx: &mut Context<Self>) {
         let sender = ctx.sender().map(Upid::address);
-        self.packet_filter.lock().sender = sender.map(|address| ctx.node().own_address(address));
+        let mut filter = self.packet_filter.lock();
+        filter.sender = sender.map(|address| ctx.node().own_address(address));
+        filter.own = Some(self.swim.identity().clone());
+        drop(filter);
         self.swim(ctx, |swim, effects| swim.handle_data(&bytes, effects));
     }
 }
