@@ -175,7 +175,8 @@ impl Target {
 
 /// The [call](crate::guide::calls) of a method. Awaiting it returns the reply, or a [`Failure`].
 ///
-/// It is repeated for up to a minute if a machine fails, and takes effect once.
+/// It is repeated for up to a minute if a machine fails, and takes effect once. It fails with 504 after two hosts have failed
+/// during it, because it may be the cause.
 #[must_use = "a call does nothing until you `.await` it"]
 pub struct Call<T> {
     send: Sender<T>,

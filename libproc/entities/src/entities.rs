@@ -1,6 +1,7 @@
 //! Client access to the entities of one kind, by key.
 
 use std::marker::PhantomData;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,6 +23,9 @@ const LONGEST: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
 const AT_LEAST_ONCE: Duration = Duration::from_secs(60);
 /// Pause before a message that may have been handled is sent again.
 const AGAIN: Duration = Duration::from_millis(50);
+/// Number of hosts that may fail during the call of a method before it is no longer repeated. The method may be the cause, for
+/// example with a stack overflow, and would end one host after the other.
+const LOST_HOSTS_MAX: usize = 2;
 
 /// How a message is sent.
 #[derive(Clone, Copy)]
@@ -112,7 +116,7 @@ impl<A: Entity> Entities<A> {
     where
         A::Protocol: Accepts<M>,
     {
-        self.send(key, message, Sending::within(within)).await
+        self.send(key, message, Sending::within(within), &mut Vec::new()).await
     }
 
     /// Like [`ask`](Entities::ask), with a sender.
@@ -126,7 +130,7 @@ impl<A: Entity> Entities<A> {
         A::Protocol: Accepts<M>,
     {
         let sending = Sending { from: Some(from), ..Sending::within(WITHIN) };
-        self.send(key, message, sending).await
+        self.send(key, message, sending, &mut Vec::new()).await
     }
 
     /// Sends an ask, again if it was not handled.
@@ -135,6 +139,7 @@ impl<A: Entity> Entities<A> {
         key: &str,
         message: M,
         sending: Sending<'_>,
+        lost_hosts: &mut Vec<SocketAddr>,
     ) -> Result<M::Result, EntityError>
     where
         A::Protocol: Accepts<M>,
@@ -153,6 +158,7 @@ impl<A: Entity> Entities<A> {
                     biased; // the same order in each run of a simulation
                     answer = asked => answer,
                     () = Box::pin(self.router.taken_over(&key, &to)) => {
+                        add_lost_host(lost_hosts, to.upid());
                         return Err(EntityError::Ask(AskError::Lost)); // the router has the new address
                     }
                 },
@@ -162,6 +168,9 @@ impl<A: Entity> Entities<A> {
                 Err(error) => error,
             };
             self.router.forget(&key);
+            if error == AskError::Unreachable {
+                add_lost_host(lost_hosts, to.upid());
+            }
             // With an id, `Interrupted` can also refer to an earlier attempt.
             if is_panic(&error) && (sending.request.is_none() || error == AskError::Panicked) {
                 node.keep_panicked(&to, &message);
@@ -254,13 +263,25 @@ impl<A: Entity> Entities<A> {
         A::Protocol: Accepts<M>,
     {
         let sending = Sending { request, is_repeated: true, ..Sending::within(AT_LEAST_ONCE) };
-        let mut last: Option<EntityError> = None;
+        let (mut last, mut lost_hosts) = (None::<EntityError>, Vec::new());
         loop {
-            let error = match self.send(key, message.clone(), sending).await {
+            let error = match self.send(key, message.clone(), sending, &mut lost_hosts).await {
                 Ok(answer) => return Ok(answer),
                 Err(error) => error,
             };
-            let is_final = !may_ask_again(&error) || Instant::now() + AGAIN >= sending.until;
+            // Released programs rely on repeats for a whole minute, and have no methods.
+            let ends_hosts = A::METHODS.is_some() && lost_hosts.len() >= LOST_HOSTS_MAX;
+            if ends_hosts {
+                tracing::warn!(
+                    kind = A::KIND,
+                    key,
+                    method = M::NAME,
+                    ?lost_hosts,
+                    "hosts have failed during a call: it is not repeated"
+                );
+            }
+            let is_final =
+                ends_hosts || !may_ask_again(&error) || Instant::now() + AGAIN >= sending.until;
             // The result must not claim that the message was not handled if an earlier attempt may have been.
             let earlier = last.filter(|last| error.is_unhandled() && !last.is_unhandled());
             let error = earlier.unwrap_or(error);
@@ -337,6 +358,12 @@ impl<A: Entity> Entities<A> {
         self.router.forget(&key);
         let located = self.router.locate(&key, Instant::now() + WITHIN).await?;
         Ok(Pid::assume(located.upid.clone()))
+    }
+}
+
+fn add_lost_host(lost_hosts: &mut Vec<SocketAddr>, entity: &Upid) {
+    if !lost_hosts.contains(&entity.address()) {
+        lost_hosts.push(entity.address());
     }
 }
 

@@ -1,9 +1,9 @@
-//! A storage that is slow and loses answers, with faults that the simulation must find.
+//! Storages that are slow, stall and lose answers, with faults that the simulation must find.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, FutureExt as _};
+use futures_util::future::{BoxFuture, FutureExt as _, pending};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use state::{Change, Entry, MemoryStorage, Storage, StorageError};
@@ -119,5 +119,67 @@ impl Storage for Unreliable {
             Ok(is_applied)
         }
         .boxed()
+    }
+}
+
+/// A storage whose reads, or some of whose commits, never complete once a test asks for that.
+#[derive(Clone)]
+pub(crate) struct Stalling {
+    memory: MemoryStorage,
+    stalls: Arc<Mutex<Stalls>>,
+}
+
+#[derive(Default)]
+struct Stalls {
+    reads: bool,
+    /// Commits with this text in a value stall. `None`: no commit does.
+    commits_with: Option<&'static str>,
+    has_stalled_commit: bool,
+}
+
+impl Stalling {
+    pub(crate) fn new(memory: MemoryStorage) -> Stalling {
+        Stalling { memory, stalls: Arc::default() }
+    }
+
+    pub(crate) fn stall_reads(&self) {
+        self.stalls.lock().unwrap().reads = true;
+    }
+
+    pub(crate) fn stall_commits_with(&self, text: &'static str) {
+        self.stalls.lock().unwrap().commits_with = Some(text);
+    }
+
+    /// Returns true if a commit has stalled since the last call.
+    pub(crate) fn take_stalled(&self) -> bool {
+        std::mem::take(&mut self.stalls.lock().unwrap().has_stalled_commit)
+    }
+}
+
+impl Storage for Stalling {
+    fn get(&self, name: &str) -> Outcome<Option<Entry>> {
+        if self.stalls.lock().unwrap().reads { pending().boxed() } else { self.memory.get(name) }
+    }
+
+    fn names(&self) -> Outcome<Vec<String>> {
+        self.memory.names()
+    }
+
+    fn names_after(&self, prefix: &str, after: &str, most: usize) -> Outcome<Vec<String>> {
+        self.memory.names_after(prefix, after, most)
+    }
+
+    fn commit(&self, changes: Vec<Change>) -> Outcome<bool> {
+        let mut stalls = self.stalls.lock().unwrap();
+        let has = |text| {
+            changes.iter().any(|change| {
+                matches!(change, Change::Set { entry, .. } if position(&entry.value, text).is_some())
+            })
+        };
+        if stalls.commits_with.is_some_and(has) {
+            stalls.has_stalled_commit = true;
+            return pending().boxed();
+        }
+        self.memory.commit(changes)
     }
 }

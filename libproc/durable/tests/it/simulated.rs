@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
-use durable::entities::Store;
+use durable::entities::{Entities, Store};
 use durable::libproc::sim::{self, Simulation, World};
 use durable::libproc::{ClusterOptions, Node};
 use durable::prelude::*;
@@ -14,10 +14,10 @@ use futures_util::StreamExt as _;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use serde::{Deserialize, Serialize};
-use state::MemoryStorage;
+use state::{MemoryStorage, Storage};
 use tokio::time::sleep;
 
-use crate::planted::{Fault, Unreliable};
+use crate::planted::{Fault, Stalling, Unreliable};
 
 const SECOND: Duration = Duration::from_secs(1);
 const HOSTS: [&str; 3] = ["a", "b", "c"];
@@ -121,30 +121,38 @@ async fn disturb(world: &World, chance: &mut StdRng) {
     world.sleep(SECOND).await;
 }
 
+/// Starts the hosts of `app`, and returns the node of the script with a client.
+async fn start(
+    world: &World,
+    storage: impl Storage + Clone,
+    app: impl Fn() -> App + Clone + 'static,
+) -> (Node, Client) {
+    let seeds = HOSTS.map(|host| world.address(host));
+    for host in HOSTS {
+        let (storage, app) = (storage.clone(), app.clone());
+        let builder = Node::builder().cluster(ClusterOptions::new().seeds(seeds));
+        world.host_with(host, builder.silence(3 * SECOND), move |node| {
+            let (store, app) = (Store::with(&node, storage.clone()).lease(2 * SECOND), app());
+            async move { drop(app.host(&node, &store).unwrap()) }
+        });
+    }
+    for host in HOSTS {
+        world.node(host).await;
+    }
+    let node = world.here().await;
+    node.cluster(seeds).unwrap();
+    let client = durable::__private::client_of(&node, app().kinds());
+    (node, client)
+}
+
 /// Runs one history, and returns the properties that it has violated.
 fn violations(seed: u64, fault: Option<Fault>) -> BTreeSet<&'static str> {
     Simulation::new(seed).step(SECOND / 50).run(async move |world| {
         let (memory, outside) = (MemoryStorage::default(), Outside::default());
         let storage = Unreliable::new(memory.clone(), seed, fault);
-        let builder = |world: &World| {
-            let cluster = ClusterOptions::new().seeds(HOSTS.map(|host| world.address(host)));
-            Node::builder().cluster(cluster).silence(3 * SECOND)
-        };
-        for host in HOSTS {
-            let (storage, outside) = (storage.clone(), outside.clone());
-            world.host_with(host, builder(&world), move |node| {
-                let store = Store::with(&node, storage.clone()).lease(2 * SECOND);
-                let app = App::new("work").entity::<Worker>().with(outside.clone());
-                async move { drop(app.host(&node, &store).unwrap()) }
-            });
-        }
-        for host in HOSTS {
-            world.node(host).await;
-        }
-        let node = world.here().await;
-        node.cluster(HOSTS.map(|host| world.address(host))).unwrap();
-        let client =
-            durable::__private::client_of(&node, App::new("work").entity::<Worker>().kinds());
+        let seen = outside.clone();
+        let app = move || App::new("work").entity::<Worker>().with(seen.clone());
+        let (node, client) = start(&world, storage.clone(), app).await;
         let reader = Store::with(&node, memory);
         let watched = Rc::new(RefCell::new(Worker::default()));
         let (states, latest) = (reader.watch::<Worker>("x"), watched.clone());
@@ -247,4 +255,73 @@ fn planted_faults_are_found() {
         let is_found = (1..=8).any(|seed| violations(seed, Some(fault)).contains(property));
         assert!(is_found, "{fault:?}");
     }
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Counter {
+    total: u32,
+}
+
+#[entity]
+impl Counter {
+    pub fn add(&mut self, cx: &Cx<Self>, delay: Duration) {
+        cx.me().increment().after(delay);
+    }
+
+    fn increment(&mut self) {
+        self.total += 1;
+    }
+}
+
+/// Changes a counter while its watcher cannot receive reports. Returns true if the watcher sees the change.
+fn is_seen_without_report(seed: u64, reads_periodically: bool) -> bool {
+    Simulation::new(seed).step(SECOND / 50).run(async move |world| {
+        let memory = MemoryStorage::default();
+        let app = || App::new("count").entity::<Counter>();
+        let (node, client) = start(&world, memory.clone(), app).await;
+        let storage = Stalling::new(memory);
+        let mut states = Store::with(&node, storage.clone()).watch::<Counter>("x");
+        assert_eq!(states.next().await.unwrap().total, 0);
+        let delay = SECOND * StdRng::seed_from_u64(seed).random_range(5..40);
+        client.get::<Counter>("x").add(delay).await.unwrap();
+        HOSTS.iter().for_each(|host| world.partition(host, "script"));
+        if !reads_periodically {
+            storage.stall_reads();
+        }
+        let seen = async { while states.next().await.unwrap().total == 0 {} };
+        tokio::time::timeout(delay + 11 * SECOND, seen).await.is_ok()
+    })
+}
+
+#[test]
+fn watcher_reaches_the_latest_state_without_reports() {
+    sim::check(sim::seeds(3), |seed| assert!(is_seen_without_report(seed, true)));
+    assert!(!is_seen_without_report(1, false), "the planted fault is found");
+}
+
+#[test]
+fn call_that_ends_its_hosts_is_given_up_after_two() {
+    sim::check(sim::seeds(3), |seed| {
+        Simulation::new(seed).step(SECOND / 50).run(async |world| {
+            let storage = Stalling::new(MemoryStorage::default());
+            let app = || App::new("count").entity::<Counter>();
+            let (node, client) = start(&world, storage.clone(), app).await;
+            let counters = Entities::<Counter>::of(&node);
+            counters.whereis("x").await.unwrap();
+            let call = client.get::<Counter>("x").add(SECOND).into_future();
+            let (call, mut crashes) = (tokio::task::spawn_local(call), 0);
+            // The call cannot be stored, so each host that crashes has begun it.
+            storage.stall_commits_with("Increment");
+            while !call.is_finished() {
+                world.sleep(SECOND / 2).await;
+                if storage.take_stalled() {
+                    let address = counters.whereis("x").await.unwrap().upid().address();
+                    let host = HOSTS.into_iter().find(|it| world.address(it) == address).unwrap();
+                    world.crash(host).await;
+                    crashes += 1;
+                }
+            }
+            assert_eq!((call.await.unwrap().unwrap_err().status(), crashes), (504, 2));
+        });
+    });
 }
