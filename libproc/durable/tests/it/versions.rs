@@ -5,7 +5,9 @@ use std::time::Duration;
 use durable::entities::{CheckError, Entity, Kinds, Store};
 use durable::libproc::{self, Node};
 use durable::prelude::*;
-use state::MemoryStorage;
+use rand::rngs::StdRng;
+use rand::{Rng as _, SeedableRng as _};
+use state::{Change, MemoryStorage, Storage as _};
 
 /// Written with `entity!`, as by the releases.
 mod released {
@@ -212,10 +214,71 @@ fn rollback_keeps_an_added_field() {
     }
     assert_eq!(owner(), "Ada");
     assert_eq!(deposit!(raised, &storage).unwrap(), 4);
-    let entries = libproc::run_alone(async { Ok(state::Storage::entries(&storage).await) });
+    let entries = libproc::run_alone(async { Ok(storage.entries().await) });
     assert!(
         entries.unwrap().unwrap().iter().all(|it| !it.value.windows(3).any(|text| text == b"Ada"))
     );
+}
+
+version! { converted_and_named { owner: String } (event = u64)
+    pub(super) fn rename(&mut self, owner: String) { self.owner = owner }
+    fn apply(&mut self, amount: u64) { self.total += amount }
+}
+
+/// Blanks the stored owner, like a version that stores the state without the fields that it does not know.
+fn drop_owner(storage: &MemoryStorage) {
+    let dropped = libproc::run_alone(async {
+        for mut entry in storage.entries().await.unwrap() {
+            let (mut value, expected) = (entry.value.to_vec(), Some(entry.version));
+            let Some(at) = value.windows(4).position(|it| it == b"Ada ") else { continue };
+            value[at..at + 3].fill(b' ');
+            entry.value = value.into();
+            storage.commit(vec![Change::Set { entry, expected }]).await.unwrap();
+        }
+        Ok(())
+    });
+    dropped.unwrap();
+}
+
+/// Lets random versions serve in turn. Returns true if the last one finds all values.
+fn keeps_all_values(seed: u64, drops_unknown_fields: bool) -> bool {
+    use converted_and_named::Account;
+    let (storage, mut chance) = (MemoryStorage::default(), StdRng::seed_from_u64(seed));
+    let (mut total, mut owner) = (0, String::new());
+    for turn in 0..8 {
+        let version = chance.random_range(0..4);
+        let answer = match version {
+            0 => {
+                owner = format!("Ada {turn}");
+                serve::<Account, _>(&storage, async |bank| {
+                    bank.get::<Account>("a").rename(owner.clone()).await?;
+                    bank.get::<Account>("a").deposit(1).await
+                })
+            }
+            1 => deposit!(converted, &storage),
+            2 => deposit!(plain, &storage),
+            _ => serve::<released::Account, _>(&storage, async |bank| {
+                bank.send::<released::Account, _>("a", released::Deposit { amount: 1 }).await
+            }),
+        };
+        // A refused version changes nothing.
+        total += u64::from(answer.is_ok());
+        if drops_unknown_fields && version != 0 && answer.is_ok() {
+            drop_owner(&storage);
+        }
+    }
+    assert!(total >= 2, "few versions were accepted");
+    let found = serve::<Account, _>(&storage, async |bank| {
+        let account = bank.store().read::<Account>("a").await.unwrap().unwrap();
+        Ok((bank.get::<Account>("a").deposit(0).await?, account.owner))
+    });
+    found.unwrap() == (total, owner)
+}
+
+#[test]
+fn conversions_and_rollbacks_lose_no_value() {
+    libproc::sim::check(libproc::sim::seeds(10), |seed| assert!(keeps_all_values(seed, false)));
+    assert!((1..=8).any(|seed| !keeps_all_values(seed, true)), "the planted fault is found");
 }
 
 #[test]
