@@ -244,7 +244,8 @@ fn drop_owner(storage: &MemoryStorage) {
 fn keeps_all_values(seed: u64, drops_unknown_fields: bool) -> bool {
     use converted_and_named::Account;
     let (storage, mut chance) = (MemoryStorage::default(), StdRng::seed_from_u64(seed));
-    let (mut total, mut owner) = (0, String::new());
+    // Only a version that has served before may lack a stored field.
+    let (mut total, mut owner) = (deposit!(converted, &storage).unwrap(), String::new());
     for turn in 0..8 {
         let version = chance.random_range(0..4);
         let answer = match version {
@@ -267,7 +268,7 @@ fn keeps_all_values(seed: u64, drops_unknown_fields: bool) -> bool {
             drop_owner(&storage);
         }
     }
-    assert!(total >= 2, "few versions were accepted");
+    assert!(total >= 3, "few versions were accepted");
     let found = serve::<Account, _>(&storage, async |bank| {
         let account = bank.store().read::<Account>("a").await.unwrap().unwrap();
         Ok((bank.get::<Account>("a").deposit(0).await?, account.owner))
