@@ -144,6 +144,13 @@ impl Timer {
         self.0.count()
     }
 
+    /// Returns the median and the 99th percentile of the last minute. `None`: nothing was recorded in it.
+    #[must_use]
+    pub fn median_and_p99(&self) -> Option<(Duration, Duration)> {
+        let [median, _, _, p99, ..] = self.read().window?.quantiles.map(Duration::from_micros);
+        Some((median, p99))
+    }
+
     /// Returns the current values, in microseconds.
     pub(crate) fn read(&self) -> Distribution {
         self.0.read()

@@ -15,6 +15,8 @@ mod delegation;
 #[cfg(feature = "tls")]
 mod delegator;
 mod denials;
+#[cfg(feature = "tls")]
+pub(crate) mod derived;
 mod error;
 mod files;
 mod known_addresses;

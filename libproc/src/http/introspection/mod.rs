@@ -55,7 +55,7 @@ pub(crate) fn is_open_page(path: &str) -> bool {
 }
 
 /// Answers a request for a built-in page. Returns `None` if `path` belongs to a process.
-pub(crate) async fn answer(node: &Node, path: &str, request: &Parts) -> Option<Response> {
+pub async fn answer(node: &Node, path: &str, request: &Parts) -> Option<Response> {
     if !is_page(path) {
         return None;
     }
