@@ -47,6 +47,18 @@ pub fn program_of_secret(secret: &str) -> Option<&str> {
     secret.strip_prefix(SECRET_PREFIX)
 }
 
+/// Returns the path of the page of a program at the master. Its endpoints are below this path.
+pub fn page(role: &types::Role, name: &str) -> String {
+    let mut encoded = String::new();
+    for byte in role.as_str().bytes() {
+        match byte.is_ascii_alphanumeric() || b"*-._".contains(&byte) {
+            true => encoded.push(char::from(byte)),
+            false => encoded += &format!("%{byte:02X}"),
+        }
+    }
+    format!("/programs/{encoded}/{name}/")
+}
+
 /// Checks the name of a program.
 ///
 /// # Errors

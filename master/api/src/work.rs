@@ -265,4 +265,7 @@ pub struct Store {
     pub tasks: Vec<TaskId>,
     /// Number and host name of each replica whose machine is away, or has lost its volume.
     pub absent: Vec<(u32, String)>,
+    /// The hosts of the program. `None`: the scheduler has an earlier version.
+    #[serde(default)]
+    pub hosts: Option<crate::problems::Instances>,
 }

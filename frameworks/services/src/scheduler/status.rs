@@ -1,5 +1,6 @@
 //! Reports the apps and volumes that need attention.
 
+use api::problems::Instances;
 use api::programs::{HOSTS, LABEL, REPLICAS_LABEL};
 use api::work::{Store, WorkStatus, state};
 use sdk::Calls;
@@ -15,7 +16,7 @@ impl ServiceScheduler {
         let views = self.services_in(&root).filter_map(|it| self.view(it, calls));
         let apps = views.filter_map(|view| {
             let mut status = view.status();
-            status.store = self.store(&view, &absent);
+            status.store = self.store(&view, &absent, calls);
             let is_settled = [state::RUNNING, state::SUSPENDED, state::COMPLETE]
                 .contains(&status.state.as_str());
             let is_well =
@@ -33,12 +34,14 @@ impl ServiceScheduler {
     }
 
     /// Describes the store of a deployed program. `None`: this is another app, or the program has no hosts yet.
-    fn store(&self, view: &AppView, absent: &[AbsentSlot]) -> Option<Store> {
+    fn store(&self, view: &AppView, absent: &[AbsentSlot], calls: &Calls) -> Option<Store> {
         let (id, labels) = (&view.app.id, &view.app.labels);
         let mut store = Store::default();
         store.replicas = labels.get(REPLICAS_LABEL)?.parse().ok()?;
         store.program.clone_from(labels.get(LABEL)?);
-        self.service(&PathId::parse(HOSTS, &id.parent()).ok()?)?;
+        let hosts = self.service(&PathId::parse(HOSTS, &id.parent()).ok()?)?;
+        let hosts = self.view(hosts, calls)?.status();
+        store.hosts = Some(Instances::new(hosts.ready, hosts.wanted));
         store.tasks = view.tasks.iter().filter_map(|it| it.id.parse().ok()).collect();
         let absent = absent.iter().filter(|it| it.app == *id);
         store.absent = absent.map(|it| (it.slot, it.hostname.clone())).collect();

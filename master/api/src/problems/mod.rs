@@ -5,6 +5,7 @@
 
 mod agents;
 mod frameworks;
+mod health;
 mod masters;
 mod programs;
 mod uploads;
@@ -16,7 +17,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
-use types::{FrameworkId, TaskRequest};
+use types::{FrameworkId, Role, TaskRequest};
 
 use crate::clock::elapsed;
 use crate::ensemble::MasterState;
@@ -25,6 +26,7 @@ use crate::uploads::UploadList;
 use crate::work::{SERVER_LABEL, WorkReport, WorkStatus};
 
 pub use frameworks::SCHEDULER_UNCHECKED;
+pub use health::{Health, Instances, ProgramSummary};
 pub use programs::{Backlog, StoreReport, StoreState};
 pub use versions::{AgentVersion, other_version};
 pub use work::why_closed;
@@ -62,6 +64,9 @@ pub struct Problem {
     pub key: String,
     /// Number of further problems with this code that are not listed.
     pub omitted: u64,
+    /// Name of the deployed program that the subject is part of. `None`: there is none.
+    #[serde(default)]
+    pub program: Option<String>,
 }
 
 /// Whether something has failed.
@@ -108,6 +113,9 @@ pub struct ProblemList {
     pub problems: Vec<Problem>,
     /// The state of all masters. Empty if there is only one.
     pub masters: Vec<MasterState>,
+    /// The deployed programs, by name.
+    #[serde(default)]
+    pub programs: Vec<ProgramSummary>,
 }
 
 /// The answer of a connected scheduler to [`GetWork`](crate::work::GetWork).
@@ -118,6 +126,8 @@ pub struct SchedulerReport {
     pub framework_id: FrameworkId,
     /// Name of its framework.
     pub name: String,
+    /// First role of its framework. `None`: it has none.
+    pub role: Option<Role>,
     /// Its work, or why that is unknown.
     pub answer: Result<WorkReport, Unlisted>,
     /// Condition of its stores that have answered, by the id of their service.
@@ -136,6 +146,7 @@ impl SchedulerReport {
         SchedulerReport {
             framework_id,
             name,
+            role: None,
             answer,
             stores: BTreeMap::new(),
             backlogs: BTreeMap::new(),
@@ -203,6 +214,7 @@ impl Facts {
         all.extend(self.of_requests());
         all.extend(self.of_versions());
         self.name_roles(&mut all);
+        self.name_programs(&mut all);
         // Each kind gets the place of its first problem.
         let mut kinds: Vec<Vec<Problem>> = Vec::new();
         for problem in all {
@@ -233,9 +245,9 @@ impl Facts {
         }
     }
 
-    /// Returns the problems with the state of the masters.
+    /// Returns the problems with the state of the masters and the programs.
     pub fn list(self) -> ProblemList {
-        ProblemList { problems: self.problems(), masters: self.masters }
+        ProblemList { problems: self.problems(), programs: self.programs(), masters: self.masters }
     }
 
     /// Returns the work that schedulers have reported.
@@ -274,6 +286,7 @@ impl<'a> Subject<'a> {
             group: group.to_owned(),
             key: format!("{code}/{}", self.id),
             omitted: 0,
+            program: None,
         }
     }
 

@@ -121,8 +121,9 @@ impl StoreState {
                  continues with the others, which may lack the last confirmed events"
             ),
             StoreState::Unavailable => format!(
-                "the store of {name} does not answer: more than half of its replicas must run with their data, or all for `tepui \
-                 actors restore`. `tepui services show {group}/store` says what they wait for"
+                "the store of {name} does not answer: its replicas have no leader. More than half of them must run with their \
+                 data, or all for `tepui actors restore`. If they do, their machines are overloaded or cannot reach each other. \
+                 `tepui services show {group}/store` says what they wait for"
             ),
         })
     }
@@ -146,16 +147,16 @@ impl Facts {
                 framework_id: Some(&scheduler.framework_id),
                 ..Subject::new("store", id)
             };
-            let code = match state {
-                Some(StoreState::Serving { .. }) => "store-nearly-full",
-                Some(_) | None => "store-not-serving",
+            let (code, impact) = match state {
+                Some(StoreState::Serving { .. }) => ("store-nearly-full", group::OTHER),
+                Some(_) | None => ("store-not-serving", group::DOWN),
             };
             let (parent, _) = work.id.rsplit_once('/').unwrap_or_default();
             let trouble = state.and_then(|state| state.trouble(name, parent));
-            found.extend(trouble.map(|text| subject(name).problem(code, group::OTHER, text)));
+            found.extend(trouble.map(|text| subject(name).problem(code, impact, text)));
             let backlog = scheduler.backlogs.get(&work.id);
             if let Some((code, text)) = backlog.and_then(|backlog| backlog.trouble(name)) {
-                found.push(subject(name).problem(code, group::OTHER, text));
+                found.push(subject(name).problem(code, group::DEGRADED, text));
             }
             if backlog.is_none() && matches!(state, Some(StoreState::Serving { .. })) {
                 let text = format!(
@@ -212,6 +213,7 @@ mod tests {
             program: "bank".to_owned(),
             replicas,
             tasks: Vec::new(),
+            hosts: None,
             absent: absent.iter().map(|it| (*it, format!("n{it}"))).collect(),
         });
         let mut facts = reported([work]);
