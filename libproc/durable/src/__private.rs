@@ -10,6 +10,7 @@ pub use crate::client::{Target, client_of};
 pub use crate::cx::{Recipient, change, finish, read};
 pub use crate::entity_kinds::EntityKinds;
 pub use crate::error::{Error, Result};
+pub use crate::inspector::inspect_store;
 pub use crate::member::{Access, Instance, JOIN, KEY_VARIABLE, Protection, Settings};
 pub use crate::resident::run as run_host;
 pub use crate::step::{StepResult, prepare_step, step_outcome};

@@ -4,16 +4,20 @@
 //! to every client.
 //!
 //! This file checks and routes requests. `calls` converts between JSON and the types of a kind, `headers` checks what HTTP lets a
-//! client demand, and `server` handles connections.
+//! client demand, `server` handles connections, and `page` serves the page of the program.
 
+mod arguments;
 mod calls;
 mod headers;
+mod page;
 mod server;
 #[cfg(test)]
 mod tests;
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::rc::Rc;
 use std::time::Duration;
 
 use axum_core::response::{IntoResponse, Response};
@@ -32,11 +36,15 @@ use tower_service::Service;
 
 use crate::entity_kinds::EntityKinds;
 use crate::failure::{Failure, json_response};
+use crate::inspector::activity::Activity;
+use crate::inspector::stored::Stored;
+use crate::inspector::{Outcome, Question};
 use crate::tokens::{self, Tokens};
 use crate::witness::{ListKinds, Residing};
 use calls::Sender;
 
 pub(crate) use calls::Calls;
+pub(crate) use page::PAGE;
 pub(crate) use server::{Port, STACK, Server};
 
 /// Path of the health check, which needs no token.
@@ -49,9 +57,6 @@ const WORKER: Duration = Duration::from_secs(4);
 /// own error tells whether the message was handled.
 const REPLY: Duration = Duration::from_secs(31);
 const USAGE: &str = "use POST /KIND/KEY/MESSAGE or GET /KIND/KEY, and write / in a key as %2F";
-
-/// The JSON of a successful response, or the reason for another status.
-type Outcome = Result<Vec<u8>, Failure>;
 
 /// The program's own routes.
 pub(crate) type Routes = Box<dyn Fn(Request<Incoming>) -> LocalBoxFuture<'static, Response> + Send>;
@@ -90,6 +95,8 @@ struct Gateway {
     kinds: BTreeMap<&'static str, Kind>,
     /// `None`: the program has no routes.
     routes: Option<Routes>,
+    stored: Rc<Stored>,
+    activity: RefCell<Activity>,
 }
 
 struct Kind {
@@ -103,6 +110,10 @@ enum Route<'a> {
     Health,
     Metrics(TextFormat),
     Kinds,
+    /// A response that is already known, such as a file of the page.
+    Fixed(Box<Response>),
+    /// A request of the page, still without its body.
+    Page(Question),
     /// A request to the program's own routes.
     Own(&'a Routes),
     State(&'a Calls, String),
@@ -117,7 +128,8 @@ impl Gateway {
             let single = kind.single.clone();
             kinds.insert(kind.name, Kind { single, calls });
         }
-        Gateway { served, kinds, routes }
+        let stored = Stored::new(served.store.clone());
+        Gateway { served, kinds, routes, stored, activity: RefCell::default() }
     }
 
     /// Checks everything but the body.
@@ -128,6 +140,9 @@ impl Gateway {
             return Ok(Route::Health);
         }
         headers::check_host(head)?;
+        if let Some(route) = self.route_to_page(head, reads) {
+            return route;
+        }
         let first = path.strip_prefix('/').and_then(|rest| rest.split_once('/'));
         let kind = first.and_then(|(first, _)| decode(first).ok());
         let kind = kind.filter(|kind| self.kinds.contains_key(kind.as_str()));
@@ -172,17 +187,7 @@ impl Gateway {
                 (_, false) => Err(Failure::method("GET, HEAD", USAGE)),
             },
             [kind, key, message] => {
-                let calls = self.calls(kind, key)?;
-                let Some(send) = calls.message(message) else {
-                    let known = calls.names().join(", ");
-                    let text = match known.is_empty() {
-                        true => format!("{kind} has no public methods: add `pub` to serve one"),
-                        false => {
-                            format!("{kind} has no message `{message}`: its messages are {known}")
-                        }
-                    };
-                    return Err(Failure::not_found(text));
-                };
+                let send = self.calls(kind, key)?.message(kind, message)?;
                 if head.method != Method::POST {
                     return Err(Failure::method("POST", "send messages with POST"));
                 }
@@ -257,14 +262,10 @@ impl Gateway {
                 }
                 Ok(page.to_string().into_bytes())
             }
-            Route::State(calls, key) => {
-                let state = timeout(REPLY, calls.state(key)).await;
-                state.unwrap_or_else(|_| Err(Failure::unavailable("the store does not answer")))
-            }
-            Route::Message(send, key, request) => {
-                let reply = timeout(REPLY, send(key, request, body)).await;
-                reply.unwrap_or_else(|_| Err(Failure::unknown("the entity did not reply in time")))
-            }
+            Route::Fixed(response) => return Ok(*response),
+            Route::Page(question) => self.inspect_alone(Question { body, ..question }).await,
+            Route::State(calls, key) => state(calls, key).await,
+            Route::Message(send, key, request) => reply(send, key, request, body).await,
         };
         json.map(json_response)
     }
@@ -278,6 +279,16 @@ impl Gateway {
             false => Err(Failure::unavailable("a handler blocks a thread of this host")),
         }
     }
+}
+
+async fn state(calls: &Calls, key: String) -> Outcome {
+    let state = timeout(REPLY, calls.state(key)).await;
+    state.unwrap_or_else(|_| Err(Failure::unavailable("the store does not answer")))
+}
+
+async fn reply(send: &Sender, key: String, request: Option<RequestId>, body: Bytes) -> Outcome {
+    let reply = timeout(REPLY, send(key, request, body)).await;
+    reply.unwrap_or_else(|_| Err(Failure::unknown("the entity did not reply in time")))
 }
 
 fn decode(part: &str) -> Result<String, Failure> {

@@ -15,6 +15,7 @@ mod error;
 mod failure;
 mod gateway;
 pub mod guide;
+mod inspector;
 mod local;
 mod log;
 mod member;

@@ -14,7 +14,7 @@ use state::{FileStorage, MemoryStorage};
 
 use crate::app::App;
 use crate::error::{Error, Result};
-use crate::gateway::Port;
+use crate::gateway::{PAGE, Port};
 use crate::log;
 use crate::resident::{Check, Resident};
 use crate::tokens::Tokens;
@@ -67,12 +67,8 @@ async fn serve(app: App, options: &Options, token: Option<String>) -> Result {
     let workers = std::thread::available_parallelism().map_or(1, usize::from);
     let builder = Node::builder().workers(1 + workers).reserve_worker();
     let (node, store) = open(builder, &options.store).await?;
-    let ready = format!(
-        "{} serves http://{}, with its data in {}",
-        app.name,
-        port.address()?,
-        options.store
-    );
+    let (name, url, place) = (&app.name, format!("http://{}", port.address()?), &options.store);
+    let ready = format!("{name} serves {url}, with its data in {place}\nits page is {url}{PAGE}");
     let check = if options.force { Check::Skipped } else { Check::Alone };
     let host = Resident::new(app, node, store, Tokens::Fixed(token), check);
     host.serve(workers, port, stop, || println!("{ready}")).await

@@ -6,11 +6,11 @@
 use std::env;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::str::FromStr;
+use std::sync::Arc;
 use std::time::Duration;
 
-use libproc::security::{Authorities, Authority, Identity, Keys, Names, from_now};
+use libproc::__private::{derive_secret, derive_security};
 use libproc::{Node, NodeBuilder, SEEDS_MAX, Security, SecurityError};
-use ring::hmac;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
@@ -20,8 +20,6 @@ use crate::error::{Error, Result};
 pub const JOIN: Duration = Duration::from_secs(10);
 /// Environment variable with the key of the program, in hexadecimal digits.
 pub const KEY_VARIABLE: &str = "TEPUI_PROGRAM_KEY";
-/// Validity of certificates. Longer than any program runs.
-const LIFE: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
 
 /// The security of the cluster on which a program is deployed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -97,15 +95,14 @@ impl Settings {
 /// The credentials that are derived from the key of a program.
 #[derive(Clone)]
 pub struct Access {
-    key: hmac::Key,
+    key: Arc<[u8]>,
     protection: Protection,
 }
 
 impl Access {
     /// Creates the credentials for a program in a cluster with this protection.
     pub fn new(key: &impl AsRef<[u8]>, protection: Protection) -> Access {
-        let key = hmac::Key::new(hmac::HMAC_SHA256, key.as_ref());
-        Access { key, protection }
+        Access { key: key.as_ref().into(), protection }
     }
 
     /// Returns the token that HTTP clients send as `Authorization: Bearer TOKEN`, until it is replaced for the first time. It
@@ -117,15 +114,15 @@ impl Access {
     /// Returns the token after it was replaced this number of times.
     pub fn token_of(&self, generation: u64) -> String {
         match generation {
-            0 => hex(&self.derive("gateway")),
-            _ => hex(&self.derive(&format!("gateway {generation}"))),
+            0 => hex(&derive_secret(&self.key, "gateway")),
+            _ => hex(&derive_secret(&self.key, &format!("gateway {generation}"))),
         }
     }
 
     /// Returns the token of commands, which get the key from the master each time. It is never printed, and never replaced.
     #[doc(hidden)]
     pub fn operator_token(&self) -> String {
-        hex(&self.derive("operator"))
+        hex(&derive_secret(&self.key, "operator"))
     }
 
     /// Starts a node on a free port of `ip`, and returns it once it knows another member.
@@ -158,25 +155,7 @@ impl Access {
     /// Returns the security settings of a member with this IP address.
     #[doc(hidden)]
     pub fn security(&self, ip: IpAddr) -> std::result::Result<Security, SecurityError> {
-        match self.protection {
-            Protection::None | Protection::Secret => {
-                Ok(Security::secret(Keys::from_bytes(&[self.derive("nodes")])?))
-            }
-            Protection::Tls => {
-                let authority = Authority::from_seed("a deployed program", &self.derive("tls"))?;
-                let common_name = "a host of actors".to_owned();
-                let names = Names { common_name, addresses: vec![ip], ..Names::default() };
-                let issued = authority.issue(&names, from_now(LIFE))?;
-                let identity = Identity::from_pem(
-                    issued.certificate_pem.as_bytes(),
-                    issued.key_pem.as_bytes(),
-                )?;
-                Security::tls(
-                    identity,
-                    Authorities::from_pem(authority.certificate_pem().as_bytes())?,
-                )
-            }
-        }
+        derive_security(&self.key, (self.protection == Protection::Tls).then_some(ip))
     }
 
     async fn bind(
@@ -188,13 +167,6 @@ impl Access {
         let builder = builder.security(self.security(address.ip())?);
         let builder = builder.seeds(seeds.iter().copied().take(SEEDS_MAX));
         Ok(builder.bind(address).await?)
-    }
-
-    /// Derives an independent secret for each purpose. Members of all releases must derive the same ones.
-    fn derive(&self, purpose: &str) -> [u8; 32] {
-        let mut secret = [0; 32];
-        secret.copy_from_slice(hmac::sign(&self.key, purpose.as_bytes()).as_ref());
-        secret
     }
 }
 

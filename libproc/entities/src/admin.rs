@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use state::{Entry, Snapshot, SnapshotInfo, StorageError};
 use tokio::time::timeout;
 
-use crate::key::{escape, unescape};
+use crate::key::{escape, escaped_prefixes, unescape};
 use crate::loading::{self, MAIL, NotEmpty};
 use crate::record::{Names, RECORDS};
 use crate::served::{self, MAIL_PART};
@@ -264,10 +264,44 @@ impl Store {
         after: &str,
         most: usize,
     ) -> Result<Vec<String>, StorageError> {
-        let (prefix, after) = (Names::record(kind, ""), Names::record(kind, &escape(after)));
-        let names = self.entity_store().storage.names_after(&prefix, &after, most.min(KEYS_MAX));
-        let key = |name: &String| unescape(&name[prefix.len()..]);
-        Ok(names.await?.iter().map(key).collect())
+        self.keys_with_prefix(kind, "", after, most).await
+    }
+
+    /// Like [`keys`](Store::keys), but returns only keys that begin with `prefix`.
+    ///
+    /// # Errors
+    /// [`StorageError`] if the store cannot be read.
+    pub async fn keys_with_prefix(
+        &self,
+        kind: &str,
+        prefix: &str,
+        after: &str,
+        most: usize,
+    ) -> Result<Vec<String>, StorageError> {
+        let (storage, most) = (&self.entity_store().storage, most.min(KEYS_MAX));
+        let (after, mut names) = (Names::record(kind, &escape(after)), BTreeSet::new());
+        for prefix in escaped_prefixes(prefix) {
+            names.extend(storage.names_after(&Names::record(kind, &prefix), &after, most).await?);
+        }
+        let start = Names::record(kind, "").len();
+        Ok(names.iter().take(most).map(|name| unescape(&name[start..])).collect())
+    }
+
+    /// Returns the number of the [keys](Store::keys) of a kind. Reads all of them, so it takes long in a large store.
+    ///
+    /// # Errors
+    /// [`StorageError`] if the store cannot be read.
+    pub async fn count(&self, kind: &str) -> Result<u64, StorageError> {
+        let (storage, prefix) = (&self.entity_store().storage, Names::record(kind, ""));
+        let (mut count, mut after) = (0, String::new());
+        loop {
+            let mut names = storage.names_after(&prefix, &after, KEYS_MAX).await?;
+            count += names.len() as u64;
+            match names.pop() {
+                Some(last) => after = last,
+                None => return Ok(count),
+            }
+        }
     }
 }
 

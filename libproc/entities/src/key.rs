@@ -30,6 +30,13 @@ pub(crate) fn escape(key: &str) -> Cow<'_, str> {
     Cow::Owned(escaped)
 }
 
+/// Returns the beginnings of the escaped keys that begin with `prefix`. The form of a `%` depends on the rest of its key.
+pub(crate) fn escaped_prefixes(prefix: &str) -> Vec<String> {
+    let mut both = vec![escape(prefix).into_owned(), escape(&format!("/{prefix}"))[3..].to_owned()];
+    both.dedup();
+    both
+}
+
 pub(crate) fn unescape(escaped: &str) -> String {
     let mut parts = escaped.split('@');
     let mut key = parts.next().unwrap_or_default().as_bytes().to_vec();
@@ -83,6 +90,19 @@ mod tests {
             assert_eq!(key_of("user", &id).as_deref(), Some(&*escaped));
             assert!(libproc::Upid::new(&id, ([127, 0, 0, 1], 1).into()).is_ok());
             assert!(!escaped.contains('/') && ids.insert(id), "{key:?}");
+        }
+    }
+
+    #[test]
+    fn each_prefix_of_a_key_finds_it() {
+        for key in ["ada", "50%", "50% off", "a@b/c%d", "é ü"] {
+            for (end, _) in key.char_indices().chain([(key.len(), ' ')]) {
+                let prefixes = escaped_prefixes(&key[..end]);
+                assert!(
+                    prefixes.iter().any(|it| escape(key).starts_with(it)),
+                    "{key}: {prefixes:?}"
+                );
+            }
         }
     }
 

@@ -2,10 +2,13 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use libproc::Node;
 use libproc::metrics::{Counter, Timer};
 use parking_lot::Mutex;
+
+use crate::store::Store;
 
 /// A kind, and the name of one of its messages.
 type Message = (&'static str, &'static str);
@@ -42,5 +45,37 @@ impl Meters {
             }))
         };
         self.0.lock().entry((kind, message)).or_insert_with(register).clone()
+    }
+}
+
+/// The values of a meter since its host has started.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy)]
+pub struct MeterReading {
+    pub kind: &'static str,
+    pub message: &'static str,
+    pub calls: u64,
+    pub failures: u64,
+    /// Median and 99th percentile of the last minute. `None`: no call has ended in it.
+    pub latency: Option<(Duration, Duration)>,
+}
+
+impl Store {
+    /// Returns the metrics of each message that entities on this node have received.
+    #[doc(hidden)]
+    pub fn meter_readings(&self) -> Vec<MeterReading> {
+        let meters = self.entity_store().meters.0.lock().clone();
+        let read = |((kind, message), meter): (Message, Option<Arc<Meter>>)| {
+            let Meter { calls, failures, duration } = &*meter?;
+            let (calls, failures) = (calls.get(), failures.get());
+            Some(MeterReading {
+                kind,
+                message,
+                calls,
+                failures,
+                latency: duration.median_and_p99(),
+            })
+        };
+        meters.into_iter().filter_map(read).collect()
     }
 }

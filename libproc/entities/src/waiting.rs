@@ -84,6 +84,11 @@ pub struct Waiting {
 }
 
 impl Waiting {
+    /// Returns a text that tells this work from the other work of its entity. It is the same in each listing.
+    pub fn id(&self) -> &str {
+        self.reminder.as_deref().or(self.removal.as_ref().map(Change::name)).unwrap_or_default()
+    }
+
     fn new((kind, key): (&str, &str), what: Work, name: String) -> Waiting {
         Waiting {
             kind: kind.to_owned(),

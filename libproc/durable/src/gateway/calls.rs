@@ -11,9 +11,11 @@ use entities::{CheckError, Entities, Entity, RequestId, Store};
 use futures_util::FutureExt as _;
 use futures_util::future::LocalBoxFuture;
 use libproc::{Accepts, MessageTable as _, MessageVisitor, Node, Wire};
+use serde_json::{Value, json};
 
-use super::Outcome;
+use super::arguments::{self, Argument};
 use crate::failure::Failure;
+use crate::inspector::Outcome;
 
 type Answer = LocalBoxFuture<'static, Outcome>;
 
@@ -22,8 +24,17 @@ pub(super) type Sender = Box<dyn Fn(String, Option<RequestId>, Bytes) -> Answer>
 
 /// The requests that one kind of entities answers.
 pub(crate) struct Calls {
-    messages: Vec<(Method, Sender)>,
+    /// The public methods.
+    messages: Vec<Public>,
+    /// All methods. Empty for a kind of `entity!`.
+    methods: &'static [Method],
     state: Box<dyn Fn(String) -> Answer>,
+}
+
+struct Public {
+    method: Method,
+    send: Sender,
+    arguments: fn() -> Option<Vec<Argument>>,
 }
 
 impl Calls {
@@ -33,18 +44,38 @@ impl Calls {
         let store = store.clone();
         Calls {
             messages: collector.messages,
+            methods: A::METHODS.unwrap_or_default(),
             state: Box::new(move |key| Box::pin(state::<A>(store.clone(), key))),
         }
     }
 
     /// Returns the names of the messages.
     pub(super) fn names(&self) -> Vec<&'static str> {
-        self.messages.iter().map(|(method, _)| method.name).collect()
+        self.messages.iter().map(|public| public.method.name).collect()
     }
 
-    pub(super) fn message(&self, name: &str) -> Option<&Sender> {
-        let mut messages = self.messages.iter();
-        messages.find_map(|(own, send)| [own.name, own.message].contains(&name).then_some(send))
+    /// Describes the methods for the page. Only public ones have `arguments`.
+    pub(super) fn described(&self) -> Vec<Value> {
+        let public = self.messages.iter().map(|Public { method, arguments, .. }| {
+            json!({
+                "name": method.name, "message": method.message, "is_public": true, "is_read": method.is_read,
+                "arguments": arguments(),
+            })
+        });
+        let private = self.methods.iter().filter(|method| !method.is_public);
+        public.chain(private.map(|it| json!({"name": it.name, "message": it.message}))).collect()
+    }
+
+    /// Returns the sender of a public method, by its name or that of its message.
+    pub(super) fn message(&self, kind: &str, name: &str) -> Result<&Sender, Failure> {
+        let is_named = |it: &&Public| [it.method.name, it.method.message].contains(&name);
+        self.messages.iter().find(is_named).map(|public| &public.send).ok_or_else(|| {
+            let known = self.names().join(", ");
+            Failure::not_found(match known.is_empty() {
+                true => format!("{kind} has no public methods: add `pub` to serve one"),
+                false => format!("{kind} has no message `{name}`: its messages are {known}"),
+            })
+        })
     }
 
     /// Returns the stored state of an entity. Does not start it.
@@ -58,7 +89,7 @@ impl Calls {
 
 struct Collector<A: Entity> {
     entities: Entities<A>,
-    messages: Vec<(Method, Sender)>,
+    messages: Vec<Public>,
 }
 
 impl<A: Entity> MessageVisitor<A::Protocol> for Collector<A> {
@@ -91,7 +122,7 @@ impl<A: Entity> MessageVisitor<A::Protocol> for Collector<A> {
                 if method.is_fallible { unwrap(&json) } else { Ok(json) }
             })
         });
-        self.messages.push((method, send));
+        self.messages.push(Public { method, send, arguments: arguments::of::<M> });
     }
 }
 

@@ -20,12 +20,13 @@ use hyper::{Request, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::{oneshot, watch};
-use tokio::task::JoinSet;
+use tokio::task::{JoinSet, spawn_local};
 use tokio::time::{sleep, timeout};
 
 use super::{Gateway, REPLY, Route, Routes, Served};
 use crate::error::{Error, Result};
 use crate::failure::Failure;
+use crate::inspector::Questions;
 
 /// Maximum size of a request body, in bytes.
 pub(super) const BODY_MAX: usize = 1 << 20;
@@ -90,13 +91,21 @@ pub(crate) struct Server {
 impl Server {
     pub(crate) fn start(port: Port, served: Served, routes: Option<Routes>) -> Result<Server> {
         let listener = port.0.listen(BACKLOG)?.into_std()?;
+        let questions = Questions::listen(&served.node)?;
         let (phase, phases) = watch::channel(Phase::Serving);
         let (end, ended) = oneshot::channel();
         let thread = std::thread::Builder::new().name("gateway".to_owned());
         thread.stack_size(STACK).spawn(move || {
             let served = libproc::run_alone(async {
                 let listener = TcpListener::from_std(listener)?;
-                accept(listener, Rc::new(Gateway::new(served, routes)), phases).await;
+                let gateway = Rc::new(Gateway::new(served, routes));
+                let inspected = Rc::clone(&gateway);
+                spawn_local(Rc::clone(&gateway).sample_activity());
+                spawn_local(questions.serve(move |question| {
+                    let gateway = Rc::clone(&inspected);
+                    async move { gateway.inspect(question).await }
+                }));
+                accept(listener, gateway, phases).await;
                 Ok(())
             });
             // The host then fails its health checks, and is replaced.
@@ -239,8 +248,8 @@ impl Connection {
                 let text = "the route has panicked: see the log of the hosts";
                 return response.await.map_err(|_| Failure::internal(text));
             }
-            Route::Kinds | Route::Metrics(_) | Route::State(..) => Bytes::new(),
-            Route::Message(..) => {
+            Route::Kinds | Route::Metrics(_) | Route::Fixed(_) | Route::State(..) => Bytes::new(),
+            Route::Message(..) | Route::Page(_) => {
                 let read = read(body, head.headers.contains_key(header::EXPECT));
                 timeout(BODY, read).await.map_err(|_| {
                     let text =

@@ -1,0 +1,56 @@
+//! The files of the page of a program. This module is part of two crates: `durable` serves them without a cluster, and the master
+//! for deployed programs. Hosts never do, because their scripts would get the credentials of the console.
+
+pub(super) struct File {
+    name: &'static str,
+    pub(super) media_type: &'static str,
+    pub(super) text: &'static str,
+}
+
+/// Headers of each file. The policy allows only these files, and requests to the same server.
+pub(super) const HEADERS: [(&str, &str); 4] = [
+    (
+        "content-security-policy",
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src data:; connect-src 'self'; base-uri 'none'; \
+         form-action 'none'; frame-ancestors 'none'",
+    ),
+    ("cache-control", "no-cache"),
+    ("referrer-policy", "same-origin"),
+    ("x-content-type-options", "nosniff"),
+];
+
+macro_rules! script {
+    ($name:literal) => {
+        File {
+            name: $name,
+            media_type: "text/javascript; charset=utf-8",
+            text: include_str!($name),
+        }
+    };
+}
+
+const FILES: &[File] = &[
+    File { name: "", media_type: "text/html; charset=utf-8", text: include_str!("index.html") },
+    File {
+        name: "page.css",
+        media_type: "text/css; charset=utf-8",
+        text: include_str!("page.css"),
+    },
+    script!("activity.js"),
+    script!("elements.js"),
+    script!("entities.js"),
+    script!("entity.js"),
+    script!("format.js"),
+    script!("hosts.js"),
+    script!("main.js"),
+    script!("overview.js"),
+    script!("plot.js"),
+    script!("server.js"),
+    script!("versions.js"),
+    script!("waiting.js"),
+];
+
+/// Returns the file with this name. The page itself has an empty name.
+pub(super) fn find(name: &str) -> Option<&'static File> {
+    FILES.iter().find(|file| file.name == name)
+}

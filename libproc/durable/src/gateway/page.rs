@@ -1,0 +1,126 @@
+//! What a host contributes to the page of its program: the [endpoints](crate::inspector) that need the types of the entities or
+//! the metrics of this host. Without a cluster, it also serves the page itself.
+
+#[path = "../../page/files.rs"]
+mod files;
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use axum_core::response::{IntoResponse as _, Response};
+use hyper::http::request::Parts;
+use hyper::{Request, StatusCode, header};
+use libproc::env::unix_ms;
+use libproc::http::Body;
+use serde_json::{Map, Value, json};
+
+use super::{Gateway, Route};
+use crate::failure::Failure;
+use crate::inspector::activity::STEP_MS;
+use crate::inspector::{Outcome, Question, outcome};
+
+/// Path of the page of a program without a cluster.
+pub(crate) const PAGE: &str = "/_tepui/";
+/// Start of the endpoints of the only host of such a program.
+const OWN_HOST: &str = "hosts/local/";
+
+impl Gateway {
+    /// Routes a request for the page. `None`: it is for another path, or the program is deployed.
+    pub(super) fn route_to_page(
+        &self,
+        head: &Parts,
+        reads: bool,
+    ) -> Option<Result<Route<'_>, Failure>> {
+        let path = head.uri.path();
+        if self.served.tokens.generation().is_some() {
+            return None;
+        }
+        if reads && path == PAGE.trim_end_matches('/') {
+            let moved = (StatusCode::TEMPORARY_REDIRECT, [(header::LOCATION, PAGE)]);
+            return Some(Ok(Route::Fixed(Box::new(moved.into_response()))));
+        }
+        let path = path.strip_prefix(PAGE)?;
+        // The files contain no data, and the page needs them to ask for the token.
+        Some(match files::find(path).filter(|_| reads) {
+            Some(file) => Ok(Route::Fixed(Box::new(response_with(file)))),
+            None => self.admit(&head.headers, reads).map(|()| {
+                let query = head.uri.query().unwrap_or_default().to_owned();
+                let (method, path) = (head.method.clone(), path.to_owned());
+                Route::Page(Question { method, path, query, body: bytes::Bytes::new() })
+            }),
+        })
+    }
+
+    /// Answers what the master answers for a deployed program, and passes on the rest.
+    pub(super) async fn inspect_alone(&self, mut question: Question) -> Outcome {
+        match question.path.strip_prefix(OWN_HOST) {
+            Some(page @ ("processes" | "metrics/snapshot")) => {
+                return self.page_of_node(page, &question.query).await;
+            }
+            Some(path) => question.path = path.to_owned(),
+            None if question.path == "program" => {
+                let hosts = [json!({"address": "local", "hostname": "this process"})];
+                let name = &self.served.name;
+                let program =
+                    json!({"name": name, "hosts": hosts, "may_read": true, "may_change": true});
+                return outcome(&program);
+            }
+            None => {}
+        }
+        self.inspect(question).await
+    }
+
+    async fn page_of_node(&self, page: &str, query: &str) -> Outcome {
+        let request = Request::get(format!("/{page}?{query}")).body(());
+        let (head, ()) =
+            request.map_err(|error| Failure::bad_request(error.to_string()))?.into_parts();
+        let response = libproc::__private::builtin_page(&self.served.node, page, &head).await;
+        match response.map(|response| (response.status(), response.into_body())) {
+            Some((StatusCode::OK, Body::Full(json))) => Ok(json.into()),
+            _ => Err(Failure::bad_request("the query is invalid: processes need `sort`")),
+        }
+    }
+
+    pub(super) async fn inspect(&self, question: Question) -> Outcome {
+        let entity = || Ok::<_, Failure>((question.required("kind")?, question.required("key")?));
+        match (question.method.as_str(), question.path.as_str()) {
+            ("GET", "entities/kinds") => {
+                let described = self.kinds.iter().map(|(name, kind)| {
+                    let described =
+                        json!({"single": kind.single, "methods": kind.calls.described()});
+                    ((*name).to_owned(), described)
+                });
+                outcome(&Value::Object(described.collect::<Map<_, _>>()))
+            }
+            ("GET", "entities/state") => {
+                let (kind, key) = entity()?;
+                super::state(self.calls(&kind, &key)?, key).await
+            }
+            ("POST", "entities/call") => {
+                let ((kind, key), method) = (entity()?, question.required("method")?);
+                let send = self.calls(&kind, &key)?.message(&kind, &method)?;
+                super::reply(send, key, None, question.body).await
+            }
+            ("GET", "activity") => {
+                let after_ms = question.optional("after").and_then(|it| it.parse().ok());
+                let activity = self.activity.borrow();
+                outcome(
+                    &json!({"step_ms": STEP_MS, "samples": activity.after(after_ms.unwrap_or(0))}),
+                )
+            }
+            _ => self.stored.answer(&question).await,
+        }
+    }
+
+    /// Keeps taking samples of the metrics, so that a page that is opened later has plots at once.
+    pub(super) async fn sample_activity(self: Rc<Self>) {
+        loop {
+            tokio::time::sleep(Duration::from_millis(STEP_MS - unix_ms() % STEP_MS)).await;
+            self.activity.borrow_mut().sample(unix_ms(), &self.served.store.meter_readings());
+        }
+    }
+}
+
+fn response_with(file: &files::File) -> Response {
+    (files::HEADERS, [(header::CONTENT_TYPE, file.media_type)], file.text).into_response()
+}
