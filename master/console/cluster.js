@@ -22,7 +22,7 @@ import { byName, isolated, plain } from './words.js';
  *   missing_agents: Missing[], agents_aside: Aside[], taking_offers: {framework_id: string, roles: string[]}[], last_change?: number,
  *   waiting: {framework_id: string, reasons: string[], requests?: {name: string, waits_for?: string | null}[]}[], read_only: boolean, masters: string[], security?: 'none' | 'secret' | 'certificates',
  *   offers: {framework_id: string, agent_id: string, role: string, resources: Record<string, any>}[],
- *   problems: import('./problems.js').Reported[] | null, used?: {total: Amounts, agents: Record<string, Amounts>},
+ *   problems: import('./problems.js').Reported[] | null, programs?: import('./programs.js').Program[], used?: {total: Amounts, agents: Record<string, Amounts>},
  *   agent_problems?: {id: string, problems: {code: string, text: string, blocks_tasks: boolean}[]}[]}} Facts `problems`: null until the master has asked the schedulers. `used`: only for users who may not see all tasks.
  * @typedef {{at: number, total: Amounts, framework: Record<string, Amounts>, role: Record<string, Amounts>, running: number, failed: number, live?: boolean}} Sample
  */

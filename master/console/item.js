@@ -1,7 +1,7 @@
 // @ts-check
 /** @file The page of a service, a job or a scheduled job: its state and commands, instances, output, definition and versions. */
 import { act, json } from './api.js';
-import { add, agents, machineName, nameInRole, requestTasks } from './cluster.js';
+import { add, agents, facts, machineName, nameInRole, requestTasks } from './cluster.js';
 import { Looks, bdi, confirm, h, heading, since, when } from './dom.js';
 import { age, changedFields, frameworkLink, machineLink, pill, publishedLinks, results, say, taskPath } from './links.js';
 import { reasonsOf } from './explain.js';
@@ -9,6 +9,7 @@ import { authorOf, changesOf } from './history.js';
 import { beganWith, itemKey, pillLook, runsOf } from './items.js';
 import { Log, outputOf } from './logs.js';
 import { requestName } from './problems.js';
+import { healthLook, programOf, programPath } from './programs.js';
 import { nameOf, projectOf, volumesOf } from './reach.js';
 import { VERSIONS, actionsOf, allItems, appPage, mayChangeItem, outdate, restore, schedule, versionsOf } from './schedulers.js';
 import { hasExited, hasFailed, isLive, isThere, isUnhealthy, why } from './states.js';
@@ -300,6 +301,7 @@ function view(kind, ids, redraw, query) {
     ['User', kind === 'job' && told.user],
     ['Scheduler', frameworkLink(item.framework)],
   ];
+  const program = programOf(facts?.programs, item);
   const tab = TABS[query.get('tab') ?? ''] ? query.get('tab') ?? '' : '';
   const here = path(kind, ...ids);
   const scope = item.alone ? '' : `in=${encodeURIComponent(item.framework)}`;
@@ -307,6 +309,7 @@ function view(kind, ids, redraw, query) {
     back,
     heading(bdi(name), h('span.pill', { class: pillLook(standing) }, standing.word, standing.wanted === undefined ? '' : `, ${standing.ready} of ${standing.wanted}`), h('span.push'),
       actionsOf(item, redraw).map(([word, onclick, ends]) => h('button', { 'data-key': word, class: ends ? 'ends' : began && word === 'Roll back…' ? 'main' : '', onclick }, word))),
+    program ? h('p', { 'data-key': 'program' }, 'Part of the program ', h('a', { href: programPath(program) }, program.name), ' ', h('span.pill', { class: healthLook(program) }, program.health)) : null,
     standing.word === 'paused' ? pausedBy(item, redraw) : null,
     standing.why ? h('p.reason', { class: standing.look === 'bad' ? 'bad' : '' }, bdi(standing.why)) : null,
     kind === 'service' ? causes(item, began, redraw) : kind === 'cron' ? lastRuns(item) : null,

@@ -1,5 +1,6 @@
 // @ts-check
 /** @file Arranges the problems that the master reports, and adds single tasks that fail or use too much memory. Pure. */
+import { healthLook, programPath } from './programs.js';
 import { hasExited, hasFailed, isLive, isThere, isUnhealthy, why } from './states.js';
 import { amount, byName, capital, count, groupBy, lasting, path, soon, withoutCommand } from './words.js';
 
@@ -7,7 +8,7 @@ import { amount, byName, capital, count, groupBy, lasting, path, soon, withoutCo
 /** @typedef {import('./cluster.js').Framework} Framework */
 /** @typedef {import('./items.js').Item} Item */
 /**
- * @typedef {{code: string, severity: string, subject: string, text: string, kind: string, name: string, framework_id: string | null, since_ms: number, group: string, key: string, omitted: number}} Reported
+ * @typedef {{code: string, severity: string, subject: string, text: string, kind: string, name: string, framework_id: string | null, since_ms: number, group: string, key: string, omitted: number, program?: string | null}} Reported
  *   A problem as the master reports it: see `api::problems::Problem`.
  * @typedef {{key: string, group: string, name: string, role?: string, href: string, state: string, look: 'bad' | 'warn' | 'busy', why: string, cause?: string, at: number, task?: Task, item?: Item, dismissable?: boolean, joined?: string[], alike?: {name: string, href: string}[], omitted?: number}} Problem
  *   `cause`: what equal failures have in common. `joined`: keys of the failures that share this row. `alike`: what has failed for the same reason.
@@ -28,12 +29,14 @@ export const NOTE = 'note';
  * @type {Record<string, [string, string, keyof typeof SECTIONS]>}
  */
 const GROUPS = {
+  programDown: ['program down', 'programs down', 'affects'],
   down: ['service down', 'services down', 'affects'],
   scheduler: ['scheduler down', 'schedulers down', 'affects'],
   machine: ['machine unreachable', 'machines unreachable', 'risk'],
   master: ['master down', 'masters down', 'risk'],
   voter: ['master not voting', 'masters not voting', 'risk'],
   repair: ['machine needs repair', 'machines need repair', 'risk'],
+  programDegraded: ['program degraded', 'programs degraded', 'affects'],
   degraded: ['service degraded', 'services degraded', 'affects'],
   unhealthy: ['task unhealthy', 'tasks unhealthy', 'affects'],
   stuck: ['deployment stuck', 'deployments stuck', 'affects'],
@@ -68,6 +71,20 @@ export const problemKey = ({ kind, framework, id }) => `${kind}/${framework}/${i
 /** Returns the name under which a scheduler requests resources for an item. @param {Item} item */
 export const requestName = ({ kind, id }) => `${kind === 'service' ? 'app' : kind} ${id}`;
 
+/** Groups of programs by their health. @type {Record<string, string>} */
+const PROGRAM_GROUPS = { down: 'programDown', degraded: 'programDegraded' };
+
+/** Joins the problems of the hosts and the store of a program. @param {string} key @param {import('./programs.js').Program} program @param {Problem[]} rows @returns {Problem} */
+function programRow(key, program, rows) {
+  const { name, role, health, reasons } = program;
+  const [worst] = rows.toSorted((a, b) => RANKS.indexOf(a.group) - RANKS.indexOf(b.group));
+  // A store that is nearly full, or a replica that is missing, does not affect users yet.
+  const group = (sectionOf(worst) === 'affects' && PROGRAM_GROUPS[health]) || worst.group;
+  const [look, why] = [healthLook(program), reasons.map((text) => capital(withoutCommand(text))).join('. ')];
+  const { task, at } = rows.find((one) => one.task) ?? worst;
+  return { key, group, name, role, href: programPath(program), state: health, look: look === 'bad' || look === 'warn' ? look : 'busy', why, cause: why, at, task };
+}
+
 /** Returns a row for each problem that the master reports. @param {World} world @returns {Problem[]} */
 function reportedProblems({ facts, items }) {
   const known = new Map(items.map((item) => [problemKey(item), item]));
@@ -83,8 +100,12 @@ function reportedProblems({ facts, items }) {
       look: ['starting', 'draining', NOTE].includes(group) ? 'busy' : severity === 'problem' || kind === 'job' || kind === 'cron' ? 'bad' : 'warn',
     };
   };
-  return [...groupBy(facts?.problems ?? [], ({ kind, code, key }) => (kind === 'machine' ? code : key)).values()].flatMap((same) => {
+  /** @param {Reported} problem */
+  const rowKey = ({ kind, code, key, program, framework_id }) => (program ? `program/${framework_id}/${program}` : kind === 'machine' ? code : key);
+  return [...groupBy(facts?.problems ?? [], rowKey)].flatMap(([shared, same]) => {
     const rows = same.map(row);
+    const program = facts?.programs?.find(({ name, framework_id }) => name === same[0].program && framework_id === same[0].framework_id);
+    if (program) return programRow(shared, program, rows);
     if (same[0].kind !== 'machine') return { ...rows[0], why: rows.map(({ why }) => why).join('. ') };
     if (rows.length < MACHINES_MAX) return rows;
     const [{ key, subject }, omitted] = [same[0], same.at(-1)?.omitted ?? 0];

@@ -1,9 +1,10 @@
 // @ts-check
-/** @file The search field for services, jobs, frameworks, machines and tasks, by any part of a name or id. */
+/** @file The search field for programs, services, jobs, frameworks, machines and tasks, by any part of a name or id. */
 import { agentName, agents, facts, frameworks, requestTasks, shownRole, tasks, totals } from './cluster.js';
 import { bdi, h, show } from './dom.js';
 import { taskPath } from './links.js';
 import { itemPath } from './problems.js';
+import { programPath } from './programs.js';
 import { mayOperate } from './rights.js';
 import { actionsOf, allItems } from './schedulers.js';
 import { isLive, stateWord } from './states.js';
@@ -25,6 +26,14 @@ function commandsFor(text, again) {
     ...items.flatMap((item) => actionsOf(item, again).filter(([word]) => word.toLowerCase().startsWith(verb)).map(([word, run]) => hit(word, item.name, run, item.role))),
     ...machines.map((agent) => hit('Drain', agentName(agent.id), () => import('./machines.js').then(({ drain }) => drain(agent)))),
   ];
+}
+
+/** Returns links to the entity `KIND/KEY` in each program. @param {string} text @returns {Hit[]} */
+function entityHits(text) {
+  const [, kind, key] = /^(\w+)\/(.+)$/.exec(text.trim()) ?? [];
+  return (kind ? facts?.programs ?? [] : []).slice(0, HITS_MAX).map((program) => ({
+    order: 0, name: text.trim(), id: '', what: `open as an entity of ${program.name}${inRole(program.role)}`, href: `${programPath(program)}#/entity?${new URLSearchParams({ kind, key })}`,
+  }));
 }
 
 /** Maximum number of objects of a command. */
@@ -50,11 +59,12 @@ function find(text, again) {
   if (!text.trim()) return [];
   /** @type {Hit[]} */
   const all = allItems(again).items.map((item) => ({ order: 0, name: item.name, id: item.id, what: `${ITEMS[item.kind]}, ${item.standing.word}${inRole(item.role)}`, href: itemPath(item) }));
+  for (const one of facts?.programs ?? []) all.push({ order: -1, name: one.name, id: one.group, what: `program, ${one.health}${inRole(one.role)}`, href: programPath(one) });
   for (const one of frameworks.values()) all.push({ order: one.ended ? 4 : 1, name: one.name, id: one.id, what: `${one.ended ? 'ended ' : ''}framework${inRole(one.roles.join(', '))}`, href: path('framework', one.id) });
   for (const one of agents.values()) all.push({ order: 1, name: one.hostname, id: `${one.id} ${one.address}`, what: 'machine', href: path('machine', one.id) });
   for (const one of facts?.missing_agents ?? []) if (!agents.has(one.id)) all.push({ order: 1, name: one.hostname, id: one.id, what: 'missing machine', href: path('machine', one.id) });
   for (const one of tasks.values()) all.push({ order: isLive(one) ? 2 : 3, name: one.name, id: one.id, what: `${stateWord(one.state)} on ${agentName(one.agent)}${inRole(one.role)}`, href: taskPath(one) });
-  const found = [...commandsFor(text, again), ...ranked(text, all)];
+  const found = [...commandsFor(text, again), ...ranked(text, all), ...entityHits(text)];
   if (!isFound(text.trim(), found.length)) setTimeout(again, totals ? TYPED_MS : 1000);
   return found;
 }
@@ -98,7 +108,7 @@ export function searching(place) {
         const { href, run } = hits[at];
         close();
         if (run) run();
-        else location.hash = href;
+        else location.assign(href);
       } else if (event.key === 'Escape') close();
     },
   });

@@ -1,18 +1,19 @@
 // @ts-check
 /** @file Services, jobs, scheduled jobs and other frameworks, and the page of one framework. */
 import { call } from './api.js';
-import { countsOf, frameworks, isPartial, liveTasks, nameInRole, requestTasks, tally } from './cluster.js';
+import { countsOf, facts, frameworks, isPartial, liveTasks, nameInRole, requestTasks, tally } from './cluster.js';
 import { bdi, choice, confirm, h, heading, since, when } from './dom.js';
 import { reasonsOf, requestsOf } from './explain.js';
 import { pillLook } from './items.js';
 import { age, frameworkLink, machineLink, pill, publishedLinks, results, roleTag, say, stateBar, taskLink } from './links.js';
 import { KIND_OF, itemPath } from './problems.js';
+import { healthLook, programOf, programPath } from './programs.js';
 import { projectOf } from './reach.js';
 import { isOperator, mayTearDown } from './rights.js';
 import { allItems, schedule } from './schedulers.js';
 import { hasFailed, isLive, isThere, isUnhealthy, why } from './states.js';
 import { OVER } from './usage.js';
-import { amounts, byName, count, groupBy, path } from './words.js';
+import { amounts, byName, capital, count, groupBy, path, withoutCommand } from './words.js';
 
 /** @typedef {import('./cluster.js').Task} Task */
 /** @typedef {import('./cluster.js').Framework} Framework */
@@ -103,6 +104,24 @@ function lists(items) {
   });
 }
 
+/** Shows each deployed program as one row. @param {import('./programs.js').Program[]} programs @param {Item[]} items */
+function programList(programs, items) {
+  const [hasRoles, hasReasons] = [programs.some(({ role }) => role !== '*'), programs.some(({ reasons }) => reasons.length)];
+  const ready = (/** @type {import('./programs.js').Instances | null} */ some) => (some ? `${some.ready} of ${some.wanted}` : '–');
+  const row = (/** @type {import('./programs.js').Program} */ program) => {
+    const parts = items.filter((item) => programOf([program], item));
+    const why = capital(withoutCommand(program.reasons[0] ?? ''));
+    return h('tr', { 'data-key': `${program.framework_id}/${program.name}` },
+      h('td', {}, h('a', { href: programPath(program) }, program.name)), hasRoles ? h('td', { 'data-name': 'role' }, program.role) : null,
+      h('td', {}, h('span.pill', { class: healthLook(program) }, program.health)),
+      h('td', { 'data-name': 'hosts' }, ready(program.hosts)), h('td', { 'data-name': 'replicas' }, ready(program.replicas)),
+      h('td', {}, parts.map(({ told }) => publishedLinks(told))), h('td', {}, held(parts.flatMap(({ tasks }) => tasks))),
+      hasReasons ? h('td.reason-cell', { title: why }, h('span', {}, bdi(why))) : null);
+  };
+  const words = ['Program', hasRoles ? 'Role' : '', 'Health', 'Hosts', 'Replicas', 'Address', 'Resources', hasReasons ? 'Reason' : ''].filter(Boolean);
+  return programs.length ? h('section', { 'data-key': 'programs' }, h('h2', {}, 'Programs', h('span.quiet', {}, programs.length)), table(words, programs.map(row))) : null;
+}
+
 /** @param {string[]} _ @param {() => void} redraw @param {URLSearchParams} query */
 export function work(_, redraw, query) {
   const { byFramework } = tally();
@@ -123,7 +142,8 @@ export function work(_, redraw, query) {
   const all = [...frameworks.values()].filter((one) => isInRole(...one.roles)).sort((a, b) => byName(a.name, b.name) || b.since - a.since);
   const others = all.filter(({ ended, name, id }) => !ended && fits(name, id) && !bad);
   const ended = all.filter(({ ended, name, id }) => ended && fits(name, id) && !bad).sort((a, b) => (b.ended ?? 0) - (a.ended ?? 0));
-  const shown = items.filter(({ name, id, role, standing }) => fits(name, id) && isInRole(role) && (!bad || standing.group || standing.look === 'bad'));
+  const programs = (facts?.programs ?? []).filter((one) => fits(one.name) && isInRole(one.role) && (!bad || ['warn', 'bad'].includes(healthLook(one))));
+  const shown = items.filter((item) => !programOf(facts?.programs, item)).filter(({ name, id, role, standing }) => fits(name, id) && isInRole(role) && (!bad || standing.group || standing.look === 'bad'));
   const set = (/** @type {Record<string, string>} */ change) => {
     say(change);
     redraw();
@@ -135,11 +155,12 @@ export function work(_, redraw, query) {
       roles.length > 1 ? h('select', { 'aria-label': 'Filter by role', onchange: (/** @type {any} */ event) => set({ role: event.target.value }) },
         h('option', { value: '', selected: !role }, 'All roles'), roles.map((one) => h('option', { value: one, selected: one === role }, one))) : null),
     complete ? null : h('p.quiet', {}, 'Asking the schedulers…'),
+    programList(programs, items),
     lists(shown),
     others.length ? h('section', { 'data-key': 'frameworks' }, h('h2', {}, 'Frameworks', h('span.quiet', {}, others.length)), table(columns, others.slice(0, ROWS).map(row))) : null,
     !role && !all.some((one) => !one.ended) ? h('section.card.empty', {}, h('p', {}, 'No framework is connected. ', h('code', {}, 'tepui run'), ' starts a program, ',
       h('code', {}, 'tepui services'), ' keeps some running, ', h('code', {}, 'tepui cron'), ' runs them on a schedule.')) : null,
-    !shown.length && !others.length && (text || bad || role) ? h('p.quiet', {}, bad ? 'Nothing has a problem.' : 'No matches') : null,
+    !shown.length && !programs.length && !others.length && (text || bad || role) ? h('p.quiet', {}, bad ? 'Nothing has a problem.' : 'No matches') : null,
     ended.length ? h('details', { 'data-key': 'ended' }, h('summary', {}, count(ended.length, 'ended framework')), table(['Framework', 'Role', 'State', 'Tasks', 'Ended', 'Resources', 'User'], ended.slice(0, ROWS).map(row))) : null,
   ];
 }

@@ -11,7 +11,8 @@ use api::access::{Object, Permission};
 use api::authority::Requester;
 use api::ensemble::MasterState;
 use api::master::{AgentState, GetProblems};
-use api::problems::{AgentVersion, Facts, ProblemList, SchedulerReport, StoreReport, Unlisted};
+use api::problems::{AgentVersion, Facts, ProblemList, ProgramSummary};
+use api::problems::{SchedulerReport, StoreReport, Unlisted};
 use api::programs::{HTTP_PORT, ProgramTask};
 use api::work::{GetWork, Reporting, SERVER_LABEL, reporter_of};
 use futures_util::future::{LocalBoxFuture, join_all, select_ok};
@@ -146,19 +147,15 @@ impl MasterProcess {
         })
     }
 
-    /// Combines a survey with the present state of the cluster, as far as a client may see them.
-    pub(crate) fn examine(
-        &self,
-        viewer: &Requester,
-        survey: &Survey,
-        ctx: &Context<Self>,
-    ) -> Examination {
+    /// Returns the answers of the schedulers, as far as a client may see them.
+    fn visible_reports(&self, viewer: &Requester, survey: &Survey) -> Vec<SchedulerReport> {
         let visible = survey.schedulers.iter().filter_map(|report| {
             let framework = self.cluster.framework(&report.framework_id);
             let framework = framework.filter(|it| it.is_active() && it.is_seen_by(viewer))?;
             // A scheduler applies the same rule to its own clients.
             let mut role = framework.info.roles.iter().take(1);
             let mut report = report.clone();
+            report.role = framework.info.roles.first().cloned();
             if !viewer.sees_all()
                 && !role.any(|it| viewer.sees(Permission::ViewRoles, &Object::of(it)))
             {
@@ -166,8 +163,27 @@ impl MasterProcess {
             }
             Some(report)
         });
+        visible.collect()
+    }
+
+    /// Returns the programs in the [shared survey](SharedSurvey) that a client may see.
+    pub(crate) fn surveyed_programs(&self, viewer: &Requester) -> Vec<ProgramSummary> {
         let mut facts = Facts::default();
-        facts.schedulers = visible.collect();
+        let survey = self.shared_survey.last();
+        facts.schedulers = survey.map(|it| self.visible_reports(viewer, it)).unwrap_or_default();
+        facts.now_ms = unix_ms();
+        facts.programs()
+    }
+
+    /// Combines a survey with the present state of the cluster, as far as a client may see them.
+    pub(crate) fn examine(
+        &self,
+        viewer: &Requester,
+        survey: &Survey,
+        ctx: &Context<Self>,
+    ) -> Examination {
+        let mut facts = Facts::default();
+        facts.schedulers = self.visible_reports(viewer, survey);
         facts.masters.clone_from(&survey.masters);
         facts.version = Some(api::VERSION.to_owned());
         facts.listed_masters = self.options.masters.keys().copied().collect();

@@ -137,7 +137,7 @@ impl MasterProcess {
     }
 
     /// Returns running tasks that have received the key of a program and have a port, those with volumes first.
-    fn tasks_of_program(&self, program: &ProgramRecord) -> Vec<ProgramTask> {
+    pub(crate) fn tasks_of_program(&self, program: &ProgramRecord) -> Vec<ProgramTask> {
         let secret = key_secret(&program.name);
         let mut found = Vec::new();
         for framework in self.cluster.frameworks() {

@@ -51,9 +51,10 @@ pub fn program_of_secret(secret: &str) -> Option<&str> {
 pub fn page(role: &types::Role, name: &str) -> String {
     let mut encoded = String::new();
     for byte in role.as_str().bytes() {
-        match byte.is_ascii_alphanumeric() || b"*-._".contains(&byte) {
-            true => encoded.push(char::from(byte)),
-            false => encoded += &format!("%{byte:02X}"),
+        if byte.is_ascii_alphanumeric() || b"*-._".contains(&byte) {
+            encoded.push(char::from(byte));
+        } else {
+            encoded += &format!("%{byte:02X}");
         }
     }
     format!("/programs/{encoded}/{name}/")

@@ -73,6 +73,7 @@ impl MasterProcess {
             }
             Action::CreateProgram(program)
             | Action::OpenProgram(program)
+            | Action::UseProgram(program, _)
             | Action::RemoveProgram(program) => vec![Need {
                 user: Some(program.user.clone()),
                 ..Need::within(Permission::RunTasks, Some(program.role.clone()))

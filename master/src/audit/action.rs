@@ -59,6 +59,8 @@ pub(crate) enum Action {
     CreateProgram(Program),
     /// Reads the key of a program.
     OpenProgram(Program),
+    /// Calls an entity of a program, or resolves its waiting work, through this endpoint of its page.
+    UseProgram(Program, String),
     /// Removes the key of a program.
     RemoveProgram(Program),
     /// Sends an upload in a role. `None`: asks which uploads the role has.
@@ -131,6 +133,7 @@ impl MasterProcess {
             }
             Action::CreateProgram(program)
             | Action::OpenProgram(program)
+            | Action::UseProgram(program, _)
             | Action::RemoveProgram(program) => client.check_user(&program.user),
             // The user of an unnamed volume is unknown.
             Action::Claim(claimed) if !claimed.adopted.is_empty() => client.check_operator_user(),
@@ -203,6 +206,9 @@ impl MasterProcess {
             Action::ReencryptSecrets => audit::Action::change("reencrypt_secrets", "all"),
             Action::CreateProgram(program) => audit::Action::work("create_program", &program.name),
             Action::OpenProgram(program) => audit::Action::access("open_program", &program.name),
+            Action::UseProgram(program, what) => {
+                audit::Action::access("use_program", &program.name).with(what.clone())
+            }
             Action::RemoveProgram(program) => audit::Action::work("remove_program", &program.name),
             Action::Upload(role, None) => audit::Action::work("find_uploads", role),
             Action::Upload(_, Some(upload)) => audit::Action::work("upload", upload.digest)

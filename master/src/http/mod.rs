@@ -20,7 +20,7 @@
 //! | [`constraints`] | offer constraints |
 //! | [`explain`] | why tasks wait |
 //! | [`problems`] | what is out of order |
-//! | [`passing`] | proxy to agents and schedulers |
+//! | [`proxy`] | proxy to agents, schedulers and deployed programs |
 //! | [`cluster_metrics`] | metrics of the cluster for Prometheus |
 //! | [`secrets`] | secrets |
 //! | [`snapshot`] | encrypted snapshots, for backups |
@@ -151,6 +151,7 @@ fn extensions(api: &mut Endpoints<'_>) {
     .error(400, "The message cannot be decoded")
     .error(404, "Clients cannot send this message");
     proxy::endpoints(api);
+    proxy::programs::endpoints(api);
     api.tag("Console");
     console::endpoints(api);
 }

@@ -62,10 +62,8 @@ impl Instances {
     pub fn counted(self, noun: &str) -> String {
         let Instances { ready, wanted } = self;
         let plural = if wanted == 1 { "" } else { "s" };
-        match ready < wanted {
-            true => format!("{ready} of {wanted} {noun}{plural}"),
-            false => format!("{wanted} {noun}{plural}"),
-        }
+        let part = if ready < wanted { format!("{ready} of ") } else { String::new() };
+        format!("{part}{wanted} {noun}{plural}")
     }
 }
 

@@ -189,7 +189,9 @@ impl MasterProcess {
         }
         // Null until schedulers and masters have answered.
         let examination = self.shared_survey.last().map(|it| self.examine(viewer, it, ctx));
-        facts["problems"] = json!(examination.map(|it| it.problems().problems));
+        let list = examination.map(|it| it.problems());
+        facts["problems"] = json!(list.as_ref().map(|list| &list.problems));
+        facts["programs"] = json!(list.map(|list| list.programs).unwrap_or_default());
         facts["last_change"] = self.last_change().into();
         facts["taking_offers"] = taking.collect();
         facts["read_only"] = self.options.console_read_only.into();

@@ -22,6 +22,7 @@ use types::TaskState;
 use super::texts::{BUILD, TEXTS, WITHIN, hash, is_apart, served};
 use crate::cluster::Framework;
 use crate::http::api_error::{header_text, only};
+use crate::http::proxy::programs;
 use crate::process::MasterProcess;
 
 /// A file, ready to be sent.
@@ -169,13 +170,14 @@ fn how_much_runs(master: &MasterProcess) -> String {
     )
 }
 
-/// Returns whether a request is for a file of the console. These need no authentication: they
+/// Returns whether a request is for a file of the console or of a program's page. These need no authentication: they
 /// contain nothing about the cluster, and browsers need the page to ask for a token.
 pub(in crate::http) fn is_public(method: &Method, path: &str, headers: &HeaderMap) -> bool {
     let length = headers.get(header::CONTENT_LENGTH);
     let body = length.is_some_and(|length| length != "0")
         || headers.contains_key(header::TRANSFER_ENCODING);
-    matches!(*method, Method::GET | Method::HEAD) && !body && File::at(path).is_some()
+    let is_file = File::at(path).is_some() || programs::is_file(path);
+    matches!(*method, Method::GET | Method::HEAD) && !body && is_file
 }
 
 /// Returns the requested file, if it exists.

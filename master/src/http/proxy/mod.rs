@@ -1,6 +1,8 @@
 //! Proxy for clients that can only reach the master, such as browsers: `/agents/ID/…` leads to the files, statistics and
-//! sessions of agents, `/schedulers/ID/…` to the APIs of schedulers.
+//! sessions of agents, `/schedulers/ID/…` to the APIs of schedulers, and `/programs/…` to deployed programs.
 
+mod program_request;
+pub(super) mod programs;
 mod session;
 mod upstream;
 
@@ -377,10 +379,7 @@ fn upstream_request(request: &Request, target: &str) -> Result<hyper::Request<Bo
 
 impl ProxyRequest {
     async fn run(self, permit: Permit) -> ApiResult {
-        let Ok(turn) = TURNS.try_acquire() else {
-            let text = "The master forwards too many requests; try again.\n";
-            return Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, text));
-        };
+        let turn = take_turn()?;
         let (to, whom) = (self.upstream.to, self.whom);
         let failed = |why: String| {
             let text = format!("The {whom} at {to} does not answer: {why}.\n");
@@ -391,37 +390,52 @@ impl ProxyRequest {
         let asked = timeout(limit, self.upstream.ask(self.request)).await;
         let asked =
             asked.map_err(|_| failed(format!("it takes longer than {} s", limit.as_secs())))?;
-        let (head, body) = asked.map_err(|error| failed(error.to_string()))?.into_parts();
-        if head.status == StatusCode::UNAUTHORIZED {
+        let response = asked.map_err(|error| failed(error.to_string()))?;
+        if response.status() == StatusCode::UNAUTHORIZED {
             // The client is authenticated at the master, so asking it for other credentials would
             // not help.
             let text = format!("The {whom} requires other credentials than the master.\n");
             return Err(ApiError::new(StatusCode::FORBIDDEN, text));
         }
-        let length = body.size_hint().exact();
-        let is_short = length.is_some_and(|length| length <= SHORT_MAX);
-        let body = pass(body, turn);
-        let mut response = Response::new(if is_short { body } else { permit.limit(body) });
-        *response.status_mut() = head.status;
-        let headers = response.headers_mut();
-        if let Some(length) = length.filter(|_| !is_short) {
-            // With the length, clients notice if the response is cut off.
-            headers.insert(header::CONTENT_LENGTH, length.into());
-        }
-        for name in [header::CONTENT_TYPE, header::CONTENT_DISPOSITION] {
-            if let Some(value) = head.headers.get(&name) {
-                headers.insert(name, value.clone());
-            }
-        }
-        // Output of tasks must not be interpreted as a page.
-        for (name, value) in [
-            (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
-            (header::CONTENT_SECURITY_POLICY, "default-src 'none'; sandbox"),
-        ] {
-            headers.insert(name, header::HeaderValue::from_static(value));
-        }
-        Ok(response)
+        Ok(passed_on(response, turn, permit))
     }
+}
+
+fn take_turn() -> Result<SemaphorePermit<'static>, ApiError> {
+    let text = "The master forwards too many requests; try again.\n";
+    TURNS.try_acquire().map_err(|_| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, text))
+}
+
+/// Returns the response of another node for the client.
+fn passed_on(
+    response: hyper::Response<Incoming>,
+    turn: SemaphorePermit<'static>,
+    permit: Permit,
+) -> Response {
+    let (head, body) = response.into_parts();
+    let length = body.size_hint().exact();
+    let is_short = length.is_some_and(|length| length <= SHORT_MAX);
+    let body = pass(body, turn);
+    let mut response = Response::new(if is_short { body } else { permit.limit(body) });
+    *response.status_mut() = head.status;
+    let headers = response.headers_mut();
+    if let Some(length) = length.filter(|_| !is_short) {
+        // With the length, clients notice if the response is cut off.
+        headers.insert(header::CONTENT_LENGTH, length.into());
+    }
+    for name in [header::CONTENT_TYPE, header::CONTENT_DISPOSITION] {
+        if let Some(value) = head.headers.get(&name) {
+            headers.insert(name, value.clone());
+        }
+    }
+    // Output of tasks must not be interpreted as a page.
+    for (name, value) in [
+        (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+        (header::CONTENT_SECURITY_POLICY, "default-src 'none'; sandbox"),
+    ] {
+        headers.insert(name, header::HeaderValue::from_static(value));
+    }
+    response
 }
 
 /// Forwards a body until one side disconnects.

@@ -62,6 +62,13 @@ impl Upstream {
         })
     }
 
+    /// Prepares requests to a node that has other credentials than the cluster, and knows no clients.
+    pub(crate) fn with(to: SocketAddr, security: Security) -> Upstream {
+        let authorization = security.http_authorization().and_then(|it| it.try_into().ok());
+        let authorization = authorization.into_iter().collect();
+        Upstream { to, authorization, client: None, identity: None, security }
+    }
+
     /// Sends a request on a new connection.
     pub(crate) async fn ask(
         &self,
