@@ -6,7 +6,7 @@ use std::collections::btree_map::Entry;
 use api::master::{
     AgentProblem, AgentSummary, FrameworkSummary, MasterSummary, OperatorChange, TaskSummary,
 };
-use api::problems::Problem;
+use api::problems::{Problem, ProgramSummary};
 use serde::Serialize;
 use serde_json::{Number, Value as Json};
 use types::{AttributeValue, Attributes, Reason, Resources, Task, TaskState, TaskStatus, Value};
@@ -74,6 +74,8 @@ pub(crate) struct MasterView {
     masters: Vec<OneOfView>,
     /// What is out of order, the most important first.
     problems: Vec<Problem>,
+    /// The deployed programs of actors.
+    programs: Vec<ProgramSummary>,
 }
 
 /// A master of an ensemble.
@@ -105,6 +107,11 @@ impl MasterView {
     pub(crate) fn with_problems(self, problems: Vec<Problem>) -> MasterView {
         MasterView { problems, ..self }
     }
+
+    /// Adds the deployed programs.
+    pub(crate) fn with_programs(self, programs: Vec<ProgramSummary>) -> MasterView {
+        MasterView { programs, ..self }
+    }
 }
 
 impl From<&MasterSummary> for MasterView {
@@ -122,6 +129,7 @@ impl From<&MasterSummary> for MasterView {
             used: resources(&master.used),
             masters: Vec::new(),
             problems: Vec::new(),
+            programs: Vec::new(),
         }
     }
 }

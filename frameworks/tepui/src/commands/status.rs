@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use api::master::{GetMaster, MasterSummary};
-use api::problems;
+use api::problems::{self, Instances, ProgramSummary};
 use election::MasterState;
 use libproc::env::unix_ms;
 use types::ResourceName;
@@ -13,7 +13,7 @@ use crate::client::{Client, MasterFlag};
 use crate::views::MasterView;
 use crate::{exit, format, output, table};
 
-/// Shows what is out of order in the cluster and what to do about it, the masters, and the resources.
+/// Shows what is out of order in the cluster and what to do about it, the masters, the resources, and the deployed programs.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -50,7 +50,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
         };
         if args.json {
             let view = MasterView::from(&master).among(&masters);
-            output::json(&view.with_problems(problems))?;
+            output::json(&view.with_problems(problems).with_programs(list.programs))?;
             return Ok(code);
         }
         let lines = problems::lines(&problems);
@@ -59,6 +59,9 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
             output::line(&format!("{}\n", lines.join("\n")))?;
         }
         output::line(&described(&master, &masters, now_ms))?;
+        if !list.programs.is_empty() {
+            output::line(&format!("\n{}", programs(&list.programs)))?;
+        }
         Ok(code)
     })
 }
@@ -82,6 +85,24 @@ fn described(master: &MasterSummary, masters: &[MasterState], now_ms: u64) -> St
         rows.insert(1, ("masters", described_masters(masters)));
     }
     table::pairs(&rows)
+}
+
+/// Returns a table of the deployed programs.
+fn programs(programs: &[ProgramSummary]) -> String {
+    let mut table = table::new(&["PROGRAM", "ROLE", "HEALTH", "HOSTS", "REPLICAS", "STORE"]);
+    let ready = |it: Instances| format!("{}/{}", it.ready, it.wanted);
+    let or_nothing = |text: Option<String>| text.unwrap_or_else(|| format::NOTHING.to_owned());
+    for program in programs {
+        table.add_row(vec![
+            program.name.clone(),
+            program.role.to_string(),
+            program.health.to_string(),
+            or_nothing(program.hosts.map(ready)),
+            ready(program.replicas),
+            or_nothing(program.store.and_then(|store| store.usage())),
+        ]);
+    }
+    table::text(&table)
 }
 
 /// Describes all masters in one line, with the required majority.

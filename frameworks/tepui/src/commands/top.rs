@@ -5,16 +5,15 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use client::NodePages;
 
 use crate::client::MasterFlag;
-use crate::top::{Sort, Wanted, live, measured, report};
+use crate::top::{Sort, Source, Wanted, live, measured, report};
 use crate::{flags, output};
 
 /// Shortest and longest refresh interval.
 const INTERVALS: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(60)];
 
-/// Shows the activity of a node and its processes. A node is a master, an agent, or any program
+/// Shows the activity of a deployed program or of a node, by process. A node is a master, an agent, or any program
 /// that uses libproc.
 ///
 /// On a terminal the table is updated; otherwise it is printed once. Rates are averages over the
@@ -22,13 +21,14 @@ const INTERVALS: [Duration; 2] = [Duration::from_millis(100), Duration::from_sec
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
+  tepui top bank                    # the entities and other processes of all its hosts
   tepui top 10.0.0.1:5051           # keys: b, m, h sort, / filters, p pauses, q quits
   tepui top --once --sort=mailbox   # prints one table of the master's processes
   tepui top --json --limit=5 10.0.0.1:5051 | jq .node.letters_per_s
 ")]
 pub(crate) struct Args {
-    /// Node to show, as host:port [default: the master]
-    #[arg(value_name = "HOST:PORT")]
+    /// Deployed program, as NAME or ROLE/NAME, or the address of a node [default: the master]
+    #[arg(value_name = "PROGRAM|HOST:PORT")]
     address: Option<String>,
     /// Column to sort the processes by
     #[arg(long, short, value_enum, default_value = "busy", value_name = "WHAT")]
@@ -64,22 +64,22 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
         bail!("--interval must be between 100ms and 1mins");
     }
     super::alone(async {
-        let mut feed = NodePages::named((&args.master).into(), args.address.as_deref()).await?;
+        let mut source = Source::find(&args.master, args.address.as_deref()).await?;
         let wanted = Wanted { sort: args.sort, prefix: args.prefix.clone() };
         let eyes = output::is_terminal() && std::io::stdin().is_terminal();
         if eyes && !args.once && !args.json {
-            live(feed, wanted, args.interval).await?;
+            live(source, wanted, args.interval).await?;
             return Ok(ExitCode::SUCCESS);
         }
-        let before = wanted.fetch(&mut feed).await?;
+        let before = source.fetch(&wanted).await?;
         tokio::time::sleep(args.interval).await;
-        let now = wanted.fetch(&mut feed).await?;
+        let now = source.fetch(&wanted).await?;
         let mut view = measured(&before, &now, args.sort);
         view.processes.truncate(args.limit.into());
         if args.json {
             output::json(&view)?;
         } else {
-            output::line(&report(&view, feed.name(), args.sort))?;
+            output::line(&report(&view, &now.name, args.sort))?;
         }
         Ok(ExitCode::SUCCESS)
     })

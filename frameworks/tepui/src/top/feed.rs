@@ -47,19 +47,19 @@ pub(crate) struct Process {
 }
 
 impl Wanted {
-    /// Fetches the current state of a node.
+    /// Fetches the current state of a node, whose pages are below `root`.
     ///
     /// # Errors
     /// Fails if there is no reply in time, or a different kind of server replies.
-    pub(crate) async fn fetch(&self, node: &mut NodePages) -> Result<NodeState> {
-        let path = "/metrics/snapshot?prefix=libproc/&timeout=1secs";
-        let numbers = node.page(path).await?;
+    pub(crate) async fn fetch(&self, node: &mut NodePages, root: &str) -> Result<NodeState> {
+        let path = format!("{root}/metrics/snapshot?prefix=libproc/&timeout=1secs");
+        let numbers = node.page(&path).await?;
         let at = Instant::now();
         let strange = || format!("the server at {} is not a tepui node", node.name());
         let numbers = serde_json::from_slice(&numbers).with_context(strange)?;
         let sort = self.sort.parameter();
         let prefix = escaped(&self.prefix);
-        let path = format!("/processes?sort={sort}&limit={PROCESSES}&prefix={prefix}");
+        let path = format!("{root}/processes?sort={sort}&limit={PROCESSES}&prefix={prefix}");
         let page = node.page(&path).await?;
         let mut processes: Vec<Process> = serde_json::from_slice(&page)
             .with_context(|| format!("the server at {} is not a tepui node", node.name()))?;

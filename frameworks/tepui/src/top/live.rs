@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::feed::{self, Wanted};
 use super::screen::{Line, Style, cut, node_lines, table};
+use super::source::Source;
 use super::view::{Sort, View, measured};
 use crate::output;
 
@@ -34,15 +35,11 @@ const KEYS: &str = "b busy  h handled  m mailbox  / filter  p pause  ↑↓ scro
 ///
 /// # Errors
 /// Fails if the node does not answer the first time, or the terminal is gone.
-pub(crate) async fn live(
-    mut feed: client::NodePages,
-    wanted: Wanted,
-    interval: Duration,
-) -> Result<()> {
-    let first = wanted.fetch(&mut feed).await?; // errors are printed before the screen changes
+pub(crate) async fn live(mut source: Source, wanted: Wanted, interval: Duration) -> Result<()> {
+    let first = source.fetch(&wanted).await?; // errors are printed before the screen changes
     let (ask, asked) = watch::channel(wanted.clone());
     let (sender, mut states) = mpsc::channel(1);
-    tokio::task::spawn_local(refresh(feed, asked, interval, sender));
+    tokio::task::spawn_local(refresh(source, asked, interval, sender));
     let mut keys = keys();
     let mut ended = std::pin::pin!(told_to_end());
     let mut model = Model::new(wanted, first);
@@ -86,7 +83,7 @@ async fn told_to_end() -> Result<()> {
 
 /// Fetches the state every `interval`, and immediately when `wanted` changes.
 async fn refresh(
-    mut feed: client::NodePages,
+    mut source: Source,
     mut wanted: watch::Receiver<Wanted>,
     interval: Duration,
     states: mpsc::Sender<(Wanted, Result<feed::NodeState>)>,
@@ -94,7 +91,7 @@ async fn refresh(
     loop {
         let next = Instant::now() + interval;
         let asked = wanted.borrow_and_update().clone();
-        let state = asked.fetch(&mut feed).await;
+        let state = source.fetch(&asked).await;
         if states.send((asked, state)).await.is_err() {
             return;
         }

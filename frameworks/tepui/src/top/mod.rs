@@ -3,9 +3,11 @@
 mod feed;
 mod live;
 mod screen;
+mod source;
 mod view;
 
 pub(crate) use feed::Wanted;
 pub(crate) use live::live;
 pub(crate) use screen::report;
+pub(crate) use source::Source;
 pub(crate) use view::{Sort, measured};

@@ -238,13 +238,19 @@ pub(super) async fn run(args: &Args) -> Result<()> {
 }
 
 fn name_of(args: &Args) -> Result<String> {
+    if args.path.is_dir() {
+        bail!(
+            "{} is a directory: run `cargo build --release`, and deploy the executable, such as target/release/NAME",
+            Shown(&args.path)
+        );
+    }
     if let Some(name) = &args.name {
         deployment::group(name)?;
         return Ok(name.clone());
     }
     let name = args.path.file_name().unwrap_or_default().to_string_lossy();
     deployment::group(&name)
-        .map_err(|error| anyhow!("{error}. Set the name in Program::new with --name"))?;
+        .map_err(|error| anyhow!("{error}. Pass the name in App::new or Program::new with --name"))?;
     Ok(name.into_owned())
 }
 
@@ -537,7 +543,10 @@ impl Deploying<'_> {
         let store = services.ask_patiently(Show { app }).await?;
         let parts = [counted(Some(&hosts), "host"), counted(Some(&store), "replica")];
         let parts: Vec<String> = parts.into_iter().chain(url(&hosts)).collect();
-        output::line(&format!("{name} is ready: {}", parts.join(", ")))
+        output::line(&format!("{name} is ready: {}", parts.join(", ")))?;
+        let page = super::listed::page(&self.cluster.master, &self.cluster.role, name);
+        output::note(&format!("its page is {page}"));
+        Ok(())
     }
 
     /// Removes what a failed first deployment has created, unless it has hosts or stored entities. Never deletes volumes

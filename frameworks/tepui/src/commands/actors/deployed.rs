@@ -7,6 +7,7 @@ use std::time::Duration;
 use actors::deployment::{self, HOSTS, HTTP_PORT, LABEL, RESTORE_LABEL, STORE, StoreShape};
 use actors::member::{Access, Protection, Settings};
 use anyhow::{Context as _, Result, anyhow, bail};
+use api::problems::Instances;
 use entities::{Condition, Store};
 use libproc::Node;
 use libproc::env::Instant;
@@ -282,13 +283,8 @@ pub(super) fn http_address(task: &TaskView) -> Option<SocketAddr> {
 
 /// Describes the ready instances of an app: `3 hosts`, `2 of 3 replicas`.
 pub(super) fn counted(view: Option<&AppView>, noun: &str) -> String {
-    let ready = view.map_or(0, AppView::ready);
-    let all = view.map_or(0, |view| view.app.instances as usize);
-    let plural = if all == 1 { "" } else { "s" };
-    match ready < all {
-        true => format!("{ready} of {all} {noun}{plural}"),
-        false => format!("{all} {noun}{plural}"),
-    }
+    let instances = view.map(|it| Instances::new(it.ready() as u64, it.app.instances.into()));
+    instances.unwrap_or_default().counted(noun)
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use actors::deployment::{HOSTS, LABEL, StoreShape};
 use anyhow::{Context as _, Error, Result};
 use api::master::{FrameworkState, FrameworkSummary};
+use api::problems::Health;
 use serde_json::{Value, json};
 use services::path::PathId;
 use services::protocol::{List, SERVICES};
@@ -14,6 +15,7 @@ use types::Role;
 
 use super::deployed::counted;
 use crate::client::Client as Master;
+use crate::commands::compose;
 use crate::commands::services::{Client, ServicesFlag, url};
 use crate::schedulers::SchedulerFlag as _;
 use crate::table;
@@ -25,6 +27,32 @@ pub(super) struct Listed {
     pub(super) hosts: Option<AppView>,
     /// Role and address of its scheduler. `None`: the list covers only one scheduler.
     pub(super) scheduler: Option<(Role, SocketAddr)>,
+    /// Its health, and the address of its page. `None`: the master has an earlier version, or has not been asked.
+    pub(super) overview: Option<(Health, String)>,
+}
+
+/// Returns the address of the page of a program.
+pub(super) fn page(master: &Master, role: &Role, name: &str) -> String {
+    let scheme = if master.security().is_tls() { "https" } else { "http" };
+    format!("{scheme}://{}{}", master.leader(), api::programs::page(role, name))
+}
+
+/// Adds the health that `tepui status` reports. `role`: that of the programs without a scheduler of their own.
+pub(super) async fn add_overviews(
+    programs: &mut [Listed],
+    master: &Master,
+    role: Option<&Role>,
+) -> Result<()> {
+    if programs.is_empty() {
+        return Ok(());
+    }
+    let summaries = master.problems().await?.programs;
+    for listed in programs {
+        let role = listed.scheduler.as_ref().map(|(role, _)| role).or(role);
+        let found = summaries.iter().find(|it| it.name == listed.name && Some(&it.role) == role);
+        listed.overview = found.map(|it| (it.health, page(master, &it.role, &it.name)));
+    }
+    Ok(())
 }
 
 impl Listed {
@@ -47,6 +75,9 @@ impl Listed {
             "url": self.hosts.as_ref().and_then(url),
             "change": self.change().map(change),
         });
+        if let Some((health, page)) = &self.overview {
+            (json["health"], json["page"]) = (json!(health), json!(page));
+        }
         if let Some((role, address)) = &self.scheduler {
             (json["role"], json["services"]) = (json!(role), json!(address));
         }
@@ -80,7 +111,12 @@ impl Listed {
                 failure.message.trim_end_matches('.')
             ),
         };
-        table::plain(&format!("{name} is deployed: {}{change}", parts.join(", "))).to_string()
+        let first = format!("{name} is deployed: {}{change}", parts.join(", "));
+        let second = self
+            .overview
+            .as_ref()
+            .map(|(health, page)| format!("\n  health: {health}, page: {page}"));
+        format!("{}{}", table::plain(&first), second.unwrap_or_default())
     }
 }
 
@@ -91,10 +127,16 @@ pub(super) async fn all(master: &Master, flag: &ServicesFlag) -> Result<(Vec<Lis
     schedulers.retain(|it| {
         it.state != FrameworkState::Completed && api::problems::scheduler_kind(it) == Some(SERVICES)
     });
-    let mut answers = Vec::new();
+    let (mut answers, mut only_role) = (Vec::new(), None);
     let is_named = flag.address().is_some_and(|it| !it.is_empty());
     if is_named || schedulers.len() == 1 {
-        answers.push(async { of(&Client::new(flag).await?, None).await }.await);
+        let answer = async {
+            let services = Client::new(flag).await?;
+            // A scheduler that is not registered has no role, and its programs have no health.
+            only_role = compose::role(&services, master).await.ok();
+            of(&services, None).await
+        };
+        answers.push(answer.await);
     } else {
         for scheduler in &schedulers {
             let answer = of_framework(master, scheduler).await;
@@ -108,6 +150,7 @@ pub(super) async fn all(master: &Master, flag: &ServicesFlag) -> Result<(Vec<Lis
             Err(error) => errors.push(error),
         }
     }
+    add_overviews(&mut programs, master, only_role.as_ref()).await?;
     Ok((programs, errors))
 }
 
@@ -135,6 +178,7 @@ async fn of(services: &Client, scheduler: Option<(Role, SocketAddr)>) -> Result<
             store: store.clone(),
             hosts: views.iter().find(|it| it.app.id == hosts).cloned(),
             scheduler: scheduler.clone(),
+            overview: None,
         })
     });
     Ok(listed.collect())
@@ -165,6 +209,7 @@ mod tests {
                 store: view(json!({"id": "/bank/store", "cmd": "x", "instances": 0})),
                 hosts: Some(hosts),
                 scheduler: None,
+                overview: None,
             }
         };
         let plain = "bank is deployed: 0 hosts, 0 replicas";

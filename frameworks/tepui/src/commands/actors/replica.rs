@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actors::deployment::DATA;
+use actors::durable::__private::inspect_store;
 use actors::member::Instance;
 use anyhow::{Context as _, Result, anyhow};
 use api::problems::{Backlog, StoreReport, StoreState};
@@ -66,10 +67,12 @@ pub(super) async fn run(args: &Args) -> Result<()> {
     let listener = listener.with_context(|| format!("could not listen on port {port}"))?;
     let node = instance.bind().await.map_err(|error| anyhow!("{error:?}"))?;
     let replica = Replica::start(&node, options).await?;
+    let store = Store::of_members(&node);
+    inspect_store(&node, store.clone()).map_err(|error| anyhow!("{error:?}"))?;
     let result = tokio::select! {
         end = replica.ended() => Err(anyhow!(end.to_string())),
         _ = signals.next() => Ok(()),
-        never = serve(listener, replica.clone(), Store::of_members(&node)) => match never {},
+        never = serve(listener, replica.clone(), store) => match never {},
     };
     replica.stop().await;
     node.shutdown().await;

@@ -191,7 +191,7 @@ pub(super) async fn show(args: &ShowArgs) -> Result<()> {
     let result = match resolves {
         _ if args.waiting => show_waiting(args, &apps, &member).await,
         true => resolve(args, &apps, &member).await,
-        false => show_deployed(args, &apps, &member).await,
+        false => show_deployed(args, &cluster, &apps, &member).await,
     };
     member.leave(result).await
 }
@@ -216,13 +216,21 @@ async fn failed_posts(store: &Store, most: usize) -> Result<Vec<(String, FailedP
     Ok(all)
 }
 
-async fn show_deployed(args: &ShowArgs, apps: &Apps, member: &Member) -> Result<()> {
-    let listed = Listed {
+async fn show_deployed(
+    args: &ShowArgs,
+    cluster: &Cluster,
+    apps: &Apps,
+    member: &Member,
+) -> Result<()> {
+    let mut listed = Listed {
         name: apps.name.clone(),
         store: apps.store.clone().context("the store is missing")?,
         hosts: apps.hosts.clone(),
         scheduler: None,
+        overview: None,
     };
+    listed::add_overviews(std::slice::from_mut(&mut listed), &cluster.master, Some(&cluster.role))
+        .await?;
     let (condition, most) = (member.store.condition().await, args.most as usize);
     let (kinds, mut failed, (mut others, has_more_others)) = match condition {
         Condition::Serving(_) => (
