@@ -53,7 +53,8 @@ impl App {
     }
 
     /// Adds [routes](crate::guide::routes) to the HTTP port: an axum router, or any other service of tower. They need no token,
-    /// and get all paths except `/health`, `/metrics` and those below `/KIND/`. Each host calls `routes` once.
+    /// and get all paths except `/health`, `/metrics`, those below `/KIND/` and, without a cluster, `/_tepui/`.
+    /// Each host calls `routes` once.
     ///
     /// # Panics
     /// If the program already has routes. Combine them with axum's `Router::merge`.
