@@ -12,11 +12,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The pages that contain programs.
-const PAGES: [&str; 9] = [
+const PAGES: [&str; 10] = [
     "README.md",
     "libproc/durable/README.md",
     "libproc/README.md",
     "frameworks/actors/README.md",
+    "frameworks/examples/README.md",
     "docs/FRAMEWORKS.md",
     "docs/FRAMEWORK-QUEUES.md",
     "docs/FRAMEWORK-STATE.md",
