@@ -148,3 +148,49 @@ pub(crate) async fn delays() -> Result {
     }
     Ok(())
 }
+
+/// Measures the requests of the page of a program, with more and more entities in the store.
+pub(crate) async fn page() -> Result {
+    let (client, _nodes, _directory) = start().await?;
+    client.get::<WithMethods>("model").add(1).await?;
+    let store = client.store();
+    let mut entries = store.snapshot().await?.entries;
+    entries.retain(|entry| entry.name.contains("/model"));
+    let (kind, mut count) = (WithMethods::KIND, 0);
+    println!(
+        "entities\tms to find keys\tms to read a state\tms to list waiting work\tms to count, in the background"
+    );
+    for total in [10_000, 1_000_000] {
+        // Copies of one entity: calls would also keep each of them in the memory of the host.
+        for first in (count..total).step_by(1000) {
+            let copies = (first..first + 1000).flat_map(|key| {
+                entries.iter().map(move |entry| {
+                    let mut entry = entry.clone();
+                    entry.name = entry.name.replace("/model", &format!("/{key}"));
+                    state::Change::Set { entry, expected: None }
+                })
+            });
+            assert!(store.storage().commit(copies.collect()).await?, "the keys are new");
+        }
+        count = total;
+        let keys =
+            timed(async || Ok(store.keys_with_prefix(kind, "77", "", 51).await?.len() == 51))
+                .await?;
+        let read = timed(async || Ok(store.read::<WithMethods>("7777").await?.is_some())).await?;
+        let waiting = timed(async || Ok(store.waiting(201).await?.is_empty())).await?;
+        let counting = timed(async || Ok(store.count(kind).await? == total + 1)).await?;
+        println!("{total}\t{keys:.2}\t{read:.2}\t{waiting:.2}\t{counting:.0}");
+    }
+    Ok(())
+}
+
+/// Returns the median time of a request in milliseconds. The request returns whether its answer is right.
+async fn timed(request: impl AsyncFn() -> Result<bool>) -> Result<f64> {
+    let mut times = Vec::new();
+    for _ in 0..ROUNDS {
+        let began = Instant::now();
+        assert!(request().await?, "the answer is wrong");
+        times.push(began.elapsed().as_secs_f64() * 1e3);
+    }
+    Ok(median(times))
+}

@@ -1,4 +1,4 @@
-//! Measures what methods cost: `cargo run --release -p durable-bench [calls | states | delays | instructions]`.
+//! Measures what methods cost: `cargo run --release -p durable-bench [calls | states | delays | page | instructions]`.
 //!
 //! Entities use three replicas of the log in this process, with their files in a temporary directory.
 
@@ -10,11 +10,11 @@ type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 fn main() -> Result {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        [] => ["calls", "states", "delays", "instructions"].into_iter().try_for_each(run),
+        [] => ["calls", "states", "delays", "page", "instructions"].into_iter().try_for_each(run),
         [name] => run(name),
         // Run under callgrind by `instructions`.
         [written, pattern, count] => processes::send(written, pattern, count.parse()?),
-        _ => Err("expected one of calls, states, delays and instructions".into()),
+        _ => Err("expected one of calls, states, delays, page and instructions".into()),
     }
 }
 
@@ -28,9 +28,10 @@ fn run(name: &str) -> Result {
         "calls" => durable::libproc::run_main(entities::calls()),
         "states" => durable::libproc::run_main(entities::states()),
         "delays" => durable::libproc::run_main(entities::delays()),
+        "page" => durable::libproc::run_main(entities::page()),
         "instructions" => processes::instructions(),
         _ => Err(format!(
-            "unknown benchmark `{name}`: expected calls, states, delays or instructions"
+            "unknown benchmark `{name}`: expected calls, states, delays, page or instructions"
         )
         .into()),
     }
