@@ -249,8 +249,9 @@ fn name_of(args: &Args) -> Result<String> {
         return Ok(name.clone());
     }
     let name = args.path.file_name().unwrap_or_default().to_string_lossy();
-    deployment::group(&name)
-        .map_err(|error| anyhow!("{error}. Pass the name in App::new or Program::new with --name"))?;
+    deployment::group(&name).map_err(|error| {
+        anyhow!("{error}. Pass the name in App::new or Program::new with --name")
+    })?;
     Ok(name.into_owned())
 }
 

@@ -4,6 +4,7 @@
 import readline from 'node:readline';
 import puppeteer from 'puppeteer-core';
 import { pretend } from './pretended.mjs';
+import { programJourneys } from './program.mjs';
 
 const PATIENCE = 120_000;
 const WIDE = { width: 1280, height: 900 };
@@ -66,7 +67,21 @@ const until = async (what) => {
   await lines.next();
 };
 
+/** Fails if the page is wider than a phone. With the variable PICTURES, saves it in that directory in both sizes and colors. */
+async function picture(name) {
+  for (const size of [PHONE, WIDE]) {
+    await page.setViewport(size);
+    if (await page.evaluate(() => document.documentElement.scrollWidth > innerWidth)) throw new Error(`${name} is wider than ${size.width}`);
+    for (const value of process.env.PICTURES ? ['dark', 'light'] : []) {
+      await page.emulateMediaFeatures([{ name: 'prefers-color-scheme', value }]);
+      await page.screenshot({ path: `${process.env.PICTURES}/${journey}-${name}-${size.width}-${value}.png`, fullPage: true });
+    }
+  }
+}
+
 const journeys = {
+  ...programJourneys({ page, base, words, sees, lacks, press, type, until, picture }),
+
   /** Finds the reason for a failure, opens a terminal next to another task, and drains a machine. */
   async night() {
     await go();

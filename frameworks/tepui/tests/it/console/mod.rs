@@ -2,6 +2,8 @@
 //! this module prepares the clusters. Also checks and lints the scripts of the console, and the service with which
 //! `tepui bench deploy` measures Restate.
 
+mod program;
+
 use std::fs;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -144,6 +146,8 @@ fn console_scripts_pass_type_checks_lints_and_tests() {
     let (_, rest) = page.split_once("<script type=\"module\" nonce=\"NONCE\">").unwrap();
     let (own, _) = rest.split_once("</script>").unwrap();
     fs::write(scripts.join("node.js"), format!("{own}export {{}};\n")).unwrap();
+    fs::create_dir_all(scripts.join("program")).unwrap();
+    copy(&root.join("libproc/durable/page"), &scripts.join("program"));
     let restate = directory.join("restate");
     fs::create_dir_all(&restate).unwrap();
     for name in ["bank.js", "tsconfig.json"] {
