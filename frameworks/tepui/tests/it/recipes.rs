@@ -1,4 +1,4 @@
-//! The recipes of README.md, typed as they are printed, do what people come for.
+//! The recipes of docs/RECIPES.md, typed as they are printed, do what people come for.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -10,9 +10,9 @@ use crate::support::{Cluster, finish, http};
 
 /// Returns the command lines of the recipe whose paragraph begins with this text.
 fn recipe(beginning: &str) -> Vec<String> {
-    let readme = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../README.md");
-    let readme = fs::read_to_string(readme).unwrap();
-    let (_, recipe) = readme.split_once(beginning).expect("the recipe exists");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/RECIPES.md");
+    let page = fs::read_to_string(page).unwrap();
+    let (_, recipe) = page.split_once(beginning).expect("the recipe exists");
     let (_, block) = recipe.split_once("```sh\n").unwrap();
     let (block, _) = block.split_once("```").unwrap();
     let lines = block.replace("\\\n", "");
@@ -48,7 +48,7 @@ fn serve_site(identity: Identity) {
     fs::write(folder.path().join("site/index.html"), "<h1>Welcome</h1>\n").unwrap();
     let mut printed = String::new();
     for line in recipe("**A web service") {
-        let line = line.replace("-p 8000:", &format!("-p {published}:"));
+        let line = line.replace("-p 8001:", &format!("-p {published}:"));
         printed += &typed(&cluster, folder.path(), &line);
     }
     let address = format!("127.0.0.1:{published}");

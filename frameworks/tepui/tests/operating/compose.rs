@@ -1,4 +1,4 @@
-//! docs/COMPOSE.md and the recipes of the README, on three machines and with each kind of credentials.
+//! docs/COMPOSE.md and docs/RECIPES.md, on three machines and with each kind of credentials.
 
 use std::fmt::Write as _;
 

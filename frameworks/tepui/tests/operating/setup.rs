@@ -1,4 +1,4 @@
-//! "Several machines" of the README: fresh machines become a cluster with `tepui setup`.
+//! "Several machines" of docs/RECIPES.md: fresh machines become a cluster with `tepui setup`.
 
 use std::fs;
 use std::time::Duration;
@@ -40,7 +40,7 @@ fn five_lines_turn_fresh_machines_into_a_cluster_for_compose() {
     fs::write(first.path("compose.yaml"), PROJECT).unwrap();
     fs::write(first.path("robots.txt"), "of the project").unwrap();
 
-    let lines = manual::block("../README.md", "tepui setup --masters");
+    let lines = manual::block("RECIPES.md", "tepui setup --masters");
     let lines: Vec<&str> = lines.lines().collect();
     assert_eq!(lines.len(), 5);
     first.sh(&lines[..4].join("\n"));
