@@ -43,6 +43,11 @@ mod released;
 #[doc = include_str!("../../../README.md")]
 pub struct Readme;
 
+/// Compiles the example frameworks, and runs their tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+pub struct Frameworks;
+
 use anyhow::Context as _;
 
 pub use logging::{exit, init as init_logging};
