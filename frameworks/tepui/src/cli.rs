@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 
 use anyhow::Result;
 use clap::builder::Resettable;
-use clap::error::{ContextKind, ContextValue};
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use crate::commands::debug::redact::without_credentials;
@@ -18,7 +18,7 @@ use crate::commands::{
 };
 use crate::logging::LogFlags;
 use crate::machine_defaults::MachineDefaults;
-use crate::{exit, habits, misplaced, output, settings};
+use crate::{exit, habits, help, misplaced, output, settings};
 
 /// Examples at the end of the help.
 const FIRST_STEPS: &str = "\
@@ -42,7 +42,7 @@ fn version() -> &'static str {
     VERSION.get().map_or(api::VERSION, String::as_str)
 }
 
-/// A cluster manager: runs commands, services and jobs on many machines.
+/// Runs actors, services and jobs on a cluster of machines.
 #[derive(Debug, Parser)]
 #[command(
     name = "tepui",
@@ -67,9 +67,16 @@ impl Cli {
     ///
     /// An empty variable counts as not set: settings files have lines such as `MESOS_HOSTNAME=`.
     pub(crate) fn read(arguments: &[OsString]) -> Cli {
-        let mut command = without_empty_variables(Cli::command());
+        let mut command = help::grouped(without_empty_variables(Cli::command()));
         let matches = command.try_get_matches_from_mut(arguments);
         let mut matches = matches.unwrap_or_else(|mut error| {
+            if error.kind() == ErrorKind::DisplayHelp
+                && let Some(place) = arguments.iter().position(|it| it == "-h" || it == "--help")
+                && arguments[place] == "-h"
+            {
+                let summary = help::summary(&mut command, &command_path(&arguments[..place]));
+                std::process::exit(i32::from(output::line(&summary).is_err()));
+            }
             let words = arguments.iter().map(|word| word.to_string_lossy().into_owned());
             habits::advise(&mut error, &words.collect::<Vec<_>>());
             replace_usage(&mut error, &mut command, arguments);

@@ -24,6 +24,7 @@ mod flags;
 mod format;
 mod guards;
 mod habits;
+mod help;
 mod hints;
 mod ids;
 mod images;
