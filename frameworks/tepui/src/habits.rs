@@ -29,11 +29,17 @@ const COMMANDS: &[(&str, &[&str], &str)] = &[
     (
         "",
         &[
-            "apply", "deploy", "edit", "export", "restart", "scale", "rollback", "rollout",
-            "update", "remove", "delete",
+            "apply", "edit", "export", "restart", "scale", "rollback", "rollout", "update",
+            "remove", "delete",
         ],
         "services have these commands: `tepui services --help`",
     ),
+    (
+        "",
+        &["deploy"],
+        "`tepui actors deploy PROGRAM` deploys actors, and `tepui services apply FILE` services",
+    ),
+    ("", &["down"], "Ctrl-C stops `tepui up`, and `tepui compose down` stops a Compose project"),
     ("", &["submit", "wait"], "jobs have these commands: `tepui jobs --help`"),
     (
         "",
@@ -324,6 +330,15 @@ pub(crate) fn advise(error: &mut clap::Error, words: &[String]) {
             error.remove(ContextKind::Suggested);
             of_option(&before(words, &unknown), &unknown)
         }
+        ErrorKind::ValueValidation => {
+            let value = text(ContextKind::InvalidValue).unwrap_or_default();
+            let is_name = text(ContextKind::InvalidArg).is_some_and(|arg| arg == "<APP>");
+            let is_command =
+                is_name && value.contains(' ') && before(words, &value) == "services run";
+            is_command.then_some(
+                "the name of the service is missing: `tepui services run NAME 'COMMAND'`",
+            )
+        }
         _ => None,
     };
     if let Some(advice) = advice {
@@ -383,6 +398,8 @@ mod tests {
     fn names_of_other_programs_get_advice() {
         for (line, advice) in [
             ("tepui version", "tepui --version"),
+            ("tepui down", "tepui compose down"),
+            ("tepui deploy", "tepui actors deploy"),
             ("tepui services stop web", "scale APP 0"),
             ("tepui run -d nginx", "tepui services run"),
             ("tepui run --image=nginx --detach", "tepui services run"),
@@ -410,6 +427,14 @@ mod tests {
             error.get(ContextKind::Suggested).is_none()
         };
         assert_eq!(lines.filter(is_unhelpful).collect::<Vec<_>>(), [""; 0]);
+    }
+
+    #[test]
+    fn service_without_a_name_gets_advice() {
+        let words = ["tepui", "services", "run", "python3 -m http.server"].map(str::to_owned);
+        let mut error = Cli::command().try_get_matches_from(&words).unwrap_err();
+        advise(&mut error, &words);
+        assert!(error.to_string().contains("the name of the service is missing"), "{error}");
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! `tepui services apply`: creates and changes the apps in files.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Result, bail};
@@ -216,11 +216,11 @@ fn named(json: &str, user: &str) -> String {
 /// Reads the definitions in files. Those of several files become one list.
 fn read(paths: &[PathBuf]) -> Result<Value> {
     if let [path] = paths {
-        return definition::read(path, FILE_MAX);
+        return read_one(path);
     }
     let mut apps = Vec::new();
     for path in paths {
-        match definition::read(path, FILE_MAX)? {
+        match read_one(path)? {
             Value::Array(items) => apps.extend(items),
             value if is_compose(&value) => bail!(
                 "{} is a Compose file: merge several with `tepui compose -f FILE -f FILE up`",
@@ -233,6 +233,18 @@ fn read(paths: &[PathBuf]) -> Result<Value> {
         }
     }
     Ok(Value::Array(apps))
+}
+
+/// Reads the definitions in a file. Refuses a manifest of Kubernetes.
+fn read_one(path: &Path) -> Result<Value> {
+    let value = definition::read(path, FILE_MAX)?;
+    if value.get("apiVersion").is_some() && value.get("kind").is_some() {
+        bail!(
+            "{} is a Kubernetes manifest: use a Compose file, or an app as in `tepui services apply --help`",
+            path.display()
+        );
+    }
+    Ok(value)
 }
 
 #[cfg(test)]
@@ -264,6 +276,8 @@ mod tests {
         let one = write("a.json", r#"{"id": "/a"}"#);
         let two = write("b.yaml", "- id: /b\n- id: /c\n");
         let group = write("g.json", r#"{"id": "/g", "apps": []}"#);
+        let manifest = write("k.yaml", "apiVersion: apps/v1\nkind: Deployment\n");
+        assert!(read(&[manifest]).unwrap_err().to_string().contains("Kubernetes manifest"));
         let all = read(&[one.clone(), two]).unwrap();
         assert_eq!(all, json!([{"id": "/a"}, {"id": "/b"}, {"id": "/c"}]));
         assert!(read(std::slice::from_ref(&group)).is_ok());

@@ -228,7 +228,8 @@ pub(super) fn scale(args: &ScaleArgs) -> Result<ExitCode> {
                 published::note_separate_data(&view.app.id, instances, port.port.number);
             }
         }
-        finish_apps(&client, deployed, [app].into(), &args.change).await
+        let action = format!("scaling {app} to {instances}");
+        finish(&client, deployed, &action, [app].into(), &args.change).await
     })
 }
 
@@ -237,7 +238,14 @@ pub(super) fn restart(args: &RestartArgs) -> Result<ExitCode> {
         let client = Client::new(&args.change.services).await?;
         let (app, force) = (args.app.clone(), args.change.force);
         let deployed = client.ask(Restart { app, force }).await?;
-        finish(&client, deployed, &args.change).await
+        finish(
+            &client,
+            deployed,
+            &format!("restarting {}", args.app),
+            BTreeSet::new(),
+            &args.change,
+        )
+        .await
     })
 }
 
@@ -254,7 +262,7 @@ pub(super) fn roll_back(args: &RollbackArgs) -> Result<ExitCode> {
             (None, Some(app)) => client.ask(RollBack { app, version, force }).await?,
             (None, None) => bail!("specify an app or a --deployment"),
         };
-        finish(&client, deployed, &args.change).await
+        finish(&client, deployed, "rolling back", BTreeSet::new(), &args.change).await
     })
 }
 
@@ -282,27 +290,35 @@ pub(super) fn remove(args: &RemoveArgs) -> Result<ExitCode> {
         }
         for path in args.paths.iter().cloned() {
             let force = args.change.force;
+            let action = format!("removing {path}");
             let remove = Remove { path, force, volumes };
             let deployed = client.ask(remove).await?;
-            finish(&client, deployed, &args.change).await?;
+            finish(&client, deployed, &action, BTreeSet::new(), &args.change).await?;
         }
         Ok(ExitCode::SUCCESS)
     })
 }
 
-/// Prints the started deployment, and waits for its end if requested.
-pub(in crate::commands) async fn finish(
-    client: &Client,
-    deployed: Deployed,
-    flags: &ChangeFlags,
-) -> Result<ExitCode> {
-    finish_apps(client, deployed, BTreeSet::new(), flags).await
-}
-
-/// Like [`finish`]. The `affected` apps have to work, even if the deployment does not change them.
+/// Like [`finish`], for a deployment of new definitions.
 pub(in crate::commands) async fn finish_apps(
     client: &Client,
     deployed: Deployed,
+    affected: BTreeSet<PathId>,
+    flags: &ChangeFlags,
+) -> Result<ExitCode> {
+    let action = match affected.first() {
+        Some(app) if affected.len() == 1 => format!("deploying {app}"),
+        _ => "deploying".to_owned(),
+    };
+    finish(client, deployed, &action, affected, flags).await
+}
+
+/// Prints the started deployment, and waits for its end if requested. The `affected` apps have to work, even if the
+/// deployment does not change them.
+async fn finish(
+    client: &Client,
+    deployed: Deployed,
+    action: &str,
     mut affected: BTreeSet<PathId>,
     flags: &ChangeFlags,
 ) -> Result<ExitCode> {
@@ -311,7 +327,7 @@ pub(in crate::commands) async fn finish_apps(
         true => {
             output::json(&json!({"deploymentId": id.to_string(), "version": version.to_string()}))?
         }
-        false => output::line(&format!("deployment {id}"))?,
+        false => output::line(&format!("{action} (deployment {id})"))?,
     }
     if !flags.wait {
         if output::is_terminal() && !flags.json {
