@@ -10,13 +10,13 @@ const PAUSE_MS = 3000;
 /** Number of processes that are shown for each host. */
 const PROCESSES = 10;
 
-/** Returns the processes with the fullest mailboxes, and then the busiest. @param {import('./server.js').Host} host */
+/** Returns the processes with the fullest mailboxes, and then those with the most messages. @param {import('./server.js').Host} host */
 async function readProcesses(host) {
   /** @type {Process[][]} */
-  const [fullest, busiest] = await Promise.all(
-    ['mailbox', 'busy'].map((sort) => read(ofHost(host, 'processes'), { sort, limit: String(PROCESSES) })),
+  const [fullest, mostUsed] = await Promise.all(
+    ['mailbox', 'handled'].map((sort) => read(ofHost(host, 'processes'), { sort, limit: String(PROCESSES) })),
   );
-  const all = [...fullest.filter(({ mailbox }) => mailbox), ...busiest];
+  const all = [...fullest.filter(({ mailbox }) => mailbox), ...mostUsed];
   return all.filter(({ id }, i) => all.findIndex((other) => other.id === id) === i).slice(0, PROCESSES);
 }
 
@@ -60,7 +60,7 @@ export function hosts({ program, signal }) {
     return [
       summary && h('p', {}, 'Logs, scaling and restarts: ', service('hosts', 'the hosts'), ', ', service('store', 'the replicas of the store')),
       hosts.length ? await Promise.all(sorted.map((host) => card(program(), host))) : quiet('No host is running.'),
-      may_read && quiet('Each entity in memory is a process. Those with waiting messages are listed first, and then the busiest.'),
+      may_read && quiet('Each entity in memory is a process. Those with waiting messages are listed first, and then those that have handled the most.'),
     ];
   });
   return cards;
