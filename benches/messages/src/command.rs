@@ -9,8 +9,7 @@ use crate::{actors, remote};
 #[derive(Debug, clap::Subcommand)]
 #[non_exhaustive]
 pub enum Benchmark {
-    /// Message patterns between processes of one node: ping-pong, one-way, ring, ask, memory and
-    /// others
+    /// Message patterns between processes of one node, compared with tokio's channels in the same run
     #[command(after_help = "\
 Examples:
   tepui bench actors
@@ -64,6 +63,26 @@ impl Benchmark {
             Benchmark::Remote(args) => remote::run(args, || child("serve")),
             Benchmark::Broadcast(args) => remote::broadcast::run(args, || child("serve")),
             Benchmark::Serve(args) => remote::serve(args),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Subcommand as _;
+
+    use super::*;
+
+    #[test]
+    fn examples_name_existing_patterns() {
+        let mut all = Benchmark::augment_subcommands(clap::Command::new("bench"));
+        let help =
+            all.find_subcommand_mut("actors").expect("it exists").render_long_help().to_string();
+        let lists = help.split_whitespace().filter_map(|word| word.strip_prefix("--patterns="));
+        let names: Vec<&str> = lists.flat_map(|list| list.split(',')).collect();
+        assert!(!names.is_empty(), "{help}");
+        for name in names {
+            assert!(actors::PATTERNS.iter().any(|pattern| pattern.name == name), "{name}");
         }
     }
 }

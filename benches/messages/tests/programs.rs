@@ -33,9 +33,9 @@ fn actors_benchmark_writes_a_table_json_and_a_plot() {
     assert!(output.status.success(), "{output:?}");
     let table = String::from_utf8(output.stdout).unwrap();
     assert!(table.contains("ask-1 (ask)"), "{table}");
-    // Two patterns with one and two threads, and two rounds each.
+    // Two patterns and their baselines, with one and two threads, and two rounds each.
     let rows = rows(&json);
-    assert_eq!(rows.len(), 4, "{rows:?}");
+    assert_eq!(rows.len(), 8, "{rows:?}");
     for row in &rows {
         assert_eq!(row["rounds"].as_array().map(Vec::len), Some(2), "{row}");
     }

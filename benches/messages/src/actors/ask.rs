@@ -14,9 +14,9 @@ use crate::measure::reading::{Each, Reading};
 /// Number of requests, one at a time.
 pub(super) const ASKS: u64 = 200_000;
 /// Number of requests, a hundred at a time.
-const MANY_ASKS: u64 = 500_000;
+pub(super) const MANY_ASKS: u64 = 500_000;
 /// Number of concurrent requests.
-const MANY: u64 = 100;
+pub(super) const MANY: u64 = 100;
 /// Requests per second at a fixed rate.
 const RATE: u64 = 20_000;
 /// Total number of requests at a fixed rate: two seconds.

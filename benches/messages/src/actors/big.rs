@@ -8,9 +8,9 @@ use super::stage::{Countdown, Load, each, timed, warmed};
 use crate::measure::reading::Reading;
 
 /// Number of processes.
-const PROCESSES: usize = 100;
+pub(super) const PROCESSES: usize = 100;
 /// Number of pings sent by each process.
-const PINGS: u64 = 5000;
+pub(super) const PINGS: u64 = 5000;
 
 protocol! {
     /// Messages of a process.
@@ -30,9 +30,14 @@ struct Guest {
 }
 
 /// A fast random number generator (xorshift). All peers use the same one.
-pub(super) struct Random(pub(super) u64);
+pub(super) struct Random(u64);
 
 impl Random {
+    /// Creates the generator of the actor with this number.
+    pub(super) fn of(number: usize) -> Random {
+        Random(number as u64 * 7919 + 13)
+    }
+
     /// Returns a number below `bound`, which must be at least 1.
     pub(super) fn below(&mut self, bound: usize) -> usize {
         self.0 ^= self.0 << 13;
@@ -96,7 +101,7 @@ pub(super) fn run(load: Load) -> io::Result<Vec<Reading>> {
         let guest = |number: usize| Guest {
             others: Vec::new(),
             left: pings,
-            random: Random(number as u64 * 7919 + 13),
+            random: Random::of(number),
             countdown: countdown.clone(),
         };
         let spawn = |number| node.spawn(&format!("guest-{number}"), guest(number));

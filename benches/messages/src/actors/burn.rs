@@ -10,9 +10,9 @@ use super::stage::{Countdown, Load, each, timed, warmed};
 use crate::measure::reading::Reading;
 
 /// Number of processes.
-const PROCESSES: u64 = 64;
+pub(super) const PROCESSES: u64 = 64;
 /// Number of messages per process.
-const MESSAGES: u64 = 1000;
+pub(super) const MESSAGES: u64 = 1000;
 /// Iterations of a generator per message: about 4.5 us at 3 GHz.
 const STEPS: u32 = 2250;
 
@@ -30,7 +30,7 @@ struct Burner {
 }
 
 /// Uses CPU time.
-fn burn(state: u64) -> u64 {
+pub(super) fn burn(state: u64) -> u64 {
     let mut state = state;
     for _ in 0..STEPS {
         state ^= state << 13;

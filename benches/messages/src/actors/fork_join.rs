@@ -8,7 +8,7 @@ use super::stage::{Countdown, Load, each, timed, warmed};
 use crate::measure::reading::Reading;
 
 /// Number of processes to start.
-const CHILDREN: u64 = 100_000;
+pub(super) const CHILDREN: u64 = 100_000;
 /// Number of processes started per turn.
 const BURST: u64 = 1000;
 

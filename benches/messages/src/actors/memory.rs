@@ -81,14 +81,18 @@ impl Handler<Settle> for Idler {
     fn handle(&mut self, _: Settle, _: &mut Context<Self>) {}
 }
 
+/// Returns the number of idle processes. Fewer than [`PROCESSES`] would fit into memory that the heap has already.
+pub(super) fn count(load: Load) -> u64 {
+    load.of(PROCESSES).max(PROCESSES)
+}
+
 /// Returns the memory per process created by `make`, including its address.
 fn bytes_each<T>(
     load: Load,
     make: impl AsyncFn(&Node, u64, &Countdown) -> Vec<T>,
 ) -> io::Result<f64> {
     cold(load, async |node, load| {
-        // Fewer processes would fit into memory that the heap has already.
-        let count = load.of(PROCESSES).max(PROCESSES);
+        let count = count(load);
         let (countdown, finished) = Countdown::new(count);
         let before = resident_bytes();
         let made = make(node, count, &countdown).await;

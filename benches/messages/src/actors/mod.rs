@@ -3,6 +3,7 @@
 mod ask;
 mod big;
 mod burn;
+pub mod channels;
 mod client_server;
 mod dispatch_defer;
 mod entity;
@@ -23,10 +24,12 @@ use anyhow::{Context, bail, ensure};
 
 pub use stage::Load;
 
+use self::channels::{BASELINES, TOKIO, baseline_of};
 use crate::measure::machine::Machine;
 use crate::measure::output;
-use crate::measure::page::{Outputs, Page};
+use crate::measure::page::{Outputs, Page, UNOPTIMIZED};
 use crate::measure::progress::Progress;
+use crate::measure::ratio::{Measure, Ratio};
 use crate::measure::reading::{Reading, Rows};
 
 /// Maximum number of threads of a node.
@@ -187,7 +190,7 @@ pub struct Args {
     /// List the patterns with a description, and exit
     #[arg(long, conflicts_with_all = ["json", "plot", "once"])]
     pub list: bool,
-    /// Run the patterns once in this OS process, for profilers and scripts. Prints `libproc PATTERN
+    /// Run the patterns once in this OS process, without baselines, for profilers and scripts. Prints `libproc PATTERN
     /// THREADS VALUE CPU` in nanoseconds or bytes
     #[arg(long, conflicts_with_all = ["plot", "rounds"])]
     pub once: bool,
@@ -217,33 +220,38 @@ pub fn run(args: &Args, itself: impl Fn() -> io::Result<Command>) -> anyhow::Res
     }
     let machine = Machine::here();
     let progress = Progress::new(patterns.len() * args.arbiters.len() * args.rounds);
+    UNOPTIMIZED.into_iter().for_each(|warning| progress.report(warning));
     let mut rows = Rows::default();
     for _ in 0..args.rounds {
         for pattern in &patterns {
             for &arbiters in &args.arbiters {
                 progress.next(&format!("{} on {arbiters}", pattern.name));
                 let scale = args.scale;
-                let readings = alone(itself()?, pattern, Load { arbiters, scale })?;
-                readings.into_iter().for_each(|reading| rows.add(arbiters, reading));
+                // The two take turns, so that changes in the speed of the machine affect both.
+                for pattern in [*pattern].into_iter().chain(baseline_of(pattern)) {
+                    let readings = alone(itself()?, pattern, Load { arbiters, scale })?;
+                    readings.into_iter().for_each(|reading| rows.add(arbiters, reading));
+                }
                 progress.done();
             }
         }
     }
     drop(progress);
-    let page = Page {
-        title: "actors",
-        machine,
-        rows: rows.finish(),
-        ratios: Vec::new(),
-        notes: vec![
-            "arb: arbiters; cpu: processor time of all threads, which other jobs disturb less. \
-             Percentiles are of runs of their own, in which single operations are \
-             timed, which costs tens of nanoseconds each. Those of ask-paced count from when an \
-             ask was due (corrected for coordinated omission), those of ask-paced-sent from when \
-             it was sent."
+    let rows = rows.finish();
+    let ours = rows.iter().filter(|row| row.by != TOKIO);
+    let ratios = ours.filter_map(|row| Ratio::of(&rows, row, TOKIO, Measure::Median)).collect();
+    let mut notes = vec![
+        "tokio: the same pattern with tokio's tasks and unbounded mpsc channels, which have no addresses or links."
+            .to_owned(),
+    ];
+    if rows.iter().any(|row| row.name == "ask-paced") {
+        notes.push(
+            "ask-paced counts from when a request was due (corrected for coordinated omission), ask-paced-sent from \
+             when it was sent."
                 .to_owned(),
-        ],
-    };
+        );
+    }
+    let page = Page { title: "actors", machine, rows, ratios, notes };
     args.outputs.show(&page)
 }
 
@@ -262,7 +270,7 @@ fn chosen(args: &Args) -> anyhow::Result<Vec<&'static Pattern>> {
         return Ok(PATTERNS.iter().collect());
     }
     let find = |name: &String| {
-        let found = PATTERNS.iter().find(|pattern| pattern.name == name);
+        let found = PATTERNS.iter().chain(BASELINES).find(|pattern| pattern.name == name);
         found.with_context(|| format!("unknown pattern `{name}`: run with --list for all patterns"))
     };
     args.patterns.iter().map(find).collect()
@@ -285,9 +293,9 @@ fn once(args: &Args, patterns: &[&Pattern]) -> anyhow::Result<()> {
             let readings = (pattern.run)(Load { arbiters, scale });
             let readings = readings.with_context(|| format!("could not run {}", pattern.name))?;
             if args.outputs.json.is_none() {
-                for Reading { name, value, cpu, .. } in &readings {
+                for Reading { by, name, value, cpu, .. } in &readings {
                     let cpu = cpu.map(|cpu| format!(" {cpu:.2}")).unwrap_or_default();
-                    output::line(format_args!("libproc {name} {arbiters} {value:.2}{cpu}"))?;
+                    output::line(format_args!("{by} {name} {arbiters} {value:.2}{cpu}"))?;
                 }
             }
             all.extend(readings);
@@ -330,6 +338,21 @@ mod tests {
                 for reading in readings {
                     assert!(reading.value.is_finite(), "{}", reading.name);
                 }
+            }
+        }
+    }
+
+    #[test]
+    fn each_baseline_reports_under_the_name_of_its_pattern() {
+        let pairs = PATTERNS.iter().filter_map(|pattern| Some((pattern, baseline_of(pattern)?)));
+        assert_eq!(pairs.clone().count(), BASELINES.len());
+        for (pattern, baseline) in pairs {
+            for arbiters in [1, 2] {
+                let readings = (baseline.run)(Load { arbiters, scale: 0.002 });
+                let readings =
+                    readings.unwrap_or_else(|error| panic!("{}: {error}", baseline.name));
+                let named: Vec<_> = readings.iter().map(|it| (&*it.by, &*it.name)).collect();
+                assert_eq!(named, [(TOKIO, pattern.name)]);
             }
         }
     }

@@ -8,13 +8,13 @@ use super::stage::{Finish, Load, each, timed, warmed};
 use crate::measure::reading::{Each, Reading};
 
 /// Number of messages with one sender.
-const ONE_WAY: u64 = 2_000_000;
+pub(super) const ONE_WAY: u64 = 2_000_000;
 /// Number of senders of the fan-in.
-const SENDERS: u64 = 4;
+pub(super) const SENDERS: u64 = 4;
 /// Number of messages per sender.
-const FAN_IN: u64 = 500_000;
+pub(super) const FAN_IN: u64 = 500_000;
 /// Number of messages sent per turn.
-const BURST: u64 = 1000;
+pub(super) const BURST: u64 = 1000;
 
 protocol! {
     /// Messages of a receiver.

@@ -10,7 +10,7 @@ use crate::measure::latency::Latency;
 use crate::measure::reading::{Each, Reading};
 
 /// Number of round trips.
-const ROUND_TRIPS: u64 = 200_000;
+pub(super) const ROUND_TRIPS: u64 = 200_000;
 
 protocol! {
     /// Messages of a player.

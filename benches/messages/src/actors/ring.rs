@@ -8,9 +8,9 @@ use super::stage::{Finish, Load, each, timed, warmed};
 use crate::measure::reading::Reading;
 
 /// Number of processes.
-const PROCESSES: usize = 1000;
+pub(super) const PROCESSES: usize = 1000;
 /// Number of hops.
-const HOPS: u64 = 1_000_000;
+pub(super) const HOPS: u64 = 1_000_000;
 
 protocol! {
     /// Messages of a process.

@@ -31,7 +31,7 @@ impl Load {
         ((usual as f64 * self.scale) as u64).max(1)
     }
 
-    fn warm_up(self) -> Load {
+    pub(super) fn warm_up(self) -> Load {
         Load { scale: self.scale * WARM_UP, ..self }
     }
 }

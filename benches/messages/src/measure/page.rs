@@ -9,9 +9,17 @@ use serde::Serialize;
 
 use super::latency::QUANTILES;
 use super::machine::Machine;
-use super::ratio::Ratio;
+use super::ratio::{Measure, Ratio};
 use super::reading::{Row, Unit};
 use super::{output, plot};
+
+/// The warning of a debug build. `None`: this build is optimized.
+pub const UNOPTIMIZED: Option<&str> = match cfg!(debug_assertions) {
+    true => Some(
+        "This build is not optimized, so its figures are not representative: build with --release.",
+    ),
+    false => None,
+};
 
 /// Where to write results, in addition to the table.
 #[derive(Debug, Clone, Default, clap::Args)]
@@ -45,11 +53,13 @@ impl Outputs {
     /// # Errors
     /// Fails if a file cannot be written.
     pub fn show(&self, page: &Page) -> anyhow::Result<()> {
+        let mut page = page.clone();
+        page.notes.extend(UNOPTIMIZED.map(str::to_owned));
         if !self.is_json_only() {
             output::line(page.text().trim_end())?;
         }
         if let Some(path) = &self.json {
-            write_json(path, page)?;
+            write_json(path, &page)?;
         }
         if let Some(path) = &self.plot {
             let drawn = plot::percentiles(page.title, &page.rows);
@@ -92,52 +102,99 @@ pub struct Page {
 }
 
 impl Page {
-    /// Returns the report as a table.
+    /// Returns the report as text: a table of all results, and one for each baseline.
     #[must_use]
     pub fn text(&self) -> String {
-        let mut text = format!("{}\n\n", self.machine.line());
-        let head = ["median", "cpu", "per second", "lowest", "highest"];
-        let width = self.rows.iter().map(|row| name(row).len()).max();
-        let width = width.unwrap_or_default().max("pattern".len());
-        let _ = write!(text, "{:<8} {:<width$} {:>3}", "by", "pattern", "arb");
-        for name in head.iter().chain(QUANTILES.iter().map(|(name, _)| name)) {
-            let _ = write!(text, " {name:>11}");
+        let mut parts = vec![format!("{}\n", self.machine.line()), self.results()];
+        let by_baseline = self.ratios.chunk_by(|one, next| one.beside == next.beside);
+        parts.extend(by_baseline.map(|ratios| self.comparison(ratios)));
+        parts.push(self.notes.iter().map(|note| format!("{note}\n")).collect());
+        parts.join("\n")
+    }
+
+    fn results(&self) -> String {
+        let mut head = vec!["program", "pattern", "threads", "median", "CPU time", "per second"];
+        head.extend(["best round", "worst round"]);
+        let mut legend = "Figures are for one operation, which is named in brackets. \
+                          CPU time is that of all threads.\n"
+            .to_owned();
+        if self.rows.iter().any(|row| row.latency.is_some()) {
+            head.extend(QUANTILES.map(|(name, _)| name));
+            legend += "p50 to max: latencies of single operations. Timing each of them adds tens of nanoseconds.\n";
         }
-        text.push('\n');
-        for row in &self.rows {
-            let _ = write!(text, "{:<8} {:<width$} {:>3}", row.by, name(row), row.arbiters);
-            let rate = row.per_second.map(rate).unwrap_or_default();
-            let cpu = row.cpu.map(time).unwrap_or_default();
-            let bound = |fold: fn(f64, f64) -> f64| row.rounds.iter().copied().reduce(fold);
-            let lowest = bound(f64::min).unwrap_or(row.median);
-            let highest = bound(f64::max).unwrap_or(row.median);
-            let (low, high) = (figure(lowest, row.unit), figure(highest, row.unit));
-            let line = format!(
-                " {:>11} {cpu:>11} {rate:>11} {low:>11} {high:>11}",
-                figure(row.median, row.unit)
-            );
-            text.push_str(&line);
-            for (_, quantile) in QUANTILES {
-                let shown = row.latency.as_ref().map(|latency| latency.at(quantile));
-                let shown = shown.map(|value| time(value as f64)).unwrap_or_default();
-                let _ = write!(text, " {shown:>11}");
+        let line = |row: &Row| {
+            let bound = |fold: fn(f64, f64) -> f64| {
+                figure(row.rounds.iter().copied().reduce(fold).unwrap_or(row.median), row.unit)
+            };
+            let mut cells = vec![
+                program(&row.by).to_owned(),
+                name(row),
+                row.arbiters.to_string(),
+                figure(row.median, row.unit),
+                row.cpu.map(time).unwrap_or_default(),
+                row.per_second.map(rate).unwrap_or_default(),
+                bound(f64::min),
+                bound(f64::max),
+            ];
+            if let Some(latency) = &row.latency {
+                cells.extend(QUANTILES.map(|(_, quantile)| time(latency.at(quantile) as f64)));
             }
-            text.truncate(text.trim_end().len());
-            text.push('\n');
+            cells
+        };
+        legend + &table(&head, 2, self.rows.iter().map(line).collect())
+    }
+
+    /// Returns the table of `ratios`, which are not empty and have the same baseline.
+    fn comparison(&self, ratios: &[Ratio]) -> String {
+        let line = |ratio: &Ratio| {
+            let row = |by: &str| {
+                let mut of_pattern = self.rows.iter().filter(|row| row.name == ratio.name);
+                of_pattern.find(|row| row.by == by && row.arbiters == ratio.arbiters)
+            };
+            let value = |by: &str| Some(figure(ratio.measure.of(row(by)?)?, row(by)?.unit));
+            let what = match ratio.measure {
+                Measure::Median => name(row(&ratio.by)?),
+                latency => format!("{} ({} of latency)", ratio.name, latency.name()),
+            };
+            let (threads, factor) = (ratio.arbiters.to_string(), format!("{:.2}", ratio.ratio));
+            Some(vec![what, threads, value(&ratio.by)?, value(&ratio.beside)?, factor])
+        };
+        let (ours, baseline) = (program(&ratios[0].by), program(&ratios[0].beside));
+        let head = ["pattern", "threads", ours, baseline, "ratio"];
+        let table = table(&head, 1, ratios.iter().filter_map(line).collect());
+        format!(
+            "Compared with {baseline}, in the same run. \
+             Lower is better: at a ratio of 2, {ours} needs twice as much.\n{table}"
+        )
+    }
+}
+
+/// Aligns the cells of a table: the first `texts` columns to the left, the others to the right.
+fn table(head: &[&str], texts: usize, mut lines: Vec<Vec<String>>) -> String {
+    lines.insert(0, head.iter().map(|name| (*name).to_owned()).collect());
+    let widest =
+        |column: usize| lines.iter().filter_map(|line| line.get(column)).map(String::len).max();
+    let widths: Vec<usize> = (0..head.len()).filter_map(widest).collect();
+    let mut text = String::new();
+    for line in &lines {
+        for (column, (cell, &width)) in line.iter().zip(&widths).enumerate() {
+            let _ = match column < texts {
+                true => write!(text, "{cell:<width$}  "),
+                false => write!(text, "{cell:>width$}  "),
+            };
         }
-        for (place, ratio) in self.ratios.iter().enumerate() {
-            let gap = if place == 0 { "\n" } else { "" };
-            let (by, beside, what) = (&ratio.by, &ratio.beside, ratio.measure.name());
-            let _ = writeln!(
-                text,
-                "{gap}{by} / {beside:<8} {:<34} {what:<8} {:>6.2}",
-                ratio.name, ratio.ratio
-            );
-        }
-        for note in &self.notes {
-            let _ = write!(text, "\n{note}\n");
-        }
-        text
+        text.truncate(text.trim_end().len());
+        text.push('\n');
+    }
+    text
+}
+
+/// Returns the name in tables of a measured program. JSON keeps the short names of earlier releases.
+pub(crate) fn program(by: &str) -> &str {
+    match by {
+        "floor" => "raw socket",
+        "echo" => "raw echo",
+        other => other,
     }
 }
 
@@ -201,6 +258,23 @@ mod tests {
         assert!(text.contains("1500 ns"), "{text}");
         assert!(text.contains("240 B"), "{text}");
         assert!(text.lines().all(|line| line == line.trim_end()), "{text}");
+    }
+
+    #[test]
+    fn comparison_has_both_values_and_their_ratio() {
+        let mut rows = Rows::default();
+        rows.add(2, Reading::time("ring", "hop", 100.0));
+        rows.add(2, Reading::time("ring", "hop", 80.0).by("floor"));
+        let rows = rows.finish();
+        let ratios = Ratio::of(&rows, &rows[0], "floor", Measure::Median).into_iter().collect();
+        let page =
+            Page { title: "remote", machine: Machine::here(), rows, ratios, notes: Vec::new() };
+        let text = page.text();
+        let table = "\
+pattern     threads   libproc  raw socket  ratio
+ring (hop)        2  100.0 ns     80.0 ns   1.25
+";
+        assert!(text.contains(table), "{text}");
     }
 
     #[test]

@@ -4,7 +4,7 @@
 use svg::Document;
 use svg::node::element::{Group, Line, Polyline, Rectangle, Text};
 
-use super::page::time;
+use super::page::{program, time};
 use super::reading::Row;
 
 /// Width of the image.
@@ -93,7 +93,7 @@ pub fn percentiles(title: &str, rows: &[Row]) -> Option<String> {
             .set("stroke-width", 2)
             .set("stroke-dasharray", dashes);
         let (x, y) = (WIDTH - MARGIN.2 + 16.0, MARGIN.1 + 8.0 + 20.0 * place as f64);
-        let name = format!("{} {}, {} arb.", row.by, row.name, row.arbiters);
+        let name = format!("{} {}, threads: {}", program(&row.by), row.name, row.arbiters);
         let key =
             line(x, y, x + 24.0, y, colour).set("stroke-width", 2).set("stroke-dasharray", dashes);
         picture = picture.add(curve).add(key).add(label(x + 32.0, y + 4.0, "start", &name));

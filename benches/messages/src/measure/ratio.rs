@@ -28,7 +28,7 @@ impl Measure {
         }
     }
 
-    fn of(self, row: &Row) -> Option<f64> {
+    pub(super) fn of(self, row: &Row) -> Option<f64> {
         let at =
             |quantile| row.latency.as_ref().map(|latency: &Latency| latency.at(quantile) as f64);
         match self {

@@ -23,7 +23,7 @@ pub use tls::TlsArgs;
 
 use crate::measure::cpu::processor_time;
 use crate::measure::machine::Machine;
-use crate::measure::page::{Outputs, Page, time};
+use crate::measure::page::{Outputs, Page, UNOPTIMIZED, program, time};
 use crate::measure::progress::Progress;
 use crate::measure::ratio::{Measure, Ratio};
 use crate::measure::reading::{Reading, Row, Rows};
@@ -225,6 +225,7 @@ pub fn run(args: &Args, serving: impl Fn() -> io::Result<Command>) -> anyhow::Re
     let machine = Machine::here();
     let turns = cases.iter().flat_map(|case| programs(*case)).count();
     let progress = Progress::new(turns * args.rounds);
+    UNOPTIMIZED.into_iter().for_each(|warning| progress.report(warning));
     let mut rows = Vec::new();
     for case in cases {
         while servers.len() < case.servers() {
@@ -235,7 +236,7 @@ pub fn run(args: &Args, serving: impl Fn() -> io::Result<Command>) -> anyhow::Re
         let mut of_case = Rows::default();
         // The programs take turns, so that changes in the speed of the machine affect all of them.
         for by in (0..args.rounds).flat_map(|_| programs(case)) {
-            progress.next(&format!("{} of {}", case.name, by.name()));
+            progress.next(&format!("{} of {}", case.name, program(by.name())));
             let readings = measure(&servers, by, case.scaled(args.scale), args.arbiters)
                 .with_context(|| format!("could not measure {} with {}", case.name, by.name()))?;
             for reading in readings {
@@ -262,9 +263,10 @@ pub fn run(args: &Args, serving: impl Fn() -> io::Result<Command>) -> anyhow::Re
         rows,
         ratios,
         notes: vec![
-            "floor: the same bodies over a bare socket, in one task a side; echo: a bare socket \
-             that gives back what it gets."
+            "raw socket: the same payloads over a TCP socket, with one task on each side and no actors \
+             (`floor` in JSON)."
                 .to_owned(),
+            "raw echo: a TCP socket that returns the bytes that it receives (`echo` in JSON).".to_owned(),
         ],
     };
     args.outputs.show(&page)
@@ -273,7 +275,7 @@ pub fn run(args: &Args, serving: impl Fn() -> io::Result<Command>) -> anyhow::Re
 /// Returns a line with the medians of a case.
 fn summary(case: Case, rows: &[Row]) -> String {
     let rows = rows.iter().filter(|row| row.name == case.name);
-    let medians = rows.map(|row| format!("{} {}", row.by, time(row.median)));
+    let medians = rows.map(|row| format!("{} {}", program(&row.by), time(row.median)));
     let medians = medians.collect::<Vec<_>>().join(", ");
     format!("{} ({}): {medians}", case.name, case.of)
 }

@@ -4,6 +4,7 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use anyhow::{Context, bail};
+use message_benches::actors::channels::{self, Kind};
 use message_benches::actors::{Load, PATTERNS};
 use message_benches::remote::{By, CASES, ServeArgs, Server, TlsArgs, measure, serve};
 
@@ -37,8 +38,14 @@ fn local(name: &str, load: Load) -> anyhow::Result<()> {
     let Some(pattern) = PATTERNS.iter().find(|pattern| pattern.name == name) else {
         return Ok(());
     };
-    for reading in (pattern.run)(load)? {
-        println!("libproc {} {} {:.2}", reading.name, load.arbiters, reading.value);
+    let peer = std::env::var("PEER").unwrap_or_else(|_| "libproc".to_owned());
+    let readings = match peer.as_str() {
+        "tokio-unbounded" => channels::measure(name, Kind::Unbounded, load),
+        "tokio-bounded" => channels::measure(name, Kind::Bounded, load),
+        _ => (pattern.run)(load),
+    };
+    for reading in readings? {
+        println!("{peer} {} {} {:.2}", reading.name, load.arbiters, reading.value);
     }
     Ok(())
 }

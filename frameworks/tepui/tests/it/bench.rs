@@ -14,15 +14,19 @@ fn bench_alone(line: &str) -> Output {
 
 #[test]
 fn benchmarks_of_messages_run_without_a_second_program() {
-    for (line, row) in [
-        ("actors --patterns=ring --rounds=1 --scale=0.002", "ring"),
-        ("remote --cases=round-trip --rounds=1 --scale=0.01", "round-trip"),
+    for (line, row, baseline) in [
+        ("actors --patterns=ring --rounds=1 --scale=0.002", "ring", "tokio"),
+        ("remote --cases=round-trip --rounds=1 --scale=0.01", "round-trip", "raw socket"),
     ] {
         let output = bench_alone(line);
         assert!(output.status.success(), "{output:?}");
         let table = String::from_utf8(output.stdout).unwrap();
         let is_ours = |line: &str| line.starts_with("libproc") && line.contains(row);
         assert!(table.lines().any(is_ours), "{table}");
+        let (_, compared) = table.split_once(&format!("Compared with {baseline}")).expect(&table);
+        let ratio = compared.lines().find(|line| line.starts_with(row)).unwrap().rsplit(' ').next();
+        assert!(ratio.unwrap().parse::<f64>().unwrap() > 0.0, "{table}");
+        assert_eq!(table.contains("not representative"), cfg!(debug_assertions), "{table}");
     }
 }
 
