@@ -3,6 +3,17 @@
 groups:
   - name: tepui
     rules:
+      - alert: TepuiProblem
+        # Each line with `!` of `tepui status`, whatever its code. The alert continues when another master takes over.
+        expr: max by (job, code, subject) (tepui_problem{severity="problem"}) == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The cluster has the problem {{ $labels.code }}: {{ $labels.subject }}"
+          description: The leading master has reported this problem for five minutes. The command shows its details.
+          command: tepui status
+
       - alert: TepuiNoLeader
         expr: sum by (job) (tepui_master_leader) == 0 or absent(tepui_master_leader)
         for: 1m

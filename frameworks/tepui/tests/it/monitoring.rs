@@ -227,7 +227,7 @@ impl Prometheus {
 }
 
 #[test]
-fn prometheus_finds_all_processes_of_a_cluster_with_a_secret() {
+fn prometheus_finds_all_processes_of_a_cluster_with_a_secret_and_accepts_their_metrics() {
     if !has_prometheus() {
         return;
     }
@@ -244,7 +244,42 @@ fn prometheus_finds_all_processes_of_a_cluster_with_a_secret() {
     let configuration = configuration.replace("/etc/prometheus/tepui.token", &token);
     let mut cluster = Secured::start(place, vec![format!("--secret-file={secret}")]);
     // All processes, and the agent again for the usage of its tasks.
-    cluster.monitor(&configuration, 6);
+    let prometheus = cluster.monitor(&configuration, 6);
+    let targets = prometheus.ask("/api/v1/targets")["activeTargets"].clone();
+    for target in targets.as_array().unwrap() {
+        // Clients on the same machine read metrics without the token.
+        let address = target["discoveredLabels"]["__address__"].as_str().unwrap();
+        let address = format!("127.0.0.1:{}", address.rsplit(':').next().unwrap());
+        let (status, metrics) = http(&address, "GET", "/metrics", "");
+        assert_eq!(status, 200, "{target}: {metrics}");
+        check_metrics(&cluster.place, &metrics);
+    }
+}
+
+/// Fails if `promtool` cannot parse the metrics, or finds that they break a convention of Prometheus.
+fn check_metrics(place: &TestDir, metrics: &str) {
+    assert!(metrics.contains("# TYPE "), "{metrics}");
+    // `promtool` reads the format before OpenMetrics, which describes a counter under its name with `_total`.
+    let counters =
+        metrics.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.strip_suffix(" counter"));
+    let mut text = metrics.to_owned();
+    for name in counters.filter(|name| !name.ends_with("_total")) {
+        for comment in ["# HELP", "# TYPE"] {
+            text = text.replace(&format!("{comment} {name} "), &format!("{comment} {name}_total "));
+        }
+    }
+    let file = place.path().join("metrics.txt");
+    std::fs::write(&file, text).unwrap();
+    let mut command = Command::new("sh");
+    command.args(["-c", "promtool check metrics < \"$0\" 2>&1"]).arg(file);
+    let done = finish(command);
+    let report = done.text();
+    // Releases have these names, such as `libproc_denied_WrongSecret_total`.
+    let is_released =
+        |line: &str| line.starts_with("libproc_denied_") && line.ends_with("'camelCase'");
+    let findings: Vec<&str> = report.lines().filter(|line| !is_released(line)).collect();
+    assert!(findings.is_empty(), "{findings:#?}");
+    assert!(matches!(done.code, Some(0 | 3)), "{:?}: {report}", done.code); // 3: there are findings
 }
 
 #[test]

@@ -31,6 +31,23 @@ tests:
     promql_expr_test:
       - {expr: 'ALERTS', eval_time: 50m, exp_samples: []}
 
+  - name: problem of any code, also across a change of the leader, but no notice and no short problem
+    interval: 1m
+    input_series:
+      - {series: 'tepui_problem{job="tepui", instance="n1:5050", code="any-code", subject="data", severity="problem"}', values: '1 1 1 stale'}
+      - {series: 'tepui_problem{job="tepui", instance="n2:5050", code="any-code", subject="data", severity="problem"}', values: '_ _ _ 1x10'}
+      - {series: 'tepui_problem{job="tepui", instance="n2:5050", code="agent-draining", subject="n3", severity="notice"}', values: '1x10'}
+      - {series: 'tepui_problem{job="tepui", instance="n2:5050", code="replica-absent", subject="bank", severity="problem"}', values: '_ _ _ _ 1 1 1 stale'}
+    alert_rule_test:
+      - alertname: TepuiProblem
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {job: tepui, severity: warning, code: any-code, subject: data}
+            exp_annotations:
+              summary: "The cluster has the problem any-code: data"
+              description: The leading master has reported this problem for five minutes. The command shows its details.
+              command: tepui status
+
   - name: cluster without a leader
     interval: 1m
     input_series:
