@@ -29,7 +29,7 @@ pub use machine::AgentResources;
 use machine::Machine;
 pub use member::{Exit, Member};
 pub use plan::{AGENTS_MAX, MASTERS_MAX, Plan, Schedulers};
-pub use reaper::Reaper;
+pub use reaper::{Reaper, children};
 use task_ports::PortClaim;
 
 /// Maximum time for a cluster to start.

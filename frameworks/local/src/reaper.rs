@@ -76,7 +76,7 @@ impl Reaper {
     pub async fn end_orphans(&mut self) {
         for (how, wait) in [(Signal::SIGTERM, GRACE), (Signal::SIGKILL, KILLED)] {
             let until = Instant::now() + wait;
-            for pid in children() {
+            for pid in children(std::process::id().cast_signed()) {
                 let _ = kill(Pid::from_raw(pid), how); // a child's process id cannot be reused yet
             }
             loop {
@@ -116,9 +116,9 @@ fn reap() -> nix::Result<Option<(i32, Exit)>> {
     }
 }
 
-/// Returns the process ids of all children.
-fn children() -> Vec<i32> {
-    let threads = fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
+/// Returns the process ids of all children of a process.
+pub fn children(parent: i32) -> Vec<i32> {
+    let threads = fs::read_dir(format!("/proc/{parent}/task")).into_iter().flatten().flatten();
     let lists =
         threads.filter_map(|thread| fs::read_to_string(thread.path().join("children")).ok());
     let pids = |list: String| -> Vec<i32> {

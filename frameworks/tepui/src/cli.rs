@@ -23,7 +23,7 @@ use crate::{exit, habits, help, misplaced, output, settings};
 /// Examples at the end of the help.
 const FIRST_STEPS: &str = "\
 First steps:
-  tepui demo                  # a cluster, a job and its result, in one go
+  tepui demo                  # actors, fair sharing and the loss of a machine, in under a minute
   tepui up                    # a cluster on this machine, until Ctrl-C
   tepui run -- echo hello     # in another terminal: runs a command on it
 ";

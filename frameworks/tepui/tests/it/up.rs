@@ -135,7 +135,7 @@ fn agents_have_the_requested_resources() {
 #[test]
 fn demo_counts_words_without_leftovers() {
     let place = TestDir::new();
-    let done = place.run(&["demo"]);
+    let done = place.run(&["demo", "wordcount"]);
     assert_eq!(done.code, Some(0), "{}", done.stderr);
     assert_contains!(done.text(), "equal to a single-process count");
     assert_eq!((place.processes(), place.left()), (vec![], vec![]));

@@ -1,6 +1,7 @@
 //! `tepui demo sharing`: compares three frameworks on separate partitions with the same ones on a
 //! shared cluster.
 
+use std::cell::Cell;
 use std::convert::Infallible;
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -11,17 +12,17 @@ use anyhow::{Context as _, Result, anyhow, bail};
 use archives::Access;
 use jobs::queue::{Limits, Queue};
 use jobs::spec::{Array, Command, Spec};
-use local::{AgentResources, Cluster, Plan, Reaper};
-use os::lifeline::Signals;
+use local::{AgentResources, Cluster, Plan};
 use sdk::Remote;
 use tokio::time::{Instant, sleep, sleep_until};
 use types::{FrameworkInfo, ResourceName, Resources};
 
 use super::chart;
+use super::clusters::{Supervisor, interrupted};
 use crate::client::{Client, MasterFlag};
 use crate::output::Existing;
 use crate::security::DaemonSecurityFlags;
-use crate::{commands, exit, output, table};
+use crate::{commands, output, table};
 
 /// Number of agents in both cases.
 const AGENTS: u16 = 3;
@@ -101,15 +102,14 @@ pub(super) fn capacity() -> f64 {
 /// Fails if a cluster cannot be started, a job fails, or the picture cannot be written.
 pub(super) fn run(args: &Args) -> Result<ExitCode> {
     commands::alone(async {
-        let mut signals = Signals::take().context("could not handle signals")?;
-        let mut reaper = Reaper::new(output::note)?;
+        let mut supervisor = Supervisor::new()?;
         output::note(&format!(
             "static partitions: {AGENTS} clusters with one agent and one framework each"
         ));
         let apart = vec![plan(1); LOADS.len()];
-        let apart = measure(apart, &mut reaper, &mut signals).await?;
+        let apart = measure(apart, &mut supervisor).await?;
         output::note(&format!("shared: one cluster with {AGENTS} agents for all frameworks"));
-        let shared = measure(vec![plan(AGENTS)], &mut reaper, &mut signals).await?;
+        let shared = measure(vec![plan(AGENTS)], &mut supervisor).await?;
         let picture = chart::draw(&apart, &shared);
         let picture = picture.as_bytes();
         if output::file(&args.svg, Access::Shared, Existing::Replaced, picture)? {
@@ -139,62 +139,18 @@ fn plan(agents: u16) -> Plan {
 }
 
 /// Starts clusters, runs all jobs on them, and stops the clusters in any case.
-async fn measure(plans: Vec<Plan>, reaper: &mut Reaper, signals: &mut Signals) -> Result<Measured> {
+async fn measure(plans: Vec<Plan>, supervisor: &mut Supervisor) -> Result<Measured> {
     let mut clusters = plans.into_iter().map(Cluster::new).collect::<Result<Vec<_>>>()?;
-    let outcome = live(&mut clusters, reaper, signals).await;
-    let stopped = Cluster::stop_all(clusters, reaper).await;
-    // The first error explains more.
-    let measured = outcome?;
-    stopped?;
-    Ok(measured)
+    let outcome = live(&mut clusters, supervisor).await;
+    supervisor.stop(clusters, outcome).await
 }
 
-async fn live(
-    clusters: &mut [Cluster],
-    reaper: &mut Reaper,
-    signals: &mut Signals,
-) -> Result<Measured> {
-    let start = async {
-        for cluster in &mut *clusters {
-            cluster.start(&drop).await?;
-        }
-        anyhow::Ok(())
-    };
-    let started = tokio::select! {
-        started = start => Ok(started),
-        died = reaper.next() => Err(Some(died)),
-        _ = signals.next() => Err(None),
-    };
-    match started {
-        Ok(started) => started?,
-        Err(Some((pid, how))) => return Err(death(clusters, pid, how)),
-        Err(None) => return Err(interrupted()),
-    }
+async fn live(clusters: &mut [Cluster], supervisor: &mut Supervisor) -> Result<Measured> {
+    supervisor.start(clusters).await?;
     let masters = clusters.iter().filter_map(Cluster::master);
     let masters: Vec<String> = masters.map(str::to_owned).collect();
-    let mut work = Box::pin(work(&masters));
-    loop {
-        tokio::select! {
-            measured = &mut work => return measured,
-            (pid, how) = reaper.next() => {
-                if let Some(died) = clusters.iter_mut().find_map(|it| it.died(pid, how)) {
-                    return Err(died.fatal());
-                }
-            }
-            _ = signals.next() => return Err(interrupted()),
-        }
-    }
-}
-
-fn death(clusters: &mut [Cluster], pid: i32, how: local::Exit) -> anyhow::Error {
-    match clusters.iter_mut().find_map(|it| it.died(pid, how)) {
-        Some(died) => died.fatal(),
-        None => anyhow!("process {pid} ended with {how}"),
-    }
-}
-
-fn interrupted() -> anyhow::Error {
-    exit::error(exit::SIGNAL + 2, "stopped before the end")
+    let work = Box::pin(work(&masters));
+    supervisor.watch(clusters, &Cell::new(None), work).await?.ok_or_else(interrupted)
 }
 
 /// Runs all jobs. The frameworks have one master each, or share one.
