@@ -20,6 +20,18 @@ pub(crate) struct Meter {
     pub(crate) duration: Timer,
 }
 
+/// Counts a failed call if its handler unwinds, which it does to panic or to refuse a message.
+pub(crate) struct CountsUnwinding<'a>(pub(crate) Option<&'a Meter>);
+
+impl Drop for CountsUnwinding<'_> {
+    fn drop(&mut self) {
+        if let Some(meter) = self.0.filter(|_| std::thread::panicking()) {
+            meter.calls.add(1);
+            meter.failures.add(1);
+        }
+    }
+}
+
 /// Meters by kind and message. `None`: the node has too many metrics, or another store has registered these.
 #[derive(Default)]
 pub(crate) struct Meters(Mutex<HashMap<Message, Option<Arc<Meter>>>>);

@@ -63,6 +63,9 @@ fn requests_get_their_reply_or_the_reason() {
         ("DELETE /account/ada", "", 405, "GET /KIND/KEY"),
         ("POST /account/ada/Deposit", &large, 413, "1 MiB"),
         ("POST /account/ada/Panic", "", 500, "panicked"),
+        ("GET /metrics", "", 200, r#"entities_failures_total{kind="account",message="Panic"} 1"#),
+        // The page of a deployed program is not on its published port.
+        ("GET /_tepui/store/keys", "", 404, "no kind `_tepui`"),
         ("POST /account/ada/Pairs", "", 500, "was handled, but its reply"),
         ("GET /account/ada", "", 200, r#"{"total":5}"#),
     ];
