@@ -79,7 +79,7 @@ function programRow(key, program, rows) {
   const { name, role, health, reasons } = program;
   const [worst] = rows.toSorted((a, b) => RANKS.indexOf(a.group) - RANKS.indexOf(b.group));
   // A store that is nearly full, or a replica that is missing, does not affect users yet.
-  const group = (sectionOf(worst) === 'affects' && PROGRAM_GROUPS[health]) || worst.group;
+  const group = ((health === 'down' || sectionOf(worst) === 'affects') && PROGRAM_GROUPS[health]) || worst.group;
   const [look, why] = [healthLook(program), reasons.map((text) => capital(withoutCommand(text))).join('. ')];
   const { task, at } = rows.find((one) => one.task) ?? worst;
   return { key, group, name, role, href: programPath(program), state: health, look: look === 'bad' || look === 'warn' ? look : 'busy', why, cause: why, at, task };
