@@ -54,7 +54,7 @@ export function programJourneys({ page, base, words, sees, lacks, press, type, u
     await picture('overview');
 
     await press('Hosts');
-    await sees('Mailbox', `order:${order}`);
+    await sees('Mailbox', '.host');
     await picture('hosts');
 
     await press('Waiting');
