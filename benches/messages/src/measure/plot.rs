@@ -186,7 +186,7 @@ mod tests {
         rows.add(1, Reading::time("ring", "hop", 1.0));
         let drawn = percentiles("actors", &rows.finish()).expect("two results have latencies");
         assert_eq!(drawn.matches("<polyline").count(), 2, "{drawn}");
-        assert!(drawn.contains("libproc ping-pong, 1 arb."), "{drawn}");
+        assert!(drawn.contains("libproc ping-pong, threads: 1"), "{drawn}");
         assert!(!drawn.contains("ring"), "{drawn}");
     }
 

@@ -88,13 +88,14 @@ const MESSAGES: &[(&str, For, &str)] = &[
 ];
 
 /// HTTP routes that all users may use, by process. All others are in [`REFUSED`]. `messages` accepts what is in
-/// [`MESSAGES`], with the same checks.
+/// [`MESSAGES`], with the same checks. The decisions for the paths below `programs` are in `console/program.rs`.
 const OPEN_ROUTES: &[(&str, &str)] = &[
     (
         "master",
         "api/v1/scheduler metrics metrics/targets masters maintenance/status state state-summary slaves frameworks tasks roles \
          flags version metrics/snapshot health redirect files/debug explain problems openapi console/events console/facts console/ended console/changes console/course \
-         console/overview console/tasks console/machines console/masters console/survey console/rights messages /",
+         console/overview console/tasks console/machines console/masters console/survey console/rights messages \
+         programs /",
     ),
     (
         "agent",

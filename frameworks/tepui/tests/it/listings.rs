@@ -37,7 +37,7 @@ fn json_listings_have_a_stable_format() {
     assert_eq!(frameworks[0]["name"], "run nap");
 
     let status = cluster.run(&["status", "--json"]).json();
-    let expected = "address agents frameworks hostname id masters problems started_ms tasks total \
+    let expected = "address agents frameworks hostname id masters problems programs started_ms tasks total \
                     used version";
     assert_eq!(keys(&status).join(" "), expected);
     assert_eq!((&status["agents"], &status["tasks"]), (&json!(1), &json!(1)));

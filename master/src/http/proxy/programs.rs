@@ -97,10 +97,10 @@ impl MasterProcess {
             request,
             if reads { Realm::MasterReadOnly } else { Realm::MasterReadWrite },
         )?;
+        only(request, &[Method::GET, Method::POST])?;
         let (role, name, path) = named.ok_or_else(|| v0::not_found(request))?;
         let (client, path) = (self.client(request), path.unwrap_or_default());
         let record = self.visible_program(&client, role, name)?;
-        only(request, &[Method::GET, Method::POST])?;
         let (answer, later) = Later::new();
         if reads && path == "program" {
             let renewed = self.renew_survey(ctx);

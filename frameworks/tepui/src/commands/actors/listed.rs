@@ -43,7 +43,8 @@ pub(super) async fn add_overviews(
     master: &Master,
     role: Option<&Role>,
 ) -> Result<()> {
-    if programs.is_empty() {
+    // A program has no health until its hosts are deployed.
+    if programs.iter().all(|it| it.hosts.is_none()) {
         return Ok(());
     }
     let summaries = master.problems().await?.programs;
