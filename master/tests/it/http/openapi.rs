@@ -169,7 +169,7 @@ async fn check_request(
     let Some(media_type) = response.header("content-type") else {
         return content.is_null().then_some(()).ok_or("the response has no content".to_owned());
     };
-    let content = content.get(media_type.split(';').next().unwrap());
+    let content = content.get(media_type.split(';').next().unwrap()).or(content.get("*/*"));
     match content.ok_or(format!("{media_type} is not described"))?.get("schema") {
         Some(schema) => check(document, schema, &response.json()),
         None => Ok(()),
