@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 
 use api::master::{AgentState, AgentSummary};
 use types::{
-    AgentId, FrameworkId, Offer, OfferId, ResourceName, ResourceQuantities, Resources, Role, Scalar,
+    AgentId, FrameworkId, Offer, OfferId, Resource, ResourceName, ResourceQuantities, Resources,
+    Role, Scalar,
 };
 
 use super::fleet::allows_none;
 use super::{Constraint, Siblings};
 
 /// The agents that [`on_agents`](crate::Framework::on_agents) lists, with their resources.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 pub struct Survey {
     /// An offer of everything that each agent has, for constraints to check.
     all: BTreeMap<AgentId, Offer>,
@@ -88,6 +89,18 @@ impl Survey {
             *unavailable.entry(state).or_insert(0) += 1;
         }
         survey.unavailable = Some(unavailable);
+        survey
+    }
+
+    /// Returns a copy in which the reserved resources that `is_own` selects are available to the checked task. All other
+    /// reservations count as unavailable.
+    #[must_use]
+    pub fn with_reserved(&self, is_own: impl Fn(&Resource) -> bool) -> Survey {
+        let mut survey = self.clone();
+        for agent in survey.all.values_mut() {
+            let own = agent.resources.filter(&is_own);
+            agent.resources = &(&agent.resources - &own) + &own.without_reservations();
+        }
         survey
     }
 

@@ -145,7 +145,7 @@ impl ServiceScheduler {
             ports: self.ports_of(app),
             constraints: &spec.constraints().cloned().collect::<Vec<_>>(),
         };
-        self.survey.check(need).err()
+        self.survey_for(app).check(need).err()
     }
 
     /// Returns a warning if the agents could run only some instances of an app, even if they were idle.
@@ -154,10 +154,11 @@ impl ServiceScheduler {
         let constraints = Vec::from_iter(spec.constraints().cloned());
         let need =
             Need { resources: &spec.need, ports: self.ports_of(app), constraints: &constraints };
-        let mut placed = self.survey.placeable_on_all(need, wanted);
+        let survey = self.survey_for(app);
+        let mut placed = survey.placeable_on_all(need, wanted);
         let mut why = "its constraints allow no more: add agents, or change them".to_owned();
         if let Some((_, port)) = app.fixed_ports().first()
-            && let Ok(machines) = u32::try_from(self.survey.suitable(need))
+            && let Ok(machines) = u32::try_from(survey.suitable(need))
             && machines <= placed
         {
             placed = machines;

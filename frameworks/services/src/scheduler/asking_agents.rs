@@ -57,8 +57,9 @@ impl ServiceScheduler {
         let constraints: Vec<_> = spec.constraints().cloned().collect();
         let need =
             Need { resources: &spec.need, ports: self.ports_of(app), constraints: &constraints };
+        let survey = self.survey_for(app);
         let agents = |is_connected: bool| {
-            let suitable = self.survey.suitable_agents(need);
+            let suitable = survey.suitable_agents(need);
             suitable.filter(move |it| self.connected.contains(*it) == is_connected)
         };
         agents(true).chain(agents(false)).take(limit).cloned().collect()

@@ -22,11 +22,12 @@ mod release;
 mod requests;
 mod start;
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use api::master::AgentState;
-use sdk::placement::Constraint;
+use sdk::placement::{Constraint, Survey};
 use sdk::{Calls, Kept};
 use types::{AgentId, Offer, Resource, ResourceLimits, Resources, Role, Scalar};
 
@@ -361,5 +362,15 @@ impl ServiceScheduler {
             true => Role::new(SLOT_ROLE).expect("a plain word"),
             false => self.role.clone(),
         }
+    }
+
+    /// Returns the agents as an app sees them: it can use the resources that are reserved for its own slots.
+    pub(super) fn survey_for(&self, app: &App) -> Cow<'_, Survey> {
+        let labels: Vec<String> = self.slots.of_app(&app.id).map(Home::label).collect();
+        if labels.is_empty() {
+            return Cow::Borrowed(&self.survey);
+        }
+        let is_own = |it: &Resource| labels.iter().any(|label| home::label_of(it) == Some(label));
+        Cow::Owned(self.survey.with_reserved(is_own))
     }
 }

@@ -106,6 +106,28 @@ fn sizes(stage: &Stage<ServiceScheduler>) -> Vec<(u64, Option<String>)> {
 }
 
 #[test]
+fn app_can_use_its_own_reservation_on_a_full_machine_and_other_apps_cannot() {
+    let mut stage = stage_with_disks(1);
+    apply(&mut stage, db(1, 3.0)).unwrap();
+    run_until(&mut stage, |stage| ready(stage.framework(), "/db") == 1);
+    let task = stage.tasks().values().next().unwrap().task.clone();
+    let total = &task.resources + &Resources::new().cpus(1.0).mem_mib(992).ports(32_000..=32_009);
+    let agent = summary(task.agent_id.as_str(), AgentState::Active, total);
+    stage.visit(|services, calls| services.on_agents(vec![agent], calls));
+
+    let is_possible = |id: &str, cpus: f64| {
+        let mut app = stage.framework().wanted(&path("/db")).unwrap();
+        (app.id, app.cpus) = (path(id), cpus);
+        stage.framework().impossible(&app).is_none()
+    };
+    assert_eq!(
+        [2.0, 3.0, 4.0, 4.5].map(|cpus| is_possible("/db", cpus)),
+        [true, true, true, false]
+    );
+    assert_eq!([1.0, 2.0].map(|cpus| is_possible("/other", cpus)), [true, false]);
+}
+
+#[test]
 fn volumes_get_larger_when_their_machine_has_room() {
     let mut stage = stage_with_disks(1);
     apply(&mut stage, db(1, 1.0)).unwrap();
