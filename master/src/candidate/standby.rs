@@ -39,7 +39,10 @@ impl Standby {
         Arc::new(move |parts, target| {
             let admission = check(parts, target);
             // A former leader may know outdated tokens, and refuse others.
-            let is_unknown = matches!(admission, Admission::Open | Admission::RefusedOpenly(_));
+            let is_unknown = matches!(
+                admission,
+                Admission::Open | Admission::OpenOr(_) | Admission::RefusedOpenly(_)
+            );
             // Built-in pages are about this node.
             if is_unknown && target == Target::Process {
                 Admission::OpenOr(redirect(&detector, address, &parts.uri))

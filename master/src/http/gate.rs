@@ -49,8 +49,27 @@ pub(crate) fn guard(options: &Options) -> Guard {
         {
             return Admission::Refused(Response::from(refused));
         }
-        if has_token { Admission::Shown } else { Admission::Open }
+        match has_token {
+            true => Admission::Shown,
+            false if is_for_browsers(parts.uri.path()) => Admission::OpenOr(sign_in()),
+            false => Admission::Open,
+        }
     })
+}
+
+/// Returns whether a path has data of the console, or of the page of a program.
+fn is_for_browsers(path: &str) -> bool {
+    path.starts_with("/console/") || path.starts_with("/programs/")
+}
+
+/// Returns the response that makes a page ask for a token. A node with TLS would only ask for a certificate.
+fn sign_in() -> Response {
+    let text = "Access denied: send `Authorization: Bearer TOKEN`, with a token of `tepui admin token`, or that of \
+        the cluster's secret.\n";
+    let mut response = Response::error(StatusCode::UNAUTHORIZED, text);
+    let bearer = header::HeaderValue::from_static("Bearer");
+    response.headers_mut().insert(header::WWW_AUTHENTICATE, bearer);
+    response
 }
 
 /// Adds the name of the client to a request, if it proves one. Returns whether it does so with a token.

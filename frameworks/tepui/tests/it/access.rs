@@ -493,6 +493,7 @@ fn new_cluster_with_certificates_only_shows_itself_to_others() {
     let work_dir = format!("--work-dir={}", at("master"));
     let (master, address) =
         master(&place, &[&node[..], &["--http-access=pages", &work_dir]].concat());
+    let url = format!("https://{address}");
     let address = format!("--master={address}");
     let admin = |words: &[&str]| place.run(&[&["admin"], &node[..], &[&address], words].concat());
 
@@ -511,5 +512,33 @@ fn new_cluster_with_certificates_only_shows_itself_to_others() {
     assert_eq!(alice("ps", &["--json"]).json(), json!([]));
     let refused = alice("admin", &["weights", "web=2"]);
     assert_contains!(refused.stderr, "alice may not change weights");
+
+    // The pages for browsers show their form for a token after the status 401.
+    let status = |path: &str, token: &str| {
+        let mut curl = std::process::Command::new("curl");
+        curl.args([
+            "--silent",
+            "--noproxy",
+            "*",
+            "--output",
+            "/dev/null",
+            "--write-out",
+            "%{http_code}",
+        ]);
+        curl.args(["--cacert", &at("certs/ca.pem"), "--header", &format!("Authorization:{token}")]);
+        String::from_utf8(curl.arg(format!("{url}/{path}")).output().unwrap().stdout).unwrap()
+    };
+    let own = format!(" Bearer {}", fs::read_to_string(at("token")).unwrap().trim());
+    for (path, expected) in [
+        ("console/rights", ["401", "401", "200"]),
+        ("programs/shop/bank/program", ["401", "401", "404"]),
+        ("state", ["403", "403", "200"]),
+    ] {
+        assert_eq!(
+            ["", " Bearer wrong", &own].map(|token| status(path, token)),
+            expected,
+            "{path}"
+        );
+    }
     stop(master);
 }
