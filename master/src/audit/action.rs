@@ -207,7 +207,7 @@ impl MasterProcess {
             Action::CreateProgram(program) => audit::Action::work("create_program", &program.name),
             Action::OpenProgram(program) => audit::Action::access("open_program", &program.name),
             Action::UseProgram(program, what) => {
-                audit::Action::access("use_program", &program.name).with(what.clone())
+                audit::Action::work("use_program", &program.name).with(what.clone())
             }
             Action::RemoveProgram(program) => audit::Action::work("remove_program", &program.name),
             Action::Upload(role, None) => audit::Action::work("find_uploads", role),

@@ -50,7 +50,8 @@ fn program_without_a_cluster_serves_its_page() {
 fn page_of_a_deployed_program_follows_grants_and_health() {
     let directory = tempfile::tempdir().unwrap();
     let Some((shop, variables)) = shop(directory.path()) else { return };
-    let (cluster, _home) = two_machines(&[]);
+    let audit_log = directory.path().join("audit.log");
+    let (cluster, _home) = two_machines(&[&format!("--audit-log={}", audit_log.display())]);
     let scheduler =
         cluster.start_program(&["services", "start", "--role=shop", "--port=0", "--state=memory"]);
     scheduler.line(|line| line.contains('@'));
@@ -110,6 +111,10 @@ fn page_of_a_deployed_program_follows_grants_and_health() {
             "{line}"
         );
     }
+
+    let audited = fs::read_to_string(audit_log).unwrap();
+    let of_alice = |line: &&str| line.contains("use_program") && line.contains("alice");
+    assert_eq!(audited.lines().filter(of_alice).count(), 2, "{audited}");
 
     let begin = |journey, name, token: &str| {
         Journey::begin_with(journey, &cluster.master, &[], &[("MEMBER", name), ("TOKEN", token)])
