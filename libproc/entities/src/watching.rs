@@ -9,13 +9,14 @@ use futures_util::stream::{BoxStream, unfold};
 use libproc::prelude::*;
 use parking_lot::Mutex;
 use serde_bytes::ByteBuf;
+use state::StorageError;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::changes::{Following, Stored, followers};
 use crate::entity::Entity;
 use crate::key::escape;
-use crate::opening::{EntityStore, StoredState};
+use crate::opening::{self, EntityStore, Readable, StoredState};
 use crate::record::Names;
 use crate::shell::Shell;
 use crate::store::Store;
@@ -66,6 +67,7 @@ impl Handler<Stored> for Follower {
 struct Watcher {
     entity_store: Arc<EntityStore>,
     names: Names,
+    readable: Readable,
     reports: watch::Receiver<()>,
     pause: Duration,
     /// The state that was returned last. `None`: none was.
@@ -73,8 +75,16 @@ struct Watcher {
 }
 
 impl Watcher {
-    /// Waits until the stored state differs from the last one, and returns it.
-    async fn next(&mut self) -> StoredState {
+    /// Returns the stored state, and the reason if this program would misread it.
+    async fn read(&self) -> Result<(Option<StoredState>, Option<String>), StorageError> {
+        let past = self.entity_store.read(&self.names).await?;
+        // Read last: a later version changes the record when it takes over, before it stores a state.
+        let record = opening::read(self.entity_store.storage.get(&self.names.record).await?)?;
+        Ok((past, self.readable.refuses(&record)))
+    }
+
+    /// Waits until the stored state differs from the last one, and returns it. Fails if this program would misread it.
+    async fn next(&mut self) -> Result<StoredState, String> {
         let mut waits = self.last.is_some();
         loop {
             if std::mem::replace(&mut waits, true)
@@ -82,8 +92,9 @@ impl Watcher {
             {
                 self.pause = (2 * self.pause).min(READ);
             }
-            let stored = match self.entity_store.read(&self.names).await {
-                Ok(stored) => stored.map(|it| (it.snapshot, it.events)).unwrap_or_default(),
+            let stored = match self.read().await {
+                Ok((_, Some(why))) => return Err(why),
+                Ok((stored, None)) => stored.map(|it| (it.snapshot, it.events)).unwrap_or_default(),
                 Err(error) => {
                     tracing::debug!(%error, name = self.names.record, "cannot read a watched entity, retrying");
                     self.pause = self.pause.min(READ / 10);
@@ -92,7 +103,7 @@ impl Watcher {
             };
             if self.last.as_ref() != Some(&stored) {
                 let (snapshot, events) = self.last.insert(stored).clone();
-                return StoredState { snapshot, events };
+                return Ok(StoredState { snapshot, events });
             }
         }
     }
@@ -103,7 +114,7 @@ impl Store {
     /// has stored nothing, or was deleted, has its default state.
     ///
     /// A change arrives within milliseconds, or within ten seconds if its report was lost. The stream ends if this program cannot
-    /// decode the state, and the log says why.
+    /// read the state, as after a later version has renamed a field, and the log says why.
     pub fn watch<A: Entity>(&self, key: &str) -> BoxStream<'static, A> {
         let (entity_store, key) = (self.entity_store().clone(), escape(key).into_owned());
         let follow = || {
@@ -114,12 +125,15 @@ impl Store {
         let keys = entity_store.watched.0.lock().entry(A::KIND).or_insert_with(follow).clone();
         let names = Names::new(A::KIND, &key);
         let reports = keys.lock().entry(key).or_default().subscribe();
-        let watcher = Watcher { entity_store, names, reports, pause: FIRST_READ, last: None };
+        let readable = Readable::of::<A>();
+        let watcher =
+            Watcher { entity_store, names, readable, reports, pause: FIRST_READ, last: None };
         Box::pin(unfold(watcher, |mut watcher| async move {
-            match Shell::<A>::replay(&watcher.next().await) {
+            let replay = |past| Shell::<A>::replay(&past).map_err(|error| error.to_string());
+            match watcher.next().await.and_then(replay) {
                 Ok(state) => Some((state, watcher)),
                 Err(error) => {
-                    tracing::error!(%error, name = watcher.names.record, "cannot decode a watched entity");
+                    tracing::error!(%error, name = watcher.names.record, "cannot read a watched entity");
                     None
                 }
             }

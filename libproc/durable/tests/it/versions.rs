@@ -197,6 +197,46 @@ fn kind_is_converted_and_back_with_its_events_reminders_and_replies() {
     assert_eq!(deposit!(plain, &storage).unwrap(), 1144, "no event is left");
 }
 
+/// A version in which `owner` of `named` has another name.
+mod renamed {
+    use durable::prelude::*;
+
+    #[derive(Default, serde::Serialize, serde::Deserialize)]
+    pub(super) struct Account {
+        total: u64,
+        #[serde(default, alias = "owner")]
+        holder: String,
+    }
+
+    #[entity]
+    impl Account {
+        pub(super) fn deposit(&mut self, amount: u64) -> u64 {
+            self.total += amount;
+            self.total
+        }
+    }
+}
+
+#[test]
+fn watcher_of_an_earlier_version_ends_instead_of_misreading_the_state() {
+    let watched_after = |later: fn(&MemoryStorage)| {
+        let storage = MemoryStorage::default();
+        let rename =
+            async |bank: Client| bank.get::<named::Account>("a").rename("Ada".into()).await;
+        serve::<named::Account, _>(&storage, rename).unwrap();
+        later(&storage);
+        let watched = libproc::run_paused(async {
+            let store = Store::with(&Node::bind("127.0.0.1:0").await?, storage.clone());
+            Ok(futures_util::StreamExt::next(&mut store.watch::<named::Account>("a")).await)
+        });
+        watched.unwrap().map(|account| account.owner)
+    };
+    let kept = watched_after(|storage| assert_eq!(deposit!(plain, storage).unwrap(), 1));
+    assert_eq!(kept.as_deref(), Some("Ada"));
+    assert_eq!(watched_after(|storage| assert_eq!(deposit!(renamed, storage).unwrap(), 1)), None);
+    assert_eq!(watched_after(|storage| assert_eq!(deposit!(raised, storage).unwrap(), 1)), None);
+}
+
 #[test]
 fn rollback_keeps_an_added_field() {
     let storage = MemoryStorage::default();
