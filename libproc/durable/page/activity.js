@@ -38,6 +38,15 @@ export class Activity {
   }
 
   /**
+   * Returns for each interval of `series` whether a host has reported it.
+   * @param {number} endMs @param {number} intervalMs @param {number} count
+   */
+  reported(endMs, intervalMs, count) {
+    const ages = new Set([...this.#hosts.values()].flat().map(({ at_ms }) => Math.floor((endMs - at_ms) / intervalMs)));
+    return Array.from({ length: count }, (_, i) => ages.has(count - 1 - i));
+  }
+
+  /**
    * Returns the methods that were called in `count` intervals, of which the last ends at `endMs`. Most calls first.
    * @param {number} endMs @param {number} intervalMs @param {number} count @returns {Series[]}
    */

@@ -89,7 +89,7 @@ function assignHues(names) {
   }
 }
 
-/** @param {Program} program @param {string | null} only The method to plot. `null`: those with the most calls. */
+/** @param {Program} program @param {string | null} only The method to plot. `null`: those with the most failures, then calls. */
 async function methodsSection(program, only) {
   const [{ endMs, stepMs, silent }, kinds] = await Promise.all([readSamples(program), read('entities/kinds')]);
   const steps = Math.max(POINTS[0], Math.min(KEPT_MS, endMs - activity.oldest() + stepMs) / stepMs);
@@ -99,10 +99,12 @@ async function methodsSection(program, only) {
   if (!all.length) return quiet('No method has been called in the last 15 minutes.');
   const nameOf = (/** @type {Series} */ { kind, message }) =>
     `${kind}.${kinds[kind]?.methods.find((/** @type {any} */ one) => one.message === message)?.name ?? message}`;
-  const plotted = all.filter((one) => only === null || nameOf(one) === only).slice(0, LINES);
+  const failsFirst = all.toSorted((a, b) => total(b, 'failures') - total(a, 'failures'));
+  const plotted = failsFirst.filter((one) => only === null || nameOf(one) === only).slice(0, LINES);
   assignHues(plotted.map(nameOf));
+  const reported = activity.reported(endMs, intervalMs, count);
   const lines = (/** @type {(point: import('./activity.js').Point) => number | null} */ value) =>
-    plotted.map((one) => ({ hue: hues.get(nameOf(one)) ?? 0, values: one.points.map(value) }));
+    plotted.map((one) => ({ hue: hues.get(nameOf(one)) ?? 0, values: one.points.map((point, i) => (reported[i] ? value(point) : null)) }));
   const rate = (/** @type {number} */ calls) => (1000 * calls) / intervalMs;
   /** @type {[number, number]} */
   const times = [endMs - (count - 1) * intervalMs, endMs];
@@ -116,6 +118,7 @@ async function methodsSection(program, only) {
   };
   return [
     only !== null && h('p', {}, `Only ${only} is plotted. `, h('a', { href: address('') }, 'Plot all methods')),
+    only === null && all.length > LINES && quiet(`${LINES} of ${all.length} methods are plotted. Choose another one in the table.`),
     silent > 0 && h('p.error', {}, `These figures lack the latest calls of ${silent} of ${program.hosts.length} hosts, which do not answer.`),
     h('div.columns.plots', {},
       plot('Calls per second', lines(({ calls }) => rate(calls)), times, amount),
@@ -124,7 +127,7 @@ async function methodsSection(program, only) {
     table(['Method', '#Per second', '#Calls', '#Failures', '#Median', '#99th percentile'],
       all.toSorted((a, b) => nameOf(a).localeCompare(nameOf(b))).map(row)),
     quiet('Calls include posts, and are counted over the time of the plots. Latency is the time until the change is stored, ',
-      'over the minute before each point, on the slowest host.'),
+      'over the minute before each point, on the slowest host. Each host keeps its own figures, so those of replaced hosts can be missing.'),
   ];
 }
 

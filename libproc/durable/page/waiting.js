@@ -18,7 +18,7 @@ function buttons({ id, kind, key, what, name, can_retry }, done) {
     onclick: () => confirm(`${verb} the ${what} ${name} of ${kind}/${key}?`, h('p', {}, effect), verb,
       () => send(`store/${verb.toLowerCase()}`, { kind, key, id }, 'POST').then(done)),
   }, `${verb}…`);
-  const dropped = what === 'start' ? 'The row returns if the entity fails to start again.' : 'It is deleted for good.';
+  const dropped = what === 'start' ? 'The row returns if the entity fails to start again.' : 'It is deleted for good, and the method that waits for its result, if any, is never called.';
   return [can_retry && button('Retry', 'It runs again within seconds.'), button('Drop', dropped)];
 }
 
