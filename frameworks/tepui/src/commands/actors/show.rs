@@ -158,7 +158,9 @@ pub(super) async fn list(args: &ListArgs) -> Result<()> {
         (true, true) if args.deployed => {
             output::line("no program is deployed: see `tepui actors deploy --help`")
         }
-        (true, true) => output::line("no actor program is running; try `tepui example primes`"),
+        (true, true) => {
+            output::line("no actor program is running; deploy one with `tepui actors deploy FILE`")
+        }
         (true, false) => Ok(()),
     }
 }
