@@ -3,6 +3,7 @@
 //! A log has one writer at a time. If each node wrote the log itself, the writer would change with
 //! every event.
 
+mod grouping;
 mod quota;
 mod remote;
 mod server;

@@ -12,7 +12,8 @@ use state::{
     StorageError,
 };
 
-use super::quota::Quota;
+use super::grouping::{Member, first_group};
+use super::quota::{Growth, Quota};
 use super::{
     Commit, CommitLarge, Fetch, FetchAll, FetchLarge, LARGE_MAX, LargeValue, ListNames,
     ListNamesAfter, Load, Measure, Measured, RejectReason, SERVER, SNAPSHOT_MAX, Serving, Step,
@@ -46,6 +47,7 @@ pub(crate) fn serve(
         storage: storage.clone(),
         limit,
         quota: Quota::new(limit, 0),
+        waiting: Vec::new(),
         leader: None,
         phase: Phase::Follows,
         turn: 0,
@@ -58,10 +60,18 @@ struct Server {
     storage: LogStorage,
     limit: Option<u64>,
     quota: Quota,
+    /// Commits that wait for the others in the mailbox, to be written with them.
+    waiting: Vec<Member<Admitted>>,
     leader: Option<SocketAddr>,
     phase: Phase,
     /// Number of phase changes. Results that were requested in an earlier phase are ignored.
     turn: u64,
+}
+
+/// A commit that the quota allows.
+struct Admitted {
+    growth: Growth,
+    answer: Answer<Result<bool, RejectReason>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -102,6 +112,9 @@ impl Server {
     fn enter(&mut self, phase: Phase) {
         self.phase = phase;
         self.turn += 1;
+        for (_, admitted) in self.waiting.drain(..) {
+            admitted.answer.send(Err(RejectReason::NotLeading(None)));
+        }
     }
 
     /// Becomes the writer of the log.
@@ -210,16 +223,43 @@ impl Server {
             return answer.send(Err(reason));
         }
         let changes: Vec<Change> = changes.into_iter().map(Into::into).collect();
-        let (storage, turn) = (&self.storage, self.turn);
+        let storage = &self.storage;
         let stored = |name: &str| storage.cached(name);
         let Some(growth) = self.quota.admit(storage.weight(), &changes, stored) else {
             return answer.send(Err(RejectReason::Full));
         };
-        ctx.defer(storage.commit(changes), move |server, done, ctx| {
-            if server.turn == turn {
-                server.quota.settle(growth, matches!(done, Ok(true)));
+        if self.waiting.is_empty() {
+            ctx.local().run(Self::write_waiting);
+        }
+        self.waiting.push((changes, Admitted { growth, answer }));
+    }
+
+    fn write_waiting(&mut self, ctx: &mut Context<Self>) {
+        while !self.waiting.is_empty() {
+            let length = first_group(&self.waiting);
+            let group = self.waiting.drain(..length).collect();
+            self.write(group, ctx);
+        }
+    }
+
+    /// Writes commits as one, and answers them.
+    fn write(&mut self, group: Vec<Member<Admitted>>, ctx: &mut Context<Self>) {
+        let changes = group.iter().flat_map(|(changes, _)| changes).cloned().collect();
+        let turn = self.turn;
+        ctx.defer(self.storage.commit(changes), move |server, done, ctx| {
+            let done = done.map_err(|error| server.failed(error, turn, ctx));
+            let is_undecided = done == Ok(false) && group.len() > 1;
+            for member in group {
+                match (is_undecided, server.turn == turn) {
+                    (true, true) => server.write(vec![member], ctx),
+                    (true, false) => member.1.answer.send(Err(RejectReason::NotLeading(None))),
+                    (false, true) => {
+                        server.quota.settle(member.1.growth, done == Ok(true));
+                        member.1.answer.send(done.clone());
+                    }
+                    (false, false) => member.1.answer.send(done.clone()),
+                }
             }
-            answer.send(done.map_err(|error| server.failed(error, turn, ctx)));
         });
     }
 }

@@ -4,6 +4,7 @@
 
 mod awaiting;
 mod gated;
+mod grouped;
 mod large;
 mod panics;
 mod released;
