@@ -19,7 +19,7 @@ const ROUNDS: usize = 9;
 const HOUR: Duration = Duration::from_secs(3600);
 
 #[derive(Default, Serialize, Deserialize)]
-struct WithMethods {
+pub(crate) struct WithMethods {
     total: u64,
     #[serde(default, skip_serializing_if = "<[u8]>::is_empty")]
     padding: ByteBuf,
@@ -27,8 +27,18 @@ struct WithMethods {
 
 #[entity]
 impl WithMethods {
-    fn add(&mut self, amount: u64) -> u64 {
+    pub(crate) fn add(&mut self, amount: u64) -> u64 {
         self.total += amount;
+        self.total
+    }
+
+    pub(crate) fn total(&self) -> u64 {
+        self.total
+    }
+
+    pub(crate) fn pass_on(&mut self, cx: &Cx<Self>, to: String) -> u64 {
+        cx.post::<WithMethods>(&to).add(1);
+        self.total += 1;
         self.total
     }
 
@@ -43,7 +53,7 @@ impl WithMethods {
 }
 
 #[derive(Default, Serialize, Deserialize)]
-struct WithEvents {
+pub(crate) struct WithEvents {
     total: u64,
 }
 
@@ -56,7 +66,7 @@ impl Entity for WithEvents {
     }
 }
 
-durable::entities::entity! { protocol Adding for WithEvents with scope {
+durable::entities::entity! { pub(crate) protocol Adding for WithEvents with scope {
     fn Add(&mut self, amount: u64) -> u64 {
         scope.keep(self, amount);
         self.total
@@ -64,7 +74,7 @@ durable::entities::entity! { protocol Adding for WithEvents with scope {
 } }
 
 /// Starts three replicas, and hosts both kinds beside the first one. The nodes run until the runtime ends.
-async fn start() -> Result<(Client, Vec<Node>, TempDir)> {
+pub(crate) async fn start() -> Result<(Client, Vec<Node>, TempDir)> {
     let directory = tempfile::tempdir()?;
     let nodes = try_join_all((0..3).map(|_| Node::bind("127.0.0.1:0"))).await?;
     let mut stores = Vec::new();
@@ -79,7 +89,7 @@ async fn start() -> Result<(Client, Vec<Node>, TempDir)> {
 }
 
 /// Makes `count` calls, `at_once` at a time, and returns their rate per second. `call` gets the number of its caller, and its own.
-async fn rate(
+pub(crate) async fn rate(
     count: usize,
     at_once: usize,
     call: impl Fn(usize, usize) -> Call<u64>,

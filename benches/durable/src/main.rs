@@ -1,20 +1,24 @@
-//! Measures what methods cost: `cargo run --release -p durable-bench [calls | states | delays | page | instructions]`.
+//! Measures what methods cost: `cargo run --release -p durable-bench [rates | calls | states | delays | page | instructions]`.
 //!
 //! Entities use three replicas of the log in this process, with their files in a temporary directory.
 
 mod entities;
 mod processes;
+mod rates;
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
 fn main() -> Result {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        [] => ["calls", "states", "delays", "page", "instructions"].into_iter().try_for_each(run),
+        [] => ["rates", "calls", "states", "delays", "page", "instructions"]
+            .into_iter()
+            .try_for_each(run),
         [name] => run(name),
+        [kind, count] => durable::libproc::run_main(rates::only(kind, count.parse()?)),
         // Run under callgrind by `instructions`.
         [written, pattern, count] => processes::send(written, pattern, count.parse()?),
-        _ => Err("expected one of calls, states, delays, page and instructions".into()),
+        _ => Err("expected one of rates, calls, states, delays, page and instructions".into()),
     }
 }
 
@@ -25,13 +29,14 @@ fn run(name: &str) -> Result {
         );
     }
     match name {
+        "rates" => durable::libproc::run_main(rates::compare()),
         "calls" => durable::libproc::run_main(entities::calls()),
         "states" => durable::libproc::run_main(entities::states()),
         "delays" => durable::libproc::run_main(entities::delays()),
         "page" => durable::libproc::run_main(entities::page()),
         "instructions" => processes::instructions(),
         _ => Err(format!(
-            "unknown benchmark `{name}`: expected calls, states, delays, page or instructions"
+            "unknown benchmark `{name}`: expected rates, calls, states, delays, page or instructions"
         )
         .into()),
     }

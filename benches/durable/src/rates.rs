@@ -1,0 +1,107 @@
+//! The rates of stored events and of posts, compared with that of the log below them.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use durable::libproc::Node;
+use durable::prelude::*;
+use futures_util::future::try_join_all;
+use replog::{Log, LogOptions, NodeId, Place};
+
+use crate::Result;
+use crate::entities::{Add, WithEvents, WithMethods, rate, start};
+
+const ROUNDS: usize = 5;
+/// Number of concurrent callers, each with its own entity.
+const CALLERS: usize = 512;
+/// Number of concurrent appends to the log, and their size in bytes.
+const APPENDS: usize = 64;
+const ENTRY_BYTES: usize = 128;
+
+/// Returns the number of appends per second to a new log with three replicas.
+async fn appends(count: usize) -> Result<f64> {
+    let directory = tempfile::tempdir()?;
+    let nodes = try_join_all((0..3).map(|_| Node::bind("127.0.0.1:0"))).await?;
+    let numbered = || (1..).map(NodeId).zip(&nodes);
+    let members: BTreeMap<_, _> = numbered().map(|(id, node)| (id, node.address())).collect();
+    let open = |(id, node): (NodeId, _)| {
+        let place = Place::Directory(directory.path().join(id.0.to_string()));
+        Log::open(node, LogOptions::new("bench", id, members.clone(), place))
+    };
+    let logs = try_join_all(numbered().map(open)).await?;
+    let mut writer = logs[0].writer();
+    writer.start().await?;
+    let (left, began) = (Cell::new(count), Instant::now());
+    let append = async |_| {
+        while let Some(rest) = left.get().checked_sub(1) {
+            left.set(rest);
+            writer.append(vec![7; ENTRY_BYTES]).await?;
+        }
+        Ok::<_, replog::LogError>(())
+    };
+    try_join_all((0..APPENDS).map(append)).await?;
+    let rate = count as f64 / began.elapsed().as_secs_f64();
+    for node in &nodes {
+        node.shutdown().await;
+    }
+    Ok(rate)
+}
+
+/// Makes `count` calls of one kind, and returns their rate per second. A post counts when its receiver has handled it.
+async fn calls(client: &Client, kind: &str, count: usize) -> Result<f64> {
+    let entity = |key: usize| client.get::<WithMethods>(key.to_string());
+    match kind {
+        "entity!" => {
+            let send =
+                |key: usize, _| client.send::<WithEvents, _>(key.to_string(), Add { amount: 1 });
+            rate(count, CALLERS, send).await
+        }
+        "#[entity]" => rate(count, CALLERS, |key, _| entity(key).add(1)).await,
+        "posts" => {
+            let received = async || {
+                let totals = (CALLERS..2 * CALLERS).map(|key| entity(key).total().into_future());
+                Ok::<u64, Failure>(try_join_all(totals).await?.iter().sum())
+            };
+            let (before, began) = (received().await?, Instant::now());
+            rate(count, CALLERS, |key, _| entity(key).pass_on((CALLERS + key).to_string())).await?;
+            while received().await? < before + count as u64 {}
+            Ok(count as f64 / began.elapsed().as_secs_f64())
+        }
+        _ => Err(format!("unknown kind of call `{kind}`").into()),
+    }
+}
+
+/// Makes calls of one kind, for a profiler.
+pub(crate) async fn only(kind: &str, count: usize) -> Result {
+    let (client, _nodes, _directory) = start().await?;
+    println!("{:.0} per second", calls(&client, kind, count).await?);
+    Ok(())
+}
+
+/// Returns the median of the values, and their range.
+fn summary(mut values: Vec<f64>, decimals: usize) -> String {
+    values.sort_by(f64::total_cmp);
+    let (median, low, high) = (values[values.len() / 2], values[0], values[values.len() - 1]);
+    format!("{median:.decimals$} ({low:.decimals$} to {high:.decimals$})")
+}
+
+pub(crate) async fn compare() -> Result {
+    const KINDS: [(&str, usize); 3] =
+        [("entity!", 32_768), ("#[entity]", 32_768), ("posts", 10_240)];
+    let (client, _nodes, _directory) = start().await?;
+    let (mut of_log, mut of_kinds) = (Vec::new(), KINDS.map(|_| Vec::new()));
+    for _ in 0..ROUNDS {
+        of_log.push(appends(50_000).await?);
+        for ((kind, count), rates) in KINDS.iter().zip(&mut of_kinds) {
+            rates.push(calls(&client, kind, *count).await?);
+        }
+    }
+    println!("work\tper second\tratio to the log");
+    println!("appends to the log\t{}\t1", summary(of_log.clone(), 0));
+    for ((kind, _), rates) in KINDS.iter().zip(of_kinds) {
+        let ratios = rates.iter().zip(&of_log).map(|(rate, log)| rate / log).collect();
+        println!("{kind}\t{}\t{}", summary(rates, 0), summary(ratios, 2));
+    }
+    Ok(())
+}
