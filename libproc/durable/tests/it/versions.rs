@@ -221,6 +221,7 @@ mod renamed {
 fn watcher_of_an_earlier_version_ends_instead_of_misreading_the_state() {
     let watched_after = |later: fn(&MemoryStorage)| {
         let storage = MemoryStorage::default();
+        deposit!(plain, &storage).unwrap();
         let rename =
             async |bank: Client| bank.get::<named::Account>("a").rename("Ada".into()).await;
         serve::<named::Account, _>(&storage, rename).unwrap();
@@ -231,10 +232,10 @@ fn watcher_of_an_earlier_version_ends_instead_of_misreading_the_state() {
         });
         watched.unwrap().map(|account| account.owner)
     };
-    let kept = watched_after(|storage| assert_eq!(deposit!(plain, storage).unwrap(), 1));
+    let kept = watched_after(|storage| assert_eq!(deposit!(plain, storage).unwrap(), 2));
     assert_eq!(kept.as_deref(), Some("Ada"));
-    assert_eq!(watched_after(|storage| assert_eq!(deposit!(renamed, storage).unwrap(), 1)), None);
-    assert_eq!(watched_after(|storage| assert_eq!(deposit!(raised, storage).unwrap(), 1)), None);
+    assert_eq!(watched_after(|storage| assert_eq!(deposit!(renamed, storage).unwrap(), 2)), None);
+    assert_eq!(watched_after(|storage| assert_eq!(deposit!(raised, storage).unwrap(), 2)), None);
 }
 
 #[test]
