@@ -24,7 +24,7 @@ pub enum Health {
     Down,
     /// It was scaled to no hosts.
     Stopped,
-    /// No replica has answered the master.
+    /// The store or its waiting work could not be checked.
     #[serde(other)]
     Unknown,
 }
@@ -141,6 +141,7 @@ impl Reported<'_> {
             (_, None) if self.store.ready == 0 => Health::Down,
             _ if own.iter().any(is_failure) => Health::Degraded,
             _ if self.hosts.into_iter().chain([self.store]).any(is_deploying) => Health::Deploying,
+            _ if own.iter().any(|it| it.code == "store-unchecked") => Health::Unknown,
             (_, None) => Health::Unknown,
             (_, Some(_)) => Health::Healthy,
         };
@@ -236,6 +237,13 @@ mod tests {
         ] {
             assert_eq!(facts.programs()[0].described(), expected);
         }
+    }
+
+    #[test]
+    fn program_is_not_healthy_while_its_waiting_work_is_unknown() {
+        let mut facts = facts(hosts(3, 3), 3, SERVING, 1);
+        facts.schedulers[0].backlogs.clear();
+        assert_eq!(facts.programs()[0].health, Health::Unknown);
     }
 
     #[test]

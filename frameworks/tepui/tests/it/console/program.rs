@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use test_rig::http::try_request;
-use test_rig::{Program, assert_contains, eventually, server};
+use test_rig::{Program, eventually, server};
 
 use super::{Journey, install, two_machines};
 use crate::clients::get;
@@ -84,8 +84,11 @@ fn page_of_a_deployed_program_follows_grants_and_health() {
     );
     run(&deploy);
     let page = format!("http://{}/programs/shop/shop/", cluster.master);
-    assert_contains!(run("actors list"), &format!("health: healthy, page: {page}"));
-    assert_contains!(run("top shop --interval=100ms"), "shop (healthy, 2 hosts, 1 replica)");
+    // On a busy machine, the health is unknown at first.
+    eventually("the program is healthy in both commands", || {
+        run("actors list").contains(&format!("health: healthy, page: {page}"))
+            && run("top shop --interval=100ms").contains("shop (healthy, 2 hosts, 1 replica)")
+    });
 
     let status = |token: &str, line: &str| {
         let (method, path) = line.split_once(' ').unwrap();
