@@ -32,7 +32,7 @@ function keep(text) {
 }
 
 /** Signs in with the token of the cluster's secret. @param {string} token */
-export const signInWithToken = (token) => keep(`Bearer ${token.trim().replace(/^(Authorization: *)?Bearer +/i, '')}`);
+export const signInWithToken = (token) => keep(`Bearer ${token.trim().replace(/^(Authorization: *)?Bearer +/i, '').replace(/[^!-~]/g, '?')}`);
 
 /** Signs in with a name and a secret of the credentials file. @param {string} name @param {string} secret */
 export const signInByName = (name, secret) =>

@@ -22,9 +22,9 @@ const CREDENTIALS = 'tepui.authorization';
 /** Address of the console, relative to the page of a deployed program. */
 export const CONSOLE = '../../../';
 
-/** @param {string} token */
+/** Characters that no token has are replaced, because a header cannot contain all of them. @param {string} token */
 export const signIn = (token) =>
-  sessionStorage.setItem(CREDENTIALS, `Bearer ${token.trim().replace(/^(Authorization: *)?Bearer +/i, '')}`);
+  sessionStorage.setItem(CREDENTIALS, `Bearer ${token.trim().replace(/^(Authorization: *)?Bearer +/i, '').replace(/[^!-~]/g, '?')}`);
 export const hasCredentials = () => sessionStorage.getItem(CREDENTIALS) !== null;
 
 /** A response with an error status. */
