@@ -33,6 +33,13 @@ fn make(made: Made, here: &Path, target: &Path) -> Result<(), String> {
             cargo.args(["build", "--release", "--locked", "--package", package]);
             cargo.arg("--manifest-path").arg(here.join("Cargo.toml"));
             cargo.arg("--target-dir").arg(target);
+            // `cargo run` has set these for this program. The build script of ring watches them, so a build that inherits
+            // them and one that does not would invalidate each other.
+            for (name, _) in std::env::vars_os() {
+                if name.to_str().is_some_and(describes_a_package) {
+                    cargo.env_remove(name);
+                }
+            }
             // Some dependencies contain a toolchain file, which rustup would follow.
             cargo.envs(option_env!("RUSTUP_TOOLCHAIN").map(|ours| ("RUSTUP_TOOLCHAIN", ours)));
             run(&mut cargo, &format!("could not build {package}"))
@@ -53,6 +60,11 @@ fn make(made: Made, here: &Path, target: &Path) -> Result<(), String> {
             run(&mut compiler, "CAF 0.17 is missing: run apt-get install g++ libcaf-dev")
         }
     }
+}
+
+/// Returns whether cargo sets this environment variable for the program that it runs.
+fn describes_a_package(variable: &str) -> bool {
+    variable.starts_with("CARGO_PKG_") || variable.starts_with("CARGO_MANIFEST_")
 }
 
 fn directory(path: &Path) -> Result<(), String> {
