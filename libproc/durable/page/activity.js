@@ -38,12 +38,13 @@ export class Activity {
   }
 
   /**
-   * Returns for each interval of `series` whether a host has reported it.
-   * @param {number} endMs @param {number} intervalMs @param {number} count
+   * Returns for each interval of `series` whether all of these hosts have reported it. Before a host has started, the calls
+   * of the one that it replaces may be missing.
+   * @param {string[]} hosts @param {number} endMs @param {number} intervalMs @param {number} count
    */
-  reported(endMs, intervalMs, count) {
-    const ages = new Set([...this.#hosts.values()].flat().map(({ at_ms }) => Math.floor((endMs - at_ms) / intervalMs)));
-    return Array.from({ length: count }, (_, i) => ages.has(count - 1 - i));
+  reported(hosts, endMs, intervalMs, count) {
+    const ages = hosts.map((host) => new Set(this.#hosts.get(host)?.map(({ at_ms }) => Math.floor((endMs - at_ms) / intervalMs))));
+    return Array.from({ length: count }, (_, i) => ages.every((own) => own.has(count - 1 - i)));
   }
 
   /**

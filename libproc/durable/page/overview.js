@@ -102,7 +102,7 @@ async function methodsSection(program, only) {
   const failsFirst = all.toSorted((a, b) => total(b, 'failures') - total(a, 'failures'));
   const plotted = failsFirst.filter((one) => only === null || nameOf(one) === only).slice(0, LINES);
   assignHues(plotted.map(nameOf));
-  const reported = activity.reported(endMs, intervalMs, count);
+  const reported = activity.reported(program.hosts.map((host) => host.address), endMs, intervalMs, count);
   const lines = (/** @type {(point: import('./activity.js').Point) => number | null} */ value) =>
     plotted.map((one) => ({ hue: hues.get(nameOf(one)) ?? 0, values: one.points.map((point, i) => (reported[i] ? value(point) : null)) }));
   const rate = (/** @type {number} */ calls) => (1000 * calls) / intervalMs;
@@ -127,7 +127,7 @@ async function methodsSection(program, only) {
     table(['Method', '#Per second', '#Calls', '#Failures', '#Median', '#99th percentile'],
       all.toSorted((a, b) => nameOf(a).localeCompare(nameOf(b))).map(row)),
     quiet('Calls include posts, and are counted over the time of the plots. Latency is the time until the change is stored, ',
-      'over the minute before each point, on the slowest host. Each host keeps its own figures, so those of replaced hosts can be missing.'),
+      'over the minute before each point, on the slowest host. Each host keeps its own figures, so the plots only have the times that all present hosts report.'),
   ];
 }
 
