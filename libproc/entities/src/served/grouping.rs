@@ -1,7 +1,7 @@
 //! Group commit: decides which commits share one entry of the log. Performs no I/O.
 //!
-//! A group is written as a single commit, so the log and its replicas work once for all of its members. It succeeds only if
-//! each member would, so the members of a group that finds another version are written again, one by one.
+//! A group is written as one atomic commit, so it is replicated and flushed once. If a variable has an unexpected
+//! version, the whole group fails, and its commits are retried one by one.
 
 use std::collections::HashSet;
 

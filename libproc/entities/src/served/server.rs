@@ -60,7 +60,7 @@ struct Server {
     storage: LogStorage,
     limit: Option<u64>,
     quota: Quota,
-    /// Commits that wait for the others in the mailbox, to be written with them.
+    /// Commits for the next group. It is written after the messages already in the mailbox are handled.
     waiting: Vec<Member<Admitted>>,
     leader: Option<SocketAddr>,
     phase: Phase,
