@@ -53,7 +53,7 @@ pub(crate) type Opened<P> = (Sender, <P as MessageTable>::Messages, Option<Reply
 
 impl<P: MessageTable> Envelope<P> {
     /// Wraps a message and adds the current trace context, if any.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn new(from: Sender, message: P::Messages, reply: Option<ReplyTo>) -> Envelope<P> {
         if let Some(context) = trace::outgoing() {
             return Envelope::traced(context, from, message, reply);

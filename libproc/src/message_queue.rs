@@ -100,7 +100,7 @@ impl<P: MessageTable> TurnMessages<P> {
         self.0.as_ref().map_or(0, |queue| queue.envelopes.len())
     }
 
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn next(&mut self) -> Option<Envelope<P>> {
         self.0.as_mut()?.envelopes.pop_front()
     }

@@ -54,7 +54,7 @@ impl<T> Ring<T> {
 
     /// Adds the entry that `make` returns at the end. `make` is compiled into the caller and writes
     /// directly to the place of the entry.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn push_with(&mut self, make: impl FnOnce() -> T) {
         if self.len == self.places.len() {
             self.grow();
@@ -79,7 +79,7 @@ impl<T> Ring<T> {
         self.len += 1;
     }
 
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn pop_front(&mut self) -> Option<T> {
         if self.len == 0 {
             return None;
