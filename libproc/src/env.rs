@@ -90,6 +90,17 @@ pub fn rng() -> rand::rngs::StdRng {
     }
 }
 
+/// Returns a random number, for a unique id. Like a number of [`rng`], but without a system call.
+#[cfg(feature = "rand")]
+#[must_use]
+pub fn random() -> u128 {
+    use rand::{Rng as _, SeedableRng as _};
+    match next_seed() {
+        Some(seed) => rand::rngs::StdRng::seed_from_u64(seed).random(),
+        None => rand::random(),
+    }
+}
+
 /// Returns the seed of the next random number generator. `None` outside a simulation.
 pub(crate) fn next_seed() -> Option<u64> {
     #[cfg(feature = "sim")]

@@ -4,7 +4,6 @@ use std::collections::VecDeque;
 
 use libproc::AskError;
 use libproc::env::SteadyClock;
-use rand::Rng as _;
 use serde::{Deserialize, Serialize};
 
 /// Maximum number of replies that a receiver remembers. Requests are repeated within seconds.
@@ -56,7 +55,7 @@ impl RequestId {
     #[doc(hidden)]
     #[must_use]
     pub fn issued_at(ms: u64) -> RequestId {
-        let random = libproc::env::rng().random::<u64>() >> (64 - RANDOM_BITS);
+        let random = libproc::env::random() as u64 >> (64 - RANDOM_BITS);
         let ms = u128::from(ms) % (1 << (96 - RANDOM_BITS));
         RequestId::from_bits(u128::from(DATED) << 96 | ms << RANDOM_BITS | u128::from(random))
     }

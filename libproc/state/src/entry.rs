@@ -1,7 +1,6 @@
 //! Storage entries: name, version and encoded value of a variable.
 
 use bytes::Bytes;
-use rand::Rng as _;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -24,11 +23,19 @@ impl Version {
 
     /// Returns a new, unique version.
     pub fn fresh() -> Version {
-        Version(Uuid::from_u128(libproc::env::rng().random()))
+        Version(Uuid::from_u128(libproc::env::random()))
     }
 
-    fn from_bytes(bytes: [u8; Version::LEN]) -> Version {
+    /// Reverses [`to_bytes`](Version::to_bytes).
+    #[must_use]
+    pub fn from_bytes(bytes: [u8; 16]) -> Version {
         Version(Uuid::from_bytes(bytes))
+    }
+
+    /// Returns the form in which a storage keeps the version.
+    #[must_use]
+    pub fn to_bytes(self) -> [u8; 16] {
+        self.0.into_bytes()
     }
 }
 
