@@ -262,6 +262,17 @@ impl Node {
         }
     }
 
+    /// Makes one attempt to reach each of these nodes that is not a member. Their clusters then merge with that of this node.
+    /// For programs that learn of other nodes while they run, for example from a database.
+    ///
+    /// # Errors
+    /// [`ClusterError`] if the node is not in a cluster.
+    pub fn meet(&self, nodes: Vec<SocketAddr>) -> Result<(), ClusterError> {
+        let at = self.named(MEMBERS).ok_or(ClusterError::NotInCluster)?;
+        Local::<MembersProcess>::of(self.clone(), at).run(|members, ctx| members.meet(nodes, ctx));
+        Ok(())
+    }
+
     /// Publishes new information about this node.
     ///
     /// # Errors

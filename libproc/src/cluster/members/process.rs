@@ -236,6 +236,13 @@ impl MembersProcess {
         ctx.after(wait + jitter, Self::reach);
     }
 
+    /// Greets the nodes that are not members.
+    pub(crate) fn meet(&mut self, mut nodes: Vec<SocketAddr>, ctx: &mut Context<Self>) {
+        let members = ctx.node().members();
+        nodes.retain(|node| members.iter().all(|member| member.address != *node));
+        nodes.into_iter().take(SEEDS_MAX).for_each(|node| self.greet(node, ctx));
+    }
+
     /// Resolves the seeds given by name again, and greets them.
     fn look_up(&mut self, ctx: &mut Context<Self>) {
         for name in self.names.clone() {
