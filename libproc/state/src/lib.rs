@@ -11,6 +11,7 @@
 //! | [`LogStorage`] | processes on many machines, without an external service: values of any size, all held in memory; one writer at a time |
 //! | [`remote::RemoteStorage`] | processes on many machines that use variables held by another process, such as the master |
 //! | [`zookeeper::ZooKeeperStorage`] | processes on many machines with a ZooKeeper ensemble; values below 1 MB |
+//! | `PostgresStorage` of the crate `state-postgres` | more variables than fit into memory, and many writers |
 //!
 //! A [`Snapshot`] is a file with all variables of a storage as of one moment.
 //!
@@ -48,9 +49,11 @@ pub mod check;
 mod encoded;
 mod entry;
 mod file;
+pub mod grouping;
 mod log;
 mod memory;
 mod owned;
+mod reading;
 pub mod remote;
 mod snapshot;
 mod storage;
@@ -65,6 +68,7 @@ pub use log::{
     COMMIT_MAX, LogStorage, LogStorageOptions, Writing, is_of_variables, variables_of_stopped_log,
 };
 pub use memory::MemoryStorage;
-pub use snapshot::{Snapshot, SnapshotError, SnapshotInfo};
+pub use reading::{Extent, Page, Scan};
+pub use snapshot::{Snapshot, SnapshotError, SnapshotInfo, SnapshotReader, SnapshotWriter};
 pub use storage::{Change, Storage, StorageError};
 pub use variable::{Error, State, Transaction, Variable};

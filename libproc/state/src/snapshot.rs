@@ -14,21 +14,21 @@
 //!
 //! The number 2 is taken: `tepui snapshot` uses it for a file of version 1 together with uploads.
 
+mod stream;
+
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use sha2::{Digest as _, Sha256};
 
 use crate::Entry;
 
+pub use stream::{SnapshotReader, SnapshotWriter};
+
 const MAGIC: &[u8; 8] = b"TEPUISNP";
 const VERSION: u32 = 1;
-/// Size of the checksum in bytes.
-const SUM: usize = 32;
 /// Access for the owner only: variables contain the definitions of tasks, including secrets.
 const MODE: u32 = 0o600;
 
@@ -81,27 +81,13 @@ pub enum SnapshotError {
 impl Snapshot {
     /// Returns the content of the file.
     pub fn encode(&self) -> Vec<u8> {
-        let info =
-            rmp_serde::to_vec_named(&self.info).expect("plain data can be written to memory");
-        let mut bytes = Vec::new();
-        bytes.extend_from_slice(MAGIC);
-        bytes.extend_from_slice(&VERSION.to_le_bytes());
-        bytes.extend_from_slice(&(info.len() as u32).to_le_bytes());
-        bytes.extend_from_slice(&info);
-        bytes.extend_from_slice(&(self.entries.len() as u64).to_le_bytes());
-        for entry in &self.entries {
-            let record = entry.to_record();
-            // Names have at most `NAME_MAX` bytes.
-            bytes.extend_from_slice(&(entry.name.len() as u16).to_le_bytes());
-            bytes.extend_from_slice(entry.name.as_bytes());
-            let (version, value) = record.split_at(crate::Version::LEN);
-            bytes.extend_from_slice(version);
-            bytes.extend_from_slice(&(value.len() as u64).to_le_bytes());
-            bytes.extend_from_slice(value);
-        }
-        let sum = Sha256::digest(&bytes);
-        bytes.extend_from_slice(&sum);
-        bytes
+        let encode = || {
+            let mut writer =
+                SnapshotWriter::new(Vec::new(), &self.info, self.entries.len() as u64)?;
+            self.entries.iter().try_for_each(|entry| writer.add(entry))?;
+            writer.finish()
+        };
+        encode().expect("plain data can be written to memory")
     }
 
     /// Decodes the content of a file.
@@ -109,44 +95,7 @@ impl Snapshot {
     /// # Errors
     /// When it is not a snapshot, or not complete and intact.
     pub fn decode(bytes: &[u8]) -> Result<Snapshot, SnapshotError> {
-        let mut rest = Rest(bytes);
-        let magic = &bytes[..bytes.len().min(MAGIC.len())];
-        if magic.is_empty() || !MAGIC.starts_with(magic) {
-            return Err(SnapshotError::Foreign);
-        }
-        rest.take(MAGIC.len())?;
-        let version = rest.u32()?;
-        if version > VERSION {
-            return Err(SnapshotError::Version(version));
-        }
-        let length = rest.u32()? as usize;
-        let info = rest.take(length)?;
-        let count = rest.u64()?;
-        let mut entries = Vec::new();
-        for _ in 0..count {
-            let length = usize::from(rest.u16()?);
-            let name = rest.take(length)?;
-            let version = rest.take(crate::Version::LEN)?;
-            let length = usize::try_from(rest.u64()?).map_err(|_| SnapshotError::Damaged)?;
-            let value = rest.take(length)?;
-            entries.push((name, version, value));
-        }
-        let content = bytes.len() - rest.0.len();
-        let sum = rest.take(SUM)?;
-        if !rest.0.is_empty() || sum != &Sha256::digest(&bytes[..content])[..] {
-            return Err(SnapshotError::Damaged);
-        }
-        let entry = |(name, version, value): (&[u8], &[u8], &[u8])| {
-            let name = std::str::from_utf8(name).ok()?;
-            let entry = Entry::from_record(name, version)?;
-            let value = Bytes::copy_from_slice(value);
-            Some(Entry { value, ..entry })
-        };
-        let entries: Option<Vec<Entry>> = entries.into_iter().map(entry).collect();
-        Ok(Snapshot {
-            info: libproc::decode(info).map_err(|_| SnapshotError::Damaged)?,
-            entries: entries.ok_or(SnapshotError::Damaged)?,
-        })
+        SnapshotReader::new(bytes)?.into_snapshot()
     }
 
     /// Writes the file durably. It gets its name only when it is complete. Replaces an existing file.
@@ -175,38 +124,7 @@ impl Snapshot {
     /// # Errors
     /// When it cannot be read, or is not a complete and intact snapshot.
     pub fn read(path: &Path) -> Result<Snapshot, SnapshotError> {
-        let mut bytes = Vec::new();
-        File::open(path)?.read_to_end(&mut bytes)?;
-        Snapshot::decode(&bytes)
-    }
-}
-
-/// Bytes that have not been decoded yet.
-struct Rest<'a>(&'a [u8]);
-
-impl<'a> Rest<'a> {
-    fn take(&mut self, length: usize) -> Result<&'a [u8], SnapshotError> {
-        let parts = self.0.split_at_checked(length);
-        let (taken, rest) = parts.ok_or(SnapshotError::Truncated)?;
-        self.0 = rest;
-        Ok(taken)
-    }
-
-    fn array<const N: usize>(&mut self) -> Result<[u8; N], SnapshotError> {
-        let taken = self.take(N)?;
-        taken.try_into().map_err(|_| SnapshotError::Truncated)
-    }
-
-    fn u16(&mut self) -> Result<u16, SnapshotError> {
-        self.array().map(u16::from_le_bytes)
-    }
-
-    fn u32(&mut self) -> Result<u32, SnapshotError> {
-        self.array().map(u32::from_le_bytes)
-    }
-
-    fn u64(&mut self) -> Result<u64, SnapshotError> {
-        self.array().map(u64::from_le_bytes)
+        SnapshotReader::open(path)?.into_snapshot()
     }
 }
 

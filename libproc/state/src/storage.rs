@@ -10,6 +10,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::{StreamExt as _, TryStreamExt as _};
 use serde::{Deserialize, Serialize};
 
+use crate::reading::{self, Extent, Page, Scan};
 use crate::{Entry, Version};
 
 /// One change of an atomic commit.
@@ -54,6 +55,14 @@ impl Change {
         }
     }
 
+    /// Returns the size of the name and the new value, in bytes.
+    pub fn size(&self) -> usize {
+        match self {
+            Change::Set { entry, .. } => entry.name.len() + entry.value.len(),
+            Change::Expunge { name, .. } | Change::Check { name, .. } => name.len(),
+        }
+    }
+
     /// Returns the expected version. `None`: the variable must not exist.
     pub fn expected(&self) -> Option<Version> {
         match self {
@@ -91,6 +100,29 @@ pub trait Storage: Send + Sync + 'static {
             names.truncate(most);
             Ok(names)
         })
+    }
+
+    /// Like [`names_after`](Storage::names_after), with the values. Entries that are stored meanwhile may be returned as
+    /// they were before or after.
+    fn page<'a>(
+        &'a self,
+        prefix: &'a str,
+        after: &'a str,
+        most: usize,
+    ) -> BoxFuture<'a, Result<Page, StorageError>> {
+        Box::pin(Page::by_names(self, prefix, after, most))
+    }
+
+    /// Returns the number and the size of the entries whose names start with `prefix`. For the empty prefix, a large
+    /// storage may return estimates. By default, reads the entries page by page.
+    fn extent<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Result<Extent, StorageError>> {
+        Box::pin(reading::extent(self, prefix))
+    }
+
+    /// Returns all entries as of one moment, without those whose names start with one of `except`. By default, they
+    /// are all in memory at once.
+    fn scan<'a>(&'a self, except: &'a [&'a str]) -> BoxFuture<'a, Result<Scan, StorageError>> {
+        Box::pin(async move { Ok(Scan::of(self.entries().await?, except)) })
     }
 
     /// Returns all entries whose names start with `prefix`, sorted by name.
@@ -142,6 +174,22 @@ pub trait Storage: Send + Sync + 'static {
     /// Returns the error because of which a commit is currently waiting, if any.
     fn trouble(&self) -> Option<StorageError> {
         None
+    }
+
+    /// Returns a handle whose requests do not wait behind those of this one, for heartbeats. `None`: this storage has no queue.
+    fn urgent(&self) -> Option<Arc<dyn Storage>> {
+        None
+    }
+
+    /// Returns how often this client has noticed that confirmed commits are missing, for example after a failover to an
+    /// asynchronous standby. When the number grows, discard everything that was derived from earlier reads and commits.
+    fn losses(&self) -> u64 {
+        0
+    }
+
+    /// Returns true if a small change to a large value costs as much as writing all of it.
+    fn rewrites_values(&self) -> bool {
+        false
     }
 }
 
@@ -207,6 +255,35 @@ impl<S: Storage + ?Sized> Storage for Arc<S> {
 
     fn trouble(&self) -> Option<StorageError> {
         (**self).trouble()
+    }
+
+    fn page<'a>(
+        &'a self,
+        prefix: &'a str,
+        after: &'a str,
+        most: usize,
+    ) -> BoxFuture<'a, Result<Page, StorageError>> {
+        (**self).page(prefix, after, most)
+    }
+
+    fn extent<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Result<Extent, StorageError>> {
+        (**self).extent(prefix)
+    }
+
+    fn scan<'a>(&'a self, except: &'a [&'a str]) -> BoxFuture<'a, Result<Scan, StorageError>> {
+        (**self).scan(except)
+    }
+
+    fn urgent(&self) -> Option<Arc<dyn Storage>> {
+        (**self).urgent()
+    }
+
+    fn losses(&self) -> u64 {
+        (**self).losses()
+    }
+
+    fn rewrites_values(&self) -> bool {
+        (**self).rewrites_values()
     }
 }
 

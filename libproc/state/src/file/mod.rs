@@ -16,7 +16,7 @@ use futures_util::future::{BoxFuture, FutureExt as _};
 use parking_lot::{MappedRwLockReadGuard, Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use redb::{Database, Durability, ReadableDatabase as _, ReadableTable as _, TableDefinition};
 
-use crate::{Change, Entry, Storage, StorageError};
+use crate::{Change, Entry, Page, Storage, StorageError};
 
 /// Maps names to encoded entries.
 const ENTRIES: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("entries");
@@ -95,6 +95,19 @@ impl FileStorage {
         Ok(opened.unwrap_or_else(|_| unreachable!("it was opened above")))
     }
 
+    fn entries_after(
+        &self,
+        prefix: &str,
+        after: &str,
+        most: usize,
+    ) -> impl Future<Output = Result<Vec<Entry>, StorageError>> + use<> {
+        let (this, prefix, after) = (self.clone(), prefix.to_owned(), after.to_owned());
+        run_blocking(move || {
+            let read = this.with(|database| entries(database, &prefix, &after, most));
+            read.map_err(|error| this.error("read", error))?.map_err(StorageError::Damaged)
+        })
+    }
+
     fn error(&self, doing: &str, error: redb::Error) -> StorageError {
         error_of(&self.shared.path, doing, error)
     }
@@ -151,12 +164,17 @@ fn names_after(
     Ok(names)
 }
 
-/// Returns the entries whose names start with `prefix`, as of one moment, or the name of one that
-/// cannot be decoded.
-fn entries(database: &Database, prefix: &str) -> Result<Result<Vec<Entry>, String>, redb::Error> {
+/// Returns the entries that [`names_after`] lists, as of one moment, or the name of one that cannot be decoded.
+fn entries(
+    database: &Database,
+    prefix: &str,
+    after: &str,
+    most: usize,
+) -> Result<Result<Vec<Entry>, String>, redb::Error> {
     let table = database.begin_read()?.open_table(ENTRIES)?;
     let mut entries = Vec::new();
-    for found in table.range(prefix..)? {
+    let range = (crate::storage::first_name(prefix, after), std::ops::Bound::Unbounded);
+    for found in table.range::<&str>(range)?.take(most) {
         let (name, record) = found?;
         if !name.value().starts_with(prefix) {
             break;
@@ -281,14 +299,16 @@ impl Storage for FileStorage {
     }
 
     fn entries_of(&self, prefix: &str) -> BoxFuture<'_, Result<Vec<Entry>, StorageError>> {
-        let (this, prefix) = (self.clone(), prefix.to_owned());
-        let work = move || {
-            let read = this
-                .with(|database| entries(database, &prefix))
-                .map_err(|error| this.error("read", error))?;
-            read.map_err(StorageError::Damaged)
-        };
-        run_blocking(work).boxed()
+        self.entries_after(prefix, "", usize::MAX).boxed()
+    }
+
+    fn page<'a>(
+        &'a self,
+        prefix: &'a str,
+        after: &'a str,
+        most: usize,
+    ) -> BoxFuture<'a, Result<Page, StorageError>> {
+        self.entries_after(prefix, after, most).map(move |read| Ok(Page::new(read?, most))).boxed()
     }
 
     fn commit(&self, changes: Vec<Change>) -> BoxFuture<'static, Result<bool, StorageError>> {

@@ -44,7 +44,7 @@ impl Shared {
         self: &Arc<Self>,
         changes: Vec<Change>,
     ) -> Result<bool, StorageError> {
-        let bytes: usize = changes.iter().map(bytes_of).sum();
+        let bytes: usize = changes.iter().map(Change::size).sum();
         if bytes > COMMIT_MAX {
             let limit = COMMIT_MAX;
             return Err(StorageError::TooLarge { bytes, limit });
@@ -229,13 +229,6 @@ fn hold(entries: &Entries, changes: &[Change]) -> bool {
     changes
         .iter()
         .all(|change| entries.get(change.name()).map(|entry| entry.version) == change.expected())
-}
-
-fn bytes_of(change: &Change) -> usize {
-    match change {
-        Change::Set { entry, .. } => entry.name.len() + entry.value.len(),
-        Change::Expunge { name, .. } | Change::Check { name, .. } => name.len(),
-    }
 }
 
 async fn encode(entries: Entries, changes: Arc<[Change]>, bytes: usize) -> Bytes {

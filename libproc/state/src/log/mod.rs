@@ -26,16 +26,18 @@ mod session;
 mod stopped;
 mod view;
 
+use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, FutureExt as _};
+use futures_util::stream::iter;
 use libproc::Node;
 use parking_lot::Mutex;
 use replog::Log;
 
-use crate::{Change, Entry, Storage, StorageError};
+use crate::{Change, Entry, Scan, Storage, StorageError};
 use background::BackgroundTasks;
 use session::Inner;
 
@@ -189,6 +191,21 @@ impl LogStorage {
         self.shared.inner.lock().view.get(name).cloned()
     }
 
+    /// Passes the variables that [`Storage::names_after`] would list to `read`, as of the last entry read. Does not access
+    /// the log.
+    pub fn cached_after<T>(
+        &self,
+        prefix: &str,
+        after: &str,
+        most: usize,
+        read: impl FnMut(&Entry) -> T,
+    ) -> Vec<T> {
+        let entries = self.shared.inner.lock().view.entries().clone();
+        let range = (crate::storage::first_name(prefix, after), Bound::Unbounded);
+        let from = entries.range::<_, str>(range).map(|(_, entry)| entry);
+        from.take_while(|entry| entry.name.starts_with(prefix)).take(most).map(read).collect()
+    }
+
     /// Returns the size of the variables in bytes, as of the last entry read.
     #[must_use]
     pub fn weight(&self) -> u64 {
@@ -221,15 +238,26 @@ impl Storage for LogStorage {
         after: &str,
         most: usize,
     ) -> BoxFuture<'static, Result<Vec<String>, StorageError>> {
-        let first = crate::storage::first_name(prefix, after).map(str::to_owned);
-        let (shared, prefix) = (self.shared.clone(), prefix.to_owned());
+        let (this, prefix, after) = (self.clone(), prefix.to_owned(), after.to_owned());
         async move {
-            shared.catch_up().await?;
-            let entries = shared.inner.lock().view.entries().clone();
-            let from = entries.range::<_, String>((first, std::ops::Bound::Unbounded));
-            let names = from.map(|(name, _)| name);
-            let names = names.take_while(|name| name.starts_with(&prefix));
-            Ok(names.take(most).cloned().collect())
+            this.follow().await?;
+            Ok(this.cached_after(&prefix, &after, most, |entry| entry.name.clone()))
+        }
+        .boxed()
+    }
+
+    fn scan<'a>(&'a self, except: &'a [&'a str]) -> BoxFuture<'a, Result<Scan, StorageError>> {
+        async move {
+            self.shared.catch_up().await?;
+            let mut entries = self.shared.inner.lock().view.entries().clone();
+            for prefix in except {
+                let names = entries.range((*prefix).to_owned()..).map(|(name, _)| name);
+                let names: Vec<_> =
+                    names.take_while(|it| it.starts_with(prefix)).cloned().collect();
+                names.iter().for_each(|name| drop(entries.remove(name)));
+            }
+            let count = entries.len() as u64;
+            Ok(Scan::new(count, iter(entries.into_iter().map(|(_, entry)| Ok(entry)))))
         }
         .boxed()
     }
