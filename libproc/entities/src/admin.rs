@@ -1,4 +1,4 @@
-//! Administration of a store: its condition, its creation, snapshots, and lists. None of this needs the types of the
+//! Administration of a store: its condition, its creation, and lists. None of this needs the types of the
 //! entities.
 
 use std::collections::BTreeSet;
@@ -6,20 +6,18 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use libproc::text::Chain;
-use libproc::{Pid, Upid, env};
+use libproc::{Pid, Upid};
 use replog::{Consent, Log, ReplicaStatus, Status, Verdict};
 use serde::{Deserialize, Serialize};
-use state::{Entry, Snapshot, SnapshotInfo, StorageError};
+use state::StorageError;
 use tokio::time::timeout;
 
 use crate::key::{escape, escaped_prefixes, unescape};
-use crate::loading::{self, MAIL, NotEmpty};
+use crate::loading::{self, MAIL, NotEmpty, STAGE};
 use crate::record::{Names, RECORDS};
 use crate::served::{self, MAIL_PART};
 use crate::store::{LOG, Store};
 
-/// [`SnapshotInfo::source`] of the snapshots of entities.
-const SOURCE: &str = "entities";
 /// Time for which [`Store::condition`] waits for a leader.
 const LEADER: Duration = Duration::from_secs(3);
 /// Timeout of a request for the status of a replica.
@@ -58,7 +56,7 @@ impl Usage {
 pub enum Condition {
     /// The store works.
     Serving(Usage),
-    /// The replicas are new, or all have lost their data. Call [`Store::create`] or [`Store::restore`].
+    /// The replicas are new, all have lost their data, or a restore was cut off. Call [`Store::create`] or [`Store::restore`].
     Blank,
     /// Most replicas have lost their data, and one still has it. Call [`Store::recover`].
     MajorityLost,
@@ -95,6 +93,12 @@ pub enum AdminError {
     /// The store cannot or need not continue from one replica, for this reason.
     #[error("cannot continue from one replica: {0}")]
     NotRecoverable(String),
+    /// A snapshot was not restored, because a host is running.
+    #[error("a host is using the store: stop all hosts first")]
+    InUse,
+    /// The file of a snapshot cannot be written or read, for this reason.
+    #[error("{0}")]
+    File(String),
     /// The store cannot be read or written.
     #[error("{}", Chain(.0))]
     Storage(StorageError),
@@ -118,21 +122,12 @@ fn survivor(statuses: &[(Log, ReplicaStatus)]) -> Option<&Log> {
 }
 
 /// # Administration
-/// Inspect, create, save and restore the store.
+/// Inspect and create the store.
 impl Store {
     /// Returns whether the store serves requests, and its size. Takes up to four seconds if it does not.
     pub async fn condition(&self) -> Condition {
         let Some(remote) = self.remote() else {
-            let entries = self.entity_store().storage.entries_of("").await;
-            return entries.map_or(Condition::Unavailable, |entries| {
-                let is_mail =
-                    |entry: &&Entry| MAIL.iter().any(|prefix| entry.name.starts_with(prefix));
-                Condition::Serving(Usage {
-                    bytes: entries.iter().map(Entry::weight).sum(),
-                    limit: None,
-                    mail_bytes: entries.iter().filter(is_mail).map(Entry::weight).sum(),
-                })
-            });
+            return self.measure().await.unwrap_or(Condition::Unavailable);
         };
         match timeout(LEADER, remote.measure()).await {
             Ok(Ok(measured)) if measured.is_blank => Condition::Blank,
@@ -141,6 +136,34 @@ impl Store {
                 Some(_) => Condition::MajorityLost,
                 None => Condition::Unavailable,
             },
+        }
+    }
+
+    /// Returns the condition of a store that is not a replicated log.
+    async fn measure(&self) -> Result<Condition, StorageError> {
+        let storage = &self.entity_store().storage;
+        if self.is_blank().await? {
+            return Ok(Condition::Blank);
+        }
+        let mut usage =
+            Usage { bytes: storage.extent("").await?.bytes, limit: None, mail_bytes: 0 };
+        for prefix in MAIL {
+            usage.mail_bytes += storage.extent(prefix).await?.bytes;
+        }
+        Ok(Condition::Serving(usage))
+    }
+
+    /// Returns true if the store is [blank](Condition::Blank). Hosts of a store that is not a replicated log must check this
+    /// after they [have a lease](Store::ready), and before they host entities.
+    ///
+    /// # Errors
+    /// [`StorageError`] if the store cannot be read.
+    pub async fn is_blank(&self) -> Result<bool, StorageError> {
+        match self.remote() {
+            Some(remote) => Ok(remote.measure().await?.is_blank),
+            None => {
+                Ok(loading::is_blank(self.entity_store().storage.get(STAGE).await?.as_ref(), false))
+            }
         }
     }
 
@@ -165,6 +188,7 @@ impl Store {
     pub async fn create(&self) -> Result<(), AdminError> {
         match self.remote() {
             Some(remote) => loaded(remote.load(None).await),
+            None if self.is_blank().await? => self.load_stream(std::iter::empty()).await,
             None => Ok(()),
         }
     }
@@ -188,52 +212,6 @@ impl Store {
             Ok(Err(error)) => refused(&Chain(&error).to_string()),
             Err(_) => refused("the replica with data does not reply"),
         }
-    }
-
-    /// Returns everything that the entities have stored, as of one moment. They keep running.
-    ///
-    /// # Errors
-    /// [`AdminError`] if the store cannot be read, or is blank.
-    pub async fn snapshot(&self) -> Result<Snapshot, AdminError> {
-        let mut entries = match self.remote() {
-            Some(remote) if remote.measure().await?.is_blank => return Err(AdminError::Blank),
-            Some(remote) => remote.fetch_all().await?,
-            None => self.entity_store().storage.entries().await?,
-        };
-        entries.retain(|entry| loading::is_saved(&entry.name));
-        let info = SnapshotInfo {
-            taken_ms: env::unix_ms(),
-            source: SOURCE.to_owned(),
-            program: env!("CARGO_PKG_VERSION").to_owned(),
-            ..SnapshotInfo::default()
-        };
-        Ok(Snapshot { info, entries })
-    }
-
-    /// Fills a store that is blank or has no entities from a [snapshot](Store::snapshot). If this is cut off, a
-    /// replicated store is blank. Its hosts may keep running; stop those of [other stores](Store::with) first.
-    ///
-    /// [Fencing tokens](crate::Scope::token) continue from their values in the snapshot.
-    ///
-    /// # Errors
-    /// [`AdminError`] if the store has entities, is too small or cannot be written, or the snapshot is not one of
-    /// entities.
-    pub async fn restore(&self, snapshot: &Snapshot) -> Result<(), AdminError> {
-        if snapshot.info.source != SOURCE {
-            return Err(AdminError::Foreign);
-        }
-        let snapshot = snapshot.clone();
-        let Some(remote) = self.remote() else {
-            return loaded(loading::load(&*self.entity_store().storage, snapshot.entries).await);
-        };
-        let bytes = snapshot.entries.iter().map(Entry::weight).sum();
-        if let Some(limit) = remote.measure().await?.usage.limit
-            && bytes > served::with_reserve(limit)
-        {
-            return Err(AdminError::TooLarge { bytes, limit });
-        }
-        let encoded = libproc::blocking(move || snapshot.encode()).await;
-        loaded(remote.load(Some(encoded.into())).await)
     }
 
     /// Returns the kinds that have entities or mail in the store, sorted.
@@ -293,6 +271,9 @@ impl Store {
     /// [`StorageError`] if the store cannot be read.
     pub async fn count(&self, kind: &str) -> Result<u64, StorageError> {
         let (storage, prefix) = (&self.entity_store().storage, Names::record(kind, ""));
+        if self.remote().is_none() {
+            return Ok(storage.extent(&prefix).await?.count);
+        }
         let (mut count, mut after) = (0, String::new());
         loop {
             let mut names = storage.names_after(&prefix, &after, KEYS_MAX).await?;
@@ -305,6 +286,8 @@ impl Store {
     }
 }
 
-fn loaded(outcome: Result<Result<(), NotEmpty>, StorageError>) -> Result<(), AdminError> {
+pub(crate) fn loaded(
+    outcome: Result<Result<(), NotEmpty>, StorageError>,
+) -> Result<(), AdminError> {
     outcome?.map_err(|NotEmpty(name)| AdminError::NotEmpty { name })
 }

@@ -577,6 +577,26 @@ impl Store {
         self.checking(kinds, Some(deployment)).await
     }
 
+    /// Like [`check_once`](Store::check_once), for hosts that only know a digest of their executable. A build is checked again
+    /// if another one was checked after it.
+    ///
+    /// # Errors
+    /// Like [`check`](Store::check).
+    pub async fn check_build(&self, kinds: &Kinds, digest: &str) -> Result<(), CheckError> {
+        let (all, _): (Deployments, _) = self.entity_store().list(PROGRESS).await?;
+        let last = all.last().map_or("", |(name, _)| name);
+        match last.strip_prefix(digest).is_some_and(|rest| rest.starts_with(' ')) {
+            true => self.check_once(kinds, last).await,
+            false => {
+                self.check_once(
+                    kinds,
+                    &format!("{digest} {:016x}", libproc::__private::fnv1a(last)),
+                )
+                .await
+            }
+        }
+    }
+
     fn checking<'a>(
         &'a self,
         kinds: &'a Kinds,

@@ -157,7 +157,7 @@ impl<A: Entity> Entities<A> {
                 true => tokio::select! {
                     biased; // the same order in each run of a simulation
                     answer = asked => answer,
-                    () = Box::pin(self.router.taken_over(&key, &to)) => {
+                    () = self.router.taken_over(&key, &to) => {
                         add_lost_host(lost_hosts, to.upid());
                         return Err(EntityError::Ask(AskError::Lost)); // the router has the new address
                     }

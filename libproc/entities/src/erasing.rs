@@ -1,14 +1,15 @@
 //! Erases the values of stored replies when their entity is deleted, because they are copies of its data. Their ids remain, so
 //! a repeat is not handled again.
 
+use futures_util::future::try_join_all;
 use state::{Storage, StorageError, Version};
 
 use crate::record::{Names, Replied, decode, encode, set};
 
 /// Stored in place of a value. MessagePack never uses this byte, so earlier releases fail to decode it.
 pub(crate) const ERASED: &[u8] = &[0xc1];
-/// Number of names that are listed at once.
-const PAGE: usize = 1000;
+/// Number of batches that are read at once.
+const PAGE: usize = 256;
 
 /// The replies whose values are erased.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,19 +40,21 @@ impl Erase {
     ) -> Result<(), StorageError> {
         let mut after = String::new();
         loop {
-            let page = storage.names_after(&names.batches, &after, PAGE).await?;
-            for name in &page {
-                let Some(entry) = storage.get(name).await? else { continue };
-                let mut replies: Vec<Replied> =
-                    decode(&entry.value).map_err(|_| StorageError::Damaged(entry.name))?;
+            let page = storage.page(&names.batches, &after, PAGE).await?;
+            let mut erased = Vec::new();
+            for entry in page.entries {
+                let damaged = |_| StorageError::Damaged(entry.name.clone());
+                let mut replies: Vec<Replied> = decode(&entry.value).map_err(damaged)?;
                 if self.apply(replies.iter_mut()) {
                     // Fails only if the batch has expired and was removed.
-                    let change = set(name, Version::fresh(), encode(&replies), Some(entry.version));
-                    storage.commit(vec![change]).await?;
+                    let change =
+                        set(&entry.name, Version::fresh(), encode(&replies), Some(entry.version));
+                    erased.push(storage.commit(vec![change]));
                 }
             }
-            match page.into_iter().nth(PAGE - 1) {
-                Some(last) => after = last,
+            try_join_all(erased).await?;
+            match page.next {
+                Some(next) => after = next,
                 None => return Ok(()),
             }
         }

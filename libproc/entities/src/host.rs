@@ -27,6 +27,7 @@ use crate::in_memory::earlier_host;
 use crate::key::{entity_id, key_of};
 use crate::lease::Lease;
 use crate::opening::{EntityStore, Opening, Readable};
+use crate::passivation::Seat;
 use crate::protocol::{Hosting, NotStarted, host_id};
 use crate::record::Names;
 use crate::shell::Seed;
@@ -81,6 +82,8 @@ pub(crate) struct Host {
     entity_store: Arc<EntityStore>,
     lease: watch::Receiver<Option<Arc<Lease>>>,
     entities: BTreeMap<String, Entity>,
+    /// The leases under which entities have started, until they are invalid.
+    used_leases: Vec<Arc<Lease>>,
     pauses: Pauses,
     placement: Placement,
     closing: Closing,
@@ -127,6 +130,7 @@ impl Host {
             entity_store,
             lease,
             entities: BTreeMap::new(),
+            used_leases: Vec::new(),
             pauses: Pauses::default(),
             placement: Placement::new(),
             closing: Closing::default(),
@@ -157,20 +161,26 @@ impl Host {
             return;
         }
         refused.extend(self.placement.returned(&key));
+        let is_elsewhere = |home| home != ctx.node().address();
+        self.placement.may_be_wrong |=
+            self.placement.home_of(&key, &refused).is_some_and(is_elsewhere);
         let starting = Entity::Starting { epoch: 0, waiting, refused, unreadable: None };
         self.entities.insert(key.clone(), starting);
         let (entity_store, names) = (self.entity_store.clone(), Names::new(self.kind.name, &key));
         let readable = self.kind.readable.clone();
         let earlier = self.earlier_host(&key, ctx);
+        let may_stop = self.kind.is_stored && !self.always.contains(&key);
         let opening = async move {
+            let seat = entity_store.residents.admit(may_stop).await?;
             let opened = match earlier.await {
                 Some(host) => Ok(Opening::Elsewhere(host)),
                 None => entity_store.open(names, &lease, &readable).await,
             };
-            (opened, lease)
+            Some((opened, lease, seat.into_seat()))
         };
-        ctx.defer(opening, |host, (opening, lease), ctx| {
-            host.opened(key, opening, lease, ctx);
+        ctx.defer(opening, |host, opening, ctx| match opening {
+            Some((opening, lease, seat)) => host.opened(key, opening, (lease, seat), ctx),
+            None => host.not_started(&key, &Err(NotStarted::HostFull)),
         });
     }
 
@@ -193,7 +203,7 @@ impl Host {
         &mut self,
         key: String,
         opening: Result<Opening, StorageError>,
-        lease: Arc<Lease>,
+        (lease, seat): (Arc<Lease>, Option<Seat>),
         ctx: &mut Context<Self>,
     ) {
         let opened = match opening {
@@ -220,6 +230,7 @@ impl Host {
         let seed = Seed {
             key: key.clone(),
             opened: *opened,
+            seat,
             entity_store: self.entity_store.clone(),
             lease,
             host: ctx.local(),
@@ -268,6 +279,9 @@ impl Host {
             let refused = std::mem::take(refused);
             if let Some(reason) = self.closing.reason_for(key) {
                 (controls.close)(reason);
+            }
+            if !self.used_leases.iter().any(|used| Arc::ptr_eq(used, &lease)) {
+                self.used_leases.push(lease.clone());
             }
             *entity =
                 Entity::Running(Running { epoch, refused, lease, controls, was_woken: false });
@@ -324,7 +338,10 @@ impl Host {
     }
 
     /// Terminates entities whose lease has expired: other nodes may already run them.
-    fn end_outdated(&self, ctx: &Context<Self>) {
+    fn end_outdated(&mut self, ctx: &Context<Self>) {
+        if self.used_leases.extract_if(.., |lease| !lease.is_valid()).count() == 0 {
+            return;
+        }
         let is_outdated = |entity: &Entity| match entity {
             Entity::Running(running) => !running.lease.is_valid(),
             Entity::Starting { .. } | Entity::Leaving { .. } => false,
@@ -366,9 +383,9 @@ impl Actor for Host {
             return ctx.fail(error.to_string());
         }
         self.check_entities(ctx);
-        ctx.after(REMINDERS, Self::start_reminded);
+        ctx.after(REMINDERS, |host, ctx| host.start_reminded(String::new(), ctx));
         ctx.after(LOOK, |host, ctx| host.find_work("", ctx));
-        ctx.after(work::SWEEP, Self::sweep_replies);
+        ctx.after(work::SWEEP, |host, ctx| host.sweep_replies(String::new(), ctx));
         if self.kind.is_stored {
             self.note_served(ctx);
             ctx.after(LOOK, |host, ctx| host.review_stuck(String::new(), ctx));

@@ -4,14 +4,12 @@
 //! of the last one is stored, so that no letter is read twice.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::try_join_all;
 use libproc::Soon;
 use libproc::prelude::*;
 use serde::Serialize;
-use state::{Entry, Storage, StorageError};
+use state::{Entry, Page};
 use tokio::time::Instant;
 
 use crate::attempts::{Attempt, Attempts};
@@ -57,6 +55,10 @@ pub(crate) struct Inbox {
 }
 
 impl Inbox {
+    pub(crate) fn is_reading(&self) -> bool {
+        self.is_reading
+    }
+
     /// Counts a notification during a round. Returns true if the round has stopped without a reason.
     fn is_stalled(&mut self, now: Instant) -> bool {
         let waits = self.is_handling || self.is_held_up || self.attempts.awaits_turn;
@@ -75,18 +77,6 @@ impl Inbox {
             own.find(|entry| entry.name >= *blocked).is_none_or(|entry| entry.name == *blocked)
         });
     }
-}
-
-/// Reads a page of letters. Returns them, and the last name if the page is full.
-async fn read_page(
-    storage: Arc<dyn Storage>,
-    prefix: String,
-    after: String,
-) -> Result<(Vec<Entry>, Option<String>), StorageError> {
-    let names = storage.names_after(&prefix, &after, PAGE).await?;
-    let entries = try_join_all(names.iter().map(|name| storage.get(name))).await?;
-    let last = names.into_iter().nth(PAGE - 1);
-    Ok((entries.into_iter().flatten().collect(), last))
 }
 
 impl<A: Entity> Inner<A> {
@@ -202,11 +192,12 @@ impl<A: Entity> Inner<A> {
         let Some(after) = next else { return };
         inbox.open.begin_page();
         let prefix = mail::letters_to(A::KIND, &self.key);
-        let page = read_page(self.entity_store.storage.clone(), prefix, after);
+        let storage = self.entity_store.storage.clone();
+        let page = async move { storage.page(&prefix, &after, PAGE).await };
         ctx.defer(page, |shell, page, ctx| {
-            let (mut letters, last) = page.unwrap_or_else(|error| {
+            let Page { entries: mut letters, next: last, .. } = page.unwrap_or_else(|error| {
                 tracing::debug!(upid = %ctx.upid(), %error, "cannot read mail, trying again later");
-                (Vec::new(), None)
+                Page::default()
             });
             let inbox = &mut shell.inner.inbox;
             inbox.unblock(&letters);

@@ -108,11 +108,16 @@ pub(crate) async fn keep(
     let terms = encode(&LeaseContent { address, length_ms });
     while !tell.is_closed() {
         let mut lease = Arc::new(Lease::new(address, Instant::now()));
-        let mut version = None;
+        let (mut version, losses) = (None, storage.losses());
         loop {
             let (sent, next) = (Instant::now(), Version::fresh());
             let change = set(&lease.id, next, terms.clone(), version);
             if !renew(&*storage, &[change], &lease.id, (version, next)).await {
+                break;
+            }
+            // The entities may have states that the store has lost.
+            if storage.losses() != losses {
+                version = Some(next);
                 break;
             }
             let has_lapsed = !lease.renewed(sent, length);
@@ -130,10 +135,12 @@ pub(crate) async fn keep(
             }
         }
         lease.end();
-        if let (Some(expected), true) = (version, tell.is_closed()) {
+        if let Some(expected) = version.filter(|_| tell.is_closed() || storage.losses() != losses) {
             // Fails if another node has already removed it.
             let name = lease.id.clone();
             drop(storage.commit(vec![Change::Expunge { name, expected }]).await);
+        }
+        if tell.is_closed() {
             return;
         }
         tracing::warn!(lease = lease.id, "lost the lease of this node, stopping its entities");

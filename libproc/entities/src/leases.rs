@@ -6,9 +6,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use state::{StorageError, Version};
 use tokio::sync::watch::Sender;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::lease::{Lease, RENEWALS, is_over};
 use crate::opening::EntityStore;
@@ -16,11 +17,13 @@ use crate::record::{decode, encode, set};
 use crate::rendezvous;
 
 /// Name of the variable with the list.
-const LIST: &str = "leases/list";
+pub(crate) const LIST: &str = "leases/list";
 /// Maximum number of hosts that watch the same lease. More would only add load to the store.
 const WATCHERS_MAX: usize = 4;
 /// Maximum attempts to change the list while other hosts change it too.
 const ATTEMPTS: usize = 10;
+/// Interval at which a host checks whether it has got a lease.
+const FIRST_LEASE: Duration = Duration::from_millis(20);
 
 /// Lease ids, with the address of the node that holds each.
 type List = BTreeMap<String, SocketAddr>;
@@ -37,7 +40,14 @@ pub(crate) async fn watch(
         if let Err(error) = check(entity_store, lease.as_deref(), address).await {
             tracing::debug!(%error, "cannot check the leases of other nodes, retrying");
         }
-        sleep(length / RENEWALS).await;
+        // Other hosts may find this one by its entry, so its first lease is added at once.
+        let until = Instant::now() + length / RENEWALS;
+        while lease.is_none() && own.borrow().is_none() && Instant::now() < until {
+            sleep(FIRST_LEASE).await;
+        }
+        if lease.is_some() {
+            sleep(length / RENEWALS).await;
+        }
     }
 }
 
@@ -68,6 +78,45 @@ async fn check(
         }
     }
     Ok(())
+}
+
+/// Returns the addresses of the other hosts whose leases have not expired. `None`: the list does not have `own` yet.
+pub(crate) async fn others(
+    entity_store: &EntityStore,
+    own: &Lease,
+) -> Result<Option<Vec<SocketAddr>>, StorageError> {
+    let (mut list, _) = read(entity_store).await?;
+    if list.remove(&own.id).is_none() {
+        return Ok(None);
+    }
+    let over =
+        list.keys().map(|lease| is_over(&*entity_store.storage, &entity_store.sightings, lease));
+    let over = try_join_all(over).await?;
+    Ok(Some(
+        list.values()
+            .zip(over)
+            .filter(|(_, is_over)| !is_over)
+            .map(|(address, _)| *address)
+            .collect(),
+    ))
+}
+
+/// Returns the addresses of the hosts that renew their leases within this time.
+pub(crate) async fn renewing(
+    entity_store: &EntityStore,
+    within: Duration,
+) -> Result<Vec<SocketAddr>, StorageError> {
+    let (list, _) = read(entity_store).await?;
+    let renewed = list.into_iter().map(async |(lease, address)| {
+        let Some(before) = entity_store.storage.get(&lease).await? else { return Ok(None) };
+        sleep(within).await;
+        let after = entity_store.storage.get(&lease).await?;
+        Ok::<_, StorageError>(
+            after.filter(|after| after.version != before.version).map(|_| address),
+        )
+    });
+    let addresses: BTreeSet<_> = try_join_all(renewed).await?.into_iter().flatten().collect();
+    Ok(addresses.into_iter().collect())
 }
 
 async fn read(entity_store: &EntityStore) -> Result<(List, Option<Version>), StorageError> {

@@ -16,16 +16,30 @@ use crate::record::{RECORDS, Record, set};
 
 pub(crate) const STAGE: &str = "store/stage";
 /// Values of [`STAGE`].
-const LOADING: &[u8] = b"loading";
-const OPEN: &[u8] = b"open";
+pub(crate) const LOADING: &[u8] = b"loading";
+pub(crate) const OPEN: &[u8] = b"open";
 /// Beginnings of the names of mail that waits, and of mail that has failed.
 pub(crate) const MAIL: [&str; 2] = ["work/", "failed/"];
+/// Beginnings of the names of the variables that do not belong into a snapshot.
+pub(crate) const UNSAVED: [&str; 2] = [STAGE, LEASES];
 /// Size in bytes at which a commit of a load is complete.
-const PART: u64 = 4 << 20;
+pub(crate) const PART: u64 = 4 << 20;
 
 /// Error: the store has this entity, or mail for it, as `KIND/KEY`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct NotEmpty(pub(crate) String);
+
+impl NotEmpty {
+    /// Returns the error for a variable that is a stored entity, or mail. `None`: it is neither.
+    pub(crate) fn of(entry: &Entry) -> Option<NotEmpty> {
+        let has_data = match entry.name.starts_with(RECORDS) {
+            true => !Record::from_bytes(&entry.value).is_ok_and(|record| record.is_blank()),
+            false => MAIL.iter().any(|prefix| entry.name.starts_with(prefix)),
+        };
+        let (kind, key) = crate::mail::entity_of(&entry.name);
+        has_data.then(|| NotEmpty(unescape(&format!("{kind}/{key}"))))
+    }
+}
 
 /// Returns true if a store with this value of [`STAGE`] must not serve requests.
 pub(crate) fn is_blank(stage: Option<&Entry>, needs_creation: bool) -> bool {
@@ -34,7 +48,7 @@ pub(crate) fn is_blank(stage: Option<&Entry>, needs_creation: bool) -> bool {
 
 /// Returns true if a variable belongs into a snapshot.
 pub(crate) fn is_saved(name: &str) -> bool {
-    name != STAGE && !name.starts_with(LEASES)
+    !UNSAVED.iter().any(|prefix| name.starts_with(prefix))
 }
 
 /// The changes of a load.
@@ -49,18 +63,13 @@ fn plan(old: &[Entry], new: Vec<Entry>, is_blank: bool) -> Result<Plan, NotEmpty
     // Entities that are running without having stored anything must stop, so their hosts lose their leases.
     let mut leases = BTreeSet::new();
     for entry in old {
-        let record = entry.name.starts_with(RECORDS).then(|| Record::from_bytes(&entry.value).ok());
-        let has_data = match record {
-            Some(Some(record)) if record.is_blank() => {
-                leases.extend(record.owner.map(|owner| owner.lease));
-                false
+        match NotEmpty::of(entry) {
+            Some(not_empty) if !is_blank => return Err(not_empty),
+            None if entry.name.starts_with(RECORDS) => {
+                let owner = Record::from_bytes(&entry.value).ok().and_then(|record| record.owner);
+                leases.extend(owner.map(|owner| owner.lease));
             }
-            Some(_) => true,
-            None => MAIL.iter().any(|prefix| entry.name.starts_with(prefix)),
-        };
-        if has_data && !is_blank {
-            let name: Vec<&str> = entry.name.split('/').skip(1).take(2).collect();
-            return Err(NotEmpty(unescape(&name.join("/"))));
+            Some(_) | None => {}
         }
     }
     let revoked = old.iter().filter(|entry| leases.contains(&entry.name));
@@ -83,7 +92,10 @@ fn plan(old: &[Entry], new: Vec<Entry>, is_blank: bool) -> Result<Plan, NotEmpty
     Ok(Plan { changes, pause })
 }
 
-async fn commit(storage: &dyn Storage, changes: Vec<Change>) -> Result<(), StorageError> {
+pub(crate) async fn commit(
+    storage: &dyn Storage,
+    changes: Vec<Change>,
+) -> Result<(), StorageError> {
     match storage.commit(changes).await? {
         true => Ok(()),
         false => {

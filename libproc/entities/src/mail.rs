@@ -17,7 +17,7 @@ use state::{Change, Entry, Version};
 
 use crate::encoded_fields::EncodedFields;
 use crate::error::{Kind, decode_kind};
-use crate::record::{FIRST_FORMAT, FORMAT, decode, encode, set};
+use crate::record::{FIRST_FORMAT, FORMAT, decode, encode, encode_with, set};
 use crate::stuck::shortened;
 
 pub(crate) const WORK: &str = "work/";
@@ -169,7 +169,7 @@ impl Letter {
     pub(crate) fn post(&self, (kind, key): (&str, &str), epoch: u64, number: u64) -> Change {
         let (letters, sender) = (letters_to(kind, key), fnv1a(&self.from));
         let name = format!("{letters}{sender:016x}/{epoch:016x}/{number:016x}");
-        set(&name, Version::fresh(), encode(self), None)
+        set(&name, Version::fresh(), encode_with(160 + self.body.len(), self), None)
     }
 }
 

@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::try_join3;
+use futures_util::future::{try_join, try_join_all, try_join5};
 use libproc::Node;
 use libproc::env::{self, SteadyClock};
 use parking_lot::Mutex;
@@ -18,10 +18,11 @@ use state::{Change, Entry, Storage, StorageError, Version};
 
 use crate::commit::commit;
 use crate::entity::Entity;
-use crate::journal::{Journal, Stored};
+use crate::journal::{Journal, Sizes, Stored};
 use crate::lease::{Lease, Sightings, is_over};
 use crate::meters::Meters;
-use crate::record::{FORMAT, Names, Owner, Record, decode, encode, set};
+use crate::passivation::Residents;
+use crate::record::{FIRST_FORMAT, FORMAT, Names, Owner, Record, decode, encode, set};
 use crate::replies::{self, MARGIN_MS, Replies};
 use crate::router::Router;
 use crate::schema::{Schema, Schemas};
@@ -33,6 +34,9 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// The storage of the entities, with the leases observed in it.
 pub(crate) struct EntityStore {
     pub(crate) storage: Arc<dyn Storage>,
+    /// The same storage, for renewals of the lease, which must not wait behind other requests.
+    pub(crate) urgent: Arc<dyn Storage>,
+    pub(crate) residents: Arc<Residents>,
     pub(crate) sightings: Mutex<Sightings>,
     /// Known locations of entities, by kind.
     routers: Mutex<BTreeMap<&'static str, Arc<Router>>>,
@@ -96,6 +100,8 @@ pub(crate) struct Readable {
     pub(crate) replies_ms: u64,
     /// [`Entity::NAMED_REPLIES`] in milliseconds.
     pub(crate) named_replies_ms: u64,
+    /// [`Entity::SQL`].
+    pub(crate) has_json: bool,
     /// Returns an error if an event cannot be decoded.
     pub(crate) check_event: fn(&[u8]) -> Result<(), rmp_serde::decode::Error>,
 }
@@ -107,6 +113,7 @@ impl Readable {
             schemas: Schemas::of::<A, A::Event>(),
             replies_ms: u64::try_from(A::REPLIES.as_millis()).unwrap_or(u64::MAX),
             named_replies_ms: u64::try_from(A::NAMED_REPLIES.as_millis()).unwrap_or(u64::MAX),
+            has_json: A::SQL,
             check_event: |event| decode::<A::Event>(event).map(drop),
         }
     }
@@ -135,6 +142,8 @@ impl Readable {
 impl EntityStore {
     pub(crate) fn new(storage: Arc<dyn Storage>) -> EntityStore {
         EntityStore {
+            urgent: storage.urgent().unwrap_or_else(|| storage.clone()),
+            residents: Arc::default(),
             storage,
             sightings: Mutex::default(),
             routers: Mutex::default(),
@@ -169,7 +178,7 @@ impl EntityStore {
         lease: &Lease,
         readable: &Readable,
     ) -> Result<Opening, StorageError> {
-        let (mut record, version, is_taken_over) = loop {
+        let (mut record, version, is_taken_over, is_new) = loop {
             let found = self.storage.get(&names.record).await?;
             let was = found.as_ref().map(|entry| entry.version);
             let mut record = read(found)?;
@@ -191,13 +200,13 @@ impl EntityStore {
                 changes.push(Change::Check { name: names.removed(), expected: removed.version });
             }
             record.epoch += 1;
-            record.set_format();
+            record.format = record.format.max(FIRST_FORMAT);
             record.owner = Some(Owner { lease: lease.id.clone(), address: lease.address });
             let becomes = Version::fresh();
             changes.push(set(&names.record, becomes, record.to_bytes(), was));
             let versions = (was, Some(becomes));
             if commit(&*self.storage, &changes, &names.record, versions, PATIENCE).await? {
-                break (record, becomes, is_taken_over);
+                break (record, becomes, is_taken_over, was.is_none());
             }
             self.removed.lock().remove(&names.removed());
         };
@@ -208,9 +217,25 @@ impl EntityStore {
                 now_ms => replies::read(&*self.storage, &names, now_ms).await,
             }
         };
-        let unfinished = self.storage.get(&names.unfinished);
-        let ((past, snapshot, archives), unfinished, batches) =
-            try_join3(self.past(&names, &record), unfinished, batches).await?;
+        let version_of = async |name: Option<String>| match name {
+            Some(name) => Ok(self.storage.get(&name).await?.map(|entry| entry.version)),
+            None => Ok(None),
+        };
+        let next_ms = record.next_reminder();
+        let past = async {
+            match is_new {
+                true => Ok((StoredState { snapshot: None, events: Vec::new() }, None, Vec::new())),
+                false => self.past(&names, &record).await,
+            }
+        };
+        let ((past, snapshot, archives), unfinished, due, json, batches) = try_join5(
+            past,
+            version_of(Some(names.unfinished.clone())),
+            version_of(next_ms.map(|time_ms| names.due(time_ms))),
+            version_of((readable.has_json || record.json_at.is_some()).then(|| names.json())),
+            batches,
+        )
+        .await?;
         let replies =
             Replies::new(readable.replies_ms, batches).named_for(readable.named_replies_ms);
         let stored_schema = Schema::from_bytes(&record.schema);
@@ -226,14 +251,19 @@ impl EntityStore {
         if readable.version > record.version {
             (record.version, record.raised_at) = (readable.version, Some(record.length()));
         }
-        let stored = Stored {
-            record: version,
-            snapshot,
-            archives,
-            unfinished: unfinished.map(|entry| entry.version),
+        let archived = &past.events[..past.events.len() - record.events.len()];
+        let sizes = Sizes {
+            record: record.events.iter().map(|event| event.len()).sum(),
+            snapshot: past.snapshot.as_ref().map_or(0, Bytes::len),
+            archives: archived.iter().map(|event| event.len()).sum(),
         };
+        let due = next_ms.zip(due);
+        let stored =
+            Stored { snapshot, archives, unfinished, due, json, sizes, ..Stored::new(version) };
         let own_schema = knows_all.then(|| own_snapshot.to_bytes());
         let mut journal = Journal::new(names, record, stored, own_schema, replies);
+        journal.set_archives_early(self.storage.rewrites_values());
+        journal.repair_derived(readable.has_json);
         if !knows_all {
             journal.set_shared_schema(own_snapshot.with(&schema).to_bytes());
         }
@@ -246,15 +276,17 @@ impl EntityStore {
 
     /// Reads the state with which `record` was stored, and the versions of its snapshot and archives.
     async fn past(&self, names: &Names, record: &Record) -> Result<VersionedState, StorageError> {
-        let snapshot = self.storage.get(&names.snapshot).await?;
+        let read = try_join_all(
+            (0..record.archives).map(|number| self.storage.get(&names.archive(number))),
+        );
+        let (snapshot, read) = try_join(self.storage.get(&names.snapshot), read).await?;
         if snapshot.is_none() && record.before > 0 {
             return Err(StorageError::Damaged(names.snapshot.clone()));
         }
         let (mut events, mut archives) = (Vec::new(), Vec::new());
-        for number in 0..record.archives {
-            let name = names.archive(number);
-            let damaged = || StorageError::Damaged(name.clone());
-            let archive = self.storage.get(&name).await?.ok_or_else(damaged)?;
+        for (number, archive) in (0..).zip(read) {
+            let damaged = || StorageError::Damaged(names.archive(number));
+            let archive = archive.ok_or_else(damaged)?;
             let archived: Vec<ByteBuf> = decode(&archive.value).map_err(|_| damaged())?;
             events.extend(archived);
             archives.push(archive.version);
@@ -378,6 +410,16 @@ impl EntityStore {
         }
     }
 
+    /// Creates the variable with the highest epoch of the removed entities of a kind, unless it exists. Each new entity checks
+    /// it, and a database can share the lock for that only on a row that exists. Returns false if this must be called again.
+    pub(crate) async fn create_removed(&self, kind: &str) -> Result<bool, StorageError> {
+        let name = Names::new(kind, "").removed();
+        if self.storage.get(&name).await?.is_some() {
+            return Ok(true);
+        }
+        self.storage.commit(vec![set(&name, Version::fresh(), encode(&0), None)]).await
+    }
+
     /// Returns the highest epoch of all removed entities of a kind. It may be outdated, which a commit
     /// has to check.
     async fn removed(&self, names: &Names) -> Result<Removed, StorageError> {
@@ -433,6 +475,7 @@ mod tests {
             schemas: Schemas::default(),
             replies_ms: 1000,
             named_replies_ms: 1000,
+            has_json: false,
             check_event: |event| decode::<u8>(event).map(drop),
         }
     }

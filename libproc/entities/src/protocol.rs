@@ -49,6 +49,11 @@ pub enum NotStarted {
     /// The store has no room for the entity, not even in its reserve.
     #[error("the store is full")]
     StoreFull,
+    /// The memory of the node is full of entities that have work, and so cannot stop.
+    #[error(
+        "its host is out of memory, and all running entities are busy: add hosts, or give them more memory"
+    )]
+    HostFull,
     /// The entity exited before its first message, or keeps panicking, for this reason.
     #[error("it {0}")]
     Ended(String),
@@ -68,6 +73,7 @@ impl NotStarted {
             NotStarted::NoLease
             | NotStarted::Store(_)
             | NotStarted::StoreFull
+            | NotStarted::HostFull
             | NotStarted::Ask(_) => false,
         }
     }

@@ -17,7 +17,7 @@ use crate::scheduled::Scheduled;
 /// Format of records, and of the replies and letters that belong to them. Nodes do not use later formats. Releases
 /// that do not know this number can use format 1, and ignore its batches of replies and its letters.
 pub(crate) const FORMAT: u32 = 2;
-/// Format of records without delayed posts and steps, and of letters whose reply is discarded. All releases can use them.
+/// Format of records without reminders, delayed posts, steps and a JSON copy, and of letters whose reply is discarded. All releases can use them.
 pub(crate) const FIRST_FORMAT: u32 = 1;
 
 /// Beginning of the names of all records.
@@ -44,6 +44,17 @@ impl Names {
     pub(crate) fn removed(&self) -> String {
         let kind = self.record.split('/').nth(1).unwrap_or_default();
         format!("removed/{kind}")
+    }
+
+    /// Returns the name of the entity's entry in the [index of reminders](crate::reminders), for this time.
+    pub(crate) fn due(&self, time_ms: u64) -> String {
+        let (kind, key) = crate::mail::entity_of(&self.record);
+        crate::reminders::name_of(kind, time_ms, key)
+    }
+
+    /// Returns the name of the [JSON copy](crate::json) of the state.
+    pub(crate) fn json(&self) -> String {
+        self.record.replacen("entities", "json", 1)
     }
 
     /// Returns the name of the record of an entity. With an empty key: the beginning of all names of this
@@ -108,6 +119,9 @@ pub(crate) struct Record {
     /// Delayed posts and steps, by the names of their reminders.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) scheduled: BTreeMap<String, Scheduled>,
+    /// [Length](Record::length) at which the JSON copy was written. `None`: there is no copy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) json_at: Option<u64>,
     /// See [`FORMAT`]. 0: written by a release without this number.
     #[serde(default)]
     pub(crate) format: u32,
@@ -154,13 +168,18 @@ impl Record {
 
     /// Sets the lowest format that can hold this record.
     pub(crate) fn set_format(&mut self) {
-        self.format = if self.scheduled.is_empty() { FIRST_FORMAT } else { FORMAT };
+        let is_plain =
+            self.reminders.is_empty() && self.scheduled.is_empty() && self.json_at.is_none();
+        self.format = if is_plain { FIRST_FORMAT } else { FORMAT };
     }
 
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
+        // Usually enough, so that the buffer need not grow.
+        let events: usize = self.events.iter().map(|event| event.len() + 2).sum();
+        let capacity = 256 + self.schema.len() + events + 96 * self.replies.len();
         match self.version > 0 || self.archives > 0 || !self.reminders.is_empty() {
-            true => encode(&Later { later: self }),
-            false => encode(self),
+            true => encode_with(capacity, &Later { later: self }),
+            false => encode_with(capacity, self),
         }
     }
 
@@ -181,7 +200,15 @@ pub(crate) struct Owner {
 /// # Panics
 /// When serde cannot serialize the value. This is a bug in its type, which the first test reveals.
 pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
-    rmp_serde::to_vec_named(value).expect("the type of the value can be encoded")
+    encode_with(24, value)
+}
+
+/// Like [`encode`], into a buffer that begins with this capacity in bytes.
+pub(crate) fn encode_with(capacity: usize, value: &impl Serialize) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(capacity);
+    rmp_serde::encode::write_named(&mut bytes, value)
+        .expect("the type of the value can be encoded");
+    bytes
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, rmp_serde::decode::Error> {

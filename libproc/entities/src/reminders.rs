@@ -1,167 +1,156 @@
 //! The index of reminders: which entities must be started, and when. Without it, an entity that is
 //! not running could not notice that a reminder is due.
 //!
-//! The reminders themselves are in the record of their entity. The index may name an earlier time
-//! than the record, which only starts the entity without need, but never a later one: an earlier
-//! reminder is added here before it is stored, a later one after that.
+//! An entity with reminders has one empty variable `due/KIND/TIME/KEY`, with the time of the next one. It changes in the same
+//! commit as the record, which has the reminders themselves. Hosts list these names up to the present time.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
+mod earlier;
 
 use futures_util::future::try_join_all;
-use libproc::__private::fnv1a;
-use state::{Storage, StorageError, Version};
+use state::{Change, Storage, StorageError};
 
-use crate::commit::commit;
-use crate::record::{Names, Record, decode, encode, set};
+use crate::opening;
+use crate::record::Names;
 
-/// Number of variables among which the entities of a kind are distributed.
-const SHARDS: u64 = 64;
-/// Timeout for changing the index.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// Time after which an entry is compared with the record of its entity. A new entry is written
-/// before its record.
+/// Number of entries that are listed at once.
+const PAGE: usize = 256;
+/// Time after which an entry is compared with the record of its entity, in milliseconds. A host of a release that does not know
+/// formats may have changed the record alone.
 const OVERDUE_MS: u64 = 60_000;
 
-/// Times by entity key, in milliseconds since 1970.
-type Shard = BTreeMap<String, u64>;
-
-/// Returns the name of a variable of the index. `None`: the one that exists if the kind has ever had
-/// a reminder.
-fn name_of(kind: &str, shard: Option<u64>) -> String {
-    match shard {
-        Some(shard) => format!("reminders/{kind}/{shard}"),
-        None => format!("reminders/{kind}"),
-    }
+fn prefix_of(kind: &str) -> String {
+    format!("due/{kind}/")
 }
 
-async fn read(storage: &dyn Storage, name: &str) -> Result<(Shard, Option<Version>), StorageError> {
-    let Some(entry) = storage.get(name).await? else {
-        return Ok((Shard::new(), None));
-    };
-    let shard = decode(&entry.value).map_err(|_| StorageError::Damaged(name.to_owned()))?;
-    Ok((shard, Some(entry.version)))
+pub(crate) fn name_of(kind: &str, time_ms: u64, key: &str) -> String {
+    format!("{}{time_ms:020}/{key}", prefix_of(kind))
 }
 
-/// Sets the time at which an entity must be running. `None`: it has no reminders.
-pub(crate) async fn schedule(
+/// Returns the time and the key of up to `most` entries after a position, as far as they are due.
+async fn list(
     storage: &dyn Storage,
-    kind: &str,
-    key: &str,
-    due: Option<u64>,
-) -> Result<(), StorageError> {
-    let used = name_of(kind, None);
-    if due.is_some() && storage.get(&used).await?.is_none() {
-        let version = Version::fresh();
-        let change = set(&used, version, Vec::new(), None);
-        // Fails if another host has just created it.
-        commit(storage, &[change], &used, (None, Some(version)), PATIENCE).await?;
-    }
-    let name = name_of(kind, Some(fnv1a(key) % SHARDS));
-    loop {
-        let (mut shard, was) = read(storage, &name).await?;
-        let before = match due {
-            Some(due) => shard.insert(key.to_owned(), due),
-            None => shard.remove(key),
-        };
-        if before == due {
-            return Ok(());
-        }
-        let version = Version::fresh();
-        let change = set(&name, version, encode(&shard), was);
-        if commit(storage, &[change], &name, (was, Some(version)), PATIENCE).await? {
-            return Ok(());
-        }
-    }
+    (kind, after): (&str, &str),
+    now_ms: u64,
+    most: usize,
+) -> Result<Vec<(u64, String)>, StorageError> {
+    let prefix = prefix_of(kind);
+    let parse = |name: String| {
+        let (time_ms, key) = name[prefix.len()..].split_once('/')?;
+        Some((time_ms.parse().ok()?, key.to_owned()))
+    };
+    let entries = storage.names_after(&prefix, after, most).await?.into_iter().filter_map(parse);
+    Ok(entries.take_while(|(time_ms, _)| *time_ms <= now_ms).collect())
 }
 
-/// Returns the entities that must be running now, from the shards for which `is_own` returns true.
+/// Returns entities that must be running now and for which `is_own` returns true, from a position in the index. Also returns the
+/// next position, or `None` if no other entity is due.
 pub(crate) async fn due(
     storage: &dyn Storage,
-    kind: &str,
+    (kind, after): (&str, &str),
     now_ms: u64,
     is_own: impl Fn(&str) -> bool,
-) -> Result<Vec<String>, StorageError> {
-    let mut keys = Vec::new();
-    if storage.get(&name_of(kind, None)).await?.is_none() {
-        return Ok(keys);
+) -> Result<(Vec<String>, Option<String>), StorageError> {
+    let mut entries = list(storage, (kind, after), now_ms, PAGE).await?;
+    let next = entries.get(PAGE - 1).map(|(time_ms, key)| name_of(kind, *time_ms, key));
+    entries.retain(|(_, key)| is_own(key));
+    let checked = entries.into_iter().map(async |(time_ms, key)| {
+        let is_overdue = time_ms.saturating_add(OVERDUE_MS) <= now_ms;
+        let is_outdated =
+            is_overdue && remove_if_outdated(storage, &Names::new(kind, &key), time_ms).await?;
+        Ok::<_, StorageError>((!is_outdated).then_some(key))
+    });
+    let mut keys: Vec<String> = try_join_all(checked).await?.into_iter().flatten().collect();
+    if after.is_empty() {
+        keys.extend(earlier::due(storage, kind, now_ms, &is_own).await?);
     }
-    for shard in 0..SHARDS {
-        let name = name_of(kind, Some(shard));
-        if !is_own(&name) {
-            continue;
-        }
-        let (mut shard, version) = read(storage, &name).await?;
-        let mut outdated = false;
-        for (key, due) in shard.clone() {
-            if due > now_ms {
-                continue;
-            }
-            if due + OVERDUE_MS > now_ms || has_reminder(storage, kind, &key, now_ms).await? {
-                keys.push(key);
-            } else {
-                shard.remove(&key);
-                outdated = true;
-            }
-        }
-        if outdated {
-            // Fails if an entity has changed the shard meanwhile. It is then checked again.
-            let change = set(&name, Version::fresh(), encode(&shard), version);
-            storage.commit(vec![change]).await?;
-        }
-    }
-    Ok(keys)
+    Ok((keys, next))
 }
 
-/// Returns the entities that the index names for this time or an earlier one. Changes nothing.
+/// Removes an entry, and returns true, if the record of its entity has another time. A damaged record keeps its entry.
+async fn remove_if_outdated(
+    storage: &dyn Storage,
+    names: &Names,
+    time_ms: u64,
+) -> Result<bool, StorageError> {
+    let record = storage.get(&names.record).await?;
+    let unchanged = Change::Check {
+        name: names.record.clone(),
+        expected: record.as_ref().map(|it| it.version),
+    };
+    if opening::read(record).ok().is_none_or(|record| record.next_reminder() == Some(time_ms)) {
+        return Ok(false);
+    }
+    let Some(entry) = storage.get(&names.due(time_ms)).await? else { return Ok(true) };
+    storage
+        .commit(vec![unchanged, Change::Expunge { name: entry.name, expected: entry.version }])
+        .await
+}
+
+/// Returns up to `most` entities that the index names for this time or an earlier one. Changes nothing.
 pub(crate) async fn due_by(
     storage: &dyn Storage,
     kind: &str,
     time_ms: u64,
+    most: usize,
 ) -> Result<Vec<String>, StorageError> {
-    let names =
-        storage.names_after(&format!("{}/", name_of(kind, None)), "", SHARDS as usize).await?;
-    let shards = try_join_all(names.iter().map(|name| read(storage, name))).await?;
-    let all = shards.into_iter().flat_map(|(shard, _)| shard);
-    Ok(all.filter(|(_, due)| *due <= time_ms).map(|(key, _)| key).collect())
-}
-
-/// Returns true if an entity has a reminder that is due.
-async fn has_reminder(
-    storage: &dyn Storage,
-    kind: &str,
-    key: &str,
-    now_ms: u64,
-) -> Result<bool, StorageError> {
-    let name = Names::new(kind, key).record;
-    let Some(entry) = storage.get(&name).await? else {
-        return Ok(false);
-    };
-    let record = Record::from_bytes(&entry.value).map_err(|_| StorageError::Damaged(name))?;
-    Ok(record.next_reminder().is_some_and(|due| due <= now_ms))
+    let mut keys: Vec<String> =
+        list(storage, (kind, ""), time_ms, most).await?.into_iter().map(|(_, key)| key).collect();
+    let earlier = earlier::due_by(storage, kind, time_ms).await?;
+    let room = most - keys.len();
+    let others: Vec<String> =
+        earlier.into_iter().filter(|key| !keys.contains(key)).take(room).collect();
+    keys.extend(others);
+    Ok(keys)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
+    use state::{MemoryStorage, Version};
+
     use super::*;
-    use state::MemoryStorage;
+    use crate::record::{Record, encode, set};
+
+    async fn put(storage: &MemoryStorage, name: &str, value: Vec<u8>) {
+        assert!(storage.commit(vec![set(name, Version::fresh(), value, None)]).await.unwrap());
+    }
+
+    async fn put_record(storage: &MemoryStorage, key: &str, time_ms: u64) {
+        let record =
+            Record { reminders: [("expire".to_owned(), time_ms)].into(), ..Record::default() };
+        put(storage, &Names::record("order", key), record.to_bytes()).await;
+    }
+
+    async fn due_at(storage: &MemoryStorage, now_ms: u64) -> Vec<String> {
+        due(storage, ("order", ""), now_ms, |_| true).await.unwrap().0
+    }
 
     #[tokio::test]
-    async fn entity_is_due_until_its_reminder_is_removed() {
+    async fn entities_are_due_in_the_order_of_their_times_and_outdated_entries_are_removed() {
         let storage = MemoryStorage::default();
-        let due_at = async |now_ms| due(&storage, "order", now_ms, |_| true).await.unwrap();
-        assert_eq!(due_at(u64::MAX / 2).await, [""; 0]);
-        for (key, time) in [("a", 500), ("b", 900)] {
-            let scheduled = schedule(&storage, "order", key, Some(time)).await;
-            scheduled.unwrap();
+        for (key, time_ms) in [("b", 500), ("a", 9000)] {
+            put(&storage, &name_of("order", time_ms, key), Vec::new()).await;
         }
-        assert_eq!(due_at(499).await, [""; 0]);
-        assert_eq!(due_at(500).await, ["a"]);
-        assert_eq!(due_at(900).await.len(), 2);
-        schedule(&storage, "order", "a", None).await.unwrap();
-        assert_eq!(due_at(900).await, ["b"]);
-        // `b` has no record, so its entry is outdated.
-        assert_eq!(due_at(900 + OVERDUE_MS).await, [""; 0]);
-        assert_eq!(due_at(900).await, [""; 0]);
+        put_record(&storage, "b", 500).await;
+        assert_eq!(due_at(&storage, 499).await, [""; 0]);
+        assert_eq!(due_at(&storage, 9000).await, ["b", "a"]);
+        // `a` has no record.
+        assert_eq!(due_at(&storage, 9000 + OVERDUE_MS).await, ["b"]);
+        assert_eq!(due_at(&storage, 9000).await, ["b"]);
+    }
+
+    #[tokio::test]
+    async fn entry_of_an_earlier_release_lasts_until_its_entity_has_a_new_one() {
+        let storage = MemoryStorage::default();
+        // That index may name an earlier time than the record.
+        put(&storage, "reminders/order/7", encode(&BTreeMap::from([("a", 500)]))).await;
+        put_record(&storage, "a", 900_000).await;
+        assert_eq!(due_at(&storage, 499).await, [""; 0]);
+        assert_eq!(due_at(&storage, 500 + OVERDUE_MS).await, ["a"]);
+        put(&storage, &name_of("order", 900_000, "a"), Vec::new()).await;
+        assert_eq!(due_at(&storage, 500 + OVERDUE_MS).await, [""; 0]);
+        assert_eq!(storage.names_after("reminders/", "", 9).await.unwrap(), [""; 0]);
+        assert_eq!(due_at(&storage, 900_000).await, ["a"]);
     }
 }

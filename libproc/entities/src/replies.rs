@@ -9,13 +9,13 @@
 use std::collections::{HashMap, VecDeque};
 
 use delivery::RequestId;
-use futures_util::stream::{StreamExt as _, TryStreamExt as _, iter};
+use futures_util::stream::{StreamExt as _, iter};
 use serde_bytes::ByteBuf;
 use state::{Change, Storage, StorageError, Version};
 
 use crate::erasing::ERASED;
 use crate::fingerprint::Fingerprint;
-use crate::record::{Names, Record, Replied, decode, encode, set};
+use crate::record::{Names, Record, Replied, decode, encode_with, set};
 
 /// Time for which a reply is kept after its id has become too old, in milliseconds. Allows for the different
 /// clocks of two hosts.
@@ -24,17 +24,17 @@ pub(crate) const MARGIN_MS: u64 = 60_000;
 /// releases without batches know only these replies.
 const RECENT_MAX: usize = 1000;
 const RECENT_BYTES: usize = 64 << 10;
-/// Lower limits for replies to `ask_once`, which those releases never need. Smaller batches would delay the start of an
-/// entity, which reads all of them.
-const ASKED_MAX: usize = 64;
-const ASKED_BYTES: usize = 16 << 10;
+/// Lower limits for replies to `ask_once`, which those releases never need. Each write repeats half of them on average.
+/// Smaller batches would take more room, and delay the start of an entity, which reads all of them.
+const ASKED_MAX: usize = 8;
+const ASKED_BYTES: usize = 1 << 10;
 /// Maximum size of the batches of an entity, in bytes. Beyond it, new requests are refused.
 const MOVED_BYTES: usize = 64 << 20;
 /// Size of a stored reply without its value, in bytes.
 const REPLY_BYTES: usize = 64;
-/// Number of names that are listed at once, and of batches that are read at once.
+/// Number of batches that are listed at once, and that a sweep reads at once.
 const PAGE: usize = 1000;
-const READS: usize = 32;
+const READS: usize = 256;
 
 /// The stored status of a request.
 #[derive(Debug, PartialEq, Eq)]
@@ -93,6 +93,11 @@ impl Replies {
     /// Sets the time for which new replies to requests with names are kept, in milliseconds.
     pub(crate) fn named_for(self, named_ms: u64) -> Replies {
         Replies { named_ms, ..self }
+    }
+
+    /// Returns the size of the batches in bytes.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
     }
 
     fn add(&mut self, Batch { until_ms, replies }: Batch) {
@@ -242,7 +247,7 @@ impl Replies {
         record.batches_until_ms = record.batches_until_ms.max(until_ms);
         let version = Version::fresh();
         let name = format!("{}{until_ms:020}-{version:?}", names.batches);
-        let change = set(&name, version, encode(&replies), None);
+        let change = set(&name, version, encode_with(96 * replies.len(), &replies), None);
         self.add(Batch { until_ms, replies });
         Some(change)
     }
@@ -261,52 +266,55 @@ pub(crate) async fn read(
 ) -> Result<Vec<Batch>, StorageError> {
     let (mut batches, mut after) = (Vec::new(), format!("{}{now_ms:020}", names.batches));
     loop {
-        let page = storage.names_after(&names.batches, &after, PAGE).await?;
-        let reads: Vec<_> = page.iter().map(|name| storage.get(name)).collect();
-        let entries: Vec<_> = iter(reads).buffered(READS).try_collect().await?;
-        for entry in entries.into_iter().flatten() {
+        let page = storage.page(&names.batches, &after, PAGE).await?;
+        for entry in page.entries {
             let batch = until_of(&entry.name).zip(decode(&entry.value).ok());
             let (until_ms, replies) = batch.ok_or(StorageError::Damaged(entry.name))?;
             batches.push(Batch { until_ms, replies });
         }
-        match page.into_iter().nth(PAGE - 1) {
-            Some(last) => after = last,
+        match page.next {
+            Some(next) => after = next,
             None => return Ok(batches),
         }
     }
 }
 
-/// Removes the batches of a kind that are not needed any more, of the keys for which `is_own` returns true.
+/// The result of one step of a [`sweep`].
+pub(crate) struct Swept {
+    /// Position of the next step. `None`: all batches were seen.
+    pub(crate) next: Option<String>,
+    /// True if at least a quarter of the batches had expired. Continuing at once only then, as Redis does with its keys, makes
+    /// the work proportional to what is removed, and not to what is stored.
+    pub(crate) was_worthwhile: bool,
+}
+
+/// Looks at one page of the batches of a kind, and removes those that are not needed any more, of the keys for which `is_own`
+/// returns true.
 pub(crate) async fn sweep(
     storage: &dyn Storage,
-    kind: &str,
+    (kind, after): (&str, &str),
     now_ms: u64,
     is_own: impl Fn(&str) -> bool,
-) -> Result<(), StorageError> {
-    let (prefix, mut after) = (Names::batches_of(kind), String::new());
-    loop {
-        let page = storage.names_after(&prefix, &after, PAGE).await?;
-        let is_over = |name: &&String| {
-            let key = name[prefix.len()..].split('/').next().unwrap_or_default();
-            until_of(name).is_some_and(|until_ms| until_ms < now_ms) && is_own(key)
-        };
-        let reads: Vec<_> = page.iter().filter(is_over).map(|name| storage.get(name)).collect();
-        let mut entries = iter(reads).buffered(READS);
-        let mut changes = Vec::new();
-        while let Some(entry) = entries.next().await {
-            changes.extend(
-                entry?.map(|entry| Change::Expunge { name: entry.name, expected: entry.version }),
-            );
-        }
-        if !changes.is_empty() {
-            // Fails if another host has removed one of them. The others are removed next time.
-            storage.commit(changes).await?;
-        }
-        match page.into_iter().nth(PAGE - 1) {
-            Some(last) => after = last,
-            None => return Ok(()),
-        }
+) -> Result<Swept, StorageError> {
+    let prefix = Names::batches_of(kind);
+    let mut names = storage.names_after(&prefix, after, PAGE).await?;
+    let next = names.get(PAGE - 1).cloned();
+    names.retain(|name| is_own(crate::mail::key_of(name)));
+    let own = names.len();
+    names.retain(|name| until_of(name).is_some_and(|until_ms| until_ms < now_ms));
+    let reads: Vec<_> = names.iter().map(|name| storage.get(name)).collect();
+    let (mut entries, mut changes) = (iter(reads).buffered(READS), Vec::new());
+    while let Some(entry) = entries.next().await {
+        changes.extend(
+            entry?.map(|entry| Change::Expunge { name: entry.name, expected: entry.version }),
+        );
     }
+    let was_worthwhile = !changes.is_empty() && 4 * changes.len() >= own;
+    if !changes.is_empty() {
+        // Fails if another host has removed one of them. The others are removed next time.
+        storage.commit(changes).await?;
+    }
+    Ok(Swept { next, was_worthwhile })
 }
 
 #[cfg(test)]

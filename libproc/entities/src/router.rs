@@ -149,7 +149,7 @@ impl Router {
     pub(crate) async fn taken_over(&self, key: &str, upid: &Upid) {
         loop {
             sleep(WATCH).await;
-            let found = self.find(key, Instant::now() + WATCH_FIND).await;
+            let found = Box::pin(self.find(key, Instant::now() + WATCH_FIND)).await;
             if found.is_ok_and(|found| found.address() != upid.address()) {
                 return;
             }
@@ -246,7 +246,8 @@ impl Router {
                 if misses > 1 {
                     sleep(AGAIN).await; // within the turn, so that messages keep their order
                 }
-                self.find(key, until).await?
+                // Boxed, because each request moves this future several times, and few get here.
+                Box::pin(self.find(key, until)).await?
             }
         };
         let _turn = Some(turn);

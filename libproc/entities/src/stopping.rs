@@ -1,4 +1,4 @@
-//! How an entity stops: when it is idle, when it moves, and when its host stops.
+//! How an entity stops: when it is idle, when it moves, when memory is short, and when its host stops.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -65,6 +65,16 @@ impl<A: Entity> Shell<A> {
             self.close(ctx);
         }
         ctx.after(A::IDLE, Self::close_if_idle);
+    }
+
+    /// Stops the entity to save memory, unless it has work.
+    pub(crate) fn make_room(&mut self, ctx: &mut Context<Self>) {
+        let has_work =
+            self.inner.pending > 0 || self.owes_answer() || self.inner.inbox.is_reading();
+        match &self.inner.seat {
+            Some(seat) if has_work || !self.inner.journal.is_settled() => seat.stay(),
+            Some(_) | None => self.close(ctx),
+        }
     }
 
     /// Stops the entity at the request of its host. It moves only when no timer, ask or answer is

@@ -223,6 +223,37 @@ impl Store {
         self
     }
 
+    /// Keeps the running entities within half of `bytes`, or of the memory limit of this process if that is lower. Each counts as
+    /// 4 KiB plus twice its stored size, and those that were not used recently stop to make room. Entities with pending timers or
+    /// asks do not: if they bring the process to 85 % of its limit, others fail to start with
+    /// [`HostFull`](crate::NotStarted::HostFull).
+    ///
+    /// By default, entities stop only after [`Entity::IDLE`]. Call this before the first kind is hosted.
+    #[must_use]
+    pub fn memory(self, bytes: u64) -> Store {
+        let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
+        self.entity_store.residents.set_limit(bytes.min(crate::memory::limit()));
+        self
+    }
+
+    /// Returns the addresses of the other nodes that have a lease, for [`Node::meet`]. `None`: they cannot find this node yet.
+    /// Acquires a lease for this node, unless it has one. Of two nodes that get `Some`, at least one has found the other.
+    ///
+    /// # Errors
+    /// [`StorageError`] if the store cannot be read.
+    pub async fn other_hosts(&self) -> Result<Option<Vec<SocketAddr>>, StorageError> {
+        let Some(own) = self.leased().borrow().clone() else { return Ok(None) };
+        leases::others(&self.entity_store, &own).await
+    }
+
+    /// Returns the addresses of the nodes that host entities now. Takes a third of the duration of a lease, to see them renew it.
+    ///
+    /// # Errors
+    /// [`StorageError`] if the store cannot be read.
+    pub async fn hosts(&self) -> Result<Vec<SocketAddr>, StorageError> {
+        leases::renewing(&self.entity_store, self.length / 3).await
+    }
+
     /// Hosts entities of the kind `A` on this node. Entities are distributed over all nodes of the
     /// [cluster](Node::cluster) that host this kind.
     ///
@@ -346,7 +377,7 @@ impl Store {
     fn leased(&self) -> Leased {
         let renewed = || {
             let (tell, lease) = watch::channel(None);
-            let storage = self.entity_store.storage.clone();
+            let storage = self.entity_store.urgent.clone();
             let (address, length) = (self.node.address(), self.length);
             let entity_store = self.entity_store.clone();
             let work = async move {

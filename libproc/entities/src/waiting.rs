@@ -231,8 +231,8 @@ impl Store {
         let (store, mut reminded) = (self.entity_store(), Vec::new());
         let late_ms = store.now_ms().saturating_sub(LATE.as_millis() as u64);
         for kind in self.kinds().await? {
-            let keys = reminders::due_by(&*store.storage, &kind, late_ms).await?;
-            reminded.extend(keys.into_iter().take(most).map(|key| (kind.clone(), key)));
+            let keys = reminders::due_by(&*store.storage, &kind, late_ms, most).await?;
+            reminded.extend(keys.into_iter().map(|key| (kind.clone(), key)));
         }
         store.waiting("", &reminded, most).await
     }

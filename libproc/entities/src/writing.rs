@@ -1,6 +1,7 @@
 //! Writes the journal of a running entity to the store, and holds back its replies and messages until then.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::Arc;
 use std::time::Duration;
 
 use libproc::__private::refuse;
@@ -13,7 +14,7 @@ use crate::journal::Write;
 use crate::opening::EntityStore;
 use crate::record::encode;
 use crate::shell::{Inner, Shell};
-use crate::{changes, posting, reminders};
+use crate::{changes, json, mail, posting};
 
 /// Time that a write may take before the entity stops. Pending asks then fail.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -49,16 +50,18 @@ impl<A: Entity> Inner<A> {
         })));
     }
 
+    /// Adds the JSON copy of a state to the next write, if the kind has one.
+    pub(crate) fn update_json(&mut self, state: Option<&A>) {
+        if A::SQL
+            && let Some(state) = state
+        {
+            self.journal.update_json(|| json::encode(A::KIND, &self.unescaped_key, state));
+        }
+    }
+
     /// Returns a future that stores a write.
     pub(crate) fn store(&self, write: Write) -> impl Future<Output = Written> + Send + use<A> {
-        let (entity_store, key) = (self.entity_store.clone(), self.key.clone());
-        async move {
-            let stored = store(&entity_store, A::KIND, &key, &write).await;
-            if A::VERSION > 0 && matches!(stored, Ok(true)) && write.removes.is_none() {
-                Box::pin(entity_store.note_version(A::KIND, A::VERSION, &key)).await;
-            }
-            (stored, write)
-        }
+        store(self.entity_store.clone(), A::KIND, A::VERSION, write)
     }
 
     /// Runs the actions that were held for a write, and notifies read models. If the write has failed,
@@ -94,10 +97,14 @@ impl<A: Entity> Shell<A> {
     /// Starts the next write, if there are events to store. If everything is stored, stops the entity if that was
     /// requested, or begins the next `async` handler.
     pub(crate) fn write(&mut self, ctx: &mut Context<Self>) {
+        if let Some(seat) = &mut self.inner.seat {
+            seat.used(self.inner.journal.stored_bytes(), self.inner.pending > 0);
+        }
         if self.inner.is_handling {
             return; // the handler writes, and calls this at its end
         }
         self.inner.note_unfinished();
+        self.inner.update_json(self.state.as_ref());
         let state = || self.state.as_ref().map(encode).unwrap_or_default();
         if let Some(write) = self.inner.journal.write(state) {
             ctx.defer(self.inner.store(write), |shell, written, ctx| {
@@ -122,35 +129,32 @@ impl<A: Entity> Shell<A> {
     }
 }
 
-/// Stores a write, and the time of the next reminder in the index.
+/// Stores a write of an entity of this kind and version.
 async fn store(
-    entity_store: &EntityStore,
-    kind: &str,
-    key: &str,
-    write: &Write,
-) -> Result<bool, StorageError> {
+    entity_store: Arc<EntityStore>,
+    kind: &'static str,
+    version: u32,
+    write: Write,
+) -> Written {
     let storage = &*entity_store.storage;
-    let (before, after) = write.reminder;
-    let is_earlier = after.is_some_and(|after| before.is_none_or(|before| after < before));
-    if is_earlier {
-        reminders::schedule(storage, kind, key, after).await?;
-    }
+    // Rare steps are boxed, because each write moves this future several times.
     let stored = match write.removes.as_deref() {
         Some((names, record, erase)) => {
-            if record.batches_until_ms > 0 {
-                Box::pin(erase.in_batches(storage, names)).await?;
-            }
-            let removed = entity_store.remove(names, record, write.was, &write.changes);
-            removed.await?
+            Box::pin(async {
+                if record.batches_until_ms > 0 {
+                    erase.in_batches(storage, names).await?;
+                }
+                entity_store.remove(names, record, write.was, &write.changes).await
+            })
+            .await
         }
         None => {
             let versions = (Some(write.was), Some(write.becomes));
-            commit(storage, &write.changes, &write.record, versions, PATIENCE).await?
+            commit(storage, &write.changes, &write.record, versions, PATIENCE).await
         }
     };
-    if stored && before != after && !is_earlier {
-        // If this fails, the entity is started once without need.
-        let _ = reminders::schedule(storage, kind, key, after).await;
+    if version > 0 && matches!(stored, Ok(true)) && write.removes.is_none() {
+        Box::pin(entity_store.note_version(kind, version, mail::key_of(&write.record))).await;
     }
-    Ok(stored)
+    (stored, write)
 }

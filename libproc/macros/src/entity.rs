@@ -15,7 +15,7 @@ use crate::options::Options;
 use crate::syntax;
 
 /// Constants of the block that configure its kind.
-const CONSTANTS: [&str; 5] = ["KIND", "VERSION", "IDLE", "REPLIES", "NAMED_REPLIES"];
+const CONSTANTS: [&str; 6] = ["KIND", "VERSION", "IDLE", "REPLIES", "NAMED_REPLIES", "SQL"];
 
 pub(crate) fn expand(options: TokenStream, mut block: ItemImpl) -> TokenStream {
     let mut errors = Vec::new();

@@ -7,7 +7,7 @@ use std::time::Duration;
 use libproc::prelude::*;
 use tokio::time::Instant;
 
-use super::{CloseReason, Entity, Host, REMEMBERED_MAX};
+use super::{CloseReason, Entity, Host, REMEMBERED_MAX, Running};
 use crate::rendezvous;
 
 /// Time without changes to the set of hosts before entities move.
@@ -22,11 +22,18 @@ pub(super) struct Placement {
     changed: Instant,
     /// Entities that were moved away, and their new hosts.
     moved: BTreeMap<String, SocketAddr>,
+    /// True if an entity on this host may belong to another one.
+    pub(super) may_be_wrong: bool,
 }
 
 impl Placement {
     pub(super) fn new() -> Placement {
-        Placement { hosts: BTreeSet::new(), changed: Instant::now(), moved: BTreeMap::new() }
+        Placement {
+            hosts: BTreeSet::new(),
+            changed: Instant::now(),
+            moved: BTreeMap::new(),
+            may_be_wrong: false,
+        }
     }
 
     pub(super) fn hosts(&self) -> &BTreeSet<SocketAddr> {
@@ -39,6 +46,14 @@ impl Placement {
         rendezvous::order(key, hosts.copied()).first().copied()
     }
 
+    /// Returns a function that tells whether a key belongs to the host at `own`. All do while no host is known.
+    pub(super) fn owned_by(&self, own: SocketAddr) -> impl Fn(&str) -> bool + use<> {
+        let hosts = self.hosts.clone();
+        move |key| {
+            rendezvous::order(key, hosts.iter().copied()).first().is_none_or(|host| *host == own)
+        }
+    }
+
     /// Returns true if the set of hosts has not changed for a while.
     pub(super) fn is_settled(&self) -> bool {
         self.changed.elapsed() >= SETTLED
@@ -46,7 +61,7 @@ impl Placement {
 
     /// Called when a host has joined or left.
     pub(super) fn changed(&mut self, address: SocketAddr, is_host: bool) {
-        self.changed = Instant::now();
+        (self.changed, self.may_be_wrong) = (Instant::now(), true);
         match is_host {
             true => self.hosts.insert(address),
             false => self.hosts.remove(&address),
@@ -73,16 +88,24 @@ impl Placement {
 impl Host {
     /// Asks entities that belong to other hosts to stop, once the set of hosts is stable.
     pub(super) fn move_away(&mut self, ctx: &Context<Self>) {
-        if !self.placement.is_settled() {
+        if !self.placement.may_be_wrong || !self.placement.is_settled() {
             return;
         }
         let own = ctx.node().address();
-        let mut moves = Vec::new();
+        let (mut moves, mut may_be_wrong) = (Vec::new(), false);
         for (key, entity) in &self.entities {
-            if let Entity::Running(running) = entity
-                && let Some(home) = self.placement.home_of(key, &running.refused)
-                && home != own
-            {
+            let refused = match entity {
+                Entity::Running(Running { refused, .. }) | Entity::Starting { refused, .. } => {
+                    refused
+                }
+                Entity::Leaving { .. } => continue,
+            };
+            let Some(home) = self.placement.home_of(key, refused).filter(|home| *home != own)
+            else {
+                continue;
+            };
+            may_be_wrong = true;
+            if let Entity::Running(running) = entity {
                 (running.controls.close)(CloseReason::Moves);
                 moves.push((key.clone(), home));
                 if moves.len() == MOVES_MAX {
@@ -90,6 +113,7 @@ impl Host {
                 }
             }
         }
+        self.placement.may_be_wrong = may_be_wrong;
         self.placement.moved(moves);
     }
 }

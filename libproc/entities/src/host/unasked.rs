@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use libproc::prelude::*;
 use tokio::time::Instant;
 
 use super::Host;
 use crate::reminders;
-use crate::rendezvous;
 
 /// Interval at which a host looks for entities with a reminder that is due.
 pub(super) const REMINDERS: Duration = Duration::from_secs(5);
@@ -34,40 +34,41 @@ impl Host {
 
     /// Starts an entity on the host where it belongs, or on another one that can run it.
     pub(super) fn start_anywhere(&self, key: String, ctx: &mut Context<Self>) {
-        let router = self.entity_store.router(ctx.node(), self.kind.name);
-        let started = async move { router.find(&key, Instant::now() + START).await };
-        ctx.defer(started, |_, started, _| {
-            if let Err(error) = started {
-                tracing::warn!(%error, "cannot start an entity, trying again later");
-            }
-        });
+        ctx.defer(self.starting(key, ctx), |_, (), _| {});
     }
 
-    /// Starts entities with a reminder that is due. Each host looks for a part of them.
-    pub(super) fn start_reminded(&mut self, ctx: &mut Context<Self>) {
+    fn starting(&self, key: String, ctx: &Context<Self>) -> impl Future<Output = ()> + use<> {
+        let router = self.entity_store.router(ctx.node(), self.kind.name);
+        async move {
+            if let Err(error) = router.find(&key, Instant::now() + START).await {
+                tracing::warn!(%error, "cannot start an entity, trying again later");
+            }
+        }
+    }
+
+    /// Starts the entities of this host with a reminder that is due, from the position `after` in the index.
+    pub(super) fn start_reminded(&mut self, after: String, ctx: &mut Context<Self>) {
         let (entity_store, kind) = (self.entity_store.clone(), self.kind.name);
-        let (hosts, own) = (self.placement.hosts().clone(), ctx.node().address());
+        let is_own = self.placement.owned_by(ctx.node().address());
         let due = async move {
-            let is_own = |shard: &str| {
-                let order = rendezvous::order(shard, hosts.iter().copied());
-                order.first().is_none_or(|host| *host == own)
-            };
             let now_ms = entity_store.now_ms();
-            reminders::due(&*entity_store.storage, kind, now_ms, is_own).await
+            reminders::due(&*entity_store.storage, (kind, &after), now_ms, is_own).await
         };
         ctx.defer(due, |host, due, ctx| {
-            match due {
-                Ok(keys) => {
-                    for key in keys {
-                        // An entity that is running here has its own timer.
-                        if !host.entities.contains_key(&key) {
-                            host.start_anywhere(key, ctx);
-                        }
-                    }
+            let (mut keys, next) = due.unwrap_or_else(|error| {
+                tracing::debug!(%error, "cannot read reminders, retrying");
+                Default::default()
+            });
+            // An entity that is running here has its own timer.
+            keys.retain(|key| !host.entities.contains_key(key));
+            let started = join_all(keys.into_iter().map(|key| host.starting(key, ctx)));
+            match next {
+                Some(next) => ctx.defer(started, |host, _, ctx| host.start_reminded(next, ctx)),
+                None => {
+                    ctx.defer(started, |_, _, _| {});
+                    ctx.after(REMINDERS, |host, ctx| host.start_reminded(String::new(), ctx));
                 }
-                Err(error) => tracing::debug!(%error, "cannot read reminders, retrying"),
             }
-            ctx.after(REMINDERS, Self::start_reminded);
         });
     }
 }

@@ -8,6 +8,7 @@ use state::StorageError;
 
 use super::{Entity, Host};
 use crate::protocol::Wake;
+use crate::replies::Swept;
 use crate::stuck::STUCK;
 use crate::waiting::Work;
 use crate::{mail, posting, rendezvous, replies};
@@ -22,8 +23,9 @@ const SEARCHERS: usize = 2;
 /// Interval at which a host reviews notes about failed work, and their number. Bounds the rate of failing starts.
 const REVIEW: Duration = Duration::from_secs(10);
 const REVIEWED: usize = 100;
-/// Interval at which a host removes expired replies.
+/// Pause after a host has looked at all stored replies, and after a page of which few had expired.
 pub(super) const SWEEP: Duration = Duration::from_secs(60);
+const NEXT_SWEPT: Duration = Duration::from_secs(1);
 
 impl Host {
     /// Starts the entities that have mail or are unfinished, from the position `after`.
@@ -117,11 +119,15 @@ impl Host {
         });
     }
 
-    /// Records the types of this host for the checks of later versions.
+    /// Records the types of this host for the checks of later versions, and prepares the store for its kind.
     pub(super) fn note_served(&mut self, ctx: &mut Context<Self>) {
         let (store, kind) = (self.entity_store.clone(), self.kind.name);
         let readable = self.kind.readable.clone();
-        let noted = async move { store.note_served(kind, &readable).await };
+        let noted = async move {
+            Ok::<_, StorageError>(
+                store.note_served(kind, &readable).await? && store.create_removed(kind).await?,
+            )
+        };
         ctx.defer(noted, |_, noted, ctx| {
             if !matches!(noted, Ok(true)) {
                 ctx.after(super::LOOK, Self::note_served);
@@ -129,22 +135,28 @@ impl Host {
         });
     }
 
-    /// Removes the expired replies of the entities that belong to this host.
-    pub(super) fn sweep_replies(&mut self, ctx: &mut Context<Self>) {
+    /// Removes the expired replies of the entities that belong to this host, from the position `after`.
+    pub(super) fn sweep_replies(&mut self, after: String, ctx: &mut Context<Self>) {
         let (entity_store, kind) = (self.entity_store.clone(), self.kind.name);
-        let (hosts, own) = (self.placement.hosts().clone(), ctx.node().address());
-        let is_shared = self.kind.is_stored;
+        let (is_own, is_shared) =
+            (self.placement.owned_by(ctx.node().address()), self.kind.is_stored);
+        let position = after.clone();
         let swept = async move {
-            let is_own = |key: &str| {
-                !is_shared || rendezvous::order(key, hosts.iter().copied()).first() == Some(&own)
-            };
-            replies::sweep(&*entity_store.storage, kind, entity_store.now_ms(), is_own).await
+            let is_own = |key: &str| !is_shared || is_own(key);
+            replies::sweep(&*entity_store.storage, (kind, &position), entity_store.now_ms(), is_own)
+                .await
         };
         ctx.defer(swept, |_, swept, ctx| {
-            if let Err(error) = swept {
-                tracing::debug!(%error, "cannot remove expired replies, retrying");
-            }
-            ctx.after(SWEEP, Self::sweep_replies);
+            let (pause, after) = match swept {
+                Ok(Swept { next: Some(next), was_worthwhile: true }) => (Duration::ZERO, next),
+                Ok(Swept { next: Some(next), was_worthwhile: false }) => (NEXT_SWEPT, next),
+                Ok(Swept { next: None, .. }) => (SWEEP, String::new()),
+                Err(error) => {
+                    tracing::debug!(%error, "cannot remove expired replies, retrying");
+                    (SWEEP, after)
+                }
+            };
+            ctx.after(pause, |host, ctx| host.sweep_replies(after, ctx));
         });
     }
 }

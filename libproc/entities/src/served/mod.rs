@@ -3,9 +3,11 @@
 //! A log has one writer at a time. If each node wrote the log itself, the writer would change with
 //! every event.
 
-mod grouping;
+mod batching;
+mod gathering;
 mod quota;
 mod remote;
+mod scans;
 mod server;
 
 use std::net::SocketAddr;
@@ -39,6 +41,8 @@ protocol! {
         message Fetch { name: String } -> Result<Option<Value>, RejectReason>;
         /// Applies all changes, or none: see `state::Storage`.
         message Commit { changes: Vec<Step> } -> Result<bool, RejectReason>;
+        /// Executes independent requests, and returns a response for each. Replicas of releases up to 0.1.5 lack it.
+        message Batch { requests: Vec<Request> } -> Result<Vec<Response>, RejectReason>;
         /// Like `Fetch`, for values that do not fit into a message.
         message FetchLarge { name: String } -> Result<Option<LargeValue>, RejectReason>;
         /// Like `Commit`, for changes that do not fit into a message: a list of `Step`s.
@@ -50,12 +54,35 @@ protocol! {
         message ListNames {} -> Result<Vec<String>, RejectReason>;
         /// Returns all variables as of one moment, as an encoded `state::Snapshot`.
         message FetchAll {} -> Result<Parcel, RejectReason>;
+        /// Begins to read all variables as of this moment: see `state::Storage::scan`. Returns the id of the scan, and the
+        /// number of variables. Replicas of releases up to 0.1.5 lack it.
+        message BeginScan { except: Vec<String> } -> Result<(u64, u64), RejectReason>;
+        /// Returns the next variables of a scan, as an encoded list. It is empty at the end.
+        message ContinueScan { id: u64 } -> Result<Parcel, RejectReason>;
         /// Returns the size of the store. Also works if it is blank.
         message Measure {} -> Result<Measured, RejectReason>;
         /// Fills a store without entities from an encoded `state::Snapshot`. `None`: creates an empty store if it is
         /// blank.
         message Load { snapshot: Option<Parcel> } -> Result<Result<(), NotEmpty>, RejectReason>;
     }
+}
+
+/// A request in a [`Batch`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Request {
+    Commit(Vec<Step>),
+    Get(String),
+    /// The prefix, the position and the maximum length of `state::Storage::page`.
+    Page(String, String, u32),
+}
+
+/// The response to a [`Request`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Response {
+    Committed(Result<bool, RejectReason>),
+    Found(Vec<Entry>),
+    /// The request was not executed, and must be sent in a message of its own.
+    Skipped,
 }
 
 /// The reply to [`Measure`].

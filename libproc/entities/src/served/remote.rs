@@ -7,28 +7,36 @@ use std::time::Duration;
 use bytes::Bytes;
 use delivery::Parcel;
 use futures_util::future::{BoxFuture, FutureExt as _};
+use futures_util::stream::{TryStreamExt as _, iter, try_unfold};
 use libproc::{Accepts, AskError, Node, Pid, Upid, Wire};
 use parking_lot::Mutex;
-use state::{Change, Entry, Snapshot, Storage, StorageError};
+use state::{Change, Entry, Page, Scan, Snapshot, Storage, StorageError};
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
+use super::batching::Queue;
 use super::{
-    Commit, CommitLarge, Fetch, FetchAll, FetchLarge, LARGE_MAX, ListNames, ListNamesAfter, Load,
-    Measure, Measured, RejectReason, SERVER, SNAPSHOT_MAX, Serving, Step, Value,
+    BeginScan, Commit, CommitLarge, ContinueScan, Fetch, FetchAll, FetchLarge, LARGE_MAX,
+    ListNames, ListNamesAfter, Load, Measure, Measured, RejectReason, Request, Response, SERVER,
+    SNAPSHOT_MAX, Serving, Step, Value,
 };
 use crate::loading::NotEmpty;
 use crate::members;
-use crate::record::encode;
+use crate::record::{decode, encode};
 
 /// Timeout of one request. The replica may have been lost, and leases must be renewed in time
 /// through another one.
-const ANSWER: Duration = Duration::from_secs(1);
+pub(super) const ANSWER: Duration = Duration::from_secs(1);
 /// Timeout of a request with data that does not fit into a message.
 const LARGE_ANSWER: Duration = Duration::from_secs(30);
 /// Timeout for saving or loading all variables.
 const SNAPSHOT_ANSWER: Duration = Duration::from_secs(1800);
 /// Size of the values in a commit, in bytes, from which on it is sent in pieces.
 const LARGE: usize = 8 << 20;
+/// Maximum size of a commit that joins a batch, in bytes.
+const BATCHED_MAX: usize = 64 << 10;
+/// Maximum size of the other commits in flight, in bytes. Batches and renewals of the lease wait behind these at most.
+const IN_FLIGHT_MAX: usize = 3 << 20;
 /// Time for which requests are retried.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// Pause between attempts when no replica leads the log.
@@ -41,20 +49,68 @@ pub(crate) struct Remote {
     /// `None`: the replicas announce themselves as members of the cluster.
     replicas: Arc<Mutex<Option<Vec<SocketAddr>>>>,
     /// The last known leader, and the index of the replica asked last.
-    leader: Arc<Mutex<(Option<SocketAddr>, usize)>>,
+    leader: Leader,
+    /// `None`: each request is sent at once, in a message of its own.
+    queues: Option<Arc<Queues>>,
+}
+
+pub(super) type Leader = Arc<Mutex<(Option<SocketAddr>, usize)>>;
+
+struct Queues {
+    /// Reads have their own batches, because commits wait for the disk.
+    reads: Queue,
+    commits: Queue,
+    /// One permit for each byte of [`IN_FLIGHT_MAX`].
+    large: Semaphore,
 }
 
 impl Remote {
     pub(crate) fn new(node: &Node, replicas: Vec<SocketAddr>) -> Remote {
-        Remote {
-            node: node.clone(),
-            replicas: Arc::new(Mutex::new(Some(replicas))),
-            leader: Arc::default(),
-        }
+        let remote = Remote::of_members(node);
+        remote.set_replicas(replicas);
+        remote
     }
 
     pub(crate) fn of_members(node: &Node) -> Remote {
-        Remote { node: node.clone(), replicas: Arc::default(), leader: Arc::default() }
+        let leader = Leader::default();
+        let queue = || Queue::new(node.clone(), leader.clone());
+        let queues =
+            Queues { reads: queue(), commits: queue(), large: Semaphore::new(IN_FLIGHT_MAX) };
+        Remote {
+            node: node.clone(),
+            replicas: Arc::default(),
+            leader,
+            queues: Some(Arc::new(queues)),
+        }
+    }
+
+    /// Reads in a batch. `None`: the request must be sent alone.
+    async fn read(&self, request: Request) -> Option<Vec<Entry>> {
+        match self.queues.as_ref()?.reads.send(request, 0).await {
+            Ok(Response::Found(entries)) => Some(entries),
+            Ok(Response::Committed(_) | Response::Skipped) | Err(_) => None,
+        }
+    }
+
+    async fn get_alone(self, name: String) -> Result<Option<Entry>, StorageError> {
+        match self.clone().ask(Fetch { name: name.clone() }, false).await {
+            Err(error) if cause(&error) == Some(&AskError::TooLarge) => self.get_large(name).await,
+            value => Ok(value?.map(|value| value.of(name))),
+        }
+    }
+
+    async fn commit_alone(self, changes: Vec<Step>, bytes: usize) -> Result<bool, StorageError> {
+        let queues = self.queues.clone().filter(|_| bytes > BATCHED_MAX);
+        let _permit = match &queues {
+            Some(queues) => queues.large.acquire_many(bytes.min(IN_FLIGHT_MAX) as u32).await.ok(),
+            None => None,
+        };
+        if bytes >= LARGE {
+            return self.commit_large(changes).await;
+        }
+        // Larger commits share the connection and the disk with others.
+        let within = if bytes > BATCHED_MAX { PATIENCE } else { ANSWER };
+        self.ask_within(within, || Commit { changes: changes.clone() }, true).await
     }
 
     /// Returns the addresses of the replicas that are known now.
@@ -131,6 +187,9 @@ impl Remote {
                 }
                 Ok(Err(RejectReason::Full)) => return Err(StorageError::Full),
                 Ok(Err(refusal)) => (Some(address), failed(refusal)),
+                Err(error @ AskError::NotAccepted) if self.leader.lock().0 == Some(address) => {
+                    return Err(failed(error));
+                }
                 Err(AskError::TooLarge) => return Err(failed(AskError::TooLarge)),
                 Err(error @ (AskError::Lost | AskError::Unreachable | AskError::Timeout))
                     if once =>
@@ -160,14 +219,59 @@ fn failed(error: impl std::error::Error + Send + Sync + 'static) -> StorageError
 impl Storage for Remote {
     fn get(&self, name: &str) -> BoxFuture<'static, Result<Option<Entry>, StorageError>> {
         let (name, remote) = (name.to_owned(), self.clone());
-        let asked = self.clone().ask(Fetch { name: name.clone() }, false);
         async move {
-            match asked.await {
-                Err(error) if is_too_large(&error) => remote.get_large(name).await,
-                value => Ok(value?.map(|value| value.of(name))),
+            match remote.read(Request::Get(name.clone())).await {
+                Some(mut entries) => Ok(entries.pop()),
+                None => Box::pin(remote.get_alone(name)).await,
             }
         }
         .boxed()
+    }
+
+    fn page<'a>(
+        &'a self,
+        prefix: &'a str,
+        after: &'a str,
+        most: usize,
+    ) -> BoxFuture<'a, Result<Page, StorageError>> {
+        let request = Request::Page(
+            prefix.to_owned(),
+            after.to_owned(),
+            u32::try_from(most).unwrap_or(u32::MAX),
+        );
+        async move {
+            match self.read(request).await {
+                Some(entries) => Ok(Page::new(entries, most)),
+                None => Box::pin(Page::by_names(self, prefix, after, most)).await,
+            }
+        }
+        .boxed()
+    }
+
+    /// Call [`measure`](Remote::measure) before, which finds the leader with a short timeout.
+    fn scan<'a>(&'a self, except: &'a [&'a str]) -> BoxFuture<'a, Result<Scan, StorageError>> {
+        let begin = || BeginScan { except: except.iter().map(|it| (*it).to_owned()).collect() };
+        async move {
+            let (id, count) = match self.clone().ask_within(LARGE_ANSWER, begin, false).await {
+                Err(error) if cause(&error) == Some(&AskError::NotAccepted) => {
+                    return Ok(Scan::of(self.fetch_all().await?, except));
+                }
+                begun => begun?,
+            };
+            let parts = try_unfold(self.clone(), move |remote| async move {
+                let part =
+                    remote.clone().ask_within(LARGE_ANSWER, || ContinueScan { id }, true).await?;
+                let part = part.fetch(&remote.node, SNAPSHOT_MAX).await.map_err(failed)?;
+                let entries: Vec<Entry> = decode(&part).map_err(failed)?;
+                Ok((!entries.is_empty()).then(|| (iter(entries.into_iter().map(Ok)), remote)))
+            });
+            Ok(Scan::new(count, parts.try_flatten()))
+        }
+        .boxed()
+    }
+
+    fn urgent(&self) -> Option<Arc<dyn Storage>> {
+        Some(Arc::new(Remote { queues: None, ..self.clone() }))
     }
 
     fn names(&self) -> BoxFuture<'static, Result<Vec<String>, StorageError>> {
@@ -189,16 +293,25 @@ impl Storage for Remote {
     }
 
     fn commit(&self, changes: Vec<Change>) -> BoxFuture<'static, Result<bool, StorageError>> {
-        let size = |change: &Change| match change {
-            Change::Set { entry, .. } => entry.value.len(),
-            Change::Expunge { .. } | Change::Check { .. } => 0,
-        };
-        let is_large = changes.iter().map(size).sum::<usize>() >= LARGE;
-        let changes = changes.into_iter().map(Into::into).collect();
-        match is_large {
-            true => self.clone().commit_large(changes).boxed(),
-            false => self.clone().ask(Commit { changes }, true).boxed(),
+        let (bytes, remote) = (changes.iter().map(Change::size).sum(), self.clone());
+        let changes: Vec<Step> = changes.into_iter().map(Into::into).collect();
+        async move {
+            if let Some(queues) = remote.queues.as_ref().filter(|_| bytes <= BATCHED_MAX) {
+                match queues.commits.send(Request::Commit(changes.clone()), bytes).await {
+                    Ok(Response::Committed(Ok(is_applied))) => return Ok(is_applied),
+                    Ok(Response::Committed(Err(RejectReason::Full))) => {
+                        return Err(StorageError::Full);
+                    }
+                    Ok(Response::Committed(Err(reason @ RejectReason::Unknown(_)))) => {
+                        return Err(StorageError::Unknown(Arc::new(reason)));
+                    }
+                    Err(error) => return Err(StorageError::Unknown(Arc::new(error))),
+                    Ok(Response::Committed(Err(_)) | Response::Found(_) | Response::Skipped) => {}
+                }
+            }
+            Box::pin(remote.commit_alone(changes, bytes)).await
         }
+        .boxed()
     }
 }
 
@@ -208,9 +321,8 @@ impl Remote {
         self.clone().ask(Measure {}, false).await
     }
 
-    /// Returns all variables as of one moment. Call [`measure`](Remote::measure) before, which finds the leader with
-    /// a short timeout.
-    pub(crate) async fn fetch_all(&self) -> Result<Vec<Entry>, StorageError> {
+    /// Returns all variables as of one moment, from a replica that cannot scan.
+    async fn fetch_all(&self) -> Result<Vec<Entry>, StorageError> {
         let all = self.clone().ask_within(SNAPSHOT_ANSWER, || FetchAll {}, false);
         let all = all.await?.fetch(&self.node, SNAPSHOT_MAX);
         let all = all.await.map_err(failed)?;
@@ -218,7 +330,7 @@ impl Remote {
         Ok(snapshot.map_err(failed)?.entries)
     }
 
-    /// Sends [`Load`]. Call [`measure`](Remote::measure) before, as for [`fetch_all`](Remote::fetch_all).
+    /// Sends [`Load`]. Call [`measure`](Remote::measure) before, which finds the leader with a short timeout.
     pub(crate) async fn load(
         &self,
         snapshot: Option<Bytes>,
@@ -253,9 +365,10 @@ impl Remote {
     }
 }
 
-fn is_too_large(error: &StorageError) -> bool {
+/// Returns the error of the ask that has caused an error.
+fn cause(error: &StorageError) -> Option<&AskError> {
     let StorageError::Failed { source, .. } = error else {
-        return false;
+        return None;
     };
-    source.downcast_ref() == Some(&AskError::TooLarge)
+    source.downcast_ref()
 }

@@ -7,26 +7,34 @@ use delivery::Parcel;
 use libproc::prelude::*;
 use libproc::{Node, SpawnError};
 use replog::{Leadership, Log, LogError};
+use state::grouping::first_group;
 use state::{
     Change, Entry, LogStorage, LogStorageOptions, Snapshot, SnapshotInfo, Storage as _,
     StorageError,
 };
 
-use super::grouping::{Member, first_group};
+use super::gathering::{self, Responder};
 use super::quota::{Growth, Quota};
+use super::scans::Scans;
 use super::{
-    Commit, CommitLarge, Fetch, FetchAll, FetchLarge, LARGE_MAX, LargeValue, ListNames,
-    ListNamesAfter, Load, Measure, Measured, RejectReason, SERVER, SNAPSHOT_MAX, Serving, Step,
-    Value,
+    Batch, BeginScan, Commit, CommitLarge, ContinueScan, Fetch, FetchAll, FetchLarge, LARGE_MAX,
+    LargeValue, ListNames, ListNamesAfter, Load, Measure, Measured, RejectReason, Request,
+    Response, SERVER, SNAPSHOT_MAX, Serving, Step, Value,
 };
 use crate::loading::{self, MAIL, NotEmpty};
-use crate::record::decode;
+use crate::record::{decode, encode};
 
 /// Pause before a replica that did not respond is asked again.
 const AGAIN: Duration = Duration::from_millis(100);
 
 /// Timeout of requests to the log.
 const PATIENCE: Duration = Duration::from_secs(5);
+
+/// Maximum size of the commits that share one entry of the log, in bytes. A larger commit is written alone.
+const GROUP_BYTES: usize = 128 << 10;
+
+/// Maximum size of the values in the reply to a [`Batch`], in bytes. Keeps large values from delaying small ones.
+const READ_BYTES: u64 = 1 << 20;
 
 /// Interval at which a follower reads the new entries of the log.
 const FOLLOW: Duration = Duration::from_secs(1);
@@ -48,6 +56,7 @@ pub(crate) fn serve(
         limit,
         quota: Quota::new(limit, 0),
         waiting: Vec::new(),
+        scans: Scans::default(),
         leader: None,
         phase: Phase::Follows,
         turn: 0,
@@ -61,7 +70,8 @@ struct Server {
     limit: Option<u64>,
     quota: Quota,
     /// Commits for the next group. It is written after the messages already in the mailbox are handled.
-    waiting: Vec<Member<Admitted>>,
+    waiting: Vec<Admitted>,
+    scans: Scans,
     leader: Option<SocketAddr>,
     phase: Phase,
     /// Number of phase changes. Results that were requested in an earlier phase are ignored.
@@ -70,8 +80,9 @@ struct Server {
 
 /// A commit that the quota allows.
 struct Admitted {
+    changes: Vec<Change>,
     growth: Growth,
-    answer: Answer<Result<bool, RejectReason>>,
+    answer: Responder,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -112,7 +123,7 @@ impl Server {
     fn enter(&mut self, phase: Phase) {
         self.phase = phase;
         self.turn += 1;
-        for (_, admitted) in self.waiting.drain(..) {
+        for admitted in self.waiting.drain(..) {
             admitted.answer.send(Err(RejectReason::NotLeading(None)));
         }
     }
@@ -171,6 +182,12 @@ impl Server {
         });
     }
 
+    fn end_idle_scans(&mut self, ctx: &mut Context<Self>) {
+        if self.scans.end_idle() {
+            ctx.after(Scans::IDLE, Server::end_idle_scans);
+        }
+    }
+
     /// Returns an error unless this replica serves requests.
     fn check_phase(&self, ctx: &Context<Self>) -> Result<(), RejectReason> {
         match self.phase {
@@ -213,12 +230,7 @@ impl Server {
     }
 
     /// Commits changes if this replica leads the log, and the quota allows them.
-    fn commit(
-        &mut self,
-        changes: Vec<Step>,
-        answer: Answer<Result<bool, RejectReason>>,
-        ctx: &mut Context<Self>,
-    ) {
+    fn commit(&mut self, changes: Vec<Step>, answer: Responder, ctx: &mut Context<Self>) {
         if let Err(reason) = self.check_phase(ctx) {
             return answer.send(Err(reason));
         }
@@ -231,20 +243,24 @@ impl Server {
         if self.waiting.is_empty() {
             ctx.local().run(Self::write_waiting);
         }
-        self.waiting.push((changes, Admitted { growth, answer }));
+        self.waiting.push(Admitted { changes, growth, answer });
     }
 
     fn write_waiting(&mut self, ctx: &mut Context<Self>) {
         while !self.waiting.is_empty() {
-            let length = first_group(&self.waiting);
+            let length = first_group(self.waiting.iter().map(|it| &it.changes[..]), GROUP_BYTES);
             let group = self.waiting.drain(..length).collect();
             self.write(group, ctx);
         }
     }
 
-    /// Writes commits as one, and answers them.
-    fn write(&mut self, group: Vec<Member<Admitted>>, ctx: &mut Context<Self>) {
-        let changes = group.iter().flat_map(|(changes, _)| changes).cloned().collect();
+    /// Writes commits as one, so that they are replicated and flushed once, and answers them. If a variable has an unexpected
+    /// version, the whole group fails, and its commits are written one by one.
+    fn write(&mut self, mut group: Vec<Admitted>, ctx: &mut Context<Self>) {
+        let changes = match &mut group[..] {
+            [only] => std::mem::take(&mut only.changes),
+            group => group.iter().flat_map(|it| &it.changes).cloned().collect(),
+        };
         let turn = self.turn;
         ctx.defer(self.storage.commit(changes), move |server, done, ctx| {
             let done = done.map_err(|error| server.failed(error, turn, ctx));
@@ -252,15 +268,33 @@ impl Server {
             for member in group {
                 match (is_undecided, server.turn == turn) {
                     (true, true) => server.write(vec![member], ctx),
-                    (true, false) => member.1.answer.send(Err(RejectReason::NotLeading(None))),
+                    (true, false) => member.answer.send(Err(RejectReason::NotLeading(None))),
                     (false, true) => {
-                        server.quota.settle(member.1.growth, done == Ok(true));
-                        member.1.answer.send(done.clone());
+                        server.quota.settle(member.growth, done == Ok(true));
+                        member.answer.send(done.clone());
                     }
-                    (false, false) => member.1.answer.send(done.clone()),
+                    (false, false) => member.answer.send(done.clone()),
                 }
             }
         });
+    }
+
+    /// Returns the response to a read, from the variables in memory. `room`: the bytes that the reply may still take.
+    fn read(&self, request: &Request, room: &mut u64) -> Response {
+        let entries = match request {
+            Request::Get(name) => Vec::from_iter(self.storage.cached(name)),
+            Request::Page(prefix, after, most) => {
+                self.storage.cached_after(prefix, after, *most as usize, Entry::clone)
+            }
+            Request::Commit(_) => return Response::Skipped,
+        };
+        match room.checked_sub(entries.iter().map(Entry::weight).sum()) {
+            Some(left) => {
+                *room = left;
+                Response::Found(entries)
+            }
+            None => Response::Skipped,
+        }
     }
 }
 
@@ -295,8 +329,64 @@ impl Handler<Commit> for Server {
     type Result = Later<Result<bool, RejectReason>>;
     fn handle(&mut self, Commit { changes }: Commit, ctx: &mut Context<Self>) -> Self::Result {
         let (answer, later) = Later::new();
-        self.commit(changes, answer, ctx);
+        self.commit(changes, Responder::Alone(answer), ctx);
         later
+    }
+}
+
+impl Handler<Batch> for Server {
+    type Result = Later<Result<Vec<Response>, RejectReason>>;
+    fn handle(&mut self, Batch { requests }: Batch, ctx: &mut Context<Self>) -> Self::Result {
+        let (answer, later) = Later::new();
+        if let Err(reason) = self.check_phase(ctx) {
+            answer.send(Err(reason));
+            return later;
+        }
+        let mut reads = Vec::new();
+        for (part, request) in gathering::parts(answer, requests.len()).zip(requests) {
+            match request {
+                Request::Commit(changes) => self.commit(changes, Responder::InBatch(part), ctx),
+                read => reads.push((part, read)),
+            }
+        }
+        if !reads.is_empty() {
+            let (storage, turn) = (self.storage.clone(), self.turn);
+            ctx.defer(async move { storage.follow().await }, move |server, followed, _| {
+                if followed.is_ok() && server.turn == turn {
+                    let mut room = READ_BYTES;
+                    reads
+                        .into_iter()
+                        .for_each(|(part, read)| part.send(server.read(&read, &mut room)));
+                }
+            });
+        }
+        later
+    }
+}
+
+impl Handler<BeginScan> for Server {
+    type Result = Later<Result<(u64, u64), RejectReason>>;
+    fn handle(&mut self, BeginScan { except }: BeginScan, ctx: &mut Context<Self>) -> Self::Result {
+        let (storage, scans) = (self.storage.clone(), self.scans.clone());
+        ctx.after(Scans::IDLE, Server::end_idle_scans);
+        let begun = async move {
+            let scan = storage.scan(&Vec::from_iter(except.iter().map(String::as_str))).await?;
+            let count = scan.count;
+            Ok((scans.add(scan), count))
+        };
+        self.answer(begun, ctx)
+    }
+}
+
+impl Handler<ContinueScan> for Server {
+    type Result = Later<Result<Parcel, RejectReason>>;
+    fn handle(
+        &mut self,
+        ContinueScan { id }: ContinueScan,
+        ctx: &mut Context<Self>,
+    ) -> Self::Result {
+        let (scans, node) = (self.scans.clone(), ctx.node().clone());
+        self.answer(async move { Ok(Parcel::new(&node, encode(&scans.next(id).await?))) }, ctx)
     }
 }
 
@@ -326,7 +416,7 @@ impl Handler<CommitLarge> for Server {
         ctx.defer(changes, |server, changes, ctx| {
             let changes = changes.map_err(|error| error.to_string());
             match changes.and_then(|changes| decode(&changes).map_err(|error| error.to_string())) {
-                Ok(changes) => server.commit(changes, answer, ctx),
+                Ok(changes) => server.commit(changes, Responder::Alone(answer), ctx),
                 Err(error) => answer.send(Err(RejectReason::Failed(format!(
                     "cannot receive the changes: {error}"
                 )))),

@@ -1,0 +1,55 @@
+//! The variables that follow from a record, and change in the same commit: the entry in the index of reminders, and the JSON copy
+//! of the state.
+
+use state::{Change, Version};
+
+use super::{Journal, Stored};
+use crate::record::set;
+
+impl Journal {
+    /// Makes a write necessary if these variables do not fit the record, because another version has stored it. `has_json`: this
+    /// version keeps a JSON copy.
+    pub(crate) fn repair_derived(&mut self, has_json: bool) {
+        if let Some(expected) = self.stored.json.take_if(|_| !has_json) {
+            self.add(Change::Expunge { name: self.names.json(), expected });
+        }
+        self.record.json_at = self.record.json_at.filter(|_| self.stored.json.is_some());
+        let lacks_entry = self.stored.due.is_none() && self.record.next_reminder().is_some();
+        self.length += u64::from(lacks_entry || has_json && self.is_json_outdated());
+    }
+
+    fn is_json_outdated(&self) -> bool {
+        let length = self.record.length();
+        self.whole.unwritten.is_some() || length > 0 && self.record.json_at != Some(length)
+    }
+
+    /// Adds a new JSON copy to the write that begins next, if one is needed. Call it while no handler is in progress.
+    pub(crate) fn update_json(&mut self, json: impl FnOnce() -> Vec<u8>) {
+        let writes = !self.is_writing && !self.is_settled() && !self.is_deleted;
+        if writes && !self.is_state_unknown && self.is_json_outdated() {
+            self.json = Some(json());
+        }
+    }
+
+    /// Adds the changes of these variables to a write.
+    pub(super) fn write_derived(&mut self, stored: &mut Stored, changes: &mut Vec<Change>) {
+        let next = self.record.next_reminder();
+        if stored.due.map(|(time_ms, _)| time_ms) != next {
+            let name = |time_ms| self.names.due(time_ms);
+            changes.extend(
+                stored
+                    .due
+                    .map(|(time_ms, expected)| Change::Expunge { name: name(time_ms), expected }),
+            );
+            stored.due = next.map(|time_ms| (time_ms, Version::fresh()));
+            changes.extend(
+                stored.due.map(|(time_ms, version)| set(&name(time_ms), version, Vec::new(), None)),
+            );
+        }
+        if let Some(json) = self.json.take() {
+            let version = Version::fresh();
+            changes.push(set(&self.names.json(), version, json, stored.json.replace(version)));
+            self.record.json_at = Some(self.record.length());
+        }
+    }
+}
