@@ -4,7 +4,7 @@
 /**
  * @typedef {{ready: number, wanted: number}} Instances
  * @typedef {{name: string, role: string, framework_id: string, group: string, health: string, reasons: string[], hosts: Instances | null,
- *   replicas: Instances}} Program As the master reports it: see `api::problems::ProgramSummary`.
+ *   replicas: Instances, has_database?: boolean}} Program As the master reports it: see `api::problems::ProgramSummary`.
  */
 
 /** @type {Record<string, 'good' | 'busy' | 'warn' | 'bad' | 'done'>} */

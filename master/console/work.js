@@ -114,7 +114,8 @@ function programList(programs, items) {
     return h('tr', { 'data-key': `${program.framework_id}/${program.name}` },
       h('td', {}, h('a', { href: programPath(program) }, program.name)), hasRoles ? h('td', { 'data-name': 'role' }, program.role) : null,
       h('td', {}, h('span.pill', { class: healthLook(program) }, program.health)),
-      h('td', { 'data-name': 'hosts' }, ready(program.hosts)), h('td', { 'data-name': 'replicas' }, ready(program.replicas)),
+      h('td', { 'data-name': 'hosts' }, ready(program.hosts)),
+      h('td', { 'data-name': 'replicas' }, program.has_database ? 'PostgreSQL' : ready(program.replicas)),
       h('td', {}, parts.map(({ told }) => publishedLinks(told))), h('td', {}, held(parts.flatMap(({ tasks }) => tasks))),
       hasReasons ? h('td.reason-cell', { title: why }, h('span', {}, bdi(why))) : null);
   };

@@ -4,15 +4,17 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::time::Instant;
 
+use durable::entities::Store;
 use durable::libproc::Node;
 use durable::prelude::*;
 use futures_util::future::try_join_all;
 use replog::{Log, LogOptions, NodeId, Place};
+use state::MemoryStorage;
 
 use crate::Result;
 use crate::entities::{Add, WithEvents, WithMethods, rate, start};
 
-const ROUNDS: usize = 5;
+pub(crate) const ROUNDS: usize = 5;
 /// Number of concurrent callers, each with its own entity.
 const CALLERS: usize = 512;
 /// Number of concurrent appends to the log, and their size in bytes.
@@ -31,7 +33,10 @@ async fn appends(count: usize) -> Result<f64> {
     };
     let logs = try_join_all(numbered().map(open)).await?;
     let mut writer = logs[0].writer();
-    writer.start().await?;
+    // The first election can take long while the disk writes the files of earlier rounds.
+    if writer.start().await.is_err() {
+        writer.start().await?;
+    }
     let (left, began) = (Cell::new(count), Instant::now());
     let append = async |_| {
         while let Some(rest) = left.get().checked_sub(1) {
@@ -49,7 +54,7 @@ async fn appends(count: usize) -> Result<f64> {
 }
 
 /// Makes `count` calls of one kind, and returns their rate per second. A post counts when its receiver has handled it.
-async fn calls(client: &Client, kind: &str, count: usize) -> Result<f64> {
+pub(crate) async fn calls(client: &Client, kind: &str, count: usize) -> Result<f64> {
     let entity = |key: usize| client.get::<WithMethods>(key.to_string());
     match kind {
         "entity!" => {
@@ -79,8 +84,28 @@ pub(crate) async fn only(kind: &str, count: usize) -> Result {
     Ok(())
 }
 
+/// Stores events or handles posts on one thread, without a disk, so that their instructions are the same in each run.
+pub(crate) async fn in_memory(kind: &str, count: usize) -> std::io::Result<()> {
+    let node = Node::builder().workers(1).bind("127.0.0.1:0").await?;
+    let store =
+        Store::exclusive(&node, MemoryStorage::default()).await.map_err(std::io::Error::other)?;
+    let client = App::new("bench").entity::<WithMethods>().host(&node, &store);
+    let client = client.map_err(|error| std::io::Error::other(error.into_inner()))?;
+    // Waits without a timer, because `.ci/instructions` almost stops the clock.
+    for _ in 0..100 {
+        tokio::task::yield_now().await;
+    }
+    let entity = |key: usize| client.get::<WithMethods>(key.to_string());
+    let called = match kind {
+        "event" => rate(count, 16, |key, _| entity(key).add(1)).await,
+        "post" => rate(count, 16, |key, _| entity(key).pass_on((16 + key).to_string())).await,
+        _ => Err("expected event or post".into()),
+    };
+    called.map(drop).map_err(|error| std::io::Error::other(error.to_string()))
+}
+
 /// Returns the median of the values, and their range.
-fn summary(mut values: Vec<f64>, decimals: usize) -> String {
+pub(crate) fn summary(mut values: Vec<f64>, decimals: usize) -> String {
     values.sort_by(f64::total_cmp);
     let (median, low, high) = (values[values.len() / 2], values[0], values[values.len() - 1]);
     format!("{median:.decimals$} ({low:.decimals$} to {high:.decimals$})")

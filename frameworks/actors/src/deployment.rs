@@ -1,12 +1,13 @@
 //! The two apps of a deployed program, in the JSON of `tepui services`. Pure.
 //!
-//! `/NAME/store` runs the replicas of the store, and no code of the program. `/NAME/hosts` runs its executable. An update
+//! `/NAME/store` runs the replicas of the store, and no code of the program. `/NAME/hosts` runs its executable, and is the only app if the
+//! data is in PostgreSQL. An update
 //! starts from the deployed definition, so it keeps all settings that it does not name.
 
 use std::collections::BTreeMap;
 
+use api::programs::{DATABASE_LABEL, KEY_VARIABLE, REPLICAS_LABEL, key_secret};
 pub use api::programs::{HOSTS, HTTP_PORT, LABEL};
-use api::programs::{KEY_VARIABLE, REPLICAS_LABEL, key_secret};
 use entities::ReplicaOptions;
 use serde_json::{Value, json};
 use types::{Constraint, format_bytes};
@@ -179,6 +180,8 @@ pub struct Deployment {
     group: String,
     user: String,
     protection: Protection,
+    /// `None`: the program has replicas.
+    database: Option<String>,
 }
 
 impl Deployment {
@@ -192,7 +195,14 @@ impl Deployment {
             group: group(name)?,
             user: user.to_owned(),
             protection,
+            database: None,
         })
+    }
+
+    /// Gives the hosts the URL of a PostgreSQL database, without a password. `None`: they use the replicas of the store.
+    #[must_use]
+    pub fn with_database(self, database: Option<String>) -> Deployment {
+        Deployment { database, ..self }
     }
 
     /// Returns the app of the store. `before`: its deployed definition. `constraints` replace the deployed ones, if there
@@ -322,6 +332,10 @@ impl Deployment {
     fn identify(&self, app: &mut Value, part: &str, force: bool) {
         let mut settings = Settings::new(self.name.as_str(), self.protection);
         settings.force = force;
+        settings.database.clone_from(&self.database);
+        if self.database.is_some() {
+            app["labels"][DATABASE_LABEL] = json!("");
+        }
         app["id"] = json!(format!("{}/{part}", self.group));
         app["user"] = json!(self.user);
         app["labels"][LABEL] = json!(self.name);

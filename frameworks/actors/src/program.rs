@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::process::exit;
 use std::time::Duration;
 
-use durable::__private::run_host;
+use durable::__private::{STORE_VARIABLE, run_host, run_on_database};
 use durable::App;
 use entities::Entity;
 use libproc::{Node, Pid, SecurityError, Spawnable, Upid};
@@ -210,7 +210,8 @@ impl Program {
     }
 
     /// Runs `main`, and ends all hosts when it returns. On an agent this function runs actors
-    /// or entities instead, and does not return.
+    /// or entities instead, and does not return. Neither does it if the program has entities and `TEPUI_STORE` names a
+    /// PostgreSQL database: the process is then one of their [hosts](durable::guide::postgres), and needs no master.
     ///
     /// # Errors
     /// Returns errors of `main`, and fails if there is no master or the connection to it is lost
@@ -228,11 +229,17 @@ impl Program {
     /// # Errors
     /// See [`run`](Program::run).
     pub async fn run_async(self, main: impl AsyncFnOnce(Cluster) -> Result) -> Result {
-        if is_deployed() {
+        let is_of_database = env::var(STORE_VARIABLE).is_ok_and(|url| url.starts_with("postgres"));
+        if is_deployed() || is_of_database && !self.kinds.entities.is_empty() {
             let app = self.app.with_kinds(self.kinds.entities);
             // The thread ends the process, unless it panics.
             let host = std::thread::Builder::new().stack_size(STACK);
-            let host = host.spawn(move || run_host(app))?;
+            let host = host.spawn(move || match is_deployed() {
+                true => run_host(app),
+                false => exit(
+                    run_on_database(app).map_err(|error| eprintln!("{error:?}")).map_or(1, |()| 0),
+                ),
+            })?;
             let _ = libproc::blocking(|| host.join().is_ok()).await;
             exit(PANICKED)
         }

@@ -10,6 +10,7 @@ mod identity;
 pub mod images;
 pub mod login;
 pub mod ports;
+pub mod postgres;
 pub mod processes;
 mod program;
 mod scratch;

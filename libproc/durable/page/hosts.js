@@ -58,7 +58,8 @@ export function hosts({ program, signal }) {
       summary && h('a', { href: `${CONSOLE}#/service${summary.group}/${part}?in=${encodeURIComponent(summary.framework_id)}` }, text);
     const sorted = hosts.toSorted((a, b) => `${a.hostname} ${a.address}`.localeCompare(`${b.hostname} ${b.address}`));
     return [
-      summary && h('p', {}, 'Logs, scaling and restarts: ', service('hosts', 'the hosts'), ', ', service('store', 'the replicas of the store')),
+      summary && h('p', {}, 'Logs, scaling and restarts: ', service('hosts', 'the hosts'),
+        !summary.has_database && [', ', service('store', 'the replicas of the store')]),
       hosts.length ? await Promise.all(sorted.map((host) => card(program(), host))) : quiet('No host is running.'),
       may_read && quiet('Each entity in memory is a process. Those with waiting messages are listed first, and then those that have handled the most.'),
     ];

@@ -48,7 +48,7 @@ async function figures({ summary, may_read }) {
     ['Entities', census ? kinds && whole(Object.values(kinds).reduce((a, b) => a + b, 0)) : 'counting…'],
     ['Store', usage && [bytes(usage.bytes), usage.limit && h('span.quiet', {}, ` of ${bytes(usage.limit)}`)]],
     ['Hosts', ready(summary?.hosts)],
-    ['Replicas', ready(summary?.replicas)],
+    ['Replicas', summary?.has_database ? 'none: PostgreSQL' : ready(summary?.replicas)],
     ['Waiting work', waiting && h(failed ? 'a.error' : 'a', { href: address('waiting') },
       waiting.has_more && 'at least ', waiting.rows.length ? work : 'none')],
   ]), census instanceof Error && failure(census)];

@@ -6,7 +6,7 @@ import { failure, show } from './elements.js';
  * @typedef {{ready: number, wanted: number}} Instances
  * @typedef {{address: string, hostname: string, task_id?: string}} Host
  * @typedef {{health: string, reasons: string[], framework_id: string, group: string, hosts: Instances | null,
- *   replicas: Instances}} Summary
+ *   replicas: Instances, has_database?: boolean}} Summary
  * @typedef {{name: string, role?: string, summary?: Summary | null, hosts: Host[], may_read: boolean,
  *   may_change: boolean, refusal?: string | null}} Program
  *   `role` is missing without a cluster. `summary` is null while the scheduler of the program does not report it.

@@ -73,8 +73,8 @@ impl App {
 
     /// Runs the program until it receives SIGINT or SIGTERM.
     ///
-    /// Under `tepui actors deploy`, it is one host of the deployment. Otherwise it runs alone, with its data in a file, and
-    /// reads [options](crate::guide::running) from the command line.
+    /// Under `tepui actors deploy`, it is one host of the deployment. Otherwise it reads [options](crate::guide::running) from the
+    /// command line, and runs alone with its data in a file, or as one of several hosts with [PostgreSQL](crate::guide::postgres).
     ///
     /// # Errors
     /// If an option is invalid, the port or the file is in use, or the stored entities do not fit this version.

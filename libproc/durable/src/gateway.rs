@@ -87,6 +87,8 @@ pub(crate) struct Served {
     pub(crate) kinds: EntityKinds,
     /// One process on each worker of the node.
     pub(crate) witnesses: Vec<Pid<Residing>>,
+    /// True if the master serves the page of the program.
+    pub(crate) is_deployed: bool,
 }
 
 /// Translates HTTP requests with JSON into messages to entities.

@@ -6,12 +6,14 @@
 //! 4. [`steps`]: calls to the outside.
 //! 5. [`routes`]: webhooks and live views.
 //!
-//! Then: [`testing`], [`running`] and [`upgrades`].
+//! Then: [`testing`], [`running`], [`upgrades`] and [`postgres`].
 
 #[doc = include_str!("guide/calls.md")]
 pub mod calls {}
 #[doc = include_str!("guide/entities.md")]
 pub mod entities {}
+#[doc = include_str!("guide/postgres.md")]
+pub mod postgres {}
 #[doc = include_str!("guide/posts.md")]
 pub mod posts {}
 #[doc = include_str!("guide/routes.md")]

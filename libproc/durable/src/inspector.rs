@@ -1,8 +1,8 @@
 //! The endpoints from which the page of a program gets its data.
 //!
 //! Each task of a deployment serves them below `/inspector/` on the port of its node. Only holders of the program's key are
-//! admitted there: the master checks the rights of a user, and forwards the request. A program without a cluster serves them on
-//! its HTTP port.
+//! admitted there: the master checks the rights of a user, and forwards the request. A program without masters serves them on
+//! its HTTP port, and its hosts ask each other with a message.
 //!
 //! | endpoint | answered by | file |
 //! | --- | --- | --- |
@@ -12,7 +12,9 @@
 pub(crate) mod activity;
 pub(crate) mod stored;
 
+use std::net::SocketAddr;
 use std::rc::Rc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use entities::Store;
@@ -30,6 +32,8 @@ use stored::Stored;
 const INSPECTOR: &str = "inspector";
 /// Maximum number of requests that wait for the thread that answers them.
 const WAITING_MAX: usize = 256;
+/// Timeout of a request to another host. Longer than a call of an entity may take.
+const OTHER_HOST: Duration = Duration::from_secs(35);
 
 /// The JSON of a successful response, or the reason for another status.
 pub(crate) type Outcome = std::result::Result<Vec<u8>, Failure>;
@@ -60,17 +64,35 @@ impl Question {
         self.optional(name).ok_or_else(missing)
     }
 
+    /// Returns the answer of the host at this address.
+    pub(crate) async fn ask(self, node: &Node, host: SocketAddr) -> Outcome {
+        let to =
+            Pid::<Inspecting>::assume(Upid::new(INSPECTOR, host).map_err(Failure::unavailable)?);
+        let Question { method, path, query, body } = self;
+        let asked = node
+            .ask_within(&to, Inspect { method: method.to_string(), path, query, body }, OTHER_HOST)
+            .await;
+        asked
+            .map_err(|error| {
+                Failure::new(504, format!("the host at {host} has not answered: {error}"))
+            })?
+            .map(Vec::from)
+    }
+
     pub(crate) fn unknown(&self) -> Failure {
         Failure::not_found(format!("there is no endpoint {} {}", self.method, self.path))
     }
 }
 
 protocol! {
-    /// The inspector only serves HTTP.
-    protocol Inspecting {}
+    /// Messages to the inspector of another host.
+    protocol Inspecting {
+        /// Answers a [`Question`].
+        message Inspect { method: String, path: String, query: String, body: Bytes } -> std::result::Result<Bytes, Failure>;
+    }
 }
 
-type Asked = (Question, Answer<http::Response>);
+type Asked = (Question, Box<dyn FnOnce(Outcome) + Send>);
 
 /// Passes the requests on the port of a node to another thread, so that they cannot delay a lease or the log.
 struct Inspector(mpsc::Sender<Asked>);
@@ -95,7 +117,24 @@ impl Inspector {
         let (path, query) = (path.to_owned(), head.uri.query().unwrap_or_default().to_owned());
         let (answer, later) = Later::new();
         // Dropping the answer sends status 503.
-        drop(self.0.try_send((Question { method: head.method, path, query, body }, answer)));
+        let respond = Box::new(|outcome| answer.send(response(outcome)));
+        drop(self.0.try_send((Question { method: head.method, path, query, body }, respond)));
+        later
+    }
+}
+
+impl Handler<Inspect> for Inspector {
+    type Result = Later<std::result::Result<Bytes, Failure>>;
+    fn handle(
+        &mut self,
+        Inspect { method, path, query, body }: Inspect,
+        _: &mut Context<Self>,
+    ) -> Self::Result {
+        let (answer, later) = Later::new();
+        let respond = Box::new(|outcome: Outcome| answer.send(outcome.map(Bytes::from)));
+        if let Ok(method) = method.parse() {
+            drop(self.0.try_send((Question { method, path, query, body }, respond)));
+        }
         later
     }
 }
@@ -115,9 +154,9 @@ impl Questions {
     where
         F: Future<Output = Outcome> + 'static,
     {
-        while let Some((question, answer)) = self.0.recv().await {
+        while let Some((question, respond)) = self.0.recv().await {
             let outcome = answer_to(question);
-            tokio::task::spawn_local(async move { answer.send(response(outcome.await)) });
+            tokio::task::spawn_local(async move { respond(outcome.await) });
         }
     }
 }

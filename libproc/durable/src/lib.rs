@@ -10,6 +10,7 @@ pub mod __private;
 mod app;
 mod client;
 mod cx;
+mod database;
 mod entity_kinds;
 mod error;
 mod failure;
@@ -19,6 +20,7 @@ mod inspector;
 mod local;
 mod log;
 mod member;
+mod peers;
 mod resident;
 mod shared;
 mod step;
@@ -48,6 +50,7 @@ pub use failure::{Failure, Result};
 /// | `#[serde(default)]` on an argument | it may be missing. It then needs `Debug` and `PartialEq`, too |
 /// | `const IDLE: Duration` | time without messages after which the entity leaves the memory (default: five minutes) |
 /// | `const NAMED_REPLIES: Duration` | time for which idempotency keys are kept (default: a day) |
+/// | `const SQL: bool` | whether the state is also stored as JSON, for [queries](guide::postgres#queries) (default: false) |
 ///
 /// The attribute keeps the block, and adds the type that [`Client::get`] returns, such as `CartClient`.
 pub use libproc_macros::entity;

@@ -56,6 +56,9 @@ pub struct Settings {
     /// True if hosts start without checking that they can read the stored entities.
     #[serde(default)]
     pub force: bool,
+    /// URL of the PostgreSQL database with the data, without a password. `None`: the program has replicas.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub database: Option<String>,
 }
 
 /// The value of [`Settings::VARIABLE`].
@@ -64,7 +67,11 @@ struct Variable {
     /// Releases without deployments expect a number here, and exit with an error that quotes this text.
     #[serde(skip_deserializing)]
     number: &'static str,
-    deployed: Settings,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    deployed: Option<Settings>,
+    /// Takes the place of `deployed`, because releases without PostgreSQL would wait for replicas.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    with_database: Option<Settings>,
 }
 
 impl Settings {
@@ -73,14 +80,15 @@ impl Settings {
 
     /// Creates settings with which hosts check the stored entities.
     pub fn new(name: impl Into<String>, protection: Protection) -> Settings {
-        Settings { name: name.into(), protection, force: false }
+        Settings { name: name.into(), protection, force: false, database: None }
     }
 
     /// Returns the value of [`VARIABLE`](Settings::VARIABLE).
     pub fn to_variable(&self) -> String {
         let variable = Variable {
             number: "to deploy this program, run cargo update and build it again",
-            deployed: self.clone(),
+            deployed: self.database.is_none().then(|| self.clone()),
+            with_database: self.database.is_some().then(|| self.clone()),
         };
         serde_json::to_string(&variable).expect("settings can be serialized")
     }
@@ -88,7 +96,7 @@ impl Settings {
     /// Parses the value of [`VARIABLE`](Settings::VARIABLE). Returns `None` for the host of a run.
     pub fn from_variable(value: &str) -> Option<Settings> {
         let variable: Variable = serde_json::from_str(value).ok()?;
-        Some(variable.deployed)
+        variable.deployed.or(variable.with_database)
     }
 }
 
@@ -158,7 +166,7 @@ impl Access {
         derive_security(&self.key, (self.protection == Protection::Tls).then_some(ip))
     }
 
-    async fn bind(
+    pub(crate) async fn bind(
         &self,
         builder: NodeBuilder,
         address: SocketAddr,
@@ -228,7 +236,7 @@ impl Instance {
     }
 }
 
-fn hex(bytes: &[u8]) -> String {
+pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 

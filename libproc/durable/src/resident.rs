@@ -17,13 +17,14 @@ use tokio::time::{sleep, timeout};
 
 use crate::app::App;
 use crate::client::Client;
+use crate::database::Database;
 use crate::entity_kinds::EntityKinds;
 use crate::error::{Error, Result};
 use crate::gateway::{Port, Routes, Served, Server};
-use crate::log;
 use crate::member::{Instance, Settings, variable};
 use crate::tokens::Tokens;
 use crate::witness::{Witness, witness_id};
+use crate::{log, peers};
 
 /// Interval at which a starting host reports that it waits for the store.
 const REPORT: Duration = Duration::from_secs(10);
@@ -31,6 +32,9 @@ const REPORT: Duration = Duration::from_secs(10);
 const AGAIN: Duration = Duration::from_millis(100);
 /// Maximum time for the last messages of a host whose entities and HTTP requests have ended.
 const DRAIN: Duration = Duration::from_secs(2);
+/// Time for which a host without masters still serves after SIGTERM, while load balancers learn that it stops.
+const BALANCERS: Duration = Duration::from_secs(5);
+pub(crate) const MIB: f64 = (1 << 20) as f64;
 
 /// Runs a deployed host until it receives SIGTERM, and exits. If it cannot start, the reason is the last line of standard error,
 /// which `tepui actors deploy` shows.
@@ -41,6 +45,12 @@ pub fn run(app: App) -> ! {
         check_program(&app.name, &instance.settings, &app.kinds)?;
         let cpus: f64 = variable("MARATHON_APP_RESOURCE_CPUS")?;
         let port = Port::bind(SocketAddr::new(instance.http_ip(), variable("PORT1")?))?;
+        let memory =
+            variable::<f64>("MARATHON_APP_RESOURCE_MEM").map_or(u64::MAX, |mib| (mib * MIB) as u64);
+        let database = match &instance.settings.database {
+            Some(url) => Some(Database::open(url, &app.name).await?),
+            None => None,
+        };
         let workers = cpus.ceil().max(1.0) as usize;
         let builder = Node::builder().workers(1 + workers).reserve_worker();
         let node = instance.bind_with(builder).await?;
@@ -49,8 +59,11 @@ pub fn run(app: App) -> ! {
             // All hosts with the same definition have the same version.
             false => Check::Deployed(variable("MARATHON_APP_VERSION").ok()),
         };
-        let (store, tokens) = (Store::of_members(&node), Tokens::derived(instance.access));
-        let host = Resident::new(app, node, store, tokens, check);
+        let store =
+            database.as_ref().map_or_else(|| Store::of_members(&node), |it| it.store(&node));
+        let mut host =
+            Resident::new(app, node, store.memory(memory), Tokens::derived(instance.access), check);
+        host.database = database;
         host.serve(workers, port, libproc::stop_signal(), || {}).await
     });
     match hosted {
@@ -85,6 +98,8 @@ pub(crate) enum Check {
     Alone,
     /// The hosts of the deployment with this name share the work. `None`: the name is unknown.
     Deployed(Option<String>),
+    /// The hosts whose executables have this digest share the work.
+    Build(String),
 }
 
 impl Check {
@@ -110,6 +125,8 @@ pub(crate) struct Resident {
     /// `None`: the program has no routes.
     routes: Option<Routes>,
     check: Check,
+    /// `None`: the store is not a database.
+    pub(crate) database: Option<Database>,
 }
 
 impl Resident {
@@ -123,8 +140,16 @@ impl Resident {
         let App { name, kinds, values, routes } = app;
         let client = Client::new(&node, store.clone(), &kinds, values);
         let routes = routes.into_inner().map(|routes| routes(client.clone()));
-        let served = Served { name, tokens, node, store, kinds, witnesses: Vec::new() };
-        Resident { served, client, routes, check }
+        let is_deployed = tokens.generation().is_some();
+        let served =
+            Served { name, tokens, node, store, kinds, witnesses: Vec::new(), is_deployed };
+        Resident { served, client, routes, check, database: None }
+    }
+
+    /// Makes this one of several hosts that have only a database in common.
+    pub(crate) fn without_masters(mut self, database: Database) -> Resident {
+        (self.served.is_deployed, self.database) = (false, Some(database));
+        self
     }
 
     /// Hosts the entities until `stop` completes. The node has `workers` threads besides its reserved one. Calls `ready` when
@@ -145,17 +170,23 @@ impl Resident {
         let (served, routes) = (self.served.clone(), self.routes.take());
         let server =
             started.map(|started| started.and_then(|()| Server::start(port, served, routes)));
+        let mut linger = Duration::ZERO;
         if let Some(Ok(server)) = &server {
             ready();
+            let Served { tokens, node, store, is_deployed, .. } = &self.served;
             tokio::select! {
                 _ = stop => {}
-                () = self.served.tokens.follow(&self.served.store) => {}
+                () = tokens.follow(store) => {}
+                () = peers::follow(node, store), if self.database.is_some() => {}
+            }
+            if self.database.is_some() && !is_deployed {
+                linger = BALANCERS;
             }
             server.announce_end();
             self.client.announce_end();
         }
         // The gateway still answers, from the hosts to which the entities move.
-        self.served.store.retire().await;
+        tokio::join!(self.served.store.retire(), sleep(linger));
         let ended = match server.transpose() {
             Ok(Some(server)) => {
                 server.finish().await;
@@ -169,7 +200,11 @@ impl Resident {
 
     /// Checks the stored entities, hosts all kinds, and waits for a lease.
     async fn start(&mut self, workers: usize) -> Result {
-        let Served { name, node, store, kinds, witnesses, tokens } = &mut self.served;
+        let Served { name, node, store, kinds, witnesses, tokens, is_deployed } = &mut self.served;
+        if let Some(database) = &self.database {
+            peers::join(name, node, store).await?;
+            database.set_deployed(*is_deployed).await?;
+        }
         let checked = kinds.for_check();
         let waiting = |why: &dyn std::fmt::Display| {
             tracing::warn!("waiting for the store of {name}: {why}");
@@ -179,13 +214,17 @@ impl Resident {
             match &self.check {
                 Check::Skipped => Ok(()),
                 Check::Deployed(Some(deployment)) => store.check_once(&checked, deployment).await,
+                Check::Build(digest) => store.check_build(&checked, digest).await,
                 Check::Deployed(None) | Check::Alone => store.check(&checked).await,
             }
         };
         let mut report = tokio::time::Instant::now() + REPORT;
         while let Err(error) = prepare().await {
             let error = match (error, &self.check) {
-                (CheckError::Storage(error), Check::Skipped | Check::Deployed(_)) => error,
+                (
+                    CheckError::Storage(error),
+                    Check::Skipped | Check::Deployed(_) | Check::Build(_),
+                ) => error,
                 (error, check) => return Err(Error::new(check.advised(&error, name))),
             };
             if report <= tokio::time::Instant::now() {

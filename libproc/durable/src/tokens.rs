@@ -1,4 +1,4 @@
-//! The tokens of the HTTP port. Those of a deployed program are derived from its key and a generation, which is in its store.
+//! The tokens of the HTTP port. Those of a program with several hosts are derived from its key and a generation, which is in its store.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,6 +43,14 @@ impl Generation {
             libproc::decode(&entry.value).map_err(|_| StorageError::Damaged(entry.name))?;
         Ok((generation, Some(entry.version)))
     }
+}
+
+/// Returns how often the token of a program was replaced.
+///
+/// # Errors
+/// If the store cannot be read.
+pub async fn token_generation(store: &Store) -> Result<u64, StorageError> {
+    Ok(Generation::read(store).await?.0.number)
 }
 
 /// Replaces the token of a program, and returns the new generation. The previous token lasts for `overlap`.
@@ -104,7 +112,7 @@ impl Tokens {
         }
     }
 
-    /// Returns the current generation. `None`: the program is not deployed.
+    /// Returns the current generation. `None`: the token is fixed.
     pub(crate) fn generation(&self) -> Option<u64> {
         match self {
             Tokens::Fixed(_) => None,

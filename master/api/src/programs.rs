@@ -22,6 +22,8 @@ pub const KEY_VARIABLE: &str = "TEPUI_PROGRAM_KEY";
 pub const LABEL: &str = "tepui.actors";
 /// Label of the app that runs the store of a program. Its value is the number of replicas.
 pub const REPLICAS_LABEL: &str = "tepui.actors.replicas";
+/// Label of the hosts of a program that has its data in PostgreSQL, and so has no replicas.
+pub const DATABASE_LABEL: &str = "tepui.actors.database";
 /// Last part of the id of the app that runs the executable.
 pub const HOSTS: &str = "hosts";
 /// Index of the HTTP port among the ports of a host or a replica. The first one is that of its node.

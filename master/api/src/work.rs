@@ -259,7 +259,7 @@ impl WorkStatus {
 pub struct Store {
     /// Name of the program.
     pub program: String,
-    /// Number of replicas that it was created with.
+    /// Number of replicas that it was created with. 0: the data is in PostgreSQL, and the app is that of the hosts.
     pub replicas: u32,
     /// Tasks of the replicas.
     pub tasks: Vec<TaskId>,

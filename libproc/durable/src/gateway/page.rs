@@ -1,9 +1,10 @@
 //! What a host contributes to the page of its program: the [endpoints](crate::inspector) that need the types of the entities or
-//! the metrics of this host. Without a cluster, it also serves the page itself.
+//! the metrics of this host. Without masters, it also serves the page itself.
 
 #[path = "../../page/files.rs"]
 mod files;
 
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -14,15 +15,15 @@ use libproc::env::unix_ms;
 use libproc::http::Body;
 use serde_json::{Map, Value, json};
 
-use super::{Gateway, Route};
+use super::{Gateway, Route, Served};
 use crate::failure::Failure;
 use crate::inspector::activity::STEP_MS;
 use crate::inspector::{Outcome, Question, outcome};
 
-/// Path of the page of a program without a cluster.
+/// Path of the page of a program without masters.
 pub(crate) const PAGE: &str = "/_tepui/";
-/// Start of the endpoints of the only host of such a program.
-const OWN_HOST: &str = "hosts/local/";
+/// Stands for the address of the only host of a program.
+const ONLY_HOST: &str = "local";
 
 impl Gateway {
     /// Routes a request for the page. `None`: it is for another path, or the program is deployed.
@@ -32,7 +33,7 @@ impl Gateway {
         reads: bool,
     ) -> Option<Result<Route<'_>, Failure>> {
         let path = head.uri.path();
-        if self.served.tokens.generation().is_some() {
+        if self.served.is_deployed {
             return None;
         }
         if reads && path == PAGE.trim_end_matches('/') {
@@ -52,22 +53,30 @@ impl Gateway {
     }
 
     /// Answers what the master answers for a deployed program, and passes on the rest.
-    pub(super) async fn inspect_alone(&self, mut question: Question) -> Outcome {
-        match question.path.strip_prefix(OWN_HOST) {
-            Some(page @ ("processes" | "metrics/snapshot")) => {
-                return self.page_of_node(page, &question.query).await;
+    pub(super) async fn inspect_alone(&self, question: Question) -> Outcome {
+        let Served { node, name, .. } = &self.served;
+        let members: Vec<SocketAddr> = node.members().iter().map(|member| member.address).collect();
+        if question.path == "program" {
+            let mut hosts: Vec<Value> =
+                members.iter().map(|it| json!({"address": it, "hostname": it.ip()})).collect();
+            if hosts.is_empty() {
+                hosts.push(json!({"address": ONLY_HOST, "hostname": "this process"}));
             }
-            Some(path) => question.path = path.to_owned(),
-            None if question.path == "program" => {
-                let hosts = [json!({"address": "local", "hostname": "this process"})];
-                let name = &self.served.name;
-                let program =
-                    json!({"name": name, "hosts": hosts, "may_read": true, "may_change": true});
-                return outcome(&program);
-            }
-            None => {}
+            return outcome(
+                &json!({"name": name, "hosts": hosts, "may_read": true, "may_change": true}),
+            );
         }
-        self.inspect(question).await
+        let of_host = question.path.strip_prefix("hosts/").and_then(|rest| rest.split_once('/'));
+        let Some((host, path)) = of_host else { return self.inspect(question).await };
+        let (host, path) = (super::decode(host)?, path.to_owned());
+        let question = Question { path, ..question };
+        match members.into_iter().find(|member| member.to_string() == host) {
+            Some(member) => question.ask(node, member).await,
+            None if host == ONLY_HOST => self.inspect(question).await,
+            None => Err(Failure::not_found(format!(
+                "{name} has no host at {host}: it may have stopped"
+            ))),
+        }
     }
 
     async fn page_of_node(&self, page: &str, query: &str) -> Outcome {
@@ -100,6 +109,9 @@ impl Gateway {
                 let ((kind, key), method) = (entity()?, question.required("method")?);
                 let send = self.calls(&kind, &key)?.message(&kind, &method)?;
                 super::reply(send, key, None, question.body).await
+            }
+            ("GET", page @ ("processes" | "metrics/snapshot")) => {
+                self.page_of_node(page, &question.query).await
             }
             ("GET", "activity") => {
                 let after_ms = question.optional("after").and_then(|it| it.parse().ok());

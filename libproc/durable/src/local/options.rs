@@ -1,12 +1,20 @@
-//! The command line of a program that runs without a cluster. It has few options, and clap would delay each first build.
+//! The command line of a program that runs without masters. It has few options, and clap would delay each first build.
 
 use std::ffi::OsString;
 use std::fmt;
-use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs as _};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
 use std::path::PathBuf;
 
 /// Environment variable with the token that clients must send.
-pub(super) const TOKEN_VARIABLE: &str = "TEPUI_TOKEN";
+const TOKEN_VARIABLE: &str = "TEPUI_TOKEN";
+/// Environment variable with the default of `--store`.
+pub const STORE_VARIABLE: &str = "TEPUI_STORE";
+/// Environment variables with the address at which other hosts reach this one.
+const IP_VARIABLE: &str = "LIBPROCESS_IP";
+const PORT_VARIABLE: &str = "LIBPROCESS_PORT";
+const HTTP_PORT: u16 = 8000;
+/// Minimum of `--mem` in MiB.
+const MEMORY_MIN: u64 = 16;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Options {
@@ -15,6 +23,12 @@ pub(super) struct Options {
     pub(super) store: Place,
     /// True if the program starts without checking the stored entities.
     pub(super) force: bool,
+    /// Memory that the host may use, in bytes.
+    pub(super) memory: u64,
+    /// Address for other hosts of the same database.
+    pub(super) node: SocketAddr,
+    /// `None`: clients need no token, or that of the database.
+    pub(super) token: Option<String>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -36,6 +50,8 @@ pub(super) enum Decision {
 pub(super) enum Place {
     File(PathBuf),
     Memory,
+    /// The URL of a PostgreSQL database. It may contain a password.
+    Database(String),
 }
 
 impl fmt::Display for Place {
@@ -43,6 +59,7 @@ impl fmt::Display for Place {
         match self {
             Place::File(path) => path.display().fmt(f),
             Place::Memory => f.write_str("memory"),
+            Place::Database(_) => f.write_str("PostgreSQL"),
         }
     }
 }
@@ -54,7 +71,9 @@ Runs {name} on this machine. `tepui actors deploy` runs the same executable on a
 
 Options:
   --listen=HOST:PORT  Address of the HTTP port (default: 127.0.0.1:8000). Other addresses than loopback need {TOKEN_VARIABLE}
-  --store=URL         Where the data is kept: file:PATH or memory: (default: file:./{name}.data)
+  --store=URL         Where the data is kept: file:PATH, memory: or postgres://USER@HOST/DATABASE
+                      (default: {STORE_VARIABLE}, or file:./{name}.data)
+  --mem=MB            Memory that this process may use (default: its limit). Entities that were not used recently leave it
   --force             Start without checking that this version can read the stored data
   --check=BACKUP      Only check that this version can read a file of `tepui actors backup`
   --waiting           Only list the stored posts and steps that have failed or are late
@@ -63,6 +82,11 @@ Options:
 Environment:
   {TOKEN_VARIABLE}         Token that clients must send as `Authorization: Bearer TOKEN`, except to the program's own routes
   RUST_LOG            Levels of the log, such as info,{name}=debug
+
+With PostgreSQL, start any number of hosts. Clients need the token that `tepui actors token {name}` prints.
+  {IP_VARIABLE}       Address at which other machines reach this one. HTTP then listens on all addresses
+  {PORT_VARIABLE}     Port for the other hosts (default: a free one)
+  TEPUI_STORE_PASSWORD_FILE, TEPUI_STORE_PASSWORD   Password of the database
 "
     )
 }
@@ -72,14 +96,18 @@ impl Options {
     pub(super) fn parse(
         name: &str,
         arguments: impl Iterator<Item = OsString>,
-        has_token: bool,
+        variable: impl Fn(&str) -> Option<String>,
     ) -> Result<Options, String> {
         let mut options = Options {
             action: Action::Serve,
-            listen: (Ipv4Addr::LOCALHOST, 8000).into(),
+            listen: (Ipv4Addr::LOCALHOST, HTTP_PORT).into(),
             store: Place::File(format!("./{name}.data").into()),
             force: false,
+            memory: u64::MAX,
+            node: (Ipv4Addr::LOCALHOST, 0).into(),
+            token: variable(TOKEN_VARIABLE),
         };
+        let (mut listen, mut store) = (None, variable(STORE_VARIABLE));
         let text =
             |it: OsString| it.into_string().map_err(|it| format!("{it:?} is not valid UTF-8"));
         let mut arguments = arguments.map(text);
@@ -93,8 +121,9 @@ impl Options {
                 value.unwrap_or_else(|| Err(format!("{option} needs a value: see --help")))
             };
             match option {
-                "--listen" => options.listen = address(&value()?)?,
-                "--store" => options.store = place(&value()?)?,
+                "--listen" => listen = Some(address(&value()?)?),
+                "--store" => store = Some(value()?),
+                "--mem" => options.memory = memory(&value()?)?,
                 "--check" => options.choose(Action::Check(value()?.into()))?,
                 "--force" => options.force = true,
                 "--waiting" => options.choose(Action::Waiting(None))?,
@@ -107,7 +136,19 @@ impl Options {
                 return Err(format!("{option} takes no value: see --help"));
             }
         }
-        if !has_token && !options.listen.ip().is_loopback() {
+        if let Some(url) = store {
+            options.store = place(&url)?;
+        }
+        if matches!(options.store, Place::Database(_)) {
+            options.node = node_address(&variable)?;
+            // `TEPUI_TOKEN` may be meant for `tepui`. The token of the database is always required.
+            options.token = None;
+            options.listen =
+                listen.unwrap_or(SocketAddr::new(http_ip(options.node.ip()), HTTP_PORT));
+            return Ok(options);
+        }
+        options.listen = listen.unwrap_or(options.listen);
+        if options.token.is_none() && !options.listen.ip().is_loopback() {
             return Err(format!(
                 "anyone who can reach {} could call all entities: set {TOKEN_VARIABLE} to a long random text, which clients must send",
                 options.listen
@@ -136,13 +177,48 @@ fn address(text: &str) -> Result<SocketAddr, String> {
     })
 }
 
+fn memory(text: &str) -> Result<u64, String> {
+    match text.strip_suffix("MB").unwrap_or(text).parse::<u32>().map(u64::from) {
+        Ok(mib @ MEMORY_MIN..) => Ok(mib << 20),
+        _ => Err(format!(
+            "invalid --mem={text}: expected a number of MB from {MEMORY_MIN} on, such as 256"
+        )),
+    }
+}
+
+fn node_address(variable: &impl Fn(&str) -> Option<String>) -> Result<SocketAddr, String> {
+    let ip = variable(IP_VARIABLE)
+        .map_or(Some(Ipv4Addr::LOCALHOST.into()), |text| text.parse::<IpAddr>().ok());
+    let ip = ip.filter(|ip| !ip.is_unspecified());
+    let ip = ip.ok_or(format!(
+        "invalid {IP_VARIABLE}: expected the IP address at which other machines reach this one"
+    ))?;
+    let port = variable(PORT_VARIABLE).map_or(Ok(0), |text| text.parse());
+    Ok(SocketAddr::new(
+        ip,
+        port.map_err(|_| format!("invalid {PORT_VARIABLE}: expected a port, such as 5050"))?,
+    ))
+}
+
+fn http_ip(node: IpAddr) -> IpAddr {
+    match node {
+        _ if node.is_loopback() => node,
+        IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+        IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+    }
+}
+
+/// The error does not quote `url`, which may have a password.
 fn place(url: &str) -> Result<Place, String> {
     match url.split_once(':') {
         Some(("memory", "")) => Ok(Place::Memory),
         Some(("file", path)) if !path.is_empty() => {
             Ok(Place::File(path.strip_prefix("//").unwrap_or(path).into()))
         }
-        _ => Err(format!("invalid --store={url}: expected file:PATH or memory:")),
+        Some(("postgres" | "postgresql", _)) => Ok(Place::Database(url.to_owned())),
+        _ => Err(format!(
+            "invalid --store or {STORE_VARIABLE}: expected file:PATH, memory: or postgres://USER@HOST/DATABASE"
+        )),
     }
 }
 
@@ -150,23 +226,50 @@ fn place(url: &str) -> Result<Place, String> {
 mod tests {
     use super::*;
 
-    fn parse(line: &str, has_token: bool) -> Result<Options, String> {
-        Options::parse("bank", line.split_whitespace().map(OsString::from), has_token)
+    /// Words with a name in capitals are environment variables.
+    fn parse(line: &str) -> Result<Options, String> {
+        let (variables, words): (Vec<_>, Vec<_>) =
+            line.split_whitespace().partition(|it| it.starts_with(char::is_uppercase));
+        let variable = |name: &str| {
+            variables
+                .iter()
+                .find_map(|it| Some(it.strip_prefix(name)?.strip_prefix('=')?.to_owned()))
+        };
+        Options::parse("bank", words.into_iter().map(OsString::from), variable)
+    }
+
+    #[test]
+    fn host_with_a_database_serves_other_machines_if_it_has_an_address() {
+        let addresses = |line| parse(line).map(|it| format!("{} {}", it.node, it.listen)).unwrap();
+        assert_eq!(addresses("TEPUI_STORE=postgres://db"), "127.0.0.1:0 127.0.0.1:8000");
+        assert_eq!(
+            addresses("LIBPROCESS_IP=10.0.0.1 LIBPROCESS_PORT=5 --store=postgres://db"),
+            "10.0.0.1:5 0.0.0.0:8000"
+        );
+        assert_eq!(
+            addresses("LIBPROCESS_IP=10.0.0.1 TEPUI_STORE=postgres://db --store=memory:"),
+            "127.0.0.1:0 127.0.0.1:8000"
+        );
     }
 
     #[test]
     fn values_follow_an_equals_sign_or_a_space() {
-        let options = parse("--listen 0.0.0.0:80 --store=file:///data/a=b --force", true).unwrap();
+        let options =
+            parse("TEPUI_TOKEN=x --listen 0.0.0.0:80 --store=file:///data/a=b --force --mem 64")
+                .unwrap();
         let expected = Options {
             action: Action::Serve,
             listen: ([0, 0, 0, 0], 80).into(),
             store: Place::File("/data/a=b".into()),
             force: true,
+            memory: 64 << 20,
+            node: ([127, 0, 0, 1], 0).into(),
+            token: Some("x".to_owned()),
         };
         assert_eq!(options, expected);
-        assert_eq!(parse("", false).unwrap().store.to_string(), "./bank.data");
+        assert_eq!(parse("").unwrap().store.to_string(), "./bank.data");
         let retry = Action::Waiting(Some(Decision::Retry));
-        assert_eq!(parse("--retry --waiting", false).unwrap().action, retry);
+        assert_eq!(parse("--retry --waiting").unwrap().action, retry);
     }
 
     #[test]
@@ -176,11 +279,13 @@ mod tests {
             ("--listen=8000", "such as 127.0.0.1:8000"),
             ("--listen", "needs a value"),
             ("--store=bank.data", "expected file:PATH"),
+            ("--mem=2GB", "a number of MB"),
+            ("LIBPROCESS_IP=0.0.0.0 --store=postgres://db", "other machines reach"),
             ("--force=no", "takes no value"),
             ("--port=80", "unknown argument"),
             ("--retry --drop", "only one"),
         ] {
-            let error = parse(line, false).unwrap_err();
+            let error = parse(line).unwrap_err();
             assert!(error.contains(part), "{line}: {error}");
         }
     }

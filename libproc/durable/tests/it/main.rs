@@ -8,6 +8,7 @@ mod planted;
 mod running;
 mod scheduling;
 mod simulated;
+mod stores;
 mod versions;
 
 // The tests of the shop. Cargo builds an example either as a program or as a test, and `running` needs the program.

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use serde::{Deserialize, Serialize};
 use state::{Error, FileStorage, State, StorageError, Transaction};
 
-use crate::storages::{all, log, zookeeper};
+use crate::storages::{self, zookeeper};
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 struct Registry {
@@ -14,20 +14,10 @@ struct Registry {
 }
 
 fn each<F: Future<Output = ()>>(test: impl Fn(State, State, &'static str) -> F) {
-    libproc::run_alone(async {
-        let mut storages = all(2);
-        storages.push(log(2).await);
-        for clients in storages {
-            let mut handles = clients.handles.clone().into_iter().map(State::new);
-            let (a, b) = (handles.next().unwrap(), handles.next().unwrap());
-            test(a, b, clients.name).await;
-            if let Some(node) = clients.node {
-                node.shutdown().await;
-            }
-        }
-        Ok(())
-    })
-    .unwrap();
+    storages::each(2, async |clients| {
+        let client = |index: usize| State::new(clients.handles[index].clone());
+        test(client(0), client(1), clients.name).await;
+    });
 }
 
 #[test]
@@ -264,37 +254,4 @@ async fn expired_session_is_replaced() {
     let variable = state.fetch::<u64>("x").await.unwrap();
     client.expire();
     assert!(state.store(variable.mutate(1)).await.unwrap().is_some());
-}
-
-#[test]
-fn names_are_listed_by_range() {
-    libproc::run_alone(async {
-        let names = ["a", "b", "b/", "b/1", "b/2", "b/3", "b0", "c/1"];
-        let mut storages = all(1);
-        storages.push(log(1).await);
-        for clients in storages {
-            let (storage, kind) = (&clients.handles[0], clients.name);
-            let state = State::new(storage.clone());
-            for name in names {
-                let variable = state.fetch::<u64>(name).await.unwrap();
-                state.store(variable.mutate(1)).await.unwrap().unwrap();
-            }
-            for prefix in ["", "b/", "d"] {
-                for (after, most) in
-                    [("", 9), ("b", 2), ("b/", 9), ("b/1", 1), ("b/3", 9), ("z", 9), ("", 0)]
-                {
-                    let listed = state::Storage::names_after(storage, prefix, after, most).await;
-                    let expected =
-                        names.into_iter().filter(|name| name.starts_with(prefix) && *name > after);
-                    let expected: Vec<&str> = expected.take(most).collect();
-                    assert_eq!(listed.unwrap(), expected, "{kind}: {prefix}, {after}");
-                }
-            }
-            if let Some(node) = clients.node {
-                node.shutdown().await;
-            }
-        }
-        Ok(())
-    })
-    .unwrap();
 }

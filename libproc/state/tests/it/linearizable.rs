@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use state::check::{OneVariable, Operation, VariableAnswer, VariableCall, is_linearizable, split};
 use state::{Change, Entry, Storage, StorageError, Version};
 
-use crate::storages::{Clients, all};
+use crate::storages::{Clients, Server, all};
 
 const CLIENTS: usize = 4;
 
@@ -146,6 +146,19 @@ proptest! {
             check(clients, scripts.clone(), lost)?;
         }
     }
+}
+
+#[test]
+fn postgres_is_linearizable() {
+    let Some(server) = Server::start().map(std::cell::RefCell::new) else { return };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let longer = proptest::collection::vec(proptest::collection::vec(step(), 12..24), CLIENTS);
+    // Each case opens many connections.
+    proptest!(ProptestConfig { cases: 4, max_shrink_iters: 0, ..ProptestConfig::default() }, |(scripts in longer)| {
+        for clients in runtime.block_on(server.borrow_mut().storages(CLIENTS)) {
+            check(clients, scripts.clone(), 0)?;
+        }
+    });
 }
 
 /// Shows that the checker detects a storage that ignores versions.

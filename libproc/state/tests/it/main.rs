@@ -6,4 +6,5 @@ mod check;
 mod contract;
 mod files;
 mod linearizable;
+mod ranges;
 mod storages;

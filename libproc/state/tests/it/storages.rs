@@ -7,7 +7,9 @@ use replog::store::MemoryDisk;
 use replog::{Log, LogOptions, NodeId, Place};
 use state::zookeeper::{SimulatedEnsemble, ZooKeeperStorage};
 use state::{FileStorage, LogStorage, LogStorageOptions, MemoryStorage, Storage, Writing};
+use state_postgres::Database;
 use std::sync::Arc;
+use test_rig::postgres::Postgres;
 
 /// Handles of several clients for one storage.
 pub(crate) struct Clients {
@@ -57,4 +59,54 @@ pub(crate) fn zookeeper(clients: usize) -> Clients {
     let ensemble = SimulatedEnsemble::new(Duration::from_secs(10));
     let handles = (0..clients).map(|_| ZooKeeperStorage::new(ensemble.client(), "/tepui/state"));
     Clients { ensemble: Some(ensemble.clone()), ..of("zookeeper", handles.collect()) }
+}
+
+/// A PostgreSQL server with a pooler in front of it.
+pub(crate) struct Server {
+    postgres: Postgres,
+    bouncer: String,
+    schemas: usize,
+}
+
+impl Server {
+    /// `None`: the programs are not installed.
+    pub(crate) fn start() -> Option<Server> {
+        let mut postgres = Postgres::start()?;
+        Some(Server { bouncer: postgres.start_bouncer(), postgres, schemas: 0 })
+    }
+
+    /// Returns two empty storages: one with direct connections, and one through pgbouncer. Each client has its own connections.
+    pub(crate) async fn storages(&mut self, clients: usize) -> Vec<Clients> {
+        let mut storages = Vec::new();
+        for (name, url) in [("postgres", &self.postgres.url()), ("pgbouncer", &self.bouncer)] {
+            self.schemas += 1;
+            let database = Database::new(url, &format!("test{}", self.schemas)).unwrap();
+            let database = database.password_file(self.postgres.file("password"));
+            assert!(database.init().await.unwrap());
+            let handles =
+                futures_util::future::try_join_all((0..clients).map(|_| database.open())).await;
+            storages.push(of(name, handles.unwrap()));
+        }
+        storages
+    }
+}
+
+/// Runs a test with each kind of storage.
+pub(crate) fn each(clients: usize, test: impl AsyncFn(&Clients)) {
+    let mut server = Server::start();
+    libproc::run_alone(async {
+        let mut storages = all(clients);
+        storages.push(log(clients).await);
+        if let Some(server) = &mut server {
+            storages.extend(server.storages(clients).await);
+        }
+        for clients in storages {
+            test(&clients).await;
+            if let Some(node) = clients.node {
+                node.shutdown().await;
+            }
+        }
+        Ok(())
+    })
+    .unwrap();
 }

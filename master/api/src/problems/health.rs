@@ -89,6 +89,9 @@ pub struct ProgramSummary {
     pub replicas: Instances,
     /// `None`: no replica has answered.
     pub store: Option<StoreState>,
+    /// True if its data is in PostgreSQL, which the master does not check. It then has no replicas.
+    #[serde(default)]
+    pub has_database: bool,
 }
 
 impl ProgramSummary {
@@ -100,7 +103,11 @@ impl ProgramSummary {
     /// Describes it without its name: `degraded, 2 of 3 hosts, 3 replicas`.
     pub fn described(&self) -> String {
         let hosts = self.hosts.map(|hosts| format!("{}, ", hosts.counted("host")));
-        let replicas = self.replicas.counted("replica");
+        let replicas = if self.has_database {
+            "data in PostgreSQL".to_owned()
+        } else {
+            self.replicas.counted("replica")
+        };
         format!("{}, {}{replicas}", self.health, hosts.unwrap_or_default())
     }
 }
@@ -145,15 +152,24 @@ impl Reported<'_> {
             (_, None) => Health::Unknown,
             (_, Some(_)) => Health::Healthy,
         };
+        let has_database = self.store.store.as_ref().is_some_and(|store| store.replicas == 0);
+        let mut reasons: Vec<String> = own.iter().map(|it| it.text.clone()).collect();
+        reasons.extend(has_database.then(|| {
+            format!(
+                "the master does not check PostgreSQL: see `tepui actors show {} --store=URL`",
+                self.name
+            )
+        }));
         ProgramSummary {
+            has_database,
             name: self.name.to_owned(),
             role: self.scheduler.role.clone().unwrap_or_else(Role::any),
             framework_id: self.scheduler.framework_id.clone(),
             group: self.group.to_owned(),
             health,
-            reasons: own.iter().map(|it| it.text.clone()).collect(),
+            reasons,
             hosts,
-            replicas: instances(self.store),
+            replicas: if has_database { Instances::default() } else { instances(self.store) },
             store,
         }
     }

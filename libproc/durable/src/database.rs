@@ -1,0 +1,76 @@
+//! PostgreSQL as the store of a program. Without the feature `postgres`, it cannot be opened.
+
+pub(crate) use available::Database;
+
+#[cfg(feature = "postgres")]
+mod available {
+    use entities::Store;
+    use libproc::Node;
+    use state_postgres::PostgresStorage;
+
+    use crate::error::Result;
+
+    pub(crate) struct Database(PostgresStorage);
+
+    impl Database {
+        pub(crate) async fn open(url: &str, program: &str) -> Result<Database> {
+            Ok(Database(state_postgres::Database::with_env(url, program)?.open().await?))
+        }
+
+        pub(crate) fn store(&self, node: &Node) -> Store {
+            Store::with(node, self.0.clone())
+        }
+
+        /// Returns the key of hosts without masters.
+        pub(crate) fn key(&self) -> [u8; 32] {
+            self.0.key()
+        }
+
+        /// Records for commands whether the hosts use that key.
+        pub(crate) async fn set_deployed(&self, is_deployed: bool) -> Result {
+            Ok(self.0.set_deployed(is_deployed).await?)
+        }
+    }
+
+    impl std::fmt::Display for Database {
+        fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+            self.0.database().fmt(f)
+        }
+    }
+}
+
+#[cfg(not(feature = "postgres"))]
+mod available {
+    use entities::Store;
+    use libproc::Node;
+
+    use crate::error::{Error, Result};
+
+    pub(crate) enum Database {}
+
+    impl Database {
+        pub(crate) async fn open(_: &str, program: &str) -> Result<Database> {
+            Err(Error::new(format!(
+                "{program} was built without PostgreSQL: add the feature `postgres` to its dependency on durable or actors"
+            )))
+        }
+
+        pub(crate) fn store(&self, _: &Node) -> Store {
+            match *self {}
+        }
+
+        pub(crate) fn key(&self) -> [u8; 32] {
+            match *self {}
+        }
+
+        pub(crate) async fn set_deployed(&self, _: bool) -> Result {
+            match *self {}
+        }
+    }
+
+    impl std::fmt::Display for Database {
+        fn fmt(&self, _: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+            match *self {}
+        }
+    }
+}

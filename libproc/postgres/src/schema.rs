@@ -1,0 +1,130 @@
+//! Creates the schema of a program, and checks it for each new connection.
+
+use std::time::Duration;
+
+use tokio::time::timeout;
+use tokio_postgres::types::Type;
+
+use crate::database::{Connection, Database};
+use crate::error::{PostgresError, code_of};
+
+/// Format of the schema that this release creates and uses. Later formats may only add to it, or must raise `oldest_format`.
+const FORMAT: i32 = 1;
+/// Settings with which a function keeps one plan, and finds each row by its index whatever the statistics say.
+const BY_INDEX: &str = "SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off \
+    SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off";
+/// Timeout of the check.
+const CHECK: Duration = Duration::from_secs(10);
+/// SQLSTATEs of a missing table and a missing schema.
+const MISSING: [&str; 2] = ["42P01", "3F000"];
+/// Settings with the value that loses confirmed commits.
+const UNSAFE: [(&str, &str); 2] = [("fsync", "off"), ("synchronous_commit", "off")];
+
+/// The random secret of a schema.
+pub(crate) type Key = [u8; 32];
+
+impl Database {
+    /// Creates the schema. Returns false if it exists already. The user needs the privilege `CREATE` on the database, or must
+    /// own an empty schema of this name.
+    ///
+    /// # Errors
+    /// If the database cannot be reached, refuses, or has a setting or a schema that does not fit.
+    pub async fn init(&self) -> Result<bool, PostgresError> {
+        let mut connection = self.connect().await?;
+        let (schema, failed) = (&self.schema, |error| self.failed(&error));
+        let transaction = connection.client.transaction().await.map_err(failed)?;
+        // Several hosts may run this at once, for example in init containers.
+        let lock = "SELECT pg_advisory_xact_lock(hashtext($1))";
+        transaction.query_typed(lock, &[(schema, Type::TEXT)]).await.map_err(failed)?;
+        let find = "SELECT to_regnamespace($1) IS NULL, to_regclass($1 || '.meta') IS NULL, \
+            current_setting('server_encoding')";
+        let found =
+            transaction.query_typed_one(find, &[(schema, Type::TEXT)]).await.map_err(failed)?;
+        let (lacks_schema, is_new, encoding): (bool, bool, String) =
+            (found.get(0), found.get(1), found.get(2));
+        if encoding != "UTF8" {
+            return Err(self.setting(
+                "the encoding",
+                encoding,
+                "so not all states can be stored as JSON",
+                "UTF8",
+            ));
+        }
+        if is_new {
+            let mut key = Key::default();
+            getrandom::fill(&mut key).expect("the system provides random numbers");
+            // `IF NOT EXISTS` would need the privilege to create schemas in any case.
+            let create = if lacks_schema { "CREATE SCHEMA {schema};" } else { "" };
+            let sql = [create, include_str!("schema.sql")].concat();
+            let sql = sql.replace("{schema}", schema).replace("{by_index}", BY_INDEX);
+            transaction.batch_execute(&sql).await.map_err(failed)?;
+            let insert = format!("INSERT INTO {schema}.meta VALUES ($1, {FORMAT}, {FORMAT}, $2)");
+            let row = [(&self.program as _, Type::TEXT), (&key.as_slice() as _, Type::BYTEA)];
+            transaction.query_typed(&insert, &row).await.map_err(failed)?;
+        }
+        transaction.commit().await.map_err(failed)?;
+        self.check(&connection).await.map(|_| is_new)
+    }
+
+    /// Opens a connection to a schema that this release can use safely. It must have this key, if one is given.
+    pub(crate) async fn connect_checked(
+        &self,
+        key: Option<&Key>,
+    ) -> Result<(Connection, Key), PostgresError> {
+        let connection = self.connect().await?;
+        let found = self.check(&connection).await?;
+        match key.is_none_or(|key| *key == found) {
+            true => Ok((connection, found)),
+            false => Err(PostgresError::Replaced {
+                program: self.program.clone(),
+                place: self.to_string(),
+            }),
+        }
+    }
+
+    async fn check(&self, connection: &Connection) -> Result<Key, PostgresError> {
+        let (program, place) = (self.program.clone(), self.to_string());
+        let settings =
+            UNSAFE.map(|(name, _)| format!("current_setting('{name}') AS {name}")).join(", ");
+        let sql =
+            format!("SELECT program, oldest_format, key, {settings} FROM {}.meta", self.schema);
+        let read = timeout(CHECK, connection.client.query_typed_one(&sql, &[])).await;
+        let row = match read.map_err(|_| self.timed_out())? {
+            Ok(row) => row,
+            Err(error) if MISSING.contains(&code_of(&error)) => {
+                return Err(PostgresError::NoSchema { program, place });
+            }
+            Err(error) => return Err(self.failed(&error)),
+        };
+        let (owner, oldest): (String, i32) = (row.get("program"), row.get("oldest_format"));
+        if owner != program {
+            return Err(PostgresError::OtherProgram { program, owner, place });
+        }
+        if oldest > FORMAT {
+            return Err(PostgresError::LaterFormat { program, place, oldest, own: FORMAT });
+        }
+        if let Some((name, value)) =
+            UNSAFE.into_iter().find(|(name, value)| row.get::<_, &str>(name) == *value)
+        {
+            return Err(self.setting(
+                name,
+                value.to_owned(),
+                "so a crash would lose confirmed commits",
+                "on",
+            ));
+        }
+        row.get::<_, &[u8]>("key")
+            .try_into()
+            .map_err(|_| PostgresError::Replaced { program, place })
+    }
+
+    fn setting(
+        &self,
+        setting: &'static str,
+        value: String,
+        effect: &'static str,
+        needed: &'static str,
+    ) -> PostgresError {
+        PostgresError::Setting { place: self.to_string(), setting, value, effect, needed }
+    }
+}

@@ -1,0 +1,224 @@
+//! Writes batches of commits, and keeps their outcome definite.
+//!
+//! Each batch must follow the previous one of its lane in the table `writers`. After an unknown outcome, the lane *settles*: it
+//! moves this counter on, so that the late batch is refused, and reads wait for that. Since this is a write, it also waits for
+//! synchronous standbys, which may not have the batch yet. A counter that is too low reveals lost batches.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use state::grouping::first_group;
+use state::{Change, StorageError, Version};
+use tokio::time::Instant;
+use tokio_postgres::types::Type;
+
+use crate::lane::{BATCH_MAX, Commit, Failure, Lane};
+
+/// Maximum size of a batch of several commits, in bytes.
+const BATCH_BYTES: usize = 1 << 20;
+/// Maximum number of times that a batch is sent, if it collides with other batches.
+const ATTEMPTS: usize = 5;
+/// Interval at which a lane shows that its counter is still needed.
+const KEEP: Duration = Duration::from_secs(3600);
+/// SQLSTATE of a batch that does not follow the previous one.
+const OUT_OF_ORDER: &str = "TP001";
+/// SQLSTATEs of collisions: unique violation, serialization failure and deadlock.
+const COLLISIONS: [&str; 3] = ["23505", "40001", "40P01"];
+const DISK_FULL: &str = "53100";
+
+/// A lane's row in the table `writers`.
+pub(crate) struct Counter {
+    id: i64,
+    /// The number that the database has confirmed last. 0: the lane has not written yet.
+    confirmed: i64,
+    /// The highest number that was sent.
+    sent: i64,
+    is_in_doubt: bool,
+    settled: Instant,
+    /// Number of lost batches that were reported.
+    lost: i64,
+}
+
+impl Counter {
+    pub(crate) fn new() -> Counter {
+        let id = getrandom::u64().expect("the system provides random numbers").cast_signed();
+        Counter { id, confirmed: 0, sent: 0, is_in_doubt: false, settled: Instant::now(), lost: 0 }
+    }
+
+    pub(crate) fn is_in_doubt(&self) -> bool {
+        self.is_in_doubt
+    }
+
+    pub(crate) fn has_written(&self) -> bool {
+        self.confirmed > 0
+    }
+}
+
+impl Lane {
+    /// Writes the first commits that form a batch, and answers them.
+    pub(crate) async fn write(&mut self, commits: &mut VecDeque<Commit>) {
+        let changes = commits.iter().take(BATCH_MAX).map(|(changes, _)| changes.as_slice());
+        let length = first_group(changes, BATCH_BYTES);
+        let mut batches = vec![commits.drain(..length).collect::<Vec<_>>()];
+        while let Some(mut batch) = batches.pop().filter(|batch| !batch.is_empty()) {
+            let stale = match self.send(&batch).await {
+                // One commit may be the cause, for example with a state that an index of the user refuses.
+                Err(Failure::Aborted(code, _)) if batch.len() > 1 && is_of_data(&code) => {
+                    let second = batch.split_off(batch.len() / 2);
+                    batches.extend([second, batch]);
+                    continue;
+                }
+                sent => sent.map_err(error_of),
+            };
+            for (number, (_, reply)) in (0..).zip(batch) {
+                let outcome = stale.as_ref().map(|stale| !stale.contains(&number));
+                drop(reply.send(outcome.map_err(Clone::clone)));
+            }
+        }
+    }
+
+    /// Sends a batch, again after a collision. Returns the numbers of the commits that have expected another version.
+    async fn send(&mut self, batch: &[Commit]) -> Result<Vec<i32>, Failure> {
+        let numbered = (0..).zip(batch);
+        let mut changes: Vec<(i32, &Change)> = numbered
+            .flat_map(|(number, (changes, _))| changes.iter().map(move |it| (number, it)))
+            .collect();
+        changes.sort_unstable_by_key(|(_, change)| change.name());
+        let (mut commits, mut actions, mut names) = (Vec::new(), Vec::<i16>::new(), Vec::new());
+        let (mut expected, mut versions, mut contents) = (Vec::new(), Vec::new(), Vec::new());
+        for (number, change) in changes {
+            let (action, entry) = match change {
+                Change::Set { entry, .. } => (0, Some(entry)),
+                Change::Expunge { .. } => (1, None),
+                Change::Check { .. } => (2, None),
+            };
+            commits.push(number);
+            actions.push(action);
+            names.push(change.name().as_bytes());
+            expected.push(change.expected().map(Version::to_bytes));
+            versions.push(entry.map(|entry| entry.version.to_bytes()));
+            contents.push(entry.map(|entry| &entry.value[..]));
+        }
+        let (expected, versions) = (slices(&expected), slices(&versions));
+        let sql =
+            format!("SELECT {}.commit_batch($1, $2, $3, $4, $5, $6, $7, $8)", self.database.schema);
+        let mut attempts = 0;
+        loop {
+            if self.counter.is_in_doubt || self.counter.confirmed == 0 {
+                self.settle().await?;
+            }
+            let Counter { id, confirmed, .. } = self.counter;
+            self.counter.sent = self.counter.sent.max(confirmed + 1);
+            let parameters = [
+                (&id as _, Type::INT8),
+                (&confirmed as _, Type::INT8),
+                (&commits as _, Type::INT4_ARRAY),
+                (&actions as _, Type::INT2_ARRAY),
+                (&names as _, Type::BYTEA_ARRAY),
+                (&expected as _, Type::BYTEA_ARRAY),
+                (&versions as _, Type::BYTEA_ARRAY),
+                (&contents as _, Type::BYTEA_ARRAY),
+            ];
+            attempts += 1;
+            match self.query(&sql, &parameters).await {
+                Ok(rows) => {
+                    self.counter.confirmed += 1;
+                    return Ok(rows[0].get(0));
+                }
+                Err(Failure::Aborted(code, _)) if code == OUT_OF_ORDER && attempts < ATTEMPTS => {
+                    self.set_doubt(true)
+                }
+                Err(Failure::Aborted(code, _))
+                    if COLLISIONS.contains(&&*code) && attempts < ATTEMPTS => {}
+                Err(failure) => {
+                    self.set_doubt(matches!(failure, Failure::Unknown(_)));
+                    return Err(failure);
+                }
+            }
+        }
+    }
+
+    fn set_doubt(&mut self, is_in_doubt: bool) {
+        let was = std::mem::replace(&mut self.counter.is_in_doubt, is_in_doubt);
+        self.shared
+            .in_doubt
+            .send_modify(|lanes| *lanes = *lanes + usize::from(is_in_doubt) - usize::from(was));
+    }
+
+    /// Moves the counter beyond all batches that were sent, and reports those that were lost. No commit is sent, so the outcome
+    /// of a failure is never unknown.
+    pub(crate) async fn settle(&mut self) -> Result<(), Failure> {
+        self.counter.sent += 1;
+        let Counter { id, confirmed, sent, .. } = self.counter;
+        let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+        let sql = format!("SELECT {}.settle($1, $2, $3, $4)", self.database.schema);
+        let parameters = [
+            (&id as _, Type::INT8),
+            (&host.trim() as _, Type::TEXT),
+            (&confirmed as _, Type::INT8),
+            (&sent as _, Type::INT8),
+        ];
+        let lost: i64 = match self.query(&sql, &parameters).await {
+            Ok(rows) => rows[0].get(0),
+            Err(Failure::Unknown(error)) => {
+                self.set_doubt(true);
+                return Err(Failure::Unsent(error));
+            }
+            Err(failure) => return Err(failure),
+        };
+        let new = lost - std::mem::replace(&mut self.counter.lost, lost);
+        if new > 0 {
+            tracing::error!(
+                "the database lost {new} confirmed batches of this host: a standby without them was promoted, or a backup \
+                 was restored"
+            );
+            self.shared.losses.fetch_add(1, Ordering::SeqCst);
+        }
+        (self.counter.confirmed, self.counter.settled) = (sent, Instant::now());
+        self.set_doubt(false);
+        Ok(())
+    }
+
+    /// Called while the lane has no requests. Settles if the counter is not the expected one.
+    pub(crate) async fn check_counter(&mut self) {
+        let Counter { id, confirmed, is_in_doubt, settled, .. } = self.counter;
+        if !is_in_doubt && confirmed == 0 {
+            return;
+        }
+        let sql = format!(
+            "SELECT FROM {}.writers WHERE id = {id} AND batch = {confirmed}",
+            self.database.schema
+        );
+        if is_in_doubt
+            || settled.elapsed() > KEEP
+            || self.query(&sql, &[]).await.is_ok_and(|rows| rows.is_empty())
+        {
+            // The next call tries again.
+            drop(self.settle().await);
+        }
+    }
+}
+
+fn slices(versions: &[Option<[u8; 16]>]) -> Vec<Option<&[u8]>> {
+    versions.iter().map(|version| version.as_ref().map(<[u8; 16]>::as_slice)).collect()
+}
+
+/// Returns true for an SQLSTATE that the content of one commit can cause.
+fn is_of_data(code: &str) -> bool {
+    ["22", "23", "54"].iter().any(|class| code.starts_with(class))
+}
+
+fn error_of(failure: Failure) -> StorageError {
+    match failure {
+        Failure::Aborted(code, error) if code == DISK_FULL => {
+            tracing::error!("{error}");
+            StorageError::Full
+        }
+        Failure::Unsent(error) | Failure::Aborted(_, error) => {
+            StorageError::failed("write to the database", error)
+        }
+        Failure::Unknown(error) => StorageError::Unknown(Arc::new(error)),
+    }
+}

@@ -1,0 +1,240 @@
+//! What goes wrong with a real PostgreSQL. The guarantees that all storages share are tested in the crate `state`.
+
+#![allow(clippy::unwrap_used, reason = "a test may panic")]
+
+use std::io::{Read as _, Write as _};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::process::Stdio;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+
+use futures_util::future::join_all;
+use state::{Change, Entry, Storage as _, StorageError, Version};
+use state_postgres::{Database, PostgresStorage};
+use test_rig::postgres::Postgres;
+use test_rig::{Killed, assert_contains, eventually, retry_async};
+
+fn database(postgres: &Postgres, url: &str) -> Database {
+    Database::new(url, "bank").unwrap().password_file(postgres.file("password"))
+}
+
+async fn open(postgres: &Postgres, url: &str) -> PostgresStorage {
+    database(postgres, url).init().await.unwrap();
+    database(postgres, url).open().await.unwrap()
+}
+
+fn create(name: &str, value: impl Into<Vec<u8>>) -> Vec<Change> {
+    let entry =
+        Entry { name: name.to_owned(), version: Version::fresh(), value: value.into().into() };
+    vec![Change::Set { entry, expected: None }]
+}
+
+/// Waits until the storage can be read, and returns its names.
+async fn names(storage: &PostgresStorage) -> Vec<String> {
+    retry_async("the storage answers", || storage.names()).await
+}
+
+#[tokio::test]
+async fn unfit_database_is_refused_with_the_next_step() {
+    let Some(postgres) = Postgres::start() else { return };
+    let url = postgres.url();
+    let error = async |database: Database| database.open().await.err().unwrap().to_string();
+    let usual = || database(&postgres, &url);
+    assert_contains!(
+        error(usual()).await,
+        "bank has no schema in 127.0.0.1:",
+        "/shop: run `tepui actors init bank"
+    );
+    assert_eq!((usual().init().await.unwrap(), usual().init().await.unwrap()), (true, false));
+    for setting in ["fsync", "synchronous_commit"] {
+        postgres.set(setting, "off");
+        assert_contains!(error(usual()).await, &format!("{setting} is off"));
+        postgres.set(setting, "on");
+    }
+    let other = Database::new(&url, "Bank").unwrap().password_file(postgres.file("password"));
+    assert_contains!(error(other).await, "belongs to the program bank");
+    assert_contains!(
+        error(Database::new(&url, "bank").unwrap()).await,
+        "refuses the login",
+        "TEPUI_STORE_PASSWORD_FILE"
+    );
+    assert_contains!(
+        error(database(&postgres, url.split('?').next().unwrap())).await,
+        "no TLS connection",
+        "sslrootcert"
+    );
+    assert_contains!(
+        error(database(&postgres, &url.replace("127.0.0.1", "localhost"))).await,
+        "not valid for name"
+    );
+    postgres.sql("UPDATE bank.meta SET format = 3, oldest_format = 2");
+    assert_contains!(error(usual()).await, "format 2 or later, and this one has format 1");
+
+    postgres.sql("UPDATE bank.meta SET oldest_format = 1");
+    let storage = usual().open().await.unwrap();
+    postgres.sql("DROP SCHEMA bank CASCADE");
+    usual().init().await.unwrap();
+    assert_contains!(format!("{:?}", storage.get("a").await), "Replaced");
+}
+
+#[tokio::test]
+async fn commits_survive_a_crash_and_new_credentials() {
+    let Some(mut postgres) = Postgres::start() else { return };
+    let storage = open(&postgres, &postgres.url()).await;
+    assert!(storage.commit(create("a", "")).await.unwrap());
+    postgres.set_password("another one");
+    postgres.issue_certificate();
+    postgres.kill();
+    assert!(storage.get("a").await.is_err() && storage.commit(create("b", "")).await.is_err());
+    postgres.restart();
+    assert_eq!(names(&storage).await, ["a"]);
+    assert!(retry_async("a commit succeeds", || storage.commit(create("c", ""))).await);
+    assert_eq!(storage.losses(), 0);
+}
+
+/// Forwards connections. While the flag is set, it closes the next one that gets an answer, and clears the flag.
+fn cutting_proxy(to: u16) -> (u16, Arc<AtomicBool>) {
+    let (listener, cuts) =
+        (TcpListener::bind("127.0.0.1:0").unwrap(), Arc::new(AtomicBool::new(false)));
+    let result = (listener.local_addr().unwrap().port(), cuts.clone());
+    std::thread::spawn(move || {
+        for mut client in listener.incoming().flatten() {
+            let Ok(mut server) = TcpStream::connect(("127.0.0.1", to)) else { continue };
+            let (mut from, mut to, cuts) =
+                (client.try_clone().unwrap(), server.try_clone().unwrap(), cuts.clone());
+            std::thread::spawn(move || std::io::copy(&mut from, &mut to));
+            std::thread::spawn(move || {
+                let mut buffer = [0; 4096];
+                while let Ok(length @ 1..) = server.read(&mut buffer) {
+                    // The answer of `commit_batch` names it.
+                    let is_cut = buffer[..length].windows(12).any(|it| it == b"commit_batch")
+                        && cuts.swap(false, SeqCst);
+                    if is_cut || client.write_all(&buffer[..length]).is_err() {
+                        break;
+                    }
+                }
+                client.shutdown(Shutdown::Both)
+            });
+        }
+    });
+    result
+}
+
+#[tokio::test]
+async fn commit_without_an_answer_is_unknown_and_visible_to_the_next_read() {
+    let Some(postgres) = Postgres::start() else { return };
+    let (port, cuts) = cutting_proxy(postgres.port);
+    let storage = open(&postgres, &format!("{}&sslmode=disable", postgres.url_at(port))).await;
+    cuts.store(true, SeqCst);
+    assert!(matches!(storage.commit(create("a", "")).await, Err(StorageError::Unknown(_))));
+    assert_eq!(names(&storage).await, ["a"]);
+    assert!(storage.commit(create("b", "")).await.unwrap());
+    assert_eq!(storage.losses(), 0);
+}
+
+#[tokio::test]
+async fn failover_loses_commits_only_with_an_asynchronous_standby_and_reports_them() {
+    for is_synchronous in [true, false] {
+        let Some(mut primary) = Postgres::start() else { return };
+        database(&primary, &primary.url()).init().await.unwrap();
+        let mut standby = primary.standby();
+        let url = primary.url().replace("/shop", &format!(",127.0.0.1:{}/shop", standby.port));
+        let storage = open(&primary, &url).await;
+        primary.set("synchronous_standby_names", if is_synchronous { "*" } else { "" });
+        assert!(storage.commit(create("a", "")).await.unwrap());
+        if !is_synchronous {
+            eventually("the standby has the commit", || {
+                standby.sql("SELECT count(*) FROM bank.variables") == "1"
+            });
+            standby.kill();
+        }
+        for name in ["b", "c", "d"] {
+            assert!(storage.commit(create(name, "")).await.unwrap());
+        }
+        primary.kill();
+        standby.restart();
+        standby.promote();
+
+        if is_synchronous {
+            assert!(retry_async("a commit succeeds", || storage.commit(create("e", ""))).await);
+            assert_eq!((names(&storage).await.concat(), storage.losses()), ("abcde".to_owned(), 0));
+        } else {
+            eventually("the idle client notices the loss", || storage.losses() == 1);
+            assert_eq!(names(&storage).await, ["a"]);
+            assert!(storage.commit(create("b", "")).await.unwrap());
+            assert!(storage.report().await.unwrap().losses.iter().map(|loss| loss.batches).eq([3]));
+        }
+    }
+}
+
+#[tokio::test]
+async fn full_disk_refuses_commits_until_there_is_room() {
+    // The tables get a small file system that only the server sees.
+    let script =
+        "mkdir small && mount -t tmpfs -o size=3m,uid=65534,mode=700 none small && exec \"$@\"";
+    let probe = std::process::Command::new("unshare").args(["--mount", "true"]).output();
+    if !probe.is_ok_and(|done| done.status.success()) {
+        return test_rig::not_tried("a full disk needs root");
+    }
+    let launcher = |_: &_| ["unshare", "--mount", "sh", "-c", script, "sh"].map(Into::into).into();
+    let Some(postgres) = Postgres::start_with(launcher, "127.0.0.1") else { return };
+    postgres.sql(&format!(
+        "CREATE TABLESPACE small OWNER bank LOCATION '{}'",
+        postgres.file("small").display()
+    ));
+    let storage = open(&postgres, &postgres.url()).await;
+    postgres.sql("ALTER TABLE bank.variables_other SET TABLESPACE small");
+    let noise = || (0..4096).flat_map(|_| Version::fresh().to_bytes()).collect::<Vec<u8>>();
+    let mut stored = 0;
+    let error = loop {
+        match storage.commit(create(&stored.to_string(), noise())).await {
+            Ok(is_stored) => stored += usize::from(is_stored),
+            Err(error) => break error,
+        }
+    };
+    assert!(matches!(error, StorageError::Full), "{error:?}");
+    assert_eq!(names(&storage).await.len(), stored);
+    postgres.sql("ALTER TABLE bank.variables_other SET TABLESPACE pg_default");
+    assert!(storage.commit(create("more", noise())).await.unwrap());
+}
+
+#[tokio::test]
+async fn state_that_an_index_refuses_fails_only_its_own_commit() {
+    let Some(postgres) = Postgres::start() else { return };
+    let storage = open(&postgres, &postgres.url()).await;
+    postgres.sql("CREATE INDEX ON bank.states (((state ->> 'total')::int))");
+    let commit = |key: u32| {
+        let total = if key == 7 { "\"many\"".to_owned() } else { key.to_string() };
+        storage.commit(create(
+            &format!("json/account/{key}"),
+            format!("[\"{key}\", {{\"total\": {total}}}]"),
+        ))
+    };
+    let outcomes = join_all((0..20).map(commit)).await;
+    assert!(outcomes.iter().map(Result::is_ok).eq((0..20).map(|key| key != 7)), "{outcomes:?}");
+    assert_eq!(
+        postgres.sql("SELECT kind, key FROM bank.states WHERE (state ->> 'total')::int = 8"),
+        "account|8"
+    );
+}
+
+#[tokio::test]
+async fn open_transaction_of_another_user_is_reported() {
+    let Some(postgres) = Postgres::start() else { return };
+    let storage = open(&postgres, &postgres.url()).await;
+    let mut session =
+        Killed(postgres.psql("shop").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap());
+    writeln!(session.stdin.as_mut().unwrap(), "BEGIN; SELECT pg_current_xact_id();").unwrap();
+    session.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+    for number in 0..20 {
+        assert!(storage.commit(create(&number.to_string(), "")).await.unwrap());
+    }
+    assert!(storage.report().await.unwrap().transactions_since >= 20);
+    postgres.sql("GRANT pg_read_all_stats TO bank");
+    let age = async || {
+        Some(storage.report().await.unwrap().oldest_transaction)
+            .filter(|age| !age.is_zero())
+            .ok_or("0 s")
+    };
+    retry_async("its age is reported", age).await;
+}
