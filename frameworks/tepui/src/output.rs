@@ -160,11 +160,7 @@ pub(crate) fn file(
     existing: Existing,
     content: &[u8],
 ) -> Result<bool> {
-    let created = match existing {
-        Existing::Kept => OutputFile::create_new(path, access),
-        Existing::Replaced => OutputFile::create(path, access),
-    };
-    let mut file = created.map_err(|error| not_written(path, &error))?;
+    let mut file = create(path, access, existing)?;
     if file.is_stdout() {
         bytes(content)?;
         return Ok(true);
@@ -172,6 +168,18 @@ pub(crate) fn file(
     let written = file.write_all(content).and_then(|()| file.finish());
     written.map_err(|error| not_written(path, &error))?;
     Ok(false)
+}
+
+/// Like [`file()`], for content that is written piece by piece.
+///
+/// # Errors
+/// Fails if it cannot be created, or exists and is to be kept.
+pub(crate) fn create(path: &Path, access: Access, existing: Existing) -> Result<OutputFile> {
+    let created = match existing {
+        Existing::Kept => OutputFile::create_new(path, access),
+        Existing::Replaced => OutputFile::create(path, access),
+    };
+    created.map_err(|error| not_written(path, &error))
 }
 
 /// Returns an error with the name of a file. The cause is only a text: the closed end of a pipe is a success on standard output,

@@ -1,7 +1,7 @@
 //! Reports the apps and volumes that need attention.
 
 use api::problems::Instances;
-use api::programs::{HOSTS, LABEL, REPLICAS_LABEL};
+use api::programs::{DATABASE_LABEL, HOSTS, LABEL, REPLICAS_LABEL};
 use api::work::{Store, WorkStatus, state};
 use sdk::Calls;
 
@@ -37,8 +37,11 @@ impl ServiceScheduler {
     fn store(&self, view: &AppView, absent: &[AbsentSlot], calls: &Calls) -> Option<Store> {
         let (id, labels) = (&view.app.id, &view.app.labels);
         let mut store = Store::default();
-        store.replicas = labels.get(REPLICAS_LABEL)?.parse().ok()?;
         store.program.clone_from(labels.get(LABEL)?);
+        if labels.contains_key(DATABASE_LABEL) {
+            return Some(store);
+        }
+        store.replicas = labels.get(REPLICAS_LABEL)?.parse().ok()?;
         let hosts = self.service(&PathId::parse(HOSTS, &id.parent()).ok()?)?;
         let hosts = self.view(hosts, calls)?.status();
         store.hosts = Some(Instances::new(hosts.ready, hosts.wanted));

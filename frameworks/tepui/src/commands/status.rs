@@ -98,8 +98,13 @@ fn programs(programs: &[ProgramSummary]) -> String {
             program.role.to_string(),
             program.health.to_string(),
             or_nothing(program.hosts.map(ready)),
-            ready(program.replicas),
-            or_nothing(program.store.and_then(|store| store.usage())),
+            or_nothing((!program.has_database).then(|| ready(program.replicas))),
+            or_nothing(
+                program
+                    .store
+                    .and_then(|it| it.usage())
+                    .or(program.has_database.then(|| "PostgreSQL".to_owned())),
+            ),
         ]);
     }
     table::text(&table)

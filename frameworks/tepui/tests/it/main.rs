@@ -28,6 +28,7 @@ mod masters;
 mod monitoring;
 mod mpi;
 mod named_volumes;
+mod postgres;
 mod printed;
 mod problems;
 mod published;

@@ -1,12 +1,15 @@
 //! `tepui actors backup` and `restore`: copy the store of a program to a file, and back.
 
+use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 
 use actors::deployment::STORE;
 use anyhow::{Context as _, Result, anyhow, bail};
-use archives::{Access, Shown};
-use entities::{AdminError, Condition, Snapshot};
+use archives::{Access, OutputFile, Shown};
+use entities::{AdminError, Condition};
+use state::SnapshotReader;
 
+use super::database::StoreFlag;
 use super::deployed::{Apps, Cluster, Member};
 use crate::commands::services::ServicesFlag;
 use crate::output::{self, Existing};
@@ -26,6 +29,8 @@ pub(super) struct BackupArgs {
     /// Replace the file if it exists
     #[arg(long, alias = "overwrite")]
     force: bool,
+    #[command(flatten)]
+    store: StoreFlag,
     #[command(flatten)]
     services: ServicesFlag,
 }
@@ -52,26 +57,47 @@ pub(super) struct RestoreArgs {
     #[arg(long, group = "source")]
     empty: bool,
     #[command(flatten)]
+    store: StoreFlag,
+    #[command(flatten)]
     services: ServicesFlag,
 }
 
 pub(super) async fn backup(args: &BackupArgs) -> Result<()> {
     let existing = existing(&args.file, args.force)?;
-    let cluster = Cluster::connect(&args.services).await?;
-    let (apps, member) = cluster.open(&args.program).await?;
-    let taken = async {
-        member.check(&apps).await?;
-        anyhow::Ok(member.store.snapshot().await?)
-    };
-    let taken = taken.await;
-    let mut snapshot = member.leave(taken).await?;
-    snapshot.info.cluster.clone_from(&apps.name);
-    api::VERSION.clone_into(&mut snapshot.info.program);
-    let (name, encoded) = (&apps.name, snapshot.encode());
-    let saved = format!("saved {name} ({} bytes)", encoded.len());
-    match output::file(&args.file, Access::Private, existing, &encoded)? {
+    let member = args.store.member(&args.program, &args.services).await?;
+    let saved = save(&member, &args.file, existing).await;
+    member.leave(saved).await
+}
+
+/// Counts the bytes that are written.
+struct Counted(OutputFile, usize);
+
+impl Write for Counted {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.write(bytes).inspect(|length| self.1 += length)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
+}
+
+async fn save(member: &Member, path: &Path, existing: Existing) -> Result<()> {
+    member.check().await?;
+    let mut file = Counted(output::create(path, Access::Private, existing)?, 0);
+    match member.store.save(&member.name, BufWriter::new(&mut file)).await {
+        Err(AdminError::File(why)) => bail!("could not write {}: {why}", Shown(path)),
+        saved => saved?,
+    }
+    let Counted(file, bytes) = file;
+    let is_stdout = file.is_stdout();
+    file.finish().map_err(|error| output::not_written(path, &error))?;
+    let source =
+        member.database.as_ref().map(|it| format!(" from {}", it.database())).unwrap_or_default();
+    let saved = format!("saved {} ({bytes} bytes){source}", member.name);
+    match is_stdout {
         true => output::note(&format!("tepui: {saved}")),
-        false => output::line(&format!("{saved} to {}", Shown(&args.file)))?,
+        false => output::line(&format!("{saved} to {}", Shown(path)))?,
     }
     Ok(())
 }
@@ -91,24 +117,45 @@ fn existing(file: &Path, force: bool) -> Result<Existing> {
     }
 }
 
-/// Reads a backup of the program `name`.
-pub(super) fn read(file: &Path, name: &str) -> Result<Snapshot> {
-    let snapshot =
-        Snapshot::read(file).with_context(|| format!("could not read {}", Shown(file)))?;
-    if snapshot.info.cluster != name {
-        let (file, other) = (Shown(file), &snapshot.info.cluster);
-        bail!(
-            "{file} is a backup of {other:?}, not of the program {name}: name a file of `tepui actors backup {name}`"
-        );
-    }
-    Ok(snapshot)
+/// An intact backup of a program, in a file that can be read several times.
+pub(super) struct Backup {
+    path: PathBuf,
+    /// The copy of a backup that came through a pipe.
+    _copy: Option<tempfile::NamedTempFile>,
 }
 
-/// Loads a backup into a store without entities.
-pub(super) async fn load(member: &Member, apps: &Apps, backup: &Snapshot) -> Result<()> {
-    let name = &apps.name;
-    member.store.restore(backup).await.map_err(|error| match error {
-        AdminError::NotEmpty { .. } if apps.hosts.is_none() && apps.is_for_backup() => anyhow!(
+/// Checks a backup of the program `name`.
+pub(super) fn read(file: &Path, name: &str) -> Result<Backup> {
+    let check = || {
+        let mut backup = Backup { path: file.to_owned(), _copy: None };
+        if !file.metadata()?.is_file() {
+            let mut copy = tempfile::NamedTempFile::new()?;
+            io::copy(&mut std::fs::File::open(file)?, &mut copy)?;
+            backup = Backup { path: copy.path().to_owned(), _copy: Some(copy) };
+        }
+        let mut reader = SnapshotReader::open(&backup.path)?;
+        reader.try_for_each(|entry| entry.map(drop))?;
+        anyhow::Ok((backup, reader.info().cluster.clone()))
+    };
+    let (backup, other) = check().with_context(|| format!("could not read {}", Shown(file)))?;
+    if other != name {
+        bail!(
+            "{} is a backup of {other:?}, not of the program {name}: name a file of `tepui actors backup {name}`",
+            Shown(file)
+        );
+    }
+    Ok(backup)
+}
+
+/// Loads a backup into a store without entities. `apps`: `None` if the store is a database.
+pub(super) async fn load(member: &Member, apps: Option<&Apps>, backup: &Backup) -> Result<()> {
+    let name = &member.name;
+    member.store.restore_file(&backup.path).await.map_err(|error| match error {
+        AdminError::NotEmpty { .. } if apps.is_none() => anyhow!(
+            "{name} has entities, which a backup never replaces: stop its hosts, drop its schema with DROP SCHEMA … CASCADE, and \
+             run `tepui actors init {name}` first"
+        ),
+        AdminError::NotEmpty { .. } if apps.is_some_and(|it| it.hosts.is_none() && it.is_for_backup()) => anyhow!(
             "{name} has entities, perhaps from an earlier --restore, and a backup never replaces them: run `tepui actors deploy` \
              without --restore to keep them, or `tepui actors remove {name} --delete-data` first"
         ),
@@ -138,31 +185,42 @@ fn not_recovered(apps: &Apps, error: &AdminError) -> anyhow::Error {
 pub(super) async fn restore(args: &RestoreArgs) -> Result<()> {
     let name = &args.program;
     let backup = args.file.as_deref().map(|file| read(file, name)).transpose()?;
-    let cluster = Cluster::connect(&args.services).await?;
-    if cluster.apps(name).await?.store.is_none() {
-        bail!("{name} is not deployed: run `tepui actors deploy PATH --restore=FILE`");
-    }
-    let (apps, member) = cluster.open(name).await?;
+    let (apps, member) = match args.store.open(name).await? {
+        Some(member) => (None, member),
+        None => {
+            let cluster = Cluster::connect(&args.services).await?;
+            if !cluster.apps(name).await?.is_deployed() {
+                bail!("{name} is not deployed: run `tepui actors deploy PATH --restore=FILE`");
+            }
+            let (apps, member) = cluster.open(name).await?;
+            (Some(apps), member)
+        }
+    };
     let restored = async {
         match (member.condition().await, &backup) {
             (Condition::Blank | Condition::Serving(_), Some(backup)) => {
-                load(&member, &apps, backup).await?
+                load(&member, apps.as_ref(), backup).await?
             }
             (Condition::Serving(_), None) => {
                 bail!("the store of {name} serves, and has lost no data: nothing was changed")
             }
             (Condition::Blank, None) if args.empty => member.store.create().await?,
-            (Condition::MajorityLost, None) if args.from_remaining => {
+            (Condition::MajorityLost, None)
+                if args.from_remaining
+                    && let Some(apps) = &apps =>
+            {
                 let recovered = member.store.recover().await;
-                recovered.map_err(|error| not_recovered(&apps, &error))?
+                recovered.map_err(|error| not_recovered(apps, &error))?
             }
-            (other, _) => return Err(apps.not_serving(&other)),
+            (other, _) => return Err(member.not_serving(&other)),
         }
-        member.check(&apps).await
+        member.check().await
     };
     let restored = restored.await;
+    let place =
+        member.database.as_ref().map(|it| format!(" in {}", it.database())).unwrap_or_default();
     member.leave(restored).await?;
-    output::line(&format!("the store of {name} is restored"))
+    output::line(&format!("the store of {name}{place} is restored"))
 }
 
 #[cfg(test)]

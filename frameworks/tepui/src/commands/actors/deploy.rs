@@ -8,12 +8,13 @@ use std::time::Duration;
 use actors::deployment::{
     self, Build, Deployment, HOSTS, HostOptions, Invalid, RESTORE_LABEL, STORE, StoreShape,
 };
+use actors::durable::__private::STORE_VARIABLE;
 use actors::member::{Access, Protection};
-use anyhow::{Context as _, Result, anyhow, bail};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use api::master::AgentSummary;
 use api::secrets::SecretName;
 use archives::Shown;
-use entities::{Condition, Snapshot};
+use entities::{Condition, ReplicaOptions};
 use libproc::env::Instant;
 use local::temporary;
 use sdk::executable::Executable;
@@ -27,8 +28,11 @@ use services::path::PathId;
 use services::protocol::{Apply, Foresee, Peers, Remove, Show};
 use services::scheduler::Impossibles;
 use services::view::AppView;
+use state_postgres::{Database, PASSWORD_FILE_VARIABLE, PASSWORD_VARIABLE};
 use types::Scalar;
 
+use super::backup::Backup;
+use super::database::StoreFlag;
 use super::deployed::{Apps, Cluster, Member, counted};
 use super::left::EarlierVolumes;
 use super::room::{self, Part};
@@ -56,6 +60,7 @@ Examples:
   tepui actors deploy target/release/bank                 # an upgrade, which keeps the port
   tepui actors deploy target/release/bank --replicas=1    # on a cluster with one machine
   tepui actors deploy target/release/bank --restore=bank.backup
+  tepui actors deploy target/release/bank --store=postgres://bank@db/shop --store-password=db
 ")]
 pub(super) struct Args {
     /// Executable of the program
@@ -107,7 +112,12 @@ pub(super) struct Args {
     /// Backup to load into the new store before hosts start
     #[arg(long, value_name = "FILE", help_heading = "Store")]
     restore: Option<PathBuf>,
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "Store")]
+    store: StoreFlag,
+    /// Secret with the password of --store for the hosts, made by `tepui secrets set`
+    #[arg(long, value_name = "NAME", value_parser = flags::value::<SecretName>, help_heading = "Store")]
+    store_password: Option<SecretName>,
+    #[command(flatten, next_help_heading = None)]
     services: ServicesFlag,
 }
 
@@ -137,7 +147,9 @@ struct Deploying<'a> {
     before: &'a Apps,
     agents: &'a [AgentSummary],
     shape: StoreShape,
-    backup: Option<Snapshot>,
+    /// URL of the database. `None`: the store has replicas.
+    database: Option<String>,
+    backup: Option<Backup>,
     /// The connection to the store. `None`: there has been none yet.
     member: Option<Member>,
     stage: Stage,
@@ -190,6 +202,7 @@ pub(super) async fn run(args: &Args) -> Result<()> {
     }
     cluster.master.settled().await?;
     let before = cluster.apps(&name).await?;
+    let database = database_of(args, &before)?;
     // Schedulers that do not know this request do not set `TEPUI_PEERS` either.
     let group = before.group.clone();
     cluster.services.ask(Peers { group }).await?;
@@ -208,6 +221,7 @@ pub(super) async fn run(args: &Args) -> Result<()> {
         before: &before,
         agents: &agents,
         shape,
+        database,
         backup,
         member: None,
         stage: Stage::Upload,
@@ -235,6 +249,43 @@ pub(super) async fn run(args: &Args) -> Result<()> {
         Some(member) => member.leave(result).await,
         None => result,
     }
+}
+
+/// Returns the URL of the database that the hosts get. `None`: the store has replicas.
+fn database_of(args: &Args, before: &Apps) -> Result<Option<String>> {
+    let (name, deployed) = (&before.name, before.database());
+    if args.env.all()?.get(STORE_VARIABLE).is_some_and(|url| url.starts_with("postgres")) {
+        bail!("deployed hosts do not read {STORE_VARIABLE}: name the database with --store");
+    }
+    let Some(url) = args.store.url().or(deployed.as_deref()) else {
+        ensure!(args.store_password.is_none(), "--store-password needs --store=postgres://…");
+        return Ok(None);
+    };
+    ensure!(
+        !Database::new(url, name)?.has_password_in_url(),
+        "everyone who may see the program would see the password in the URL: store it with `tepui secrets set NAME`, and pass \
+         --store-password=NAME"
+    );
+    ensure!(
+        before.store.is_none() && before.volumes.is_empty(),
+        "{name} has its data in replicas. To move it to PostgreSQL, run `tepui actors` with `scale {name} 0`, `backup`, `init`, \
+         `restore --store=URL` and `remove --delete-data`. Otherwise leave out --store and {STORE_VARIABLE}"
+    );
+    ensure!(
+        args.restore.is_none(),
+        "load the backup with `tepui actors restore {name} FILE --store=URL`, and then deploy"
+    );
+    ensure!(
+        args.replicas.is_none() && args.store_size.is_none() && args.store_constraints.is_empty(),
+        "a program with PostgreSQL has no replicas: leave out --replicas, --store-size and --store-constraint"
+    );
+    if let Some(deployed) = deployed.as_deref().filter(|deployed| *deployed != url && !args.force) {
+        bail!(
+            "{name} uses --store='{deployed}', and old and new hosts run side by side: add --force if the new URL leads to the \
+             same data, or run `tepui actors remove {name}` first"
+        );
+    }
+    Ok(Some(url.to_owned()))
 }
 
 fn name_of(args: &Args) -> Result<String> {
@@ -317,7 +368,8 @@ impl Deploying<'_> {
     async fn deploy(&mut self, executable: &Executable, opened: &Opened) -> Result<()> {
         let (cluster, before, path) = (self.cluster, self.before, &self.args.path);
         let protection = self.protection()?;
-        let deployment = Deployment::new(&before.name, &opened.user, protection)?;
+        let deployment = Deployment::new(&before.name, &opened.user, protection)?
+            .with_database(self.database.clone());
         let content =
             Content::of_file(path).with_context(|| format!("could not read {}", Shown(path)))?;
         let content = content.named(&before.name);
@@ -343,11 +395,24 @@ impl Deploying<'_> {
             self.apply(Part::Replica, store, before.store.is_some()).await?;
         }
         let access = Access::new(&opened.key, protection);
-        self.member = Some(cluster.join(before, &access).await?);
-        if self.backup.is_some() {
-            self.stage = Stage::Store;
+        if self.database.is_none() {
+            self.member = Some(cluster.join(before, &access).await?);
+            if self.backup.is_some() {
+                self.stage = Stage::Store;
+            }
+            self.prepare_store().await?;
+        } else if [PASSWORD_VARIABLE, PASSWORD_FILE_VARIABLE]
+            .iter()
+            .any(|it| std::env::var_os(it).is_some())
+        {
+            // Only to follow the check of the stored entities. The hosts report their own problems with the database.
+            self.member = self.args.store.open(&before.name).await.unwrap_or_else(|error| {
+                output::note(&format!(
+                    "warning: the progress of the new hosts is not shown: {error}"
+                ));
+                None
+            });
         }
-        self.prepare_store().await?;
         // Another command may have deployed the hosts meanwhile, with options that must be kept.
         let deployed = cluster.apps(&before.name).await?.hosts;
         let hosts = self.hosts_app(&deployment, &build, deployed.as_ref())?;
@@ -384,6 +449,9 @@ impl Deploying<'_> {
     fn store_app(&self, deployment: &Deployment) -> Result<Option<Value>> {
         let (before, constraints) = (self.before, &self.args.store_constraints);
         let deployed = before.store.as_ref();
+        if self.database.is_some() {
+            return Ok(None);
+        }
         // A first deployment may have been interrupted while the replicas started.
         let is_starting =
             before.hosts.is_none() && deployed.is_some_and(|it| it.deployment.is_some());
@@ -439,10 +507,14 @@ impl Deploying<'_> {
         options.env = args.env.all()?;
         let secrets = args.secrets.iter();
         options.secrets = secrets.map(|(place, name)| (place.clone(), name.to_string())).collect();
+        options.secrets.extend(
+            args.store_password.iter().map(|name| (PASSWORD_VARIABLE.to_owned(), name.to_string())),
+        );
         options.constraints.clone_from(&args.constraints);
         options.force = args.force;
         options.reset = args.reset;
-        options.store_size = self.shape.size;
+        options.store_size =
+            self.database.as_ref().map_or(self.shape.size, |_| ReplicaOptions::SIZE_MAX);
         let mut app = deployment.hosts(deployed.map(|it| definition(&it.app)), build, &options)?;
         if room::machines(&typed(&app)?, self.agents) > 1 {
             deployment::spread(&mut app);
@@ -503,7 +575,7 @@ impl Deploying<'_> {
         let member = self.member.as_ref().context("the store is not connected")?;
         match (member.condition().await, &self.backup) {
             (Condition::Blank | Condition::Serving(_), Some(backup)) => {
-                backup::load(member, self.before, backup).await
+                backup::load(member, Some(self.before), backup).await
             }
             (Condition::Serving(_), None) => Ok(()),
             // With hosts, the store has had data: a person has to decide.
@@ -518,7 +590,7 @@ impl Deploying<'_> {
                 }
                 Ok(member.store.create().await?)
             }
-            (other, _) => Err(self.before.not_serving(&other)),
+            (other, _) => Err(member.not_serving(&other)),
         }
     }
 
@@ -540,9 +612,11 @@ impl Deploying<'_> {
             let app = self.before.id(HOSTS)?;
             hosts = services.ask_patiently(Show { app }).await?;
         }
-        let app = self.before.id(STORE)?;
-        let store = services.ask_patiently(Show { app }).await?;
-        let parts = [counted(Some(&hosts), "host"), counted(Some(&store), "replica")];
+        let store = match self.database {
+            Some(_) => None,
+            None => Some(services.ask_patiently(Show { app: self.before.id(STORE)? }).await?),
+        };
+        let parts = [counted(Some(&hosts), "host"), super::listed::stored_in(store.as_ref())];
         let parts: Vec<String> = parts.into_iter().chain(url(&hosts)).collect();
         output::line(&format!("{name} is ready: {}", parts.join(", ")))?;
         let page = super::listed::page(&self.cluster.master, &self.cluster.role, name);
@@ -567,7 +641,7 @@ impl Deploying<'_> {
             ));
             return remove::remove(self.cluster, &apps, remove::Data::Kept).await;
         }
-        let is_empty = match self.member.take() {
+        let is_empty = match self.member.take_if(|member| member.database.is_none()) {
             None => true,
             Some(member) => {
                 let store = &member.store;

@@ -17,6 +17,7 @@ use services::path::PathId;
 use services::protocol::{List, Peers, Volumes};
 use services::scheduler::{AppVolume, Unused};
 use services::view::{AppView, TaskView};
+use state_postgres::PostgresStorage;
 use types::Role;
 
 use crate::client::{Client as Master, ip_towards};
@@ -49,10 +50,14 @@ pub(super) struct Apps {
     pub(super) abandoned: BTreeSet<String>,
 }
 
-/// A node of this command among those of a program.
+/// This command's connection to the store of a program.
 pub(super) struct Member {
-    node: Node,
+    pub(super) node: Node,
     pub(super) store: Store,
+    /// Name of the program.
+    pub(super) name: String,
+    /// `None`: the store has replicas, and the node is a member of their cluster.
+    pub(super) database: Option<PostgresStorage>,
 }
 
 impl Cluster {
@@ -76,7 +81,7 @@ impl Cluster {
     /// Reads the group of a program. Fails unless it is deployed.
     pub(super) async fn deployed(&self, name: &str) -> Result<Apps> {
         let apps = self.apps(name).await?;
-        if apps.store.is_none() {
+        if !apps.is_deployed() {
             bail!(
                 "{name} is not deployed: see `tepui actors list`, or run `tepui actors deploy PATH`"
             );
@@ -112,6 +117,11 @@ impl Cluster {
     /// Connects to the replicas of a program.
     pub(super) async fn join(&self, apps: &Apps, access: &Access) -> Result<Member> {
         let (name, group) = (&apps.name, apps.group.clone());
+        if let Some(url) = apps.database() {
+            bail!(
+                "{name} has its data in PostgreSQL: add --store='{url}', and set TEPUI_STORE_PASSWORD_FILE"
+            );
+        }
         let seeds = self.services.ask_patiently(Peers { group }).await?;
         let advice = apps.advice_on_store();
         let first = seeds.first();
@@ -121,7 +131,7 @@ impl Cluster {
             .await
             .map_err(|error| anyhow!("could not reach the store of {name}: {error:?}. {advice}"))?;
         let store = Store::of_members(&node);
-        Ok(Member { node, store })
+        Ok(Member { node, store, name: name.clone(), database: None })
     }
 
     /// Finds a deployed program, and connects to its replicas.
@@ -190,13 +200,18 @@ impl Apps {
         of_app.chain(self.volumes.iter().map(|it| &it.labels))
     }
 
+    pub(super) fn is_deployed(&self) -> bool {
+        self.store.is_some() || self.database().is_some()
+    }
+
     /// Returns the protection with which the tasks were started. `None`: there are no apps.
     pub(super) fn protection(&self) -> Option<Protection> {
-        let view = self.store.as_ref().or(self.hosts.as_ref())?;
-        match view.app.env.get(Settings::VARIABLE)? {
-            Variable::Text(text) => Some(Settings::from_variable(text)?.protection),
-            Variable::Secret { .. } => None,
-        }
+        Some(settings_of(self.store.as_ref().or(self.hosts.as_ref())?)?.protection)
+    }
+
+    /// Returns the URL of the database of the hosts. `None`: they have none.
+    pub(super) fn database(&self) -> Option<String> {
+        settings_of(self.hosts.as_ref()?)?.database
     }
 
     /// Returns the error for a program whose tasks have a key that the master has lost.
@@ -225,11 +240,13 @@ impl Apps {
     fn advice_on_store(&self) -> String {
         format!("`tepui services show {}/{STORE}` says what the replicas wait for", self.group)
     }
+}
 
-    /// Returns the error for a store that does not serve.
-    pub(super) fn not_serving(&self, condition: &Condition) -> anyhow::Error {
-        let state = super::replica::state_of(condition);
-        anyhow!(state.trouble(&self.name, self.group.as_str()).unwrap_or_default())
+/// Returns the instructions for the tasks of an app. `None`: it is not part of a program.
+pub(super) fn settings_of(view: &AppView) -> Option<Settings> {
+    match view.app.env.get(Settings::VARIABLE)? {
+        Variable::Text(text) => Settings::from_variable(text),
+        Variable::Secret { .. } => None,
     }
 }
 
@@ -262,11 +279,32 @@ impl Member {
     }
 
     /// Fails unless the store serves.
-    pub(super) async fn check(&self, apps: &Apps) -> Result<()> {
+    pub(super) async fn check(&self) -> Result<()> {
         match self.condition().await {
             Condition::Serving(_) => Ok(()),
-            other => Err(apps.not_serving(&other)),
+            other => Err(self.not_serving(&other)),
         }
+    }
+
+    /// Says what is wrong with a store in this condition, and what to do. `None`: nothing is.
+    pub(super) fn trouble(&self, condition: &Condition) -> Option<String> {
+        let name = &self.name;
+        match (&self.database, condition) {
+            (None, _) => {
+                super::replica::state_of(condition).trouble(name, &deployment::group(name).ok()?)
+            }
+            (Some(_), Condition::Serving(_)) => None,
+            (Some(_), Condition::Blank) => Some(format!(
+                "a backup of {name} is being restored, or that was cut off: run `tepui actors restore {name}` again, with the \
+                 file or with --empty"
+            )),
+            (Some(storage), _) => Some(format!("{} does not answer", storage.database())),
+        }
+    }
+
+    /// Returns the error for a store that does not serve.
+    pub(super) fn not_serving(&self, condition: &Condition) -> anyhow::Error {
+        anyhow!(self.trouble(condition).unwrap_or_default())
     }
 
     /// Leaves the other nodes, which would otherwise report this one as lost. Returns `result`.
@@ -274,6 +312,15 @@ impl Member {
         self.node.shutdown().await;
         result
     }
+}
+
+/// Returns the HTTP addresses of the ready instances of an app.
+pub(super) fn ready_addresses(view: Option<&AppView>) -> Vec<SocketAddr> {
+    view.iter()
+        .flat_map(|view| &view.tasks)
+        .filter(|task| task.ready)
+        .filter_map(http_address)
+        .collect()
 }
 
 /// Returns the HTTP address of a host or a replica.

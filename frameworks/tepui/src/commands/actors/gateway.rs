@@ -1,6 +1,6 @@
 //! `tepui actors ask`, and other requests to the HTTP port of hosts.
 
-use std::net::SocketAddr;
+use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::time::Duration;
 
 use actors::durable::__private::OPERATOR_HEADER;
@@ -16,7 +16,8 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use services::view::AppView;
 
-use super::deployed::{Cluster, http_address};
+use super::database::{self, StoreFlag};
+use super::deployed::{Cluster, ready_addresses};
 use crate::commands::services::ServicesFlag;
 use crate::{output, table};
 
@@ -54,7 +55,71 @@ pub(super) struct AskArgs {
     #[arg(long = "json", hide = true)]
     _json: bool,
     #[command(flatten)]
-    services: ServicesFlag,
+    hosts: HostsFlags,
+}
+
+/// Where the hosts of a program are.
+#[derive(Debug, clap::Args)]
+pub(super) struct HostsFlags {
+    /// HTTP address of a host without masters, such as http://10.0.0.1:8000. Needs --store
+    #[arg(long, value_name = "URL", requires = "store", value_parser = host_url)]
+    pub(super) url: Option<String>,
+    #[command(flatten)]
+    pub(super) store: StoreFlag,
+    #[command(flatten)]
+    pub(super) services: ServicesFlag,
+}
+
+/// Returns the host and the port of a URL.
+fn host_url(text: &str) -> Result<String, String> {
+    let url = text
+        .parse::<hyper::Uri>()
+        .ok()
+        .filter(|url| url.scheme_str() == Some("http") && url.path() == "/");
+    let host =
+        url.and_then(|url| Some(format!("{}:{}", url.host()?, url.port_u16().unwrap_or(80))));
+    host.ok_or_else(|| "expected http://HOST:PORT. Hosts do not serve HTTPS".to_owned())
+}
+
+impl HostsFlags {
+    /// Returns the credentials and the HTTP addresses of the hosts.
+    async fn find(&self, name: &str) -> Result<(Access, Vec<SocketAddr>)> {
+        let access = match self.store.open(name).await? {
+            Some(member) => {
+                let access = database::access(
+                    member.database.as_ref().context("the store is not a database")?,
+                )
+                .await;
+                member.leave(access).await?
+            }
+            None => None,
+        };
+        match (access, &self.url) {
+            (Some(access), Some(host)) => Ok((
+                access,
+                host.to_socket_addrs().with_context(|| format!("cannot find {host}"))?.collect(),
+            )),
+            (Some(_), None) => bail!(
+                "{name} runs without masters: name one of its hosts with --url=http://HOST:PORT"
+            ),
+            (None, Some(_)) => bail!(
+                "{name} is deployed on a cluster, whose master knows its hosts: leave --url out"
+            ),
+            (None, None) => {
+                let cluster = Cluster::connect(&self.services).await?;
+                let apps = cluster.deployed(name).await?;
+                let (access, addresses) =
+                    (cluster.access(&apps).await?, ready_addresses(apps.hosts.as_ref()));
+                if addresses.is_empty() {
+                    bail!(
+                        "no host of {name} is ready: see `tepui services show {}/hosts`",
+                        apps.group
+                    );
+                }
+                Ok((access, addresses))
+            }
+        }
+    }
 }
 
 /// The kind and the key of an entity.
@@ -137,7 +202,7 @@ fn refusal(status: StatusCode, body: &[u8]) -> anyhow::Error {
 /// Fails unless all ready hosts answer a request with the token of their program.
 pub(super) async fn check_all(hosts: &AppView, access: &Access) -> Result<()> {
     let app = &hosts.app.id;
-    for address in hosts.tasks.iter().filter(|it| it.ready).filter_map(http_address) {
+    for address in ready_addresses(Some(hosts)) {
         let why = match send(address, request(Method::GET, "/", access, String::new())?).await {
             Ok((StatusCode::OK, _)) => continue,
             Ok((status, body)) => refusal(status, &body).to_string(),
@@ -153,25 +218,21 @@ pub(super) async fn check_all(hosts: &AppView, access: &Access) -> Result<()> {
 /// Sends a request to a ready host of a program, and prints the answer. Tries the next host if that cannot repeat an effect.
 /// `id`: the idempotency key of a message.
 pub(super) async fn print(
-    cluster: &Cluster,
+    hosts: &HostsFlags,
     name: &str,
     (method, path): (Method, &str),
     body: String,
     id: Option<&str>,
 ) -> Result<()> {
-    let apps = cluster.deployed(name).await?;
-    let access = cluster.access(&apps).await?;
+    let (access, addresses) = hosts.find(name).await?;
     let is_repeatable = method == Method::GET || id.is_some();
     let mut request = request(method, path, &access, body)?;
     if let Some(id) = id {
         let id = HeaderValue::try_from(id).context("--id has a control character")?;
         request.headers_mut().insert("idempotency-key", id);
     }
-    let tasks = apps.hosts.iter().flat_map(|view| &view.tasks);
-    let group = &apps.group;
-    let mut last = anyhow!("no host of {name} is ready: see `tepui services show {group}/hosts`");
-    let mut may_be_handled = false;
-    for address in tasks.filter(|it| it.ready).filter_map(http_address) {
+    let (mut last, mut may_be_handled) = (anyhow!("no host of {name} was found"), false);
+    for address in addresses {
         last = match send(address, request.clone()).await {
             Ok((StatusCode::OK, body)) => {
                 return output::line(String::from_utf8_lossy(&body).trim_end());
@@ -204,9 +265,8 @@ pub(super) async fn ask(args: &AskArgs) -> Result<()> {
             .context("could not read standard input")?,
         fields => fields.to_owned(),
     };
-    let cluster = Cluster::connect(&args.services).await?;
     let path = format!("{}/{}", args.entity.path(), encoded(&args.message));
-    print(&cluster, &args.program, (Method::POST, &path), fields, args.id.as_deref()).await
+    print(&args.hosts, &args.program, (Method::POST, &path), fields, args.id.as_deref()).await
 }
 
 #[cfg(test)]

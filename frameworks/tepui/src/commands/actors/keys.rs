@@ -3,7 +3,7 @@
 use anyhow::Result;
 use entities::Store;
 
-use super::deployed::Cluster;
+use super::database::StoreFlag;
 use crate::commands::services::ServicesFlag;
 use crate::output;
 
@@ -26,14 +26,15 @@ pub(super) struct Args {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
+    store: StoreFlag,
+    #[command(flatten)]
     services: ServicesFlag,
 }
 
 pub(super) async fn run(args: &Args) -> Result<()> {
-    let cluster = Cluster::connect(&args.services).await?;
-    let (apps, member) = cluster.open(&args.program).await?;
+    let member = args.store.member(&args.program, &args.services).await?;
     let listed = async {
-        member.check(&apps).await?;
+        member.check().await?;
         list(args, &member.store).await
     };
     let listed = listed.await;

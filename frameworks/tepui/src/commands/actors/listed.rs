@@ -13,7 +13,7 @@ use services::scheduler::Failure;
 use services::view::AppView;
 use types::Role;
 
-use super::deployed::counted;
+use super::deployed::{counted, settings_of};
 use crate::client::Client as Master;
 use crate::commands::compose;
 use crate::commands::services::{Client, ServicesFlag, url};
@@ -23,7 +23,8 @@ use crate::table;
 /// A deployed program in a list.
 pub(super) struct Listed {
     pub(super) name: String,
-    pub(super) store: AppView,
+    /// `None`: its data is in PostgreSQL.
+    pub(super) store: Option<AppView>,
     pub(super) hosts: Option<AppView>,
     /// Role and address of its scheduler. `None`: the list covers only one scheduler.
     pub(super) scheduler: Option<(Role, SocketAddr)>,
@@ -35,6 +36,11 @@ pub(super) struct Listed {
 pub(super) fn page(master: &Master, role: &Role, name: &str) -> String {
     let scheme = if master.security().is_tls() { "https" } else { "http" };
     format!("{scheme}://{}{}", master.leader(), api::programs::page(role, name))
+}
+
+/// Describes where the data of a program is: `3 replicas`. `None`: it has no replicas.
+pub(super) fn stored_in(store: Option<&AppView>) -> String {
+    store.map_or_else(|| "data in PostgreSQL".to_owned(), |store| counted(Some(store), "replica"))
 }
 
 /// Adds the health that `tepui status` reports. `role`: that of the programs without a scheduler of their own.
@@ -59,7 +65,7 @@ pub(super) async fn add_overviews(
 impl Listed {
     /// Returns the app that is being changed, and the last failure of the definition that it gets.
     fn change(&self) -> Option<(&AppView, Option<&Failure>)> {
-        let mut apps = self.hosts.iter().chain([&self.store]);
+        let mut apps = self.hosts.iter().chain(&self.store);
         let view = apps.find(|it| it.deployment.is_some())?;
         let failure = view.failure.as_ref();
         let failure = failure.filter(|it| it.config == view.config && it.at_ms >= view.version.0);
@@ -72,10 +78,13 @@ impl Listed {
         let mut json = json!({
             "name": self.name,
             "hosts": counts(self.hosts.as_ref()),
-            "replicas": counts(Some(&self.store)),
+            "replicas": counts(self.store.as_ref()),
             "url": self.hosts.as_ref().and_then(url),
             "change": self.change().map(change),
         });
+        if let Some(url) = self.hosts.as_ref().and_then(|hosts| settings_of(hosts)?.database) {
+            json["database"] = json!(url);
+        }
         if let Some((health, page)) = &self.overview {
             (json["health"], json["page"]) = (json!(health), json!(page));
         }
@@ -101,7 +110,7 @@ impl Listed {
                 table::plain(&name)
             );
         };
-        let parts = [counted(Some(hosts), "host"), counted(Some(&self.store), "replica")];
+        let parts = [counted(Some(hosts), "host"), stored_in(self.store.as_ref())];
         let parts: Vec<String> = parts.into_iter().chain(url(hosts)).collect();
         let change = match self.change() {
             None => String::new(),
@@ -171,12 +180,15 @@ async fn of_framework(master: &Master, scheduler: &FrameworkSummary) -> Result<V
 async fn of(services: &Client, scheduler: Option<(Role, SocketAddr)>) -> Result<Vec<Listed>> {
     let group = PathId::root();
     let views = services.ask(List { group }).await?;
-    let listed = views.iter().filter_map(|store| {
-        StoreShape::of_labels(&store.app.labels)?;
-        let hosts = PathId::parse(HOSTS, &store.app.id.parent()).ok()?;
+    let listed = views.iter().filter_map(|view| {
+        let has_replicas = StoreShape::of_labels(&view.app.labels).is_some();
+        if !has_replicas && !view.app.labels.contains_key(api::programs::DATABASE_LABEL) {
+            return None;
+        }
+        let hosts = PathId::parse(HOSTS, &view.app.id.parent()).ok()?;
         Some(Listed {
-            name: store.app.labels.get(LABEL)?.clone(),
-            store: store.clone(),
+            name: view.app.labels.get(LABEL)?.clone(),
+            store: has_replicas.then(|| view.clone()),
             hosts: views.iter().find(|it| it.app.id == hosts).cloned(),
             scheduler: scheduler.clone(),
             overview: None,
@@ -207,7 +219,7 @@ mod tests {
             });
             Listed {
                 name: "bank".to_owned(),
-                store: view(json!({"id": "/bank/store", "cmd": "x", "instances": 0})),
+                store: Some(view(json!({"id": "/bank/store", "cmd": "x", "instances": 0}))),
                 hosts: Some(hosts),
                 scheduler: None,
                 overview: None,

@@ -1,6 +1,7 @@
 //! `tepui actors`: deploys, shows and scales programs with actors.
 
 mod backup;
+mod database;
 mod deploy;
 mod deployed;
 mod gateway;
@@ -60,6 +61,7 @@ enum Command {
     Backup(backup::BackupArgs),
     Restore(backup::RestoreArgs),
     Remove(remove::Args),
+    Init(database::InitArgs),
     #[command(hide = true)]
     Store(replica::Args),
 }
@@ -80,6 +82,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
         Command::Backup(args) => super::alone(backup::backup(args)),
         Command::Restore(args) => super::alone(backup::restore(args)),
         Command::Remove(args) => super::alone(remove::run(args)),
+        Command::Init(args) => super::alone(database::init(args)),
         Command::Store(args) => super::alone(replica::run(args)),
     };
     done.map(|()| ExitCode::SUCCESS)

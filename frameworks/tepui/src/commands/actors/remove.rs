@@ -61,6 +61,18 @@ pub(super) async fn run(args: &Args) -> Result<()> {
         }
         bail!("{name} is not deployed: see `tepui actors list`");
     }
+    if let Some(url) = apps.database() {
+        if args.delete_data {
+            bail!(
+                "the data of {name} is in PostgreSQL: leave --delete-data out, and then drop its schema with DROP SCHEMA … CASCADE"
+            );
+        }
+        // Nothing of the program stays on the cluster.
+        remove(&cluster, &apps, Data::Deleted).await?;
+        return output::line(&format!(
+            "{name} has ended, and its data stays in PostgreSQL. To continue with it and a new token, deploy with --store='{url}'"
+        ));
+    }
     if args.keep_data {
         remove(&cluster, &apps, Data::Kept).await?;
         return output::line(&format!(

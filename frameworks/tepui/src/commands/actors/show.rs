@@ -7,17 +7,17 @@ use api::master::FrameworkState;
 use entities::{Condition, FailedPost, Store, Work};
 use hyper::Method;
 use libproc::AskError;
-use serde_json::json;
+use serde_json::{Value, json};
 use services::protocol::{SERVICES, Scale};
 use services::view::AppView;
 
 use super::deployed::{Apps, Cluster, Member, counted};
-use super::gateway::{self, EntityName};
+use super::gateway::{self, EntityName, HostsFlags};
 use super::listed::{self, Listed};
 use super::replica::state_of;
 use super::room::Part;
 use super::runs::{self, Program};
-use super::waiting;
+use super::{database, waiting};
 use crate::client::Client;
 use crate::commands::services::ServicesFlag;
 use crate::schedulers::SchedulerFlag as _;
@@ -79,7 +79,7 @@ pub(super) struct ShowArgs {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
-    services: ServicesFlag,
+    hosts: HostsFlags,
 }
 
 /// Sets the number of hosts of a deployed program, or the minimum of a running one, whose other hosts end when they have no
@@ -125,9 +125,9 @@ async fn find(flag: &ServicesFlag, name: &str, only_deployed: bool) -> Result<Na
     let cluster = scheduler(&master, flag).await.context(missing.clone())?;
     let cluster = cluster.filter(|_| deployment::group(name).is_ok()).context(missing.clone())?;
     let apps = cluster.apps(name).await?;
-    match apps.store {
-        Some(_) => Ok(Named::Deployed(Box::new((cluster, apps)))),
-        None => Err(anyhow!(missing)),
+    match apps.is_deployed() {
+        true => Ok(Named::Deployed(Box::new((cluster, apps)))),
+        false => Err(anyhow!(missing)),
     }
 }
 
@@ -167,8 +167,26 @@ pub(super) async fn list(args: &ListArgs) -> Result<()> {
 
 pub(super) async fn show(args: &ShowArgs) -> Result<()> {
     let resolves = args.retry || args.drop;
+    if let Some(entity) = args.entity.as_ref().filter(|_| !resolves && !args.waiting) {
+        return gateway::print(
+            &args.hosts,
+            &args.program,
+            (Method::GET, &entity.path()),
+            String::new(),
+            None,
+        )
+        .await;
+    }
+    if args.hosts.url.is_some() {
+        bail!(
+            "--url is only for the state of an entity: name it as KIND/KEY, or leave the option out"
+        );
+    }
+    if let Some(member) = args.hosts.store.open(&args.program).await? {
+        return show_store(args, member, None).await;
+    }
     let only_deployed = args.deployed || args.waiting || resolves || args.entity.is_some();
-    let (cluster, apps) = match find(&args.services, &args.program, only_deployed).await? {
+    let (cluster, apps) = match find(&args.hosts.services, &args.program, only_deployed).await? {
         Named::Deployed(found) => *found,
         Named::Running(found) => {
             let ((master, program), from, most) = (*found, args.from, args.most);
@@ -179,27 +197,32 @@ pub(super) async fn show(args: &ShowArgs) -> Result<()> {
                 Err(error) => return Err(error),
             };
             // A program that was started with an access token has a key of its own.
-            match find(&args.services, &args.program, true).await {
+            match find(&args.hosts.services, &args.program, true).await {
                 Ok(Named::Deployed(found)) => *found,
                 Ok(Named::Running(_)) | Err(_) => return Err(denied),
             }
         }
     };
-    if let Some(entity) = args.entity.as_ref().filter(|_| !resolves && !args.waiting) {
-        let page = (Method::GET, &*entity.path());
-        return gateway::print(&cluster, &apps.name, page, String::new(), None).await;
-    }
     let member = cluster.join(&apps, &cluster.access(&apps).await?).await?;
-    let result = match resolves {
-        _ if args.waiting => show_waiting(args, &apps, &member).await,
-        true => resolve(args, &apps, &member).await,
-        false => show_deployed(args, &cluster, &apps, &member).await,
+    show_store(args, member, Some((&cluster, &apps))).await
+}
+
+/// `deployed`: `None` if the user has named a database.
+async fn show_store(
+    args: &ShowArgs,
+    member: Member,
+    deployed: Option<(&Cluster, &Apps)>,
+) -> Result<()> {
+    let result = match args.retry || args.drop {
+        _ if args.waiting => show_waiting(args, &member).await,
+        true => resolve(args, &member).await,
+        false => show_summary(args, &member, deployed).await,
     };
     member.leave(result).await
 }
 
-async fn show_waiting(args: &ShowArgs, apps: &Apps, member: &Member) -> Result<()> {
-    member.check(apps).await?;
+async fn show_waiting(args: &ShowArgs, member: &Member) -> Result<()> {
+    member.check().await?;
     let (store, entity) = (&member.store, args.entity.as_ref());
     match (args.retry, args.drop) {
         (true, _) => waiting::retry(store, entity).await,
@@ -218,21 +241,39 @@ async fn failed_posts(store: &Store, most: usize) -> Result<Vec<(String, FailedP
     Ok(all)
 }
 
-async fn show_deployed(
-    args: &ShowArgs,
-    cluster: &Cluster,
-    apps: &Apps,
-    member: &Member,
-) -> Result<()> {
-    let mut listed = Listed {
-        name: apps.name.clone(),
-        store: apps.store.clone().context("the store is missing")?,
-        hosts: apps.hosts.clone(),
-        scheduler: None,
-        overview: None,
+/// Describes the hosts of a program: as a text, and as JSON.
+async fn hosts_of(member: &Member, deployed: Option<(&Cluster, &Apps)>) -> Result<(String, Value)> {
+    let name = &member.name;
+    let Some((cluster, apps)) = deployed else {
+        let place =
+            member.database.as_ref().map(|it| it.database().to_string()).unwrap_or_default();
+        let hosts: Vec<String> =
+            member.store.hosts().await?.iter().map(ToString::to_string).collect();
+        let running = match hosts.len() {
+            0 => "no host is running".to_owned(),
+            1 => format!("1 host: {}", hosts[0]),
+            count => format!("{count} hosts: {}", hosts.join(", ")),
+        };
+        let json = json!({"name": name, "database": place, "hosts": {"all": hosts.len(), "addresses": hosts}});
+        return Ok((format!("{name} has its data in {place}, and {running}"), json));
     };
+    let (store, hosts) = (apps.store.clone(), apps.hosts.clone());
+    let mut listed = Listed { name: name.clone(), store, hosts, scheduler: None, overview: None };
     listed::add_overviews(std::slice::from_mut(&mut listed), &cluster.master, Some(&cluster.role))
         .await?;
+    Ok((listed.line(), listed.json()))
+}
+
+async fn show_summary(
+    args: &ShowArgs,
+    member: &Member,
+    deployed: Option<(&Cluster, &Apps)>,
+) -> Result<()> {
+    let (first_line, mut json) = hosts_of(member, deployed).await?;
+    let warnings = match &member.database {
+        Some(storage) => database::warnings(&storage.report().await?),
+        None => Vec::new(),
+    };
     let (condition, most) = (member.store.condition().await, args.most as usize);
     let (kinds, mut failed, (mut others, has_more_others)) = match condition {
         Condition::Serving(_) => (
@@ -247,7 +288,9 @@ async fn show_deployed(
     let state = state_of(&condition);
     if args.json {
         let post = |(kind, post): &(String, FailedPost)| json!({"to": format!("{kind}/{}", post.key), "from": post.from, "message": post.name, "error": post.error});
-        let mut json = listed.json();
+        if member.database.is_some() {
+            json["warnings"] = json!(warnings);
+        }
         json["store"] = json!(state);
         json["kinds"] = json!(kinds);
         json["failed_posts"] = failed.iter().map(post).collect();
@@ -256,12 +299,12 @@ async fn show_deployed(
         json["has_more_waiting"] = json!(has_more_others);
         return output::json(&json);
     }
-    output::line(&listed.line())?;
+    output::line(&first_line)?;
     let kinds = if kinds.is_empty() { format::NOTHING.to_owned() } else { kinds.join(", ") };
     if let Some(usage) = state.usage() {
         output::line(&table::pairs(&[("store", usage), ("kinds", kinds)]))?;
     }
-    if let Some(trouble) = state.trouble(&apps.name, apps.group.as_str()) {
+    for trouble in member.trouble(&condition).iter().chain(&warnings) {
         output::line(&format!("! {trouble}"))?;
     }
     others.retain(|work| work.what != Work::FailedPost && waiting::is_problem(work));
@@ -284,8 +327,8 @@ async fn show_deployed(
 }
 
 /// Retries or drops the failed posts of a program, or those to one entity.
-async fn resolve(args: &ShowArgs, apps: &Apps, member: &Member) -> Result<()> {
-    member.check(apps).await?;
+async fn resolve(args: &ShowArgs, member: &Member) -> Result<()> {
+    member.check().await?;
     let mut failed = failed_posts(&member.store, FAILED_MAX).await?;
     if failed.len() >= FAILED_MAX {
         output::note(&format!(

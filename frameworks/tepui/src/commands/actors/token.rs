@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use actors::durable::__private::rotate_token;
+use actors::durable::__private::{rotate_token, token_generation};
 use actors::member::Access;
 use anyhow::{Context as _, Result, bail};
 use futures_util::future::join_all;
@@ -10,7 +10,8 @@ use hyper::{Method, StatusCode};
 use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::deployed::{Apps, Cluster, http_address};
+use super::database::{self, StoreFlag};
+use super::deployed::{Apps, Cluster, Member, ready_addresses};
 use super::gateway;
 use crate::commands::services::ServicesFlag;
 use crate::{flags, output};
@@ -19,6 +20,8 @@ use crate::{flags, output};
 const ANSWER: Duration = Duration::from_secs(3);
 /// Maximum time until all hosts use a new token. They read it every five seconds.
 const ADOPTION: Duration = Duration::from_secs(30);
+/// Time after which hosts that cannot be asked have read a new token.
+const READING: Duration = Duration::from_secs(6);
 /// Pause before the hosts are asked again.
 const AGAIN: Duration = Duration::from_millis(250);
 
@@ -43,6 +46,8 @@ pub(super) struct Args {
     #[arg(long, requires = "rotate", value_name = "DURATION", default_value = "10mins", value_parser = flags::duration)]
     overlap: Duration,
     #[command(flatten)]
+    store: StoreFlag,
+    #[command(flatten)]
     services: ServicesFlag,
 }
 
@@ -65,17 +70,23 @@ async fn reports(apps: &Apps, access: &Access) -> Result<Vec<Reported>> {
             }
             _ => Reported::NoAnswer,
         };
-    let tasks = apps.hosts.iter().flat_map(|view| &view.tasks);
-    Ok(join_all(tasks.filter(|task| task.ready).filter_map(http_address).map(report)).await)
+    Ok(join_all(ready_addresses(apps.hosts.as_ref()).into_iter().map(report)).await)
 }
 
 pub(super) async fn run(args: &Args) -> Result<()> {
-    let (cluster, name) = (Cluster::connect(&args.services).await?, &args.program);
+    let name = &args.program;
+    if let Some(member) = args.store.open(name).await? {
+        let token = without_masters(args, &member).await;
+        if let Some(token) = member.leave(token).await? {
+            return output::line(&format!("Authorization: Bearer {token}"));
+        }
+    }
+    let cluster = Cluster::connect(&args.services).await?;
     let apps = cluster.deployed(name).await?;
     let access = cluster.access(&apps).await?;
     let reported = reports(&apps, &access).await?;
     let generation = match reported.iter().max() {
-        _ if args.rotate => rotate(&cluster, &apps, &access, &reported, args.overlap).await?,
+        _ if args.rotate => rotate(&cluster, &apps, &access, &reported, args).await?,
         Some(Reported::Generation(generation)) => *generation,
         Some(Reported::Fixed) => 0,
         Some(Reported::NoAnswer) | None => {
@@ -88,13 +99,34 @@ pub(super) async fn run(args: &Args) -> Result<()> {
     output::line(&format!("Authorization: Bearer {}", access.token_of(generation)))
 }
 
+/// Returns the token of hosts that have only a database. `None`: the program is deployed on a cluster.
+async fn without_masters(args: &Args, member: &Member) -> Result<Option<String>> {
+    let storage = member.database.as_ref().context("the store is not a database")?;
+    let Some(access) = database::access(storage).await? else { return Ok(None) };
+    if args.rotate {
+        replace(member, args.overlap).await?;
+        sleep(READING).await;
+    }
+    Ok(Some(access.token_of(token_generation(&member.store).await?)))
+}
+
+async fn replace(member: &Member, overlap: Duration) -> Result<u64> {
+    let unknown = || {
+        format!(
+            "it is unknown whether the token of {} was replaced: run this command again",
+            member.name
+        )
+    };
+    rotate_token(&member.store, overlap).await.with_context(unknown)
+}
+
 /// Replaces the token, and returns its generation once all hosts use it.
 async fn rotate(
     cluster: &Cluster,
     apps: &Apps,
     access: &Access,
     reported: &[Reported],
-    overlap: Duration,
+    args: &Args,
 ) -> Result<u64> {
     let name = &apps.name;
     if apps.protection() == Some(actors::member::Protection::None) {
@@ -107,10 +139,8 @@ async fn rotate(
             "this build of {name} cannot replace its token: run cargo update, build it, and deploy it first"
         );
     }
-    let member = cluster.join(apps, access).await?;
-    let rotated = rotate_token(&member.store, overlap).await.with_context(|| {
-        format!("it is unknown whether the token of {name} was replaced: run this command again")
-    });
+    let member = args.store.member(name, &args.services).await?;
+    let rotated = replace(&member, args.overlap).await;
     let generation = member.leave(rotated).await?;
     let until = Instant::now() + ADOPTION;
     loop {
