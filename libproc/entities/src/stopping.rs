@@ -20,6 +20,9 @@ use crate::writing::HELD_MAX;
 const CHECK: Duration = Duration::from_millis(5);
 /// Time for which a closing entity waits for asks and futures that no request depends on.
 const BACKGROUND: Duration = Duration::from_secs(2);
+/// Time after a takeover for which an entity does not move, in milliseconds. Its next instance would not know that its mail
+/// may have ended a host, and would not [count the attempts](crate::attempts). Hosts find the mail within this time.
+const COUNTING_MS: u64 = 6000;
 
 /// Handles a stashed request.
 type Stashed<A> = Box<dyn FnOnce(&mut Shell<A>, &mut Context<Shell<A>>) + Send>;
@@ -84,7 +87,10 @@ impl<A: Entity> Shell<A> {
             CloseReason::Moves => {
                 // A request that has waited for longer than the idle time is probably given up.
                 let is_awaited = self.owes_answer() && self.inner.was_asked;
-                if self.inner.pending == self.inner.timers.repeated && !is_awaited {
+                let now_ms = self.inner.entity_store.now_ms();
+                let may_count =
+                    self.inner.taken_over_ms.is_some_and(|at_ms| now_ms < at_ms + COUNTING_MS);
+                if self.inner.pending == self.inner.timers.repeated && !is_awaited && !may_count {
                     self.close(ctx);
                 }
             }
