@@ -23,8 +23,8 @@ use crate::rates::{ROUNDS, calls, summary};
 pub(crate) const HOST: &str = "DURABLE_BENCH_HOST";
 const NAME: &str = "durable_bench";
 const FEW: usize = 10_000;
-/// Number of entities that are started one after the other, to fill the memory of the hosts. About three times as many as fit.
-const VISITED: usize = 300_000;
+/// Number of entities that are started one after the other, to fill the memory of the hosts. Several times as many as fit.
+const VISITED: usize = 150_000;
 
 pub(crate) fn app() -> App {
     App::new(NAME).entity::<WithMethods>().entity::<WithEvents>()

@@ -4,7 +4,7 @@ use std::fs::read_to_string;
 use std::path::Path;
 
 /// Percentage of the limit from which memory is short.
-const SHORT_PERCENT: usize = 85;
+const SHORT_PERCENT: usize = 80;
 
 /// Returns the lowest limit of this process's control groups, or the memory of the machine, in bytes.
 pub(crate) fn limit() -> usize {
@@ -14,10 +14,10 @@ pub(crate) fn limit() -> usize {
     limits.chain(bytes_in("/proc/meminfo", "MemTotal:")).min().unwrap_or(usize::MAX)
 }
 
-/// Returns true if this process has nearly reached its limit. Mapped files do not count.
-pub(crate) fn is_short() -> bool {
-    bytes_in("/proc/self/status", "RssAnon:")
-        .is_some_and(|used| used >= limit() / 100 * SHORT_PERCENT)
+/// Returns the percentage of its limit that this process uses, if it is nearly reached. Mapped files do not count.
+pub(crate) fn shortage() -> Option<usize> {
+    Some(bytes_in("/proc/self/status", "RssAnon:")? / (limit() / 100).max(1))
+        .filter(|used| *used >= SHORT_PERCENT)
 }
 
 fn bytes_in(file: &str, label: &str) -> Option<usize> {

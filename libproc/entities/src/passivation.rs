@@ -1,8 +1,8 @@
 //! Keeps the running entities of a host within its memory, by stopping those that were not used recently.
 //!
 //! The order is that of the CLOCK algorithm: a message only sets a flag, and a hand that passes all entities in turn clears it,
-//! or stops the entity if it is clear. Sizes are estimates, so they only decide which entities stop. A start is refused only if
-//! the process is really short of memory.
+//! or stops the entity if it is clear. Sizes are estimates, so the real memory has the last word: while it
+//! is short, no more entities run than before, and only then is a start refused.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -14,7 +14,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep};
 
 /// Estimated memory of an entity without its stored data, in bytes.
-const BASE: usize = 4 << 10;
+const BASE: usize = 8 << 10;
 /// Change of an estimate in bytes from which it is recorded. Spares most messages the lock.
 const STEP: usize = 512;
 /// Percentage of the memory from which entities stop, and up to which others start without waiting for that.
@@ -22,6 +22,10 @@ const STOP_PERCENT: usize = 45;
 const FULL_PERCENT: usize = 50;
 /// Maximum number of entities that the hand passes at a time.
 const PASSED_MAX: usize = 256;
+/// Number of starts after which the real memory is read again.
+const STARTS_PER_READING: u64 = 32;
+/// Number of small entities that may run however short the memory is.
+const RESIDENTS_MIN: usize = 32;
 /// Maximum number of entities that start at once.
 const STARTS_MAX: usize = 256;
 /// Maximum time for which a start waits for room, and the interval at which it checks.
@@ -48,6 +52,9 @@ struct Clock {
     /// Sum of all estimates, and of those of the entities that were asked to stop.
     bytes: usize,
     leaving: usize,
+    /// The highest percentage of the memory during the present shortage, and the sum of the estimates that is allowed since.
+    /// `None`: memory is not short.
+    ceiling: Option<(usize, usize)>,
 }
 
 struct Resident {
@@ -65,8 +72,9 @@ struct Flags {
 }
 
 impl Clock {
-    /// Asks entities to stop, until the others take at most `target` bytes.
-    fn shrink(&mut self, target: usize) {
+    /// Asks entities to stop, until the others fit into their share of the memory `limit`.
+    fn shrink(&mut self, limit: usize) {
+        let target = self.share(limit, STOP_PERCENT);
         for _ in 0..PASSED_MAX.min(2 * self.residents.len()) {
             if self.bytes - self.leaving <= target {
                 return;
@@ -86,6 +94,21 @@ impl Clock {
                 self.leaving += resident.bytes;
             }
         }
+    }
+
+    /// Lowers the ceiling whenever a shortage grows. The allocator keeps freed memory, so a shortage does not shrink with it.
+    fn observe(&mut self, shortage: Option<usize>) {
+        let lower = (self.bytes - self.bytes / 20).max(RESIDENTS_MIN * BASE);
+        self.ceiling = shortage.map(|percent| match self.ceiling {
+            Some((highest, bytes)) if percent <= highest => (highest, bytes),
+            _ => (percent, lower),
+        });
+    }
+
+    /// Returns the sum of the estimates at a percentage of the memory `limit`.
+    fn share(&self, limit: usize, percent: usize) -> usize {
+        let ceiling = self.ceiling.map_or(usize::MAX, |(_, bytes)| bytes / FULL_PERCENT * percent);
+        (limit / 100 * percent).min(ceiling)
     }
 
     /// Changes a resident, and keeps the sums right.
@@ -124,19 +147,19 @@ impl Residents {
         self.limit.get_or_init(|| bytes);
     }
 
-    fn share(&self, percent: usize) -> usize {
-        self.limit.get().map_or(usize::MAX, |limit| limit / 100 * percent)
+    fn limit(&self) -> usize {
+        self.limit.get().copied().unwrap_or(usize::MAX)
     }
 
     /// Waits until another entity may start. `None`: there is no room. Without `may_stop`, the entity is not counted.
     pub(crate) async fn admit(self: &Arc<Self>, may_stop: bool) -> Option<Admitted<'_>> {
-        self.admit_with(may_stop, crate::memory::is_short).await
+        self.admit_with(may_stop, crate::memory::shortage).await
     }
 
     async fn admit_with(
         self: &Arc<Self>,
         may_stop: bool,
-        is_short: fn() -> bool,
+        shortage: fn() -> Option<usize>,
     ) -> Option<Admitted<'_>> {
         if !may_stop || self.limit.get().is_none() {
             return Some(Admitted(None));
@@ -144,16 +167,25 @@ impl Residents {
         let until = Instant::now() + PATIENCE;
         let permit = self.starts.acquire().await.ok()?;
         loop {
-            let (is_full, is_shrinking) = {
+            let (is_full, is_shrinking, is_short) = {
                 let mut clock = self.clock.lock();
-                clock.shrink(self.share(STOP_PERCENT));
-                (clock.bytes > self.share(FULL_PERCENT), clock.leaving > 0)
+                if clock.next.is_multiple_of(STARTS_PER_READING) {
+                    clock.observe(shortage());
+                }
+                clock.shrink(self.limit());
+                (
+                    clock.bytes > clock.share(self.limit(), FULL_PERCENT),
+                    clock.leaving > 0,
+                    clock.ceiling.is_some(),
+                )
             };
             let is_late = Instant::now() >= until;
-            if !is_full || (!is_shrinking || is_late) && !is_short() {
+            if !is_full || (!is_shrinking || is_late) && !is_short {
                 return Some(Admitted(Some((self.seat(), permit))));
             }
             if is_late {
+                // No start follows that would notice the end of the shortage.
+                self.clock.lock().observe(shortage());
                 return None;
             }
             sleep(AGAIN).await;
@@ -191,12 +223,12 @@ impl Seat {
     pub(crate) fn used(&mut self, stored: usize, is_busy: bool) {
         self.flags.was_used.store(true, Relaxed);
         self.flags.is_busy.store(is_busy, Relaxed);
-        let bytes = BASE + 2 * stored;
+        let bytes = BASE + 3 * stored;
         if bytes.abs_diff(self.bytes) >= STEP {
             self.bytes = bytes;
             let mut clock = self.residents.clock.lock();
             clock.update(self.number, |resident| resident.bytes = bytes);
-            clock.shrink(self.residents.share(STOP_PERCENT));
+            clock.shrink(self.residents.limit());
         }
     }
 
@@ -231,11 +263,17 @@ mod tests {
     }
 
     impl Host {
-        async fn start(&mut self, key: u32, is_busy: bool, is_short: fn() -> bool) -> bool {
+        async fn start(
+            &mut self,
+            key: u32,
+            is_busy: bool,
+            shortage: fn() -> Option<usize>,
+        ) -> bool {
             self.residents.set_limit(LIMIT);
-            let Some(admitted) = self.residents.admit_with(true, is_short).await else {
-                return false;
-            };
+            let residents = self.residents.clone();
+            let admitted = residents.admit_with(true, shortage).await;
+            self.stop_asked();
+            let Some(admitted) = admitted else { return false };
             let (mut seat, asked) = (admitted.into_seat().unwrap(), self.asked.clone());
             seat.set_stop(Box::new(move || asked.lock().push(key)));
             seat.used(0, is_busy);
@@ -254,7 +292,7 @@ mod tests {
     async fn entities_that_are_used_or_busy_outlast_the_others() {
         let mut host = Host::default();
         for key in 0..1000 {
-            assert!(host.start(key, key == 0, || true).await);
+            assert!(host.start(key, key == 0, || None).await);
             host.seats.get_mut(&7).into_iter().for_each(|seat| seat.used(0, false));
             assert!(host.seats.len() <= 46);
         }
@@ -267,21 +305,37 @@ mod tests {
     async fn entity_that_grows_makes_others_stop() {
         let mut host = Host::default();
         for key in 0..40 {
-            host.start(key, false, || false).await;
+            host.start(key, false, || None).await;
         }
-        host.seats.get_mut(&39).unwrap().used(10 * BASE, false);
+        host.seats.get_mut(&39).unwrap().used(7 * BASE, false);
         host.stop_asked();
-        assert_eq!(host.seats.len(), 25);
+        assert_eq!(host.seats.len(), 24);
     }
 
     #[tokio::test(start_paused = true)]
     async fn start_is_refused_only_if_all_are_busy_and_memory_is_really_short() {
         let mut host = Host::default();
         for key in 0..200 {
-            assert!(host.start(key, true, || false).await);
+            assert!(host.start(key, true, || None).await);
         }
-        assert!(!host.start(200, false, || true).await);
-        host.seats.retain(|key, _| *key < 50);
-        assert!(host.start(200, false, || true).await);
+        for key in 200..224 {
+            assert!(host.start(key, true, || Some(90)).await);
+        }
+        assert!(!host.start(224, false, || Some(90)).await);
+        host.seats.retain(|key, _| *key < 40);
+        assert!(host.start(224, false, || Some(90)).await);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn no_more_entities_run_while_memory_is_short_although_the_estimates_allow_it() {
+        let mut host = Host::default();
+        host.residents.set_limit(100 * LIMIT);
+        for key in 0..1000 {
+            assert!(
+                host.start(key, false, if key < 128 { || None } else { || Some(80) }).await
+                    || key == 128
+            );
+        }
+        assert!((100..128).contains(&host.seats.len()), "{}", host.seats.len());
     }
 }

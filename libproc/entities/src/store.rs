@@ -224,8 +224,8 @@ impl Store {
     }
 
     /// Keeps the running entities within half of `bytes`, or of the memory limit of this process if that is lower. Each counts as
-    /// 4 KiB plus twice its stored size, and those that were not used recently stop to make room. Entities with pending timers or
-    /// asks do not: if they bring the process to 85 % of its limit, others fail to start with
+    /// 8 KiB plus three times its stored size, and those that were not used recently stop to make room. Entities with pending timers or
+    /// asks do not: if they bring the process to 80 % of its limit, others fail to start with
     /// [`HostFull`](crate::NotStarted::HostFull).
     ///
     /// By default, entities stop only after [`Entity::IDLE`]. Call this before the first kind is hosted.
