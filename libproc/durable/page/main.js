@@ -68,7 +68,7 @@ function signInForm({ challenge, message }) {
     replaceView(() => quiet('Loading…'));
     update();
   };
-  const which = location.pathname.startsWith('/programs/') ? 'Access token' : 'The value of TEPUI_TOKEN';
+  const which = location.pathname.startsWith('/programs/') ? 'Access token' : 'TEPUI_TOKEN, or what tepui actors token prints';
   return h('form.card', { onsubmit }, h('h3', {}, 'Sign in'), hasCredentials() && h('p.error', { role: 'alert' }, message),
     h('label', {}, which, token), h('button.main', {}, 'Sign in'));
 }

@@ -18,6 +18,8 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum_core::response::{IntoResponse, Response};
@@ -89,6 +91,8 @@ pub(crate) struct Served {
     pub(crate) witnesses: Vec<Pid<Residing>>,
     /// True if the master serves the page of the program.
     pub(crate) is_deployed: bool,
+    /// True while the host reaches its database, but no other host.
+    pub(crate) is_cut_off: Arc<AtomicBool>,
 }
 
 /// Translates HTTP requests with JSON into messages to entities.
@@ -272,9 +276,14 @@ impl Gateway {
         json.map(json_response)
     }
 
-    /// Succeeds if all workers run. Does not depend on the store, because replacing hosts would not repair that.
+    /// Succeeds if all workers run, and the host is not cut off. Does not depend on the store, because replacing hosts would not repair that.
     async fn health(&self) -> Outcome {
-        let Served { node, witnesses, .. } = &self.served;
+        let Served { node, witnesses, is_cut_off, .. } = &self.served;
+        if is_cut_off.load(Ordering::Relaxed) {
+            return Err(Failure::unavailable(
+                "this host cannot reach the others: stop it, so that they take over its entities",
+            ));
+        }
         let ask = |witness| node.ask_within(witness, ListKinds {}, WORKER);
         match join_all(witnesses.iter().map(ask)).await.iter().all(Result::is_ok) {
             true => Ok(b"null".to_vec()),

@@ -141,8 +141,16 @@ impl Resident {
         let client = Client::new(&node, store.clone(), &kinds, values);
         let routes = routes.into_inner().map(|routes| routes(client.clone()));
         let is_deployed = tokens.generation().is_some();
-        let served =
-            Served { name, tokens, node, store, kinds, witnesses: Vec::new(), is_deployed };
+        let served = Served {
+            name,
+            tokens,
+            node,
+            store,
+            kinds,
+            witnesses: Vec::new(),
+            is_deployed,
+            is_cut_off: Default::default(),
+        };
         Resident { served, client, routes, check, database: None }
     }
 
@@ -173,11 +181,11 @@ impl Resident {
         let mut linger = Duration::ZERO;
         if let Some(Ok(server)) = &server {
             ready();
-            let Served { tokens, node, store, is_deployed, .. } = &self.served;
+            let Served { tokens, node, store, is_deployed, is_cut_off, .. } = &self.served;
             tokio::select! {
                 _ = stop => {}
                 () = tokens.follow(store) => {}
-                () = peers::follow(node, store), if self.database.is_some() => {}
+                () = peers::follow(node, store, is_cut_off), if self.database.is_some() => {}
             }
             if self.database.is_some() && !is_deployed {
                 linger = BALANCERS;
@@ -200,7 +208,8 @@ impl Resident {
 
     /// Checks the stored entities, hosts all kinds, and waits for a lease.
     async fn start(&mut self, workers: usize) -> Result {
-        let Served { name, node, store, kinds, witnesses, tokens, is_deployed } = &mut self.served;
+        let Served { name, node, store, kinds, witnesses, tokens, is_deployed, .. } =
+            &mut self.served;
         if let Some(database) = &self.database {
             peers::join(name, node, store).await?;
             database.set_deployed(*is_deployed).await?;

@@ -1,5 +1,6 @@
 //! Commits with a definite outcome, for storages that may report an unknown outcome or not respond.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,7 +22,7 @@ const ANSWER: Duration = Duration::from_secs(5);
 ///
 /// # Errors
 /// When the storage does not work for `patience`. The changes may still be applied later, except after
-/// [`Full`](StorageError::Full).
+/// [`Full`](StorageError::Full) and a [refusal](is_refusal).
 pub(crate) async fn commit(
     storage: &dyn Storage,
     changes: &[Change],
@@ -36,6 +37,7 @@ pub(crate) async fn commit(
         let committed = match committed.unwrap_or_else(|_| Err(timed_out())) {
             Ok(true) => return Ok(true),
             Err(StorageError::Full) if is_first => return Err(StorageError::Full),
+            Err(error) if is_first && is_refusal(&error) => return Err(error),
             // An earlier attempt may still arrive.
             Err(full @ StorageError::Full) => Err(StorageError::Unknown(Arc::new(full))),
             other => other,
@@ -54,6 +56,14 @@ pub(crate) async fn commit(
         }
         sleep(AGAIN).await;
     }
+}
+
+/// Returns true if the storage does not accept the data of a commit, for example because of a constraint in a database.
+pub(crate) fn is_refusal(error: &StorageError) -> bool {
+    let StorageError::Failed { source, .. } = error else { return false };
+    source
+        .downcast_ref::<io::Error>()
+        .is_some_and(|error| error.kind() == io::ErrorKind::InvalidInput)
 }
 
 fn timed_out() -> StorageError {

@@ -317,7 +317,9 @@ impl Host {
         let replies_ms = self.kind.readable.replies_ms;
         let released = async move { entity_store.release(&names, epoch, replies_ms).await };
         ctx.defer(released, move |host, released, ctx| {
-            if let Err(error) = released {
+            // Without a lease, all entities fail alike, and its loss has been logged.
+            let has_lease = host.lease.borrow().as_ref().is_some_and(|lease| lease.is_valid());
+            if let (Err(error), true) = (released, has_lease) {
                 tracing::warn!(key, %error, "cannot release an entity after its exit: other nodes must wait until the lease expires");
             }
             if was_woken {

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use libproc::__private::refuse;
 use libproc::prelude::*;
+use libproc::text::Chain;
 use state::StorageError;
 
-use crate::commit::commit;
+use crate::commit::{commit, is_refusal};
 use crate::entity::Entity;
 use crate::journal::Write;
 use crate::opening::EntityStore;
@@ -71,10 +72,13 @@ impl<A: Entity> Inner<A> {
         (kept, write): Written,
         ctx: &mut Context<Shell<A>>,
     ) -> Result<(), String> {
-        if matches!(kept, Err(StorageError::Full)) {
-            self.fail_held(AskError::StoreFull);
+        match &kept {
+            Err(StorageError::Full) => self.fail_held(AskError::StoreFull),
+            // As after a panic, nothing is stored, and a repeat would fail again.
+            Err(error) if is_refusal(error) => self.fail_held(AskError::Panicked),
+            Ok(_) | Err(_) => {}
         }
-        if !kept.map_err(|error| format!("cannot store its events: {error}"))? {
+        if !kept.map_err(|error| format!("cannot store its events: {}", Chain(&error)))? {
             return Err("another node has taken it over".to_owned());
         }
         self.journal.written(&write);

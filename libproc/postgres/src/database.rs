@@ -158,7 +158,12 @@ impl Database {
     /// Explains why a connection was not established. The client tells the kinds of its errors only by their texts.
     fn refused(&self, error: &tokio_postgres::Error) -> PostgresError {
         let (place, why) = (self.to_string(), text_of(error));
-        if why.contains("TLS handshake") {
+        if why.contains("does not allow writes") {
+            PostgresError::Connection {
+                place,
+                why: "no primary answers, only a standby".to_owned(),
+            }
+        } else if why.contains("TLS handshake") {
             PostgresError::Tls { place, why }
         } else if code_of(error).starts_with("28")
             || why.contains("password")

@@ -5,6 +5,7 @@
 //! synchronous standbys, which may not have the batch yet. A counter that is too low reveals lost batches.
 
 use std::collections::VecDeque;
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -216,6 +217,11 @@ fn error_of(failure: Failure) -> StorageError {
             tracing::error!("{error}");
             StorageError::Full
         }
+        // This kind tells callers that another attempt is pointless.
+        Failure::Aborted(code, error) if is_of_data(&code) => StorageError::failed(
+            "write to the database",
+            io::Error::new(io::ErrorKind::InvalidInput, error),
+        ),
         Failure::Unsent(error) | Failure::Aborted(_, error) => {
             StorageError::failed("write to the database", error)
         }

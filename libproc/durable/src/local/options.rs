@@ -12,6 +12,8 @@ pub const STORE_VARIABLE: &str = "TEPUI_STORE";
 /// Environment variables with the address at which other hosts reach this one.
 const IP_VARIABLE: &str = "LIBPROCESS_IP";
 const PORT_VARIABLE: &str = "LIBPROCESS_PORT";
+/// Environment variables that only make sense with a database.
+const PASSWORDS: [&str; 2] = ["TEPUI_STORE_PASSWORD_FILE", "TEPUI_STORE_PASSWORD"];
 const HTTP_PORT: u16 = 8000;
 /// Minimum of `--mem` in MiB.
 const MEMORY_MIN: u64 = 16;
@@ -138,6 +140,10 @@ impl Options {
         }
         if let Some(url) = store {
             options.store = place(&url)?;
+        } else if let Some(name) = PASSWORDS.into_iter().find(|name| variable(name).is_some()) {
+            return Err(format!(
+                "{name} is set, but {STORE_VARIABLE} is not: name the database, or a file with --store=file:PATH"
+            ));
         }
         if matches!(options.store, Place::Database(_)) {
             options.node = node_address(&variable)?;
@@ -279,6 +285,7 @@ mod tests {
             ("--listen=8000", "such as 127.0.0.1:8000"),
             ("--listen", "needs a value"),
             ("--store=bank.data", "expected file:PATH"),
+            ("TEPUI_STORE_PASSWORD=x", "TEPUI_STORE is not"),
             ("--mem=2GB", "a number of MB"),
             ("LIBPROCESS_IP=0.0.0.0 --store=postgres://db", "other machines reach"),
             ("--force=no", "takes no value"),

@@ -84,7 +84,7 @@ fn entities_leave_a_small_host_and_keep_their_states_and_delayed_posts() {
         tokio::time::pause();
         let (node, store) = store_of(MemoryStorage::default()).await;
         // Room for about 100 entities.
-        let shop = host::<Order>((node.clone(), store.memory(1 << 20))).await;
+        let shop = host::<Order>((node.clone(), store.memory(2 << 20))).await;
         let order = |number: u32| shop.get::<Order>(number.to_string());
         for first in (0..1000).step_by(20) {
             try_join_all((first..first + 20).map(|number| order(number).pay_later().into_future()))
@@ -136,6 +136,16 @@ fn sql_finds_the_unpaid_orders_of_a_customer_and_never_an_outdated_state() {
             postgres.sql("SELECT state -> 'is_paid' FROM shop.states WHERE key = '1'"),
             "true"
         );
+
+        postgres.sql(
+            "CREATE UNIQUE INDEX ON shop.states ((state ->> 'customer')) WHERE key LIKE 'new%'",
+        );
+        shop.get::<Order>("new-1").place("eve".to_owned()).await?;
+        assert_eq!(
+            shop.get::<Order>("new-2").place("eve".to_owned()).await.unwrap_err().status(),
+            500
+        );
+        shop.get::<Order>("new-2").place("joe".to_owned()).await?;
         Ok(())
     });
 }
