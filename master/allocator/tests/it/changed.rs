@@ -42,6 +42,53 @@ fn answer(allocator: &mut Allocator, offers: &[Allocation], now_ms: u64) {
     }
 }
 
+/// Agents have cpus, memory and a rack. Each step replaces the requests of a framework. `has_silent`: the first
+/// framework sends none.
+fn check(
+    seed: u64,
+    agents: &[(u64, u64, usize)],
+    steps: &[(usize, Vec<Wanted>)],
+    has_silent: bool,
+) {
+    let mut allocator = Allocator::new(Options { seed, ..Options::default() });
+    for name in 0..4 {
+        let entry = FrameworkEntry::new(framework(&format!("f{name}")), [role("*")]);
+        allocator.add_framework(entry);
+        if name > 0 || !has_silent {
+            set(&mut allocator, &format!("f{name}"), []);
+        }
+    }
+    for (number, (cpus, mem, rack)) in agents.iter().enumerate() {
+        let total = format!("cpus:{cpus};mem:{mem};ports:[1-9]");
+        add_with(&mut allocator, &format!("n{number}"), &total, &format!("rack:r{rack}"));
+    }
+    for (step, (framework, wanted)) in steps.iter().enumerate() {
+        let now_ms = step as u64 * 3_000;
+        if *framework > 0 || !has_silent {
+            let wanted = requests(wanted);
+            let wanted = wanted.into_iter().filter(|it| !it.need.is_empty());
+            set(&mut allocator, &format!("f{framework}"), wanted);
+        }
+        let mut round = allocator.allocate(now_ms);
+        // Frameworks without requests get the agents of bookings that have ended in a further round.
+        if has_silent && allocator.has_candidates() {
+            let further = allocator.allocate(now_ms);
+            assert!(further.iter().all(|it| it.request.is_none()), "{further:?}");
+            round.extend(further);
+        }
+        assert_eq!(allocator.allocate_all(now_ms), []);
+        answer(&mut allocator, &round, now_ms);
+    }
+    allocator.assert_consistent();
+}
+
+#[test]
+fn agent_of_an_ended_booking_is_offered_to_a_framework_without_requests() {
+    let agents = [(1, 4, 1), (4, 1, 1), (4, 1, 1), (5, 5, 1)];
+    let steps = [(2, vec![(2, 0, 1, 0, false), (0, 2, 3, 4, false)]), (0, vec![])];
+    check(623_061_202_056_765_971, &agents, &steps, true);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(96))]
 
@@ -52,29 +99,6 @@ proptest! {
         steps in vec((0usize..4, vec((0u64..4, 0u64..4, 0u32..5, 0usize..12, any::<bool>()), 0..4)), 1..8),
         has_silent in any::<bool>(),
     ) {
-        let mut allocator = Allocator::new(Options { seed, ..Options::default() });
-        for name in 0..4 {
-            let entry = FrameworkEntry::new(framework(&format!("f{name}")), [role("*")]);
-            allocator.add_framework(entry);
-            if name > 0 || !has_silent {
-                set(&mut allocator, &format!("f{name}"), []);
-            }
-        }
-        for (number, (cpus, mem, rack)) in agents.iter().enumerate() {
-            let total = format!("cpus:{cpus};mem:{mem};ports:[1-9]");
-            add_with(&mut allocator, &format!("n{number}"), &total, &format!("rack:r{rack}"));
-        }
-        for (step, (framework, wanted)) in steps.iter().enumerate() {
-            let now_ms = step as u64 * 3_000;
-            if *framework > 0 || !has_silent {
-                let wanted = requests(wanted);
-                let wanted = wanted.into_iter().filter(|it| !it.need.is_empty());
-                set(&mut allocator, &format!("f{framework}"), wanted);
-            }
-            let round = allocator.allocate(now_ms);
-            assert_eq!(allocator.allocate_all(now_ms), []);
-            answer(&mut allocator, &round, now_ms);
-        }
-        allocator.assert_consistent();
+        check(seed, &agents, &steps, has_silent);
     }
 }
