@@ -171,6 +171,14 @@ impl Allocator {
         self.agents.add_all_candidates();
     }
 
+    /// Sets the first-level roles whose preemptible tasks are stopped for all tasks that are not preemptible. `*`
+    /// stands for all roles. Other roles only stop them above their guarantee.
+    pub fn set_scavengers(&mut self, roles: Vec<Role>) {
+        self.line.scavengers = roles;
+        self.review_bookings();
+        self.line.is_due = true;
+    }
+
     /// Stops allocating, for example while agents are still reregistering with a new master.
     pub fn pause(&mut self) {
         self.paused = true;

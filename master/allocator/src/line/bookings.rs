@@ -463,7 +463,7 @@ impl Walk<'_> {
         let is_own = self.booking(claim.own).is_some_and(|it| it.on(index) > 0);
         let (ask, agent, now_ms) = (claim.ask, self.agent(index), self.all.now_ms);
         let (tasks, time_limit) = (self.tasks_on(index), self.request(ask).tasks.time_limit);
-        let has_rank = claim.rank.is_guaranteed || claim.rank.priority == Priority::High;
+        let has_rank = claim.rank.is_guaranteed || self.can_preempt(claim.rank.priority);
         let may_stop = self.all.line.stoppable > 0 && (has_rank || is_own);
         let stays = |task: &&Task| !may_stop || !self.may_stop(&claim.rank, task);
         let mut space = self.free(ask, index);

@@ -47,6 +47,9 @@ pub(crate) struct Line {
     pub(crate) wake_ms: Option<u64>,
     /// Number of tasks and offers that can be stopped.
     pub(crate) stoppable: usize,
+    /// First-level roles whose preemptible tasks are stopped for all tasks that are not preemptible. `*` stands for all
+    /// roles.
+    pub(crate) scavengers: Vec<Role>,
     /// Amounts of the tasks and offers that are not part of a gang.
     pub(crate) alone: Amounts,
     /// Serial number of the last new request.

@@ -274,6 +274,11 @@ impl<'a> Walk<'a> {
         if claim.rank.priority == Priority::Low { limit } else { stricter(limit, &unguaranteed) }
     }
 
+    /// Returns whether the priority of a request allows it to stop tasks, also without a guarantee.
+    pub(super) fn can_preempt(&self, priority: Priority) -> bool {
+        priority == Priority::High || priority.is_normal() && !self.all.line.scavengers.is_empty()
+    }
+
     /// Returns whether a request may stop a task.
     pub(super) fn may_stop(&self, rank: &Rank<'_>, task: &Task) -> bool {
         self.may_stop_with(&self.changes.ledger, rank, task)
@@ -283,7 +288,14 @@ impl<'a> Walk<'a> {
         let is_urgent = |top: &Role| rank.priority == Priority::High && top == rank.top;
         let is_owed =
             |top: &Role| rank.is_guaranteed && top != rank.top && ledger.is_above_guarantee(top);
-        let has_rank = |top| is_urgent(top) || is_owed(top);
+        let gives_way = |top: &Role| {
+            let mut scavengers = self.all.line.scavengers.iter();
+            scavengers.any(|it| it.is_any() || it == top)
+                && task.is_low
+                && rank.priority != Priority::Low
+                && (top == rank.top || ledger.is_above_guarantee(top))
+        };
+        let has_rank = |top| is_urgent(top) || is_owed(top) || gives_way(top);
         task.is_stoppable && (task.detail.lender == Some(rank.serial) || has_rank(&task.detail.top))
     }
 }

@@ -231,8 +231,8 @@ impl<'w> Search<'w, '_> {
 impl<'a> Walk<'a> {
     /// Returns whether a request may stop tasks without a booking.
     pub(super) fn may_claim(&self, ask: usize) -> bool {
-        let is_urgent = self.changes.asks[ask].priority == Priority::High;
-        self.all.line.stoppable > 0 && (is_urgent || self.is_guaranteed(ask))
+        let can_preempt = self.can_preempt(self.changes.asks[ask].priority);
+        self.all.line.stoppable > 0 && (can_preempt || self.is_guaranteed(ask))
     }
 
     /// Stops tasks for those of a booking, or for others of a request, and books their room. Returns false if that gives no task
@@ -241,7 +241,7 @@ impl<'a> Walk<'a> {
         let booking = self.booking(own);
         let (memo, now_ms) = (self.changes.asks[ask].memo, self.all.now_ms);
         let claim = self.claim(ask, own);
-        let has_rank = claim.rank.is_guaranteed || claim.rank.priority == Priority::High;
+        let has_rank = claim.rank.is_guaranteed || self.can_preempt(claim.rank.priority);
         let has_room = |(agent, seats): &Seat| {
             let tasks = self.tasks_on(*agent);
             let gone = (0..tasks.len()).filter(|place| self.may_stop(&claim.rank, &tasks[*place]));

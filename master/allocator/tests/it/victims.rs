@@ -132,3 +132,38 @@ fn end_of_a_service_is_never_awaited() {
     assert_eq!(*services, [(service.agent, framework("web"), service.id)]);
     assert_eq!((others.len(), outlook.is_stuck), (2, true));
 }
+
+#[test]
+fn scavengers_give_way_to_all_but_preemptible_tasks() {
+    let normal = || job("new", "a", 4, 600);
+    for (scavengers, new, stopped) in [
+        (None, normal(), 0),
+        (Some("a"), normal(), 1),
+        (Some("*"), normal(), 1),
+        (Some("b"), normal(), 0),
+        (Some("a"), job("new", "b", 4, 600), 1),
+        (Some("a"), job("new", "b", 8, 600).gang(2), 4),
+        (Some("*"), normal().low(), 0),
+    ] {
+        let mut cluster = Cluster::new(&[8; 2]);
+        cluster.submit(job("scavenger", "a", 4, FOR_EVER).low().array(9)).run(60);
+        cluster.allocator.set_scavengers(scavengers.map(role).into_iter().collect());
+        cluster.submit(new).run(300);
+        let outcome = (cluster.victims().len(), cluster.start_of("new").is_some());
+        assert_eq!(outcome, (stopped, stopped > 0), "{scavengers:?}: {}", cluster.history());
+    }
+}
+
+#[test]
+fn scavengers_keep_their_guarantee_against_other_roles() {
+    let mut cluster = Cluster::new(&[8; 2]);
+    cluster.quota("a", 8, None);
+    cluster.submit(job("scavenger", "a", 4, FOR_EVER).low().array(4)).run(60);
+    cluster.submit(job("other", "b", 4, FOR_EVER).array(4)).run(60);
+    cluster.allocator.set_scavengers(vec![role("a")]);
+    cluster.run(300);
+    assert_eq!(cluster.victims().len(), 2, "the rule also helps tasks that wait already");
+    cluster.submit(job("colleague", "a", 4, FOR_EVER)).run(300);
+    let used = |name: &str| cluster.used(|run| run.job.tasks.name == name);
+    assert_eq!(["scavenger", "other", "colleague"].map(used), [4, 8, 4]);
+}
