@@ -27,6 +27,7 @@ mod reporting_health;
 mod resolving_secrets;
 pub(crate) mod stopping;
 mod taking;
+mod time_limits;
 mod watching_disks;
 
 use std::collections::BTreeSet;

@@ -4,6 +4,7 @@
 //! an agent needs to continue after a restart.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::time::Duration;
 
 use api::agent::TaskOf;
 use api::executor::Executing;
@@ -343,6 +344,16 @@ impl AgentState {
             self.changed.insert(Key::Task(of));
         }
         batches
+    }
+
+    /// Records the time limit that the executor of a task has confirmed.
+    pub(crate) fn set_time_limit(&mut self, of: &TaskOf, limit: Duration) {
+        let executor_id = self.executor_of(of).map(|(id, _)| id.clone());
+        let executor = executor_id.and_then(|id| self.find(&of.framework_id, &id));
+        if let Some(task) = executor.and_then(|it| it.tasks.get_mut(&of.task_id)) {
+            task.max_completion_time = Some(limit);
+            self.changed.insert(Key::Task(of.clone()));
+        }
     }
 
     /// Records a status update. Returns false if the task cannot change to that state.

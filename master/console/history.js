@@ -55,6 +55,8 @@ const VERBS = {
   kill_instance: 'killed an instance of', drain_agent: 'drained', activate_agent: 'reactivated', deactivate_agent: 'deactivated', mark_agent_gone: 'removed', set_schedule: 'set the schedule of', run_schedule: 'ran',
   disable_schedule: 'paused', enable_schedule: 'resumed', remove_schedule: 'removed', kill_runs: 'killed the runs of', mute_alert: 'muted', unmute_alert: 'unmuted',
   hold_job: 'held job', release_job: 'released job', update_job: 'changed job', kill_job: 'killed job', kill_task: 'killed the task', end_framework: 'ended', set_quota: 'set the quota of', remove_quota: 'removed the quota of', set_weights: 'set the weights', set_secret: 'set the secret', remove_secret: 'removed the secret', remove_upload: 'removed the upload',
+  set_role_rules: 'set the rules of', remove_role_rules: 'removed the rules of',
+  set_time_limit: 'changed the time limit of',
   change_holdings: 'changed the reservations of', grant_access: 'gave access to', revoke_access: 'took access from', issue_token: 'issued a token for', revoke_tokens: 'revoked the tokens of',
   enforce_rules: 'enforced the access rules of the', ignore_rules: 'stopped enforcing the access rules of the',
 };

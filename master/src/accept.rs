@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::claims::Refusal;
+use api::role_rules::RoleRules;
 use types::{Conversion, ExecutorInfo, Operation, OperationId, Resources, Role, TaskId, TaskInfo};
 
 use crate::cluster::{Agent, Framework};
@@ -49,7 +50,7 @@ pub(crate) enum GroupExecutor {
 /// the rest of `offered`.
 pub(crate) fn plan(
     (framework, agent, uploads, volumes): (&Framework, &Agent, &Catalog, &dyn NamedVolumes),
-    (role, offered, conditions): (&Role, Resources, Conditions),
+    (role, rules, offered, conditions): (&Role, &RoleRules, Resources, Conditions),
     operations: Vec<Operation>,
     ids: Vec<Option<OperationId>>,
 ) -> (Vec<Step>, Resources) {
@@ -63,6 +64,7 @@ pub(crate) fn plan(
         uploads,
         volumes,
         role,
+        rules,
         left: offered,
         conditions,
         launched: BTreeSet::new(),
@@ -135,7 +137,8 @@ fn convert(
 }
 
 fn launch(mut task: TaskInfo, context: &mut ValidationContext<'_>) -> Step {
-    let need = match context.resolve_volumes(&mut task).and_then(|()| context.validate(&task)) {
+    let resolved = context.apply_rules(&mut task).and_then(|()| context.resolve_volumes(&mut task));
+    let need = match resolved.and_then(|()| context.validate(&task)) {
         Ok(need) => need,
         Err(fault) => {
             let task_id = task.task_id;
@@ -161,7 +164,7 @@ fn launch_group(
 ) -> Step {
     tasks.iter_mut().for_each(|task| task.executor = None);
     let resolved = tasks.iter_mut().try_for_each(|task| {
-        let resolved = context.resolve_volumes(task);
+        let resolved = context.apply_rules(task).and_then(|()| context.resolve_volumes(task));
         resolved.map_err(|fault| TaskError::Member(task.task_id.clone(), Box::new(fault)))
     });
     let need = match resolved.and_then(|()| context.validate_group(&executor, &tasks)) {
@@ -249,7 +252,8 @@ mod tests {
     fn run_for(role: &str, operations: Vec<Operation>) -> (Vec<String>, Resources) {
         let agent = agent();
         let role = Role::new(role).unwrap();
-        let offered = (&role, agent.info.resources.clone(), Conditions::default());
+        let offered =
+            (&role, &RoleRules::default(), agent.info.resources.clone(), Conditions::default());
         let (steps, left) = plan(
             (&framework(), &agent, &Catalog::default(), &NoVolumes),
             offered,
@@ -301,7 +305,7 @@ mod tests {
         };
         let launch = Operation::Launch { tasks: vec![task("1", 1.0), low] };
         let lent = Conditions { is_lent: true, ..Conditions::default() };
-        let offered = (&Role::any(), agent.info.resources.clone(), lent);
+        let offered = (&Role::any(), &RoleRules::default(), agent.info.resources.clone(), lent);
         let (steps, _) = plan(
             (&framework(), &agent, &Catalog::default(), &NoVolumes),
             offered,
@@ -322,7 +326,8 @@ mod tests {
         let tasks = vec![task("1", 1.0), limited("2", 61), limited("3", 60)];
         let conditions =
             Conditions { time_limit: Some(Duration::from_secs(60)), ..Conditions::default() };
-        let offered = (&Role::any(), agent.info.resources.clone(), conditions);
+        let offered =
+            (&Role::any(), &RoleRules::default(), agent.info.resources.clone(), conditions);
         let launch = vec![Operation::Launch { tasks }];
         let (steps, _) = plan(
             (&framework(), &agent, &Catalog::default(), &NoVolumes),

@@ -148,6 +148,12 @@ impl AllocatorProcess {
         (self.now_ms(), &mut self.allocator)
     }
 
+    /// See [`Allocator::set_scavengers`]. The record of events does not contain this change.
+    pub(crate) fn set_scavengers(&mut self, roles: Vec<Role>, ctx: &mut Context<Self>) {
+        self.allocator.set_scavengers(roles);
+        self.plan_round(ctx);
+    }
+
     fn record(&self, event: impl FnOnce() -> Event) {
         if let Some(record) = &self.record {
             // The receiver may have been dropped.

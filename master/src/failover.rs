@@ -106,6 +106,7 @@ impl MasterProcess {
             .filter(|entry| !entry.task.state.is_terminal())
             .map(|entry| word.of_task(&entry.task))
             .collect();
+        self.count_usage_of(id, None);
         self.recover_framework_offers(id);
         let agents = self.cluster.remove_framework(id, word);
         for agent in &agents {

@@ -182,6 +182,7 @@ impl MasterProcess {
         let known = change != Change::Unknown;
         match change {
             Change::Ended(freed) => {
+                self.count_usage_of(&framework_id, Some(&status.task_id));
                 self.metrics.ended(&framework_id, latest, status.source, status.reason);
                 self.allocator_client.task_ended(freed, &status.task_id);
             }

@@ -20,6 +20,9 @@ impl Handler<Ready> for MasterProcess {
     type Result = ();
     fn handle(&mut self, Ready(to): Ready, _: &mut Context<Self>) {
         self.allocator_client.open(to);
+        if !self.role_rules().is_empty() {
+            self.send_scavengers();
+        }
     }
 }
 

@@ -86,7 +86,7 @@ impl MasterProcess {
 
     /// Finds the framework of a task that a client may see. If several frameworks have a task with this id, the caller
     /// has to name one.
-    fn find_task(
+    pub(crate) fn find_task(
         &self,
         task_id: &TaskId,
         framework_id: Option<&FrameworkId>,

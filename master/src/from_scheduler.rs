@@ -24,7 +24,7 @@ const REASON_BYTES_MAX: usize = 4_096;
 pub(crate) enum KilledBy {
     /// The scheduler of the task.
     Scheduler,
-    /// The master, to make room for other tasks.
+    /// The master, to make room for other tasks or at a time limit.
     Master,
     /// An operator, who may end the task.
     Operator(Box<Change>),

@@ -111,7 +111,8 @@ impl MasterProcess {
         let (Some(framework), Some(agent)) = (framework, self.cluster.agent(&agent_id)) else {
             return; // cannot happen: offers are removed with their framework and agent
         };
-        let before = (&role, offered.clone(), Conditions::of(offers.iter()));
+        let rules = self.role_rules().of(&role);
+        let before = (&role, &rules, offered.clone(), Conditions::of(offers.iter()));
         let (steps, left) =
             plan((framework, agent, self.catalog(), &*self), before, operations, operation_ids);
         let launched = steps.iter().map(|step| match step {

@@ -80,6 +80,8 @@ mod registry;
 mod removal;
 mod requests;
 mod reregistration;
+mod role_rules;
+mod role_usage;
 mod roles;
 mod routing;
 mod secrets;
@@ -89,6 +91,7 @@ mod status;
 mod subscription;
 mod summaries;
 mod task_list;
+mod time_limits;
 mod uploads;
 mod validation;
 

@@ -9,7 +9,7 @@ use api::agent::TaskOf;
 use libproc::env::unix_ms;
 use libproc::prelude::*;
 use types::{ACCOUNT_LABEL, FrameworkId, GANG_LABEL, OfferId, Priority, Reason, Task, TaskId};
-use types::{TaskState, TaskStatus};
+use types::{AgentId, TaskState, TaskStatus};
 
 use crate::allocator_process::Stopping;
 use crate::cluster::Agent;
@@ -18,7 +18,7 @@ use crate::process::MasterProcess;
 
 /// Tasks that are being stopped, with the reasons for their frameworks.
 #[derive(Debug, Default)]
-pub(crate) struct Preemptions(BTreeMap<TaskOf, String>);
+pub(crate) struct Preemptions(BTreeMap<TaskOf, (Reason, String)>);
 
 impl Preemptions {
     /// Adds the reason to the status of a task that was stopped.
@@ -28,7 +28,7 @@ impl Preemptions {
             return status;
         }
         match self.0.get(&TaskOf::new(framework_id, &status.task_id)) {
-            Some(why) => status.because(Reason::ContainerPreempted, why.clone()),
+            Some((reason, why)) => status.because(*reason, why.clone()),
             None => status,
         }
     }
@@ -52,10 +52,7 @@ pub(crate) fn entry_of(task: &Task) -> TaskEntry {
 impl Handler<Stopping> for MasterProcess {
     type Result = ();
     fn handle(&mut self, Stopping { seen, stops }: Stopping, ctx: &mut Context<Self>) {
-        let cluster = &self.cluster;
-        self.preemptions.0.retain(|of, _| {
-            cluster.framework(&of.framework_id).is_some_and(|it| it.may_run(&of.task_id))
-        });
+        self.forget_stopped_tasks();
         for stop in stops {
             // The allocator has forgotten its decision if the agent has reregistered since.
             if self.cluster.agent(&stop.agent).is_some_and(|agent| agent.announced <= seen) {
@@ -77,6 +74,25 @@ impl MasterProcess {
         }
     }
 
+    /// Removes the reasons for tasks that have ended.
+    pub(crate) fn forget_stopped_tasks(&mut self) {
+        let cluster = &self.cluster;
+        self.preemptions.0.retain(|of, _| {
+            cluster.framework(&of.framework_id).is_some_and(|it| it.may_run(&of.task_id))
+        });
+    }
+
+    /// Kills a task. Its framework receives the reason with the last status.
+    pub(crate) fn stop_task(
+        &mut self,
+        (of, agent): (TaskOf, AgentId),
+        why: (Reason, String),
+        ctx: &Context<Self>,
+    ) {
+        self.preemptions.0.insert(of.clone(), why);
+        self.kill(&of.framework_id, of.task_id, Some(agent), None, KilledBy::Master, ctx);
+    }
+
     fn stop(&mut self, stop: Stop, ctx: &mut Context<Self>) {
         let Stop { framework, request, agent, tasks, offers } = stop;
         tracing::info!(%framework, %request, %agent, stopped = tasks.len(), "making room");
@@ -93,8 +109,8 @@ impl MasterProcess {
         for (framework_id, task_id) in tasks {
             let task = self.cluster.framework(&framework_id).and_then(|it| it.task(&task_id));
             if task.is_some_and(|it| !it.state.is_terminal() && it.state != TaskState::Killing) {
-                self.preemptions.0.insert(TaskOf::new(&framework_id, &task_id), why.clone());
-                self.kill(&framework_id, task_id, Some(agent.clone()), None, KilledBy::Master, ctx);
+                let task = (TaskOf::new(&framework_id, &task_id), agent.clone());
+                self.stop_task(task, (Reason::ContainerPreempted, why.clone()), ctx);
             }
         }
     }

@@ -34,6 +34,7 @@ use crate::recall::Recall;
 use crate::registrar::{Recovered, Registrar};
 use crate::registry::{AgentRecord, Machines, Operation, RegistryLimits};
 use crate::reregistration::Reregistration;
+use crate::role_usage::UsageMeter;
 use crate::routing::Routing;
 use crate::secrets::Recipients;
 use crate::snapshot::{ClientSnapshot, Snapshot};
@@ -104,6 +105,10 @@ pub(crate) struct MasterProcess {
     pub(crate) verifying: BTreeSet<Upid>,
     /// Stored quotas of roles.
     pub(crate) quotas: Quotas,
+    /// Usage of roles that is not stored yet.
+    pub(crate) usage_meter: UsageMeter,
+    /// True while the periodic work for the rules of roles is scheduled.
+    pub(crate) applies_role_rules: bool,
     /// Number of missing agents at which offers begin. `None`: offers are made.
     pub(crate) offers_wait_for: Option<usize>,
     /// Stored maintenance schedule.
@@ -190,6 +195,8 @@ impl MasterProcess {
             unanswered_reports: BTreeMap::new(),
             verifying: BTreeSet::new(),
             quotas: Quotas::new(),
+            usage_meter: UsageMeter::new(unix_ms()),
+            applies_role_rules: false,
             offers_wait_for: None,
             machines: Arc::default(),
             leaving: Arc::default(),
@@ -422,6 +429,7 @@ impl Actor for MasterProcess {
         self.begin_routing(ctx);
         self.begin_uploads(ctx);
         self.begin_volumes(ctx);
+        self.watch_role_rules(ctx);
         tracing::info!(master = %self.info.id, address = %self.info.address, "master started");
     }
 

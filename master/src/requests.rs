@@ -59,6 +59,7 @@ impl MasterProcess {
         let names_tasks = |all: &[TaskRequest]| names_in(all).next().is_some();
         let names_tasks = names_tasks(&before) || names_tasks(&requests);
         if let Some(framework) = self.cluster.framework_mut(&framework_id) {
+            framework.has_spread |= requests.iter().any(|it| it.spread);
             framework.requests = Some(Arc::from(requests));
         }
         if names_tasks {
@@ -72,7 +73,10 @@ impl MasterProcess {
         let matter = tasks.spread || tasks.constraints.iter().any(Constraint::is_of_siblings);
         let running = matter.then(|| framework.running(&tasks.name)).into_iter().flatten();
         RequestEntry {
-            tasks: tasks.clone(),
+            tasks: TaskRequest {
+                priority: self.allowed_priority(framework, tasks),
+                ..tasks.clone()
+            },
             running: running.map(|(id, tasks)| (id.clone(), tasks)).collect(),
             waited_ms: tasks.since_ms.map_or(0, |since_ms| unix_ms().saturating_sub(since_ms)),
             forbidden_users: self.forbidden_users(&framework.requester),

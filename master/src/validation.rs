@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use api::authority::NotAllowed;
 use api::claims::{NamedVolume, Refusal, VolumeState};
+use api::role_rules::{BrokenRule, RoleRules, TaskTerms};
 use api::uploads::UploadRefusal;
 use libproc::fits_in_a_message;
 use mesos_api::convert::{TaskMount, UsedSecrets};
@@ -28,6 +29,9 @@ pub(crate) enum TaskError {
     /// The framework may not run tasks as this user.
     #[error(transparent)]
     User(#[from] NotAllowed),
+    /// The task breaks a rule of its role.
+    #[error(transparent)]
+    Rule(#[from] BrokenRule),
     /// The task id is in use.
     #[error("the framework already has a task {0}")]
     Duplicate(TaskId),
@@ -168,6 +172,8 @@ pub(crate) struct ValidationContext<'a> {
     pub(crate) volumes: &'a dyn NamedVolumes,
     /// Role of the offer.
     pub(crate) role: &'a Role,
+    /// Rules of that role.
+    pub(crate) rules: &'a RoleRules,
     pub(crate) left: Resources,
     pub(crate) conditions: Conditions,
     pub(crate) launched: BTreeSet<TaskId>,
@@ -183,6 +189,16 @@ pub(crate) struct Need {
 }
 
 impl ValidationContext<'_> {
+    /// Checks a task against the rules of its role, and gives it the default time limit.
+    pub(crate) fn apply_rules(&self, task: &mut TaskInfo) -> Result<(), TaskError> {
+        let mut terms = TaskTerms::default();
+        terms.time_limit = task.max_completion_time;
+        terms.grace_period = task.kill_policy.map(|policy| policy.grace_period);
+        terms.priority = Priority::of(&task.labels);
+        task.max_completion_time = self.framework.check_rules((self.role, self.rules), terms)?;
+        Ok(())
+    }
+
     /// Checks that a task on lent resources can be stopped, and that others get the resources in time.
     fn check_conditions(&self, task: &TaskInfo) -> Result<(), TaskError> {
         let Conditions { is_lent, time_limit } = self.conditions;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use containers::Memory;
+use libproc::env::Instant;
 use mesos_api::convert::terminal;
 use tokio::sync::mpsc;
 use types::{KillPolicy, Reason, TaskId, TaskInfo, TaskState, TaskStatus};
@@ -48,6 +49,9 @@ struct Run {
     task_id: TaskId,
     policy: Option<KillPolicy>,
     kills: mpsc::UnboundedSender<Duration>,
+    started: Instant,
+    /// `None`: unlimited.
+    time_limit: Option<Duration>,
     killed: Option<Killed>,
     checker: Checker,
     input: Option<Arc<Input>>,
@@ -189,21 +193,43 @@ impl Executor for CommandExecutor {
         let input = process.input();
         let checker = Checker::new(&task, &self.environment, &process.place());
         calls.defer(watch(process, receiver), Self::ended);
-        if let Some(limit) = task.max_completion_time {
-            calls.after(limit, move |executor, calls| {
-                executor.kill_running(Killed::TooLong(limit), None, calls);
-            });
-        }
         let (task_id, policy) = (task.task_id, task.kill_policy);
         self.phase = Phase::Running(Box::new(Run {
             task_id: task_id.clone(),
             policy,
             kills,
+            started: Instant::now(),
+            time_limit: None,
             killed: None,
             checker,
             input,
         }));
+        if let Some(limit) = task.max_completion_time {
+            self.set_time_limit(&task_id, limit, calls);
+        }
         checks::begin(self, &task_id, calls);
+    }
+
+    fn set_time_limit(
+        &mut self,
+        id: &TaskId,
+        limit: Duration,
+        calls: &mut Calls<'_, Self>,
+    ) -> bool {
+        let Phase::Running(run) = &mut self.phase else {
+            return false;
+        };
+        if run.task_id != *id || run.killed.is_some() {
+            return false;
+        }
+        run.time_limit = Some(limit);
+        calls.after(limit.saturating_sub(run.started.elapsed()), move |executor, calls| {
+            // The limit may have been replaced since.
+            if matches!(&executor.phase, Phase::Running(run) if run.time_limit == Some(limit)) {
+                executor.kill_running(Killed::TooLong(limit), None, calls);
+            }
+        });
+        true
     }
 
     fn input(&self, task_id: &TaskId) -> Option<Arc<Input>> {

@@ -61,6 +61,7 @@ mod unacknowledged;
 mod usage;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use types::{AgentInfo, ExecutorInfo, FrameworkInfo, KillPolicy, TaskId, TaskInfo};
 
@@ -121,6 +122,12 @@ pub trait Executor: Sized + Send + Unpin + 'static {
     /// killed at once. Implement this to interrupt other work that takes long.
     fn kill(&mut self, task_id: TaskId, policy: Option<KillPolicy>, calls: &mut Calls<'_, Self>) {
         calls.kill(&task_id, policy);
+    }
+
+    /// Replaces the time limit of a running task, counted from its start. Returns false if it is not changed, which is
+    /// the default.
+    fn set_time_limit(&mut self, _: &TaskId, _limit: Duration, _: &mut Calls<'_, Self>) -> bool {
+        false
     }
 
     /// Returns the input of a task. `None`: the task has no terminal.

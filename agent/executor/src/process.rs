@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use api::agent::{Agenting, ExecutorUpdate};
 use api::executor::{Acknowledged, Executing, FromFramework, Kill, Launch, LaunchGroup};
-use api::executor::{Registered, Shutdown, TaskInput, TaskWindow};
+use api::executor::{Registered, SetTimeLimit, Shutdown, TaskInput, TaskWindow};
 use libproc::env;
 use libproc::prelude::*;
 use libproc::security::{Caller, LocalUser};
@@ -344,6 +344,14 @@ impl<E: Executor> Handler<Kill> for ExecutorProcess<E> {
         let policy = self.session.tasks.kill_policy(&task_id, kill_policy);
         let (executor, mut calls) = self.turn(ctx);
         executor.kill(task_id, policy, &mut calls);
+    }
+}
+
+impl<E: Executor> Handler<SetTimeLimit> for ExecutorProcess<E> {
+    type Result = Reply<bool>;
+    fn handle(&mut self, message: SetTimeLimit, ctx: &mut Context<Self>) -> Self::Result {
+        let (executor, mut calls) = self.turn(ctx);
+        Reply(executor.set_time_limit(&message.task_id, message.limit, &mut calls))
     }
 }
 

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use api::executor::{Acknowledged, Executing, FromFramework, Kill, Launch, LaunchGroup};
-use api::executor::{Reconnect, Registered, Shutdown, TaskInput, TaskWindow};
+use api::executor::{Reconnect, Registered, SetTimeLimit, Shutdown, TaskInput, TaskWindow};
 use bytes::Bytes;
 use libproc::prelude::*;
 use mesos_api::Encoding;
@@ -185,6 +185,13 @@ impl Handler<TaskWindow> for ExecutorStream {
     type Result = ();
     fn handle(&mut self, _: TaskWindow, _: &mut Context<Self>) {
         // The HTTP API has no event for this.
+    }
+}
+
+impl Handler<SetTimeLimit> for ExecutorStream {
+    type Result = Reply<bool>;
+    fn handle(&mut self, _: SetTimeLimit, _: &mut Context<Self>) -> Self::Result {
+        Reply(false) // the HTTP API has no event for this
     }
 }
 

@@ -21,7 +21,7 @@ mod every {
     Registered, Reregistered, Refused, Ping, RunTask, RunGroup, Convert, LabelVolume, Drain, KillTask,
     AcknowledgeUpdate, TellAgain, SetAccess, SetRoutes, ChangeRoutes, GetEnded, ShutdownFramework, ShutdownExecutor, ToExecutor,
     RegisterExecutor, ExecutorUpdate, ToFramework, InspectImage, CheckTasks, ReadFile, ListFiles, GetAgent, WriteFile,
-    MakeDirectory, Stop, Exec, Attach, RenewSessions,
+    MakeDirectory, Stop, Exec, Attach, RenewSessions, SetTimeLimit,
     }
 }
 

@@ -330,3 +330,28 @@ fn names_of_services_are_removed_from_a_file_that_is_not_used_any_more() {
         }
     });
 }
+
+#[test]
+fn restarted_agent_reports_the_time_limit_that_the_executor_has_confirmed() {
+    paused(async {
+        let store = Store::memory();
+        let mut rig = Rig::lasting(&store).await;
+        let mut executor = rig.running("t").await;
+        rig.update().await;
+        for (seconds, is_confirmed) in [(7, true), (9, false)] {
+            let set = api::agent::SetTimeLimit {
+                framework_id: crate::mastered::framework_id(),
+                task_id: "t".parse().unwrap(),
+                limit: Duration::from_secs(seconds),
+            };
+            let confirm = async {
+                executor.probe.receive::<api::executor::SetTimeLimit>().await.answer(is_confirmed);
+            };
+            let (answer, ()) = tokio::join!(rig.node.ask(&rig.agent, set), confirm);
+            assert_eq!(answer.unwrap().is_ok(), is_confirmed);
+        }
+        rig.restart_unchanged(&store, &alive(&executor)).await;
+        let report = rig.taken_back().await;
+        assert_eq!(report.tasks[0].max_completion_time, Some(Duration::from_secs(7)));
+    });
+}

@@ -15,7 +15,7 @@ mod sessions;
 use std::time::{Duration, Instant};
 
 use agent::launcher::zygote;
-use api::agent::{FileError, KillTask, ListFiles, ToExecutor};
+use api::agent::{FileError, KillTask, ListFiles, SetTimeLimit, ToExecutor};
 use api::executor::Exit;
 use api::master::ExecutorExited;
 use executor::{Calls, Executor};
@@ -43,6 +43,7 @@ fn main() {
         command_output_can_be_read,
         killed_command_is_reported_killed,
         command_fails_at_its_time_limit,
+        command_fails_at_its_changed_time_limit,
         killing_an_executor_ends_its_task,
         custom_executor_runs_its_tasks,
         pages_list_running_tasks,
@@ -220,6 +221,30 @@ fn command_fails_at_its_time_limit() {
         let failed = cluster.heard().await;
         assert_eq!(failed.state, TaskState::Failed);
         assert_eq!(failed.reason, Some(Reason::MaxCompletionTimeReached));
+        cluster
+    });
+}
+
+fn command_fails_at_its_changed_time_limit() {
+    with_agent(async |mut cluster: Cluster| {
+        let set = |task: &str, ms| SetTimeLimit {
+            framework_id: framework().id.unwrap(),
+            task_id: TaskId::new(task).unwrap(),
+            limit: Duration::from_millis(ms),
+        };
+        cluster.run(TaskInfo {
+            max_completion_time: Some(Duration::from_secs(1000)),
+            ..task("t", CommandInfo::argv(["sleep", "1000"]))
+        });
+        assert_eq!(cluster.heard().await.state, TaskState::Running);
+        assert!(cluster.node.ask(&cluster.agent, set("other", 1)).await.unwrap().is_err());
+        // The message names the limit whose timer has stopped the task.
+        for ms in [3_000, 3_100] {
+            assert_eq!(cluster.node.ask(&cluster.agent, set("t", ms)).await.unwrap(), Ok(()));
+        }
+        assert_eq!(cluster.heard().await.state, TaskState::Killing);
+        let message = cluster.heard().await.message.unwrap();
+        assert!(message.contains("max completion time of 3.1s"), "{message}");
         cluster
     });
 }

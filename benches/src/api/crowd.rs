@@ -355,6 +355,13 @@ deaf!(PretendedAgent to agent::Convert, agent::Registered, agent::Refused, agent
     agent::ShutdownExecutor, agent::ToExecutor, agent::LabelVolume, agent::RenewSessions,
     agent::Stop, agent::RegisterExecutor, agent::ExecutorUpdate, agent::ToFramework);
 
+impl Handler<agent::SetTimeLimit> for PretendedAgent {
+    type Result = Later<Result<(), String>>;
+    fn handle(&mut self, _: agent::SetTimeLimit, _: &mut Context<Self>) -> Self::Result {
+        Later::new().1
+    }
+}
+
 impl Handler<agent::GetEnded> for PretendedAgent {
     type Result = Reply<Vec<types::Task>>;
     fn handle(&mut self, _: agent::GetEnded, _: &mut Context<Self>) -> Self::Result {

@@ -25,6 +25,7 @@ impl Served for Timetable {
     const CHECKS_USERS: bool = true;
     const KEEPS_UPLOADS: bool = true;
     const NAMES_ACTIONS: bool = true;
+    const NEEDS_ROLE_RULES: &'static [&'static str] = &["Add", "AddUploaded"];
     const PAGES: &'static str =
         "Jobs by the clock, on the paths of Chronos: /v1/scheduler/jobs, /v1/scheduler/iso8601";
 

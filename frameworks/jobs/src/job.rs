@@ -28,6 +28,8 @@ pub struct Job<O = Submitted> {
     pub(crate) blocked: u32,
     /// Why its submitter may no longer run it. Not stored. `None`: it may.
     pub(crate) refusal: Option<Arc<str>>,
+    /// True if only an operator may release it.
+    pub(crate) is_held_by_operator: bool,
     /// Number of runs that have not ended.
     pub(crate) open: u32,
     /// Number of runs that ended without success.
@@ -246,6 +248,7 @@ impl<O> Job<O> {
             runs: vec![Run::default(); count as usize],
             blocked: 0,
             refusal: None,
+            is_held_by_operator: false,
             open: count,
             failed: 0,
             active: 0,
@@ -287,6 +290,9 @@ pub(crate) struct JobRecord {
     /// The client that has submitted it. `None`: it needed no grant, or an earlier release has stored the job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) author: Option<Arc<Author>>,
+    /// True if only an operator may release it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_held_by_operator: bool,
     /// How all runs have ended whose own records do not say that they were launched or have ended. Launched ones are
     /// being killed. `None`: they wait.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -294,10 +300,14 @@ pub(crate) struct JobRecord {
 }
 
 impl JobRecord {
+    /// The latest format, which this release supports.
+    pub(crate) const FORMAT: u32 = 3;
+
     /// Returns the earliest [format](Spec::format) that can hold the record.
     pub(crate) fn format(&self) -> u32 {
         let of_name = if self.queue.is_some() { 2 } else { 1 };
-        self.spec.format().max(of_name)
+        let of_hold = if self.is_held_by_operator { 3 } else { 1 };
+        self.spec.format().max(of_name).max(of_hold)
     }
 }
 

@@ -28,6 +28,7 @@ impl Served for Queue {
     const KEEPS_UPLOADS: bool = true;
     const NAMES_ACTIONS: bool = true;
     const SERVES_ALL_ROLES: bool = true;
+    const NEEDS_ROLE_RULES: &'static [&'static str] = &["Update", "GetTerms"];
     const PAGES: &'static str =
         "Jobs, on the paths of Retz: /jobs, /job/ID, /apps, /app/ID, /status, /ping";
 
@@ -52,6 +53,7 @@ impl Handler<Submit> for ApiServer<Queue> {
             libproc::Wire::to_wire(&message, &mut bytes);
             handle.check_room(bytes.len()).await?;
             Queue::skip_used_numbers(&handle).await;
+            handle.update_role_rules().await;
             let taken = handle.ask(move |queue, calls| queue.submit(message.jobs, calls)).await?;
             taken.map_err(|refused| refused.to_string())
         })

@@ -4,6 +4,7 @@ mod author;
 mod call;
 mod client;
 mod offers;
+mod role_rules;
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -16,6 +17,7 @@ use api::audit::{Action, Entry};
 use api::authority::Requester;
 use api::claims::Wanted;
 use api::master::Mastering;
+use api::role_rules::RulesByRole;
 use libproc::security::LocalUser;
 use libproc::{Node, Pid};
 use serde::Serialize;
@@ -61,6 +63,8 @@ pub struct Calls {
     role: Option<Role>,
     /// Roles of the framework after the first one.
     other_roles: Vec<Role>,
+    /// Rules for the tasks of roles, as the master has last reported them.
+    role_rules: RulesByRole,
     /// The local user that runs the master. `None`: not subscribed yet.
     master_user: Option<LocalUser>,
     /// True if the next start of the framework takes over its tasks.
@@ -112,6 +116,7 @@ impl Calls {
             rules: Arc::default(),
             role: None,
             other_roles: Vec::new(),
+            role_rules: RulesByRole::default(),
             master_user: None,
             resumable: false,
             node: None,

@@ -83,6 +83,10 @@ protocol! {
             task_id: TaskId,
             kill_policy: Option<KillPolicy>,
         };
+        /// Replaces the time limit of a running task. Answers when its executor has the limit and the agent has stored
+        /// it.
+        message SetTimeLimit { framework_id: FrameworkId, task_id: TaskId, limit: Duration }
+            -> Result<(), String>;
         /// The framework has acknowledged the update, so the next one for this task can be sent.
         message AcknowledgeUpdate {
             framework_id: FrameworkId,

@@ -1,5 +1,7 @@
 //! Messages to an executor.
 
+use std::time::Duration;
+
 use libproc::protocol;
 use serde::{Deserialize, Serialize};
 use types::{AgentInfo, ContainerId, ExecutorInfo, FrameworkInfo, KillPolicy, Role, TaskId};
@@ -37,6 +39,8 @@ protocol! {
         };
         /// Kills a task: asks it to stop first, and forces it after the grace period.
         message Kill { task_id: TaskId, kill_policy: Option<KillPolicy> };
+        /// Replaces the time limit of a running task. Returns false if the executor has not changed it.
+        message SetTimeLimit { task_id: TaskId, limit: Duration } -> bool;
         /// The agent has stored the update, so the executor can drop it.
         message Acknowledged { task_id: TaskId, update_id: UpdateId };
         /// Forwards a message from the framework. Delivered at most once.

@@ -14,7 +14,8 @@
 //! encrypts the values of secrets between two processes. [`services`] describes published ports and the routes to their
 //! tasks. [`authority`] defines who may send which message, and as which user a caller may run commands. [`access`]
 //! contains the rules for what each client may do. [`audit`] records who has changed what. [`problems`] decides what
-//! is out of order. [`claims`] describes the ports and named volumes that a role requests.
+//! is out of order. [`claims`] describes the ports and named volumes that a role requests. [`role_rules`] limits
+//! the tasks of a role, and [`usage`] sums the resources that they have held.
 //!
 //! Master and agent only depend on these protocols, not on each other. External clients use the public v1
 //! API of Apache Mesos, in the crate `mesos-api`.
@@ -39,11 +40,13 @@ pub mod master;
 pub mod plan;
 pub mod problems;
 pub mod programs;
+pub mod role_rules;
 pub mod scheduler;
 pub mod secrets;
 pub mod services;
 pub mod session;
 pub mod uploads;
+pub mod usage;
 pub mod web_session;
 pub mod work;
 

@@ -21,11 +21,13 @@ use crate::explain::{ExplainQuery, Explanation};
 use crate::plan::TaskPlan;
 use crate::problems::ProblemList;
 use crate::programs::{OpenedProgram, ProgramRefusal};
+use crate::role_rules::{RoleRules, RulesByRole, TaskTerms};
 use crate::scheduler::Scheduling;
 use crate::secrets::Sealed;
 use crate::services::{HeldRoutes, PortReport, ServiceInfo, ServiceSummary, TakenPorts};
 use crate::uploads::{KeeperOrders, KeeperReport, Location, Piece, Progress};
 use crate::uploads::{UploadInfo, UploadList, UploadRefusal};
+use crate::usage::Usage;
 
 protocol! {
     /// Messages to a master.
@@ -331,6 +333,20 @@ protocol! {
         message CheckAccess { question: AccessQuestion } -> Result<Result<String, String>, String>;
         /// Returns a token with which a client proves its name. The error explains why this is not possible.
         message IssueToken { who: String, lifetime: Duration } -> Result<String, String>;
+        /// Returns the rules of the roles that the sender may see, and those that these inherit.
+        message GetRoleRules {} -> RulesByRole;
+        /// Replaces the rules of a role. Without `force`, fails if they would refuse or limit work that exists.
+        message SetRoleRules { role: Role, rules: RoleRules, force: bool } -> Result<(), String>;
+        /// Returns the time limit that a task of the sender would get in a role. The error names the rule that it
+        /// breaks.
+        message CheckRoleRules { role: Role, task: TaskTerms } -> Result<Option<Duration>, String>;
+        /// Returns what tasks have held since the beginning of the day of `since_ms`, in roles with rules. Leaves out
+        /// the tasks of job queues, which count their own.
+        message GetRoleUsage { since_ms: u64 } -> Vec<Usage>;
+        /// Replaces the time limit of a running task, counted from its start. The error explains why this is not
+        /// possible.
+        message SetTimeLimit { task_id: TaskId, framework_id: Option<FrameworkId>, limit: Duration }
+            -> Result<(), String>;
     }
 }
 

@@ -47,6 +47,7 @@ impl MasterProcess {
             },
             Action::SetQuotas(quotas) => of_roles(Permission::UpdateQuotas, quotas.keys()),
             Action::RemoveQuota(role) => of_roles(Permission::UpdateQuotas, [role]),
+            Action::SetRoleRules(..) | Action::SetTimeLimit(..) => cluster(Permission::Operate),
             Action::SetWeights(weights) => {
                 of_roles(Permission::UpdateWeights, weights.iter().map(|(role, _)| role))
             }

@@ -1,9 +1,12 @@
 //! Actions of clients that need a permission.
 
+use std::time::Duration;
+
 use api::access::AccessChange;
 use api::audit;
 use api::authority::{NotAllowed, Requester, owner_of};
 use api::claims::VolumeChange;
+use api::role_rules::RoleRules;
 use types::{AgentId, FrameworkId, Operation, Quota, Resources, Role, TaskId};
 
 use crate::claims::{ChangedVolume, Claimed};
@@ -37,6 +40,10 @@ pub(crate) enum Action {
     SetQuotas(Quotas),
     /// Removes the quota of a role.
     RemoveQuota(Role),
+    /// Replaces the rules for the tasks of a role.
+    SetRoleRules(Role, RoleRules),
+    /// Replaces the time limit of a running task.
+    SetTimeLimit(TaskId, Duration),
     /// Sets weights of roles.
     SetWeights(Weights),
     /// Changes the maintenance of machines.
@@ -118,6 +125,8 @@ impl MasterProcess {
             | Action::ChangeHoldings(..)
             | Action::SetQuotas(_)
             | Action::RemoveQuota(_)
+            | Action::SetRoleRules(..)
+            | Action::SetTimeLimit(..)
             | Action::SetWeights(_)
             | Action::Maintain(_)
             | Action::SetLogLevel(_)
@@ -177,6 +186,13 @@ impl MasterProcess {
                 }
             }
             Action::RemoveQuota(role) => audit::Action::change("remove_quota", role),
+            Action::SetRoleRules(role, rules) if *rules == RoleRules::default() => {
+                audit::Action::change("remove_role_rules", role)
+            }
+            Action::SetRoleRules(role, rules) => audit::Action::change("set_role_rules", role)
+                .with(format!("{:.500}", rules.to_string())),
+            Action::SetTimeLimit(task, limit) => audit::Action::change("set_time_limit", task)
+                .with(format!("to {}", types::format_duration(*limit))),
             Action::SetWeights(weights) => {
                 let weight = |(role, weight): &(Role, allocator::Weight)| {
                     format!("{role}={}", weight.thousandths() as f64 / 1_000.0)

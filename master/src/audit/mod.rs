@@ -178,6 +178,11 @@ impl Change {
         self.record(Ok(()));
     }
 
+    /// Records that the change could not be made.
+    pub(crate) fn failed(self, why: &str) {
+        self.record(Err(Rejected::Failed(why.to_owned())));
+    }
+
     /// Records the result of the change, and then calls `then`.
     pub(crate) fn logged(
         self,

@@ -2,10 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use allocator::Constraints;
 use api::master::FrameworkState;
+use api::role_rules::{BrokenRule, RoleRules, TaskTerms};
 use api::scheduler::Scheduling;
+use api::work::SERVER_LABEL;
 use imbl::OrdSet;
 use libproc::Pid;
 use mesos_api::scheduler::OfferConstraints;
@@ -47,6 +50,8 @@ pub(crate) struct Framework {
     pub(crate) waits: Vec<String>,
     /// Tasks that the framework wants to run. `None`: it does not say.
     pub(crate) requests: Option<Arc<[TaskRequest]>>,
+    /// True if it has asked this master to spread tasks, as schedulers of services and hosts of actors do.
+    pub(crate) has_spread: bool,
     pub(crate) registered_ms: u64,
     /// When it subscribed again last.
     pub(crate) reregistered_ms: Option<u64>,
@@ -176,6 +181,7 @@ impl Framework {
             state,
             waits: Vec::new(),
             requests: None,
+            has_spread: false,
             registered_ms: 0,
             reregistered_ms: None,
             unregistered_ms: None,
@@ -187,6 +193,21 @@ impl Framework {
             completed: EndedTasks::new(),
             kills: imbl::OrdMap::new(),
         }
+    }
+
+    /// Returns whether its tasks are services or hosts of actors, which never end.
+    pub(crate) fn runs_services(&self) -> bool {
+        self.has_spread || self.info.labels.get(SERVER_LABEL) == Some("services")
+    }
+
+    /// Checks a task against the rules of its role, and returns the time limit that it gets.
+    pub(crate) fn check_rules(
+        &self,
+        (role, rules): (&Role, &RoleRules),
+        mut task: TaskTerms,
+    ) -> Result<Option<Duration>, BrokenRule> {
+        task.is_service = self.runs_services();
+        rules.check(role, task, &|| (self.requester.rights(), self.requester.known_names()))
     }
 
     /// Returns whether the scheduler is connected.

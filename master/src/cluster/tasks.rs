@@ -1,5 +1,7 @@
 //! Tasks and executors: launch, updates, end and history.
 
+use std::time::Duration;
+
 use api::agent::TaskOf;
 use types::{
     AgentId, ExecutorId, ExecutorInfo, FrameworkId, KillPolicy, Resource, Resources, Role,
@@ -176,6 +178,19 @@ impl ClusterState {
             self.discharge(agent_id, &freed.resources, 1);
         }
         change
+    }
+
+    /// Replaces the time limit of a task on an agent. Returns the task, unless it has ended.
+    pub(crate) fn set_time_limit(
+        &mut self,
+        agent_id: &AgentId,
+        of: &TaskOf,
+        limit: Duration,
+    ) -> Option<&Task> {
+        let id = (agent_id, &of.framework_id, &of.task_id);
+        self.change_task(id, |entry| entry.task.max_completion_time = Some(limit))?;
+        let task = self.frameworks.get(&of.framework_id)?.task(&of.task_id);
+        task.filter(|task| !task.state.is_terminal())
     }
 
     /// Changes a task on an agent. `None`: the agent does not have it.

@@ -10,7 +10,7 @@ use crate::Options;
 use crate::registry::{EPOCH, PREFIXES, Record, Registry, RegistryLimits};
 
 /// Features of the format that this version supports, beyond the first version.
-const UNDERSTOOD: &[&str] = &["secrets", "services", "access", "volumes", "grants"];
+const UNDERSTOOD: &[&str] = &["secrets", "services", "access", "volumes", "grants", "rules"];
 /// Number of records after which other tasks of this thread run. Without its heartbeats, the replicated log elects another
 /// leader after a second.
 const PORTION: usize = 1_000;

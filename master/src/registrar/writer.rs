@@ -11,7 +11,7 @@ use state::{Encoded, State, Transaction, Variable};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{RegistrarError, StoreResult};
-use crate::registry::{ACCESS, Edit, GRANTS, Record, SECRETS, SERVICES, VOLUMES};
+use crate::registry::{ACCESS, Edit, GRANTS, RULES, Record, SECRETS, SERVICES, VOLUMES};
 
 /// Maximum number of operations in one write.
 const BATCH_MAX: usize = 1_024;
@@ -24,12 +24,13 @@ const STORE_BYTES: usize = 512 << 10;
 const STORE_CHANGES: usize = 2_000;
 
 /// Features of the format that earlier versions do not support: they would ignore records whose names have these prefixes.
-const FEATURES: [(&str, &str); 5] = [
+const FEATURES: [(&str, &str); 6] = [
     ("secrets", SECRETS),
     ("services", SERVICES),
     ("access", ACCESS),
     ("volumes", VOLUMES),
     ("grants", GRANTS),
+    ("rules", RULES),
 ];
 
 /// Names of the features that a registry uses.

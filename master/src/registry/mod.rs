@@ -9,6 +9,7 @@ mod programs;
 mod record;
 mod restored;
 mod uploads;
+mod usage;
 mod volumes;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -16,6 +17,7 @@ use std::collections::{BTreeMap, VecDeque};
 use api::access::Grant;
 use api::audit::Entry;
 use api::master::OperatorChange;
+use api::role_rules::{RoleRules, RulesByRole};
 use api::secrets::SecretName;
 use libproc::Upid;
 use serde::Serialize;
@@ -27,11 +29,12 @@ pub(crate) use changes::Changes;
 pub(crate) use grants::GRANTS;
 pub(crate) use machines::{MachineFault, Machines, Maintenance, Window};
 pub(crate) use programs::{ProgramRecord, Programs};
-pub(crate) use record::{ACCESS, AccessRecord, Encrypted, SECRETS, SERVICES, SecretRecord};
+pub(crate) use record::{ACCESS, AccessRecord, Encrypted, RULES, SECRETS, SERVICES, SecretRecord};
 pub(crate) use record::{AgentRecord, FrameworkRecord, PREFIXES, Presence, Record};
 pub use restored::{replaced_settings, with_ended_frameworks, with_history, with_revoked_tokens};
 pub use uploads::uploads_in;
 pub(crate) use uploads::{Catalog, CatalogChange, UploadKey, UploadRecord};
+pub(crate) use usage::UsageSums;
 pub(crate) use volumes::{VOLUMES, VolumeChanges, VolumeId, VolumeRecord, VolumeRecords};
 
 /// A change of the registry. It takes effect after it has been stored.
@@ -102,6 +105,10 @@ pub(crate) enum Operation {
     Maintain(Maintenance),
     /// Sets quotas of roles.
     SetQuotas(BTreeMap<Role, Quota>),
+    /// Replaces the rules of a role.
+    SetRoleRules(Role, RoleRules),
+    /// Adds to the usage of roles.
+    AddUsage(UsageSums),
     /// Adds or replaces secrets.
     SetSecrets(Vec<SecretRecord>),
     /// Removes a secret.
@@ -219,6 +226,8 @@ pub(crate) struct Registry {
     machines: Machines,
     /// Quotas that differ from the default.
     quotas: BTreeMap<Role, Quota>,
+    role_rules: RulesByRole,
+    usage: UsageSums,
     /// Encrypted secrets.
     secrets: BTreeMap<SecretName, SecretRecord>,
     programs: Programs,
@@ -272,6 +281,8 @@ impl Registry {
                 Record::Weights(weights) => registry.weights = weights,
                 Record::Machines(machines) => registry.machines = machines,
                 Record::Quotas(quotas) => registry.quotas = quotas,
+                Record::RoleRules(rules) => registry.role_rules = rules,
+                Record::Usage(record) => registry.usage.restore(record),
                 Record::Secret(secret) => {
                     registry.secrets.insert(secret.name.clone(), secret);
                 }
@@ -323,6 +334,16 @@ impl Registry {
     /// Returns the quotas that operators have set.
     pub(crate) fn quotas(&self) -> &BTreeMap<Role, Quota> {
         &self.quotas
+    }
+
+    /// Returns the rules for the tasks of roles.
+    pub(crate) fn role_rules(&self) -> &RulesByRole {
+        &self.role_rules
+    }
+
+    /// Returns the usage of roles with rules.
+    pub(crate) fn usage(&self) -> &UsageSums {
+        &self.usage
     }
 
     /// Returns the encrypted secrets.
@@ -467,6 +488,14 @@ impl Registry {
                 self.quotas = all;
                 edits.push(record::quotas(&self.quotas));
             }
+            Operation::SetRoleRules(role, rules) => {
+                let mut all = self.role_rules.clone();
+                all.set(role, rules);
+                fits(&all)?;
+                self.role_rules = all;
+                edits.push(record::role_rules(&self.role_rules));
+            }
+            Operation::AddUsage(more) => self.usage.store(more, &mut edits),
             Operation::SetSecrets(secrets) => self.set_secrets(secrets, &mut edits)?,
             Operation::RemoveSecret(name) => {
                 if self.secrets.remove(&name).is_some() {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::access::{Grant, Rules, TokenKeys, TokenSeed};
+use api::role_rules::RulesByRole;
 use api::secrets::SecretName;
 use libproc::Upid;
 use serde::{Deserialize, Serialize};
@@ -13,6 +14,7 @@ use types::{AgentId, AgentInfo, FrameworkId, FrameworkInfo, Quota, Role};
 use super::changes::ChangeRecord;
 use super::programs::{PROGRAMS, ProgramRecord};
 use super::uploads::{CatalogRecord, UPLOADS};
+use super::usage::{USAGE, UsageRecord};
 use super::{Edit, GRANTS, Machines, VOLUMES, VolumeRecord};
 use crate::cluster::{self, Deactivation, ServiceRecord};
 
@@ -20,6 +22,8 @@ use crate::cluster::{self, Deactivation, ServiceRecord};
 const WEIGHTS: &str = "weights";
 const MACHINES: &str = "machines";
 const QUOTAS: &str = "quotas";
+/// Name of the rules for the tasks of roles.
+pub(crate) const RULES: &str = "rules";
 /// Name of the rules for what each client may do.
 pub(crate) const ACCESS: &str = "access";
 
@@ -32,7 +36,7 @@ pub(crate) const SERVICES: &str = "services/";
 pub(super) const CHANGES: &str = "changes/";
 
 /// Prefixes of the names of all records.
-pub(crate) const PREFIXES: [&str; 13] = [
+pub(crate) const PREFIXES: [&str; 15] = [
     "agents/",
     "frameworks/",
     WEIGHTS,
@@ -46,6 +50,8 @@ pub(crate) const PREFIXES: [&str; 13] = [
     ACCESS,
     VOLUMES,
     GRANTS,
+    RULES,
+    USAGE,
 ];
 
 /// A record of the registry.
@@ -75,6 +81,10 @@ pub(crate) enum Record {
     Volume(VolumeRecord),
     /// A grant that is not part of [`Record::Access`].
     Grant(Grant),
+    /// Rules for the tasks of roles.
+    RoleRules(RulesByRole),
+    /// The usage of a user in a role on one day.
+    Usage(UsageRecord),
 }
 
 /// Rules for what each client may do, and the key that signs access tokens.
@@ -225,6 +235,12 @@ pub(super) fn machines(machines: &Machines) -> Edit {
 
 pub(super) fn quotas(quotas: &BTreeMap<Role, Quota>) -> Edit {
     Edit { name: QUOTAS.to_owned(), record: Some(Record::Quotas(quotas.clone())) }
+}
+
+/// Removes the record with the last rule, so that earlier releases can read the registry again.
+pub(super) fn role_rules(rules: &RulesByRole) -> Edit {
+    let record = (!rules.is_empty()).then(|| Record::RoleRules(rules.clone()));
+    Edit { name: RULES.to_owned(), record }
 }
 
 /// Returns the name of a change. Names have the order of the numbers.

@@ -58,6 +58,8 @@ pub fn replaced_settings(present: &[Entry], restored: &[Entry]) -> BTreeSet<&'st
             Record::Access(_) | Record::Grant(_) => Some("grants or access tokens"),
             Record::Weights(_) => Some("weights"),
             Record::Quotas(_) => Some("quotas"),
+            Record::RoleRules(_) => Some("rules of roles"),
+            Record::Usage(_) => is_missing.then_some("the usage of roles"),
             Record::Machines(_) => Some("a maintenance schedule"),
             Record::Secret(_) => Some("secrets"),
             Record::Program(_) => Some("deployed programs"),

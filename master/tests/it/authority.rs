@@ -14,7 +14,7 @@ every_message! {
     Reregister, Unregister, UpdateStatus, ExecutorExited, ReportHealth, ReportRoutes, Converted,
     ReportHoldings, ToFramework, FetchSecrets, ReportChanges, GetMaster, GetProblems, GetAgents, GetAgentPage, GetFrameworks, GetFrameworkPage, GetTasks, GetHoldings,
     GetHoldingsPage, GetServices, GetSecrets, GetChanges, Explain, PlanTasks, GetAccess, CheckAccess, OpenProgram, RemoveProgram, KillTask, TeardownFramework, GetPublicKey, SetSecret, RemoveSecret,
-    ReencryptSecrets, ChangeAccess, IssueToken,
+    ReencryptSecrets, ChangeAccess, IssueToken, GetRoleRules, CheckRoleRules, GetRoleUsage, SetRoleRules, SetTimeLimit,
 }
 
 async fn node(security: Security) -> Node {

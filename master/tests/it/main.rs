@@ -27,6 +27,7 @@ mod reconciliation;
 mod registry;
 mod requests;
 mod reregistration;
+mod role_rules;
 mod secrets;
 mod services;
 mod tasks;

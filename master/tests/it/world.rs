@@ -212,6 +212,14 @@ impl Handler<agent::Ping> for AgentStand {
     }
 }
 
+impl Handler<agent::SetTimeLimit> for AgentStand {
+    type Result = Reply<Result<(), String>>;
+    fn handle(&mut self, message: agent::SetTimeLimit, _: &mut Context<Self>) -> Self::Result {
+        let _ = self.tape.send((<agent::SetTimeLimit as Wire>::NAME, Box::new(message)));
+        Reply(Ok(()))
+    }
+}
+
 impl Handler<agent::GetEnded> for AgentStand {
     type Result = Later<Vec<types::Task>>;
     fn handle(&mut self, _: agent::GetEnded, _: &mut Context<Self>) -> Self::Result {

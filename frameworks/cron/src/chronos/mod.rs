@@ -227,6 +227,7 @@ async fn add(handle: &FrameworkHandle<Timetable>, asked: &Asked, by_clock: bool)
         }
         timetable.add(spec, Existing::Changes, calls).map_err(Refusal::from)
     };
+    handle.update_role_rules().await;
     handle.ask(add).await??;
     Ok(no_content())
 }

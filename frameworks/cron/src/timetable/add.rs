@@ -57,6 +57,9 @@ pub enum Refused {
     /// The client may not run tasks as the user that the job names.
     #[error(transparent)]
     NotAllowed(#[from] sdk::NotAllowed),
+    /// The job breaks a rule of the scheduler's role.
+    #[error(transparent)]
+    Rule(#[from] api::role_rules::BrokenRule),
     /// The scheduler has its maximum number of jobs.
     #[error("the scheduler has {0} jobs, which is the maximum")]
     Full(usize),
@@ -127,6 +130,7 @@ impl Timetable {
         calls: &Calls,
     ) -> Result<(Spec, Progress), Refused> {
         spec.validate()?;
+        calls.check_role_rules(None, &spec.task)?; // the master adds the default to each run
         calls.claim(&mut spec.task.run_as)?;
         let old = self.jobs.get(spec.name.as_str());
         match (old, existing) {

@@ -25,7 +25,7 @@ pub struct Change {
     /// Priority among the jobs of the user.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub priority: Option<i8>,
-    /// Time limit of each attempt. Zero: the longest that the queue allows.
+    /// Time limit of each attempt. Zero: the longest that the queue and the role allow.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub timeout: Option<Duration>,
     /// Amounts of each run. Other resources are kept.
@@ -67,6 +67,7 @@ impl Queue {
             Some(false) => "release_job",
             None => "update_job",
         };
+        let is_operator = calls.client_rights().operator;
         let job = self.jobs.get(&id).filter(|_| self.is_seen(id, calls));
         let job = job.ok_or(Refused::Unknown(id))?;
         calls.audit([Action::change(action, id).labelled(job.spec.title())]);
@@ -78,10 +79,20 @@ impl Queue {
         if let (Some(false), Some(refusal)) = (change.held, &job.refusal) {
             return Err(Refused::Revoked(id, refusal.to_string()));
         }
+        let is_held_by_operator = match change.held {
+            Some(false) if job.is_held_by_operator && !is_operator => {
+                return Err(Refused::HeldByOperator(id));
+            }
+            Some(false) => false,
+            // Other jobs belong to the user of the queue, and keep a format that earlier releases read.
+            Some(true) if is_operator => job.origin.author.is_some() || self.user_of(id).is_some(),
+            Some(true) | None => job.is_held_by_operator,
+        };
         let mut spec = Spec::clone(&job.spec);
         change.apply(&mut spec)?;
         if change.timeout.is_some() {
-            spec.task.timeout = self.settings.timeout(change.timeout)?;
+            spec.task.timeout = change.timeout;
+            self.settle_timeout(&mut spec, calls)?;
         }
         // A job can be held even if the agents that could run it have been removed.
         match change.amounts.is_empty() {
@@ -90,7 +101,7 @@ impl Queue {
         }
         let job = self.jobs.get_mut(&id).ok_or(Refused::Unknown(id))?;
         self.pending.remove_job(&job.spec, id);
-        job.spec = Arc::new(spec);
+        (job.spec, job.is_held_by_operator) = (Arc::new(spec), is_held_by_operator);
         if job.may_start() {
             self.pending.add(&job.spec, job.queued());
         }

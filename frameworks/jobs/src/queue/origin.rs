@@ -74,6 +74,7 @@ impl Job {
             submitted_ms: self.submitted_ms,
             queue: self.origin.queue.clone(),
             author: self.origin.author.clone(),
+            is_held_by_operator: self.is_held_by_operator && rest.is_none(),
             rest,
         };
         calls.store_in_format(job_name(self.id), record.format(), &record);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use sdk::{Calls, Kept, TaskSpec};
+use sdk::{Calls, Kept};
 use types::Attributes;
 
 use super::share::Amounts;
@@ -24,12 +24,13 @@ impl Queue {
         self.usage = Some(Ledger::restore(&mut kept)?);
         self.next = kept.take("next")?.unwrap_or(0);
         let mut jobs = BTreeMap::new();
-        for (name, record) in kept.take_all_up_to::<JobRecord, { TaskSpec::FORMAT }>("job/")? {
+        for (name, record) in kept.take_all_up_to::<JobRecord, { JobRecord::FORMAT }>("job/")? {
             let Some(id) = number(&name).map(JobId) else {
                 continue;
             };
             let origin = Submitted { queue: record.queue, author: record.author };
-            let job = Job::new(id, record.spec, origin, record.submitted_ms);
+            let mut job = Job::new(id, record.spec, origin, record.submitted_ms);
+            job.is_held_by_operator = record.is_held_by_operator;
             jobs.insert(id, (job, record.rest));
         }
         let mut leftovers = Vec::new();

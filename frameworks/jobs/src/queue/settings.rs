@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use types::Role;
+use api::role_rules::RoleRules;
+use types::{MAX_TASK_DURATION, Role};
 
 use super::Refused;
 use crate::ids::QueueName;
@@ -45,10 +46,20 @@ impl Settings {
         spec.role.as_ref().map_or(!self.roles.contains_key(offered), |role| role == offered)
     }
 
-    /// Returns the time limit of a job that asks for `wanted`. Zero asks for the longest that the queue allows.
-    pub(super) fn timeout(&self, wanted: Option<Duration>) -> Result<Option<Duration>, Refused> {
-        let timeout =
-            wanted.or(self.default_timeout).filter(|it| !it.is_zero()).or(self.max_timeout);
+    /// Returns the time limit of a job that asks for `wanted`, in a role with these rules. Zero asks for the longest
+    /// that the queue and the role allow. The caller checks the maximum of the role.
+    pub(super) fn timeout(
+        &self,
+        wanted: Option<Duration>,
+        rules: &RoleRules,
+    ) -> Result<Option<Duration>, Refused> {
+        let at_most = |time: Duration, most: Option<Duration>| most.map_or(time, |it| it.min(time));
+        let of_queue = self.default_timeout.map(|it| at_most(it, rules.max_limit()));
+        let of_role = rules.default_limit().map(|it| at_most(it, self.max_timeout));
+        // The master would give the default of the role to a task without a limit.
+        let unlimited = of_role.map(|_| MAX_TASK_DURATION);
+        let longest = [self.max_timeout, rules.max_limit(), unlimited].into_iter().flatten().min();
+        let timeout = wanted.or(of_queue).or(of_role).filter(|it| !it.is_zero()).or(longest);
         match timeout.zip(self.max_timeout) {
             Some((wanted, most)) if wanted > most => Err(Refused::Timeout { wanted, most }),
             _ => Ok(timeout),
@@ -73,9 +84,34 @@ mod tests {
     #[test]
     fn zero_is_the_longest_time_limit() {
         let mut settings = Settings { default_timeout: Some(HOUR), ..Settings::default() };
-        assert_eq!(settings.timeout(Some(Duration::ZERO)), Ok(None));
+        assert_eq!(settings.timeout(Some(Duration::ZERO), &RoleRules::default()), Ok(None));
         settings.max_timeout = Some(2 * HOUR);
-        assert_eq!(settings.timeout(Some(Duration::ZERO)), Ok(Some(2 * HOUR)));
+        assert_eq!(
+            settings.timeout(Some(Duration::ZERO), &RoleRules::default()),
+            Ok(Some(2 * HOUR))
+        );
+    }
+
+    #[test]
+    fn limits_of_queue_and_role_both_apply() {
+        // Default and maximum of the queue and of the role, the limit of the job, and the result, in hours.
+        let (none, zero) = ([None, None], Some(0));
+        for (queue, role, wanted, expected) in [
+            (none, [Some(1), Some(5)], None, 1),
+            (none, [Some(1), Some(5)], zero, 5),
+            (none, [Some(1), None], zero, 87_600),
+            ([Some(2), None], [Some(1), Some(5)], None, 2),
+            ([Some(9), None], [None, Some(5)], None, 5),
+            ([None, Some(3)], [Some(4), Some(5)], None, 3),
+            ([None, Some(9)], [None, Some(5)], zero, 5),
+        ] {
+            let hours = |count: Option<u32>| count.map(|count| count * HOUR);
+            let (mut settings, mut rules) = (Settings::default(), RoleRules::default());
+            [settings.default_timeout, settings.max_timeout] = queue.map(hours);
+            [rules.default_timeout, rules.max_timeout] = role.map(hours);
+            let timeout = settings.timeout(hours(wanted), &rules);
+            assert_eq!(timeout, Ok(Some(expected * HOUR)), "{queue:?} {role:?} {wanted:?}");
+        }
     }
 
     #[test]

@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::role_rules::BrokenRule;
 use sdk::Calls;
 use sdk::server::Action;
-use types::Role;
+use types::{Priority, Role};
 
 use super::agents::Impossible;
 use super::teams::Submitter;
@@ -42,6 +43,14 @@ pub enum Refused {
     /// A dependency does not exist.
     #[error("there is no job {} to depend on: {}", .0, next_step(.0))]
     NoSuchJob(String),
+    /// A dependency names runs of an array.
+    #[error("a job cannot depend on single runs such as {runs}: depend on the whole job {job}")]
+    AfterRuns {
+        /// The dependency, such as `17_3`.
+        runs: String,
+        /// The job that it begins with.
+        job: String,
+    },
     /// A dependency has ended already, and not as required.
     #[error("the dependency on job {0} cannot be met: the job has ended with another result")]
     EndedOtherwise(JobId),
@@ -122,9 +131,15 @@ pub enum Refused {
     /// The client may not submit urgent jobs.
     #[error(
         "you may not submit urgent jobs in the role {0}: order your own jobs with --priority, or ask an operator to add you to \
-         --allow-urgent of `tepui jobs start`"
+         --allow-urgent of `tepui admin rules`"
     )]
     Urgent(Role),
+    /// The job breaks a rule of its role.
+    #[error(transparent)]
+    Rule(#[from] BrokenRule),
+    /// The client is not an operator, and an operator has held the job.
+    #[error("an operator has held job {0}, and only an operator can release it: ask one")]
+    HeldByOperator(JobId),
     /// The job to change does not exist.
     #[error("there is no job {0}, or it ended too long ago")]
     Unknown(JobId),
@@ -150,6 +165,12 @@ fn next_step(name: &str) -> String {
     }
 }
 
+/// Returns the job in a name for runs of an array, such as `17_3`, `17_[3-5]` or `crunch_*`.
+fn job_of_runs(name: &str) -> Option<&str> {
+    let (job, runs) = name.rsplit_once('_')?;
+    runs.starts_with(|c: char| c.is_ascii_digit() || c == '[' || c == '*').then_some(job)
+}
+
 /// A dependency: on an existing job, or on one of the same submission, by its place.
 enum Dependency {
     There(JobId),
@@ -172,12 +193,16 @@ impl Queue {
         let submitter = Submitter::of(calls);
         for spec in &mut specs {
             submitter.settle(spec, &self.settings)?;
+            let role = self.settings.role_of(spec);
+            if spec.task.urgency == Priority::High {
+                submitter.check_urgent(role, &calls.role_rules(Some(role)), &self.settings)?;
+            }
             if spec.app != "default" && !calls.client_sees(None) {
                 return Err(Refused::NoSuchApp(spec.app.clone()));
             }
             calls.act_in(spec.role.as_ref());
             self.settle_user(spec, calls)?;
-            spec.task.timeout = self.settings.timeout(spec.task.timeout)?;
+            self.settle_timeout(spec, calls)?;
             self.settings.check_stop_timeout(spec.task.options.stop_timeout)?;
             let of_app = self.apps.get(&spec.app).into_iter().flat_map(|app| &app.files);
             let uris = spec.uris.iter().map(|file| &file.value);
@@ -220,6 +245,16 @@ impl Queue {
             _ => first.with(format!("and {} others", count - 1)),
         }]);
         Ok(ids)
+    }
+
+    /// Decides the time limit of a job by the settings of the queue and the rules of its role.
+    pub(super) fn settle_timeout(&self, spec: &mut Spec, calls: &Calls) -> Result<(), Refused> {
+        let role = self.settings.role_of(spec).clone();
+        let mut rules = calls.role_rules(Some(&role));
+        spec.task.timeout = self.settings.timeout(spec.task.timeout, &rules)?;
+        rules.allow_urgent = None; // checked at the submission, for the submitter
+        rules.check(&role, spec.task.terms(), &|| (calls.client_rights(), calls.client_names()))?;
+        Ok(())
     }
 
     /// Decides which user runs a job that names none. The job keeps the user that was checked, even if its application is changed
@@ -285,7 +320,16 @@ impl Queue {
             JobRef::Key(key) => match (keys.get(key.as_str()), self.keys.get(key)) {
                 (Some(place), _) => return Ok(Dependency::Beside(*place)),
                 (None, Some(id)) => *id,
-                (None, None) => return Err(Refused::NoSuchJob(key.clone())),
+                (None, None) => {
+                    let exists = |job: &&str| {
+                        let id = job.parse().ok().map(JobId).or_else(|| self.by_key(job));
+                        keys.contains_key(job) || id.is_some_and(|id| self.is_seen(id, calls))
+                    };
+                    return Err(match job_of_runs(key).filter(exists) {
+                        Some(job) => Refused::AfterRuns { runs: key.clone(), job: job.to_owned() },
+                        None => Refused::NoSuchJob(key.clone()),
+                    });
+                }
             },
         };
         let Some(there) = self.jobs.get(&id).filter(|_| self.is_seen(id, calls)) else {

@@ -2,9 +2,10 @@
 
 use api::access::Level;
 use api::authority::Rights;
+use api::role_rules::{BrokenRule, RoleRules};
 use sdk::{Calls, NotAllowed};
 use serde::{Deserialize, Serialize};
-use types::{Priority, Role};
+use types::Role;
 
 use super::{Queue, Refused, Settings};
 use crate::ids::JobId;
@@ -68,7 +69,21 @@ impl Submitter {
         }
     }
 
-    /// Decides the role and the user of a job, and checks that the client may use them and its urgency.
+    /// Checks that the client may submit urgent jobs in a role. A rule of the role replaces the list of the queue.
+    pub(super) fn check_urgent(
+        &self,
+        role: &Role,
+        rules: &RoleRules,
+        settings: &Settings,
+    ) -> Result<(), Refused> {
+        match rules.allows_urgent(role, &self.rights, &self.names) {
+            Some(false) => Err(BrokenRule::Urgent(role.clone()).into()),
+            None if !self.is_allowed(&settings.urgent, role) => Err(Refused::Urgent(role.clone())),
+            Some(true) | None => Ok(()),
+        }
+    }
+
+    /// Decides the role and the user of a job, and checks that the client may use them.
     pub(super) fn settle(&self, spec: &mut Spec, settings: &Settings) -> Result<(), Refused> {
         let role = spec.role.clone().map_or_else(|| self.default_role(settings), Ok)?;
         let is_default = role == settings.role;
@@ -80,9 +95,6 @@ impl Submitter {
                 return Err(Refused::NotMember(role));
             }
             Some(_) | None => {}
-        }
-        if spec.task.urgency == Priority::High && !self.is_allowed(&settings.urgent, &role) {
-            return Err(Refused::Urgent(role));
         }
         // Several people can share the credentials of the cluster or a node, so these do not name a user.
         let prefers_name = std::mem::take(&mut spec.has_default_user) && !self.rights.everything;
@@ -104,7 +116,9 @@ impl Queue {
         Terms {
             roles: all.filter(|role| calls.client_sees(Some(role))).cloned().collect(),
             user: client.user(role),
-            refuses_urgent: !client.is_allowed(&settings.urgent, role),
+            refuses_urgent: client
+                .check_urgent(role, &calls.role_rules(Some(role)), settings)
+                .is_err(),
         }
     }
 
@@ -133,6 +147,7 @@ impl Queue {
 #[cfg(test)]
 mod tests {
     use api::access::Grant;
+    use types::Priority;
 
     use super::*;
     use crate::spec::Command;
@@ -166,6 +181,9 @@ mod tests {
         let mut spec = Spec::new(Command::Shell("true".to_owned()));
         (spec.user, spec.role, spec.task.urgency) = ("eve".to_owned(), wanted.map(role), urgency);
         client.settle(&mut spec, &settings)?;
+        if urgency == Priority::High {
+            client.check_urgent(settings.role_of(&spec), &RoleRules::default(), &settings)?;
+        }
         Ok(format!("{} {}", settings.role_of(&spec), spec.user))
     }
 
@@ -206,6 +224,18 @@ mod tests {
         assert_eq!(default(&[("bio", Level::Run), ("physics", Level::View)]).unwrap(), "bio ann");
         let both = Refused::ChooseRole(vec![role("bio"), role("physics")]);
         assert_eq!(default(&[("bio", Level::Run), ("physics", Level::Run)]), Err(both));
+    }
+
+    #[test]
+    fn rule_of_the_role_replaces_the_urgent_users_of_the_queue() {
+        let settings = Settings { urgent: vec!["bob".to_owned()], ..Settings::default() };
+        let mut rules = RoleRules::default();
+        rules.allow_urgent = Some(vec!["ann".to_owned()]);
+        let urgent = |name| {
+            client(name, &[("bio", Level::Run)]).check_urgent(&role("bio"), &rules, &settings)
+        };
+        assert_eq!(urgent("ann"), Ok(()));
+        assert_eq!(urgent("bob"), Err(BrokenRule::Urgent(role("bio")).into()));
     }
 
     #[test]

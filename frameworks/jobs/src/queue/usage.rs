@@ -2,55 +2,19 @@
 
 use std::collections::BTreeMap;
 
+use api::usage::{DAY_MS, by_day};
 use libproc::__private::fnv1a;
 use sdk::{Calls, Kept};
 use serde::{Deserialize, Serialize};
-use types::{Resources, Role};
+use types::Role;
 
 use super::{Origin, Queue};
 use crate::ids::RunId;
 
-/// Number of days for which sums are kept.
-pub const USAGE_DAYS: u64 = 400;
-const DAY_MS: u64 = 86_400_000;
+pub use api::usage::{USAGE_DAYS, Usage, Used};
+
 /// Beginning of the names of stored sums.
 const PREFIX: &str = "usage/";
-
-/// Resources that runs have held, multiplied by the time.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
-#[non_exhaustive]
-pub struct Used {
-    /// Number of attempts that have started.
-    pub attempts: u64,
-    /// CPUs times hours.
-    pub cpu_hours: f64,
-    /// GiB of memory times hours.
-    pub mem_gib_hours: f64,
-    /// GPUs times hours.
-    pub gpu_hours: f64,
-}
-
-impl std::ops::AddAssign for Used {
-    fn add_assign(&mut self, other: Used) {
-        self.attempts += other.attempts;
-        self.cpu_hours += other.cpu_hours;
-        self.mem_gib_hours += other.mem_gib_hours;
-        self.gpu_hours += other.gpu_hours;
-    }
-}
-
-/// What the runs of one user have held in one role.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Usage {
-    /// The role of the jobs.
-    pub role: Role,
-    /// The user of the jobs.
-    pub user: String,
-    /// The sums.
-    pub used: Used,
-}
 
 /// Days since 1970 in UTC, role and user.
 type Key = (u64, Role, String);
@@ -94,23 +58,6 @@ fn name((day, role, user): &Key) -> String {
     format!("{PREFIX}{day:06}/{hash:016x}")
 }
 
-/// Divides an attempt among the days on which it ran.
-fn by_day(held: &Resources, started_ms: u64, ended_ms: u64) -> impl Iterator<Item = (u64, Used)> {
-    let ended_ms = ended_ms.max(started_ms); // the clock may have been set back
-    let (first, last) = (started_ms / DAY_MS, ended_ms / DAY_MS);
-    (first.max(last.saturating_sub(USAGE_DAYS))..=last).map(move |day| {
-        let time_ms = ended_ms.min((day + 1) * DAY_MS) - started_ms.max(day * DAY_MS);
-        let hours = time_ms as f64 / 3_600_000.0;
-        let used = Used {
-            attempts: (day == first).into(),
-            cpu_hours: held.total_cpus().as_f64() * hours,
-            mem_gib_hours: held.total_mem_mib().as_f64() / 1024.0 * hours,
-            gpu_hours: held.total_gpus().as_f64() * hours,
-        };
-        (day, used)
-    })
-}
-
 impl<O: Origin> Queue<O> {
     /// Adds the launched attempt at a run, which ends now, to the sums.
     pub(super) fn record_usage(&mut self, id: RunId, calls: &mut Calls) {
@@ -147,10 +94,8 @@ impl Queue {
                 add(day, self.settings.role_of(&job.spec), job.spec.user.as_str(), used);
             }
         }
-        let usage = |((role, user), used): ((&Role, &str), Used)| Usage {
-            role: role.clone(),
-            user: user.to_owned(),
-            used,
+        let usage = |((role, user), used): ((&Role, &str), Used)| {
+            Usage::new(role.clone(), user.to_owned(), used)
         };
         sums.into_iter().map(usage).collect()
     }
@@ -159,16 +104,6 @@ impl Queue {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn attempt_is_divided_among_its_days() {
-        let held = Resources::new().cpus(2.0).mem_mib(512);
-        let days = by_day(&held, 10 * DAY_MS - 3_600_000, 11 * DAY_MS + 1_800_000);
-        let days = days.map(|(day, it)| (day, it.attempts, it.cpu_hours, it.mem_gib_hours));
-        assert!(days.eq([(9, 1, 2.0, 0.5), (10, 0, 48.0, 12.0), (11, 0, 1.0, 0.25)]));
-        let backwards: Vec<_> = by_day(&held, DAY_MS, 5).collect();
-        assert_eq!((backwards.len(), backwards[0].1.cpu_hours), (1, 0.0));
-    }
 
     #[test]
     fn old_sums_are_deleted() {

@@ -104,6 +104,7 @@ async fn submit(handle: &FrameworkHandle<Queue>, body: &Value) -> Page {
         Ok::<_, Refused>((job, queue.show(Target { job, index: None })))
     };
     Queue::skip_used_numbers(handle).await;
+    handle.update_role_rules().await;
     let (id, job) = handle.ask(submit).await??;
     let gone = || Refusal::bad(format!("job {id} has ended, and is no longer remembered"));
     let job = json_of_job(&job.ok_or_else(gone)?);

@@ -9,7 +9,7 @@ use std::time::Duration;
 use api::audit::Action;
 use api::authority::Requester;
 use api::explain::{ExplainQuery, Explanation};
-use api::master::{Explain, Mastering};
+use api::master::{Explain, GetRoleRules, Mastering};
 use bytes::Bytes;
 use libproc::http::{Body, Respond as _, Response, StatusCode};
 use libproc::{Local, Node, Pid};
@@ -24,6 +24,8 @@ use crate::start::Remote;
 
 /// Maximum time for the master to explain why tasks wait.
 const EXPLAIN: Duration = Duration::from_secs(2);
+/// Maximum time for the master to report the rules of roles. A submission waits that long.
+const ROLE_RULES: Duration = Duration::from_secs(2);
 /// Maximum number of parts of a stream that wait for a slow client.
 const WAITING: usize = 64;
 
@@ -208,6 +210,17 @@ impl<F: Served> FrameworkHandle<F> {
         match self.ask(|_, calls| calls.client_sees(Some(&Role::any()))).await {
             Ok(true) => all,
             Ok(false) | Err(_) => all.into_iter().map(without_names).collect(),
+        }
+    }
+
+    /// Asks the master for the rules of roles, for [`Calls::role_rules`]. The earlier ones are kept if it does not
+    /// answer.
+    pub async fn update_role_rules(&self) {
+        let Some((master, _)) = self.master().await else {
+            return;
+        };
+        if let Ok(rules) = self.node.ask_within(&master, GetRoleRules {}, ROLE_RULES).await {
+            self.framework.visit(|_, calls| calls.set_role_rules(rules));
         }
     }
 

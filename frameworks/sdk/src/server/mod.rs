@@ -83,6 +83,9 @@ pub trait Served: Framework + Sized {
     /// True if the framework serves clients of all its roles, not only of the first one. It then has to hide the work of other
     /// roles with [`Calls::client_sees`], and to check changes after [`Calls::act_in`].
     const SERVES_ALL_ROLES: bool = false;
+    /// Names of the messages whose [answers](Answers) depend on [`Calls::role_rules`]. The rules are updated before
+    /// each.
+    const NEEDS_ROLE_RULES: &'static [&'static str] = &[];
     /// Description of its pages, for a line of `/help`.
     const PAGES: &'static str = "";
 

@@ -213,6 +213,9 @@ impl<F: Answers<M>, M: Wire<Result: From<Gone>>> Handler<M> for ApiServer<F> {
     fn handle(&mut self, message: M, ctx: &mut Context<Self>) -> Self::Result {
         let reads = F::RIGHTS.contains(&(M::NAME, Right::Read));
         self.later_as(M::NAME, ctx, move |handle| async move {
+            if F::NEEDS_ROLE_RULES.contains(&M::NAME) {
+                Box::pin(handle.update_role_rules()).await;
+            }
             if !reads {
                 let mut bytes = Vec::new();
                 message.to_wire(&mut bytes);

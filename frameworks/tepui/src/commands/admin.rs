@@ -15,7 +15,7 @@ use crate::client::{Client, MasterFlag};
 use crate::flags::{self, Weights};
 use crate::{ids, output, table, views};
 
-/// Empties agents, takes machines down for maintenance, sets quotas, weights and reservations of
+/// Empties agents, takes machines down for maintenance, sets quotas, weights, rules and reservations of
 /// roles, and decides who may do what.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -28,6 +28,7 @@ Examples:
   tepui admin quota                          # shows all quotas
   tepui admin quota web --guarantee='cpus:4;mem:4096' --limit=cpus:16
   tepui admin weights web=2,batch=1
+  tepui admin rules physics --default-timeout=1h --max-timeout=2days
   tepui admin reservations                   # what is reserved, for whom, and when it was used last
   tepui admin access                         # who may do what
 ")]
@@ -95,6 +96,7 @@ enum What {
         #[arg(long, conflicts_with = "weights")]
         json: bool,
     },
+    Rules(super::rules::Args),
     Reservations(super::reservations::Args),
     Access(super::access::Args),
     Token(super::token::Args),
@@ -114,6 +116,10 @@ pub(crate) fn run(args: Args) -> Result<ExitCode> {
             }
             What::Reservations(args) => {
                 Box::pin(super::reservations::run(&args, &client, &operator)).await?;
+                return Ok(ExitCode::SUCCESS);
+            }
+            What::Rules(args) => {
+                Box::pin(super::rules::run(args, &client)).await?;
                 return Ok(ExitCode::SUCCESS);
             }
             What::Access(args) => return Box::pin(super::access::run(args, &client)).await,

@@ -37,6 +37,7 @@ pub(crate) mod master;
 pub(crate) mod mpi;
 pub(crate) mod ps;
 mod reservations;
+mod rules;
 pub(crate) mod run;
 pub(crate) mod schedulers;
 pub(crate) mod script;

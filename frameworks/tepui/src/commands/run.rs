@@ -100,7 +100,7 @@ pub(crate) struct Args {
     /// program instead
     #[arg(long, requires = "image", value_name = "PROGRAM", num_args = 0..=1, require_equals = true)]
     entrypoint: Option<Option<String>>,
-    /// Time limit for each task, such as 90secs [default: none]
+    /// Time limit for each task, such as 90secs [default: that of the role, or none]
     #[arg(long, value_name = "DURATION", alias = "timeout", value_parser = flags::duration)]
     max_completion_time: Option<Duration>,
     /// Keep the tasks running while their agent restarts
@@ -172,8 +172,13 @@ pub(crate) fn run(mut args: Args) -> Result<ExitCode> {
     let ran = exit::of_command(super::alone(async {
         let client = Client::patient(&args.master, MASTER_LOST).await?;
         // The master may not run yet. The framework waits for it, and reports its errors.
-        let rights = ClientRights::of(&client).await.unwrap_or_default();
+        let rights = ClientRights::of(&client).await;
+        let has_master = rights.is_ok();
+        let rights = rights.unwrap_or_default();
         let role = rights.role(args.role.as_ref())?;
+        if has_master {
+            super::rules::apply(&client, &role, &mut work.spec).await?;
+        }
         info.user = args.task.run_as.clone().or_else(|| client.submitter());
         info.principal = client.principal();
         match &info.user {
@@ -206,6 +211,7 @@ fn plan(args: &Args, work: &RunSpec) -> Result<ExitCode> {
         let client = Client::new(&args.master).await?;
         let role = ClientRights::of(&client).await?.role(args.role.as_ref())?;
         let mut spec = work.spec.clone();
+        super::rules::apply(&client, &role, &mut spec).await?;
         named_volumes::place_for(&client, &mut spec, (&role, client.submitter().as_deref()))
             .await?;
         let request = TaskRequest { role, ..spec.request(format!("run {}", work.name), count) };

@@ -43,6 +43,8 @@ const MESSAGES: &[(&str, For, &str)] = &[
         "Teardown Accept Decline AnswerInverseOffers Revive Suppress SetRequests Wait Kill ShutdownExecutor Acknowledge Reconcile \
          ReconcileOperations ToExecutor SetServices WatchPorts Reregister Converted ReportHoldings Unregister UpdateStatus ExecutorExited ReportHealth ReportRoutes ToFramework FetchSecrets ReportChanges",
     ),
+    ("master", Anyone, "GetRoleRules CheckRoleRules GetRoleUsage"),
+    ("master", Operator, "SetRoleRules SetTimeLimit"),
     ("master", Anyone, "GetVolumes Claim LendSecret"),
     ("master", Node, "FetchLentSecret"),
     ("master", Owner, "ChangeVolume"),
@@ -62,7 +64,7 @@ const MESSAGES: &[(&str, For, &str)] = &[
         "agent",
         Node,
         "Registered Reregistered Refused Ping RunTask RunGroup Convert LabelVolume Drain KillTask AcknowledgeUpdate TellAgain SetAccess SetRoutes ChangeRoutes GetEnded \
-         ShutdownFramework ShutdownExecutor ToExecutor RegisterExecutor ExecutorUpdate ToFramework Stop",
+         ShutdownFramework ShutdownExecutor ToExecutor RegisterExecutor ExecutorUpdate ToFramework Stop SetTimeLimit",
     ),
     (
         "SCHEDULER",

@@ -38,6 +38,7 @@ mod recovery;
 mod relay;
 mod released;
 mod restarts;
+mod role_rules;
 mod run;
 mod scheduler;
 mod secrets;

@@ -76,6 +76,8 @@ rights! {
         Write: OpenProgram, RemoveProgram,
             KillTask, TeardownFramework, GetPublicKey, SetSecret, RemoveSecret, ReencryptSecrets, ChangeAccess,
             IssueToken;
+        Read: GetRoleRules, CheckRoleRules, GetRoleUsage;
+        Write: SetRoleRules, SetTimeLimit;
     }
 }
 
@@ -91,6 +93,7 @@ rights! {
         // Only the program that runs the agent may stop it, so HTTP clients cannot send this message.
         Command: Stop;
         Write: Exec, Attach, RenewSessions;
+        Command: SetTimeLimit;
     }
 }
 
@@ -106,7 +109,7 @@ rights! {
     /// Rights for messages to an executor.
     EXECUTOR of Executing {
         Command: Registered, Launch, LaunchGroup, Kill, Acknowledged, FromFramework, TaskInput,
-            TaskWindow, Reconnect, Shutdown;
+            TaskWindow, Reconnect, Shutdown, SetTimeLimit;
     }
 }
 

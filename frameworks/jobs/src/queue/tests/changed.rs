@@ -54,6 +54,39 @@ fn held_runs_wait_through_retries_and_restarts() {
 }
 
 #[test]
+fn hold_of_an_operator_is_stored_in_a_format_of_its_own() {
+    let (mut queue, mut calls) = (Queue::new(Limits::default()), Calls::default());
+    let mut spec = shell("true");
+    spec.task.run_as = Some("ann".to_owned());
+    queue.submit(vec![spec], &mut calls).unwrap();
+    for is_held in [true, false] {
+        queue.update(JOB, &held(is_held), &mut calls).unwrap();
+        let all = calls.take();
+        assert_eq!(stored(&all).take_all_up_to::<JobRecord, 2>("job/").is_err(), is_held);
+        queue = Queue::new(Limits::default());
+        queue.on_restored(stored(&all), &mut calls).unwrap();
+        assert_eq!(queue.job(JOB).unwrap().is_held_by_operator, is_held);
+    }
+}
+
+#[test]
+fn dependency_on_runs_of_an_array_names_the_whole_job() {
+    let (mut queue, mut calls) = (Queue::new(Limits::default()), Calls::default());
+    queue.submit(vec![keyed("my_array", &[]), keyed("1_2", &[])], &mut calls).unwrap();
+    let mut after = |name: &str| {
+        let specs = vec![keyed("beside", &[]), keyed("next", &[name])];
+        queue.submit(specs, &mut calls)
+    };
+    for (runs, job) in
+        [("1_1", "1"), ("1_[1-3]", "1"), ("my_array_*", "my_array"), ("beside_7", "beside")]
+    {
+        assert_eq!(after(runs), Err(Refused::AfterRuns { runs: runs.into(), job: job.into() }));
+    }
+    assert_eq!(after("9_1"), Err(Refused::NoSuchJob("9_1".into())));
+    assert!(after("1_2").is_ok(), "a key can look like a run");
+}
+
+#[test]
 fn job_keeps_the_user_of_a_removed_application() {
     let (mut queue, mut calls) = (Queue::new(Limits::default()), Calls::default());
     let app = App { id: "a".to_owned(), run_as: Some("ann".to_owned()), ..App::default() };

@@ -1,4 +1,4 @@
-//! `tepui jobs hold`, `release` and `update`: changes of jobs that wait.
+//! `tepui jobs hold`, `release` and `update`: changes of jobs.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -11,6 +11,7 @@ use types::{ResourceName, Scalar};
 
 use super::client::{Client, JobsFlag};
 use super::named::NamedJob;
+use super::time_limit::Runs;
 use crate::{commands, flags, output};
 
 /// The jobs to change.
@@ -26,15 +27,21 @@ pub(super) struct Jobs {
 /// Changes the priority, time limit or resources of the waiting runs of jobs.
 ///
 /// Runs that are launched continue as they are. Their retries have the new values.
+///
+/// With --running, or if no run waits, --timeout changes the present attempts of the launched runs instead, counted
+/// from their start. Only operators can do that, also beyond the maximum time limit.
 #[derive(Debug, clap::Args)]
 #[command(group(clap::ArgGroup::new("change").required(true).multiple(true)))]
 pub(super) struct UpdateArgs {
     /// Priority among the jobs of the user, from -20 (first) to 19 (last)
     #[arg(long, group = "change", allow_negative_numbers = true)]
     priority: Option<i8>,
-    /// Time limit for each attempt. 0s is the longest that the queue allows
+    /// Time limit for each attempt. 0s is the longest that the queue and the role allow
     #[arg(long, group = "change", value_name = "DURATION", value_parser = flags::duration)]
     timeout: Option<Duration>,
+    /// Change the time limit of the launched runs, and not of those that wait
+    #[arg(long, requires = "timeout", conflicts_with_all = ["priority", "cpus", "mem", "disk", "gpus"])]
+    running: bool,
     /// CPUs for each run
     #[arg(long, group = "change", value_parser = flags::cpus)]
     cpus: Option<Scalar>,
@@ -54,7 +61,7 @@ pub(super) struct UpdateArgs {
 pub(super) fn hold(jobs: &Jobs, held: bool) -> Result<ExitCode> {
     let mut change = Change::default();
     change.held = Some(held);
-    send(jobs, &change, if held { "held" } else { "released" })
+    send(jobs, &change, if held { "held" } else { "released" }, false)
 }
 
 pub(super) fn update(args: &UpdateArgs) -> Result<ExitCode> {
@@ -68,18 +75,29 @@ pub(super) fn update(args: &UpdateArgs) -> Result<ExitCode> {
     let mut change = Change::default();
     (change.priority, change.timeout) = (args.priority, args.timeout);
     change.amounts = amounts.filter_map(|(name, it)| Some((name, it?))).collect();
-    let code = send(&args.jobs, &change, "changed")?;
+    let code = send(&args.jobs, &change, "changed", args.running)?;
     if args.cpus.is_some_and(Scalar::is_zero) {
         output::note(super::submit::NO_CPUS);
     }
     Ok(code)
 }
 
-/// Changes the jobs in their order. `done`: the verb for the report.
-fn send(jobs: &Jobs, change: &Change, done: &str) -> Result<ExitCode> {
+/// Changes the jobs in their order. `done`: the verb for the report. `is_for_launched`: the time limit is that of the
+/// launched runs, also if others wait.
+fn send(jobs: &Jobs, change: &Change, done: &str, is_for_launched: bool) -> Result<ExitCode> {
+    let only_limit =
+        change.timeout.filter(|_| change.priority.is_none() && change.amounts.is_empty());
     commands::alone(async {
         let client = Client::new(&jobs.jobs).await?;
         let update = async |target: Target| {
+            let mut launched = Vec::new();
+            if let Some(limit) = only_limit {
+                let runs = Runs::of(&client, target).await?;
+                if is_for_launched || !runs.any_waits && !runs.launched.is_empty() {
+                    return runs.set_limit(&client, limit).await;
+                }
+                launched = runs.launched;
+            }
             let (job, change) = (target.job, change.clone());
             if target.index.is_some() {
                 bail!(
@@ -89,7 +107,13 @@ fn send(jobs: &Jobs, change: &Change, done: &str) -> Result<ExitCode> {
             output::line(&match client.ask(Update { job, change }).await? {
                 1 => format!("{done} 1 waiting run of {job}"),
                 runs => format!("{done} {runs} waiting runs of {job}"),
-            })
+            })?;
+            if !launched.is_empty() {
+                output::note(
+                    "tepui: launched runs keep their limit: operators change it with --running",
+                );
+            }
+            Ok(())
         };
         super::named::for_each(&jobs.named, &client, update).await?;
         Ok(ExitCode::SUCCESS)

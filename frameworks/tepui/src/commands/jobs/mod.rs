@@ -12,6 +12,7 @@ mod run;
 mod show;
 mod start;
 mod submit;
+mod time_limit;
 mod usage;
 mod user;
 

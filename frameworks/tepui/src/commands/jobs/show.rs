@@ -133,6 +133,7 @@ pub(super) fn show(args: &ShowArgs) -> Result<ExitCode> {
         let client = Client::new(&args.jobs).await?;
         let target = args.job.find(&client).await?;
         let mut job = client.ask(Show { target, skip: 0 }).await?;
+        super::time_limit::show_present(&client, &mut job).await;
         if args.json {
             read_runs(&client, target, &mut job, |_| false).await?;
             output::json(&job)?;

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use api::master::FrameworkState;
+use api::master::{FrameworkState, GetRoleUsage};
 use jobs::protocol::GetUsage;
 use jobs::queue::{Queue, USAGE_DAYS, Usage, Used};
 use libproc::env::unix_ms;
@@ -27,7 +27,7 @@ pub(super) struct Args {
     /// What to sum by
     #[arg(long, value_enum, default_value = "user")]
     by: By,
-    /// Sum over all queues of the master
+    /// Sum over all queues of the master, and over all other tasks in roles that have rules (see `tepui admin rules`)
     #[arg(long)]
     all: bool,
     /// Print JSON
@@ -50,11 +50,10 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
     }
     let since_ms = unix_ms().saturating_sub(args.since.as_millis() as u64);
     commands::alone(async {
-        let queues = match args.all {
-            true => Box::pin(all_queues(&args.jobs)).await?,
-            false => vec![Client::new(&args.jobs).await?],
+        let (queues, mut usage) = match args.all {
+            true => Box::pin(all_sources(&args.jobs, since_ms)).await?,
+            false => (vec![Client::new(&args.jobs).await?], Vec::new()),
         };
-        let mut usage = Vec::new();
         for queue in queues {
             usage.extend(queue.ask(GetUsage { since_ms }).await?);
         }
@@ -74,11 +73,11 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
     })
 }
 
-/// Returns the queues of the master.
+/// Returns the queues of the master, and the usage of the other tasks.
 ///
 /// # Errors
-/// Fails if it has none, or one is not connected: the sums would be too low.
-async fn all_queues(flag: &JobsFlag) -> Result<Vec<Client>> {
+/// Fails if it has neither, or a queue is not connected: the sums would be too low.
+async fn all_sources(flag: &JobsFlag, since_ms: u64) -> Result<(Vec<Client>, Vec<Usage>)> {
     let cluster = crate::client::Client::new(flag.master()).await?;
     cluster.settled().await?;
     let mut queues = Vec::new();
@@ -97,10 +96,14 @@ async fn all_queues(flag: &JobsFlag) -> Result<Vec<Client>> {
         };
         queues.push(Client::from(queue));
     }
-    if queues.is_empty() {
+    let others = match cluster.ask(GetRoleUsage { since_ms }).await {
+        Err(error) if error.is_unsupported() => Vec::new(),
+        others => others?,
+    };
+    if queues.is_empty() && others.is_empty() {
         bail!("the master has no queue of jobs: start one with `tepui jobs start`");
     }
-    Ok(queues)
+    Ok((queues, others))
 }
 
 /// Returns the sums of each user or role, those with the most CPU hours first.

@@ -99,6 +99,16 @@ fn changes(tried: &Tried) -> BTreeMap<&'static str, Vec<u8>> {
         }),
         encoded(&ChangeAccess { change: AccessChange::Enforce(false) }),
         encoded(&IssueToken { who: "nobody".to_owned(), lifetime: Duration::from_secs(60) }),
+        encoded(&api::master::SetRoleRules {
+            role: types::Role::any(),
+            rules: Default::default(),
+            force: true,
+        }),
+        encoded(&api::master::SetTimeLimit {
+            task_id: task_id.clone(),
+            framework_id: None,
+            limit: Duration::from_secs(60),
+        }),
         encoded(&WriteFile {
             framework_id: framework_id.clone(),
             task_id: task_id.clone(),
