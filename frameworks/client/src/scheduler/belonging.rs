@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use api::authority::Rights;
 use api::master::FrameworkState;
 use types::{FrameworkId, Role};
 
@@ -82,6 +83,16 @@ pub(super) fn prefer(mut listed: Vec<Listed>, preference: &Preference) -> Vec<Li
     listed
 }
 
+/// Returns whether the grants of a client show it no scheduler of a role. `None`: of any role.
+pub(super) fn lacks_grant(rights: &Rights, role: Option<&Role>) -> bool {
+    let overlaps = |granted: &Role| {
+        role.is_none_or(|role| {
+            granted.is_any() || role.is_within(granted) || granted.is_within(role)
+        })
+    };
+    !rights.operator && !rights.grants.iter().any(|grant| overlaps(&grant.role))
+}
+
 /// The scheduler of one kind that belongs to a master.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Selection {
@@ -152,6 +163,26 @@ mod tests {
             roles: Vec::new(),
             is_supervised: false,
         }
+    }
+
+    #[test]
+    fn only_a_role_outside_all_grants_is_refused() {
+        let lacks = |granted: &[&str], role: Option<&str>, operator| {
+            let grant = |role: &&str| api::access::Grant {
+                who: "ann".to_owned(),
+                role: role.parse().unwrap(),
+                level: api::access::Level::View,
+                users: Default::default(),
+            };
+            let grants = granted.iter().map(grant).collect();
+            let rights = Rights { who: None, everything: false, operator, grants };
+            lacks_grant(&rights, role.map(|role| role.parse().unwrap()).as_ref())
+        };
+        assert!(lacks(&["physics", "biology"], Some("bio"), false) && lacks(&[], None, false));
+        for granted in ["*", "bio", "bio/lab", "bio/lab/a"] {
+            assert!(!lacks(&[granted], Some("bio/lab"), false), "{granted}");
+        }
+        assert!(!lacks(&["physics"], None, false) && !lacks(&[], Some("bio"), true));
     }
 
     #[test]

@@ -15,11 +15,13 @@ use sdk::server::{GetFramework, Identifying, Served, identity_of};
 use tokio::time::{sleep, timeout};
 use types::{FrameworkId, Role};
 
-use super::belonging::{Identity, Listed, Preference, Selection, prefer, select, with_roles};
+use super::belonging::{
+    Identity, Listed, Preference, Selection, lacks_grant, prefer, select, with_roles,
+};
 use super::standby;
 use crate::addresses::{look_up_one, parse, pid_at, resolve};
 use crate::cluster::{ClusterClient, DETECTION};
-use crate::error::ErrorKind::{Invalid, NoLeader, NotFound, Unreachable};
+use crate::error::ErrorKind::{Forbidden, Invalid, NoLeader, NotFound, Unreachable};
 use crate::error::{Error, Result};
 use crate::options::Options;
 use crate::route::Route;
@@ -214,11 +216,14 @@ impl Finder {
                         (silent, is_registered) = (active.and_then(|one| one.address), true);
                         RECONNECTION
                     }
-                    // The schedulers of other roles may be hidden from a token.
-                    Selection::Missing if is_supervised || self.options.has_only_token() => {
-                        SUPERVISED_START
+                    Selection::Missing => {
+                        self.check_grant(&cluster).await.map_err(Missing::Scheduler)?;
+                        // The schedulers of other roles may be hidden from a token.
+                        match is_supervised || self.options.has_only_token() {
+                            true => SUPERVISED_START,
+                            false => REGISTRATION,
+                        }
                     }
-                    Selection::Missing => REGISTRATION,
                 },
                 // Another master may take over.
                 Err(_) if cluster.follows_an_election() && since.elapsed() < RECONNECTION => {
@@ -237,6 +242,29 @@ impl Finder {
             }
             sleep(RETRY).await;
         }
+    }
+
+    /// Fails if the client has no grant for its role, so that a wait for a scheduler would be in vain.
+    async fn check_grant(&self, cluster: &ClusterClient) -> Result<()> {
+        let access = cluster.access().await.ok().filter(|it| !it.has_acls);
+        let role = self.options.role.as_deref().and_then(|role| role.parse::<Role>().ok());
+        let rights = access.and_then(|it| it.client);
+        let Some(rights) = rights.filter(|it| lacks_grant(it, role.as_ref())) else {
+            return Ok(());
+        };
+        let own: Vec<String> = rights.roles().iter().map(Role::to_string).collect();
+        let instead = match own.is_empty() {
+            true => String::new(),
+            false => format!("use {} instead, or ", own.join(" or ")),
+        };
+        let (who, role) =
+            (rights.who.as_deref().unwrap_or("NAME"), role.as_ref().map(Role::as_str));
+        Err(Forbidden.error(format!(
+            "you have no grant for {}: {instead}ask an operator for \
+             `tepui admin access grant {who} --role={} --may=run`",
+            role.map_or_else(|| "any role".to_owned(), |role| format!("the role {role}")),
+            role.unwrap_or("ROLE")
+        )))
     }
 
     /// Explains that the master at `name` has no scheduler, only a `silent` one, or one that is registered but not connected.

@@ -114,7 +114,8 @@ pub enum Refused {
     },
     /// The queue does not serve the role, or the client may not see it.
     #[error(
-        "the queue has no role {0} for you: leave out --role, or ask an operator to start the queue with --roles={0}"
+        "the queue has no role {0} for you: leave out --role, or ask an operator for a grant in it, and to start \
+         the queue with --roles={0}"
     )]
     NoSuchRole(Role),
     /// The client is not among the users of the role.
