@@ -11,7 +11,7 @@ mod request;
 mod tests;
 mod words;
 
-use allocator::{AgentCheck, Obstacle, Outlook, Remedy, RequestEntry, top_of};
+use allocator::{AgentCheck, Obstacle, Outlook, RequestEntry, top_of};
 use api::authority::Requester;
 use api::explain::{ExplainQuery, Explanation};
 use api::master::{AgentState, Explain};
@@ -170,21 +170,14 @@ impl Snapshot {
             Some(self.agent_facts(self.cluster.agent(&check.agent)?, check, &request.role))
         });
         let running = framework.into_iter().flat_map(|framework| framework.running(&request.name));
-        let names_task = outlook.remedies.iter().any(|remedy| match remedy {
-            Remedy::Wait(tasks) | Remedy::StopServices(tasks, _) => {
-                tasks.iter().all(|(_, framework, task)| {
-                    self.cluster.framework(framework).is_some_and(|it| it.task(task).is_some())
-                })
-            }
-            _ => false,
-        });
+        let in_the_way = remedies::seen_tasks(&self.cluster, &outlook.remedies);
         Facts {
             framework_id: id.clone(),
             framework: framework.map(|it| it.info.name.clone()).unwrap_or_default(),
             running: running.map(|(_, tasks)| u64::from(tasks)).sum(),
             agents: agents.chain(self.lost_agents()).collect(),
             ahead: outlook.ahead.iter().filter_map(|it| self.request_name(it)).collect(),
-            names_task,
+            in_the_way,
             limit: is_limited.then(|| top_of(&request.role)),
             quotas: self.quotas.clone(),
             outlook,

@@ -6,7 +6,7 @@ use api::explain::{ExplainQuery, Explanation, Reason};
 use libproc::env::unix_ms;
 use types::{FrameworkId, REQUEST_LABEL, Role, Task, TaskState, is_request_named};
 
-use super::words::{amounts, count, duration, joined, verb};
+use super::words::{amounts, count, duration, joined, title, verb};
 use super::{Found, is_meant};
 use crate::cluster::{Framework, TaskEntry};
 use crate::from_operator::so_far;
@@ -99,7 +99,10 @@ impl Snapshot {
             ..Reason::default()
         });
         Explanation {
-            name: format!("task {}", task.task_id),
+            name: match title(task) {
+                Some(title) => format!("task {} ({title})", task.task_id),
+                None => format!("task {}", task.task_id),
+            },
             framework_id: Some(task.framework_id.clone()),
             framework: framework.map(|it| it.info.name.clone()).unwrap_or_default(),
             role: Some(task.role.clone()),

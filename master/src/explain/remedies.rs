@@ -1,11 +1,37 @@
 //! Texts for the changes that the allocator has found to give a waiting task room. Pure.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use allocator::{Effect, Remedy as Change};
 use api::explain::Remedy;
-use types::{AgentId, Constraint, Quota, Role};
+use types::{AgentId, Constraint, FrameworkId, Quota, Role, TaskId};
 
-use super::request::{Closed, Facts, NAMED, at_once};
-use super::words::{amounts, at_most, count, demand, duration, host, joined, verb};
+use super::request::{Closed, Facts, NAMED, SeenTask, at_once};
+use super::words::{amounts, at_most, count, demand, duration, host, joined, title, verb};
+use crate::cluster::ClusterState;
+
+/// Maximum number of tasks that a remedy names.
+const TASKS_NAMED: usize = 8;
+
+/// A task whose end would make room.
+type InTheWay = (AgentId, FrameworkId, TaskId);
+
+/// Returns the tasks of some changes that are part of the state which the viewer may see.
+pub(super) fn seen_tasks(
+    cluster: &ClusterState,
+    changes: &[Change],
+) -> BTreeMap<(FrameworkId, TaskId), SeenTask> {
+    let tasks = changes.iter().flat_map(|change| match change {
+        Change::Wait(tasks) | Change::StopServices(tasks, _) => &tasks[..],
+        _ => &[],
+    });
+    let seen = tasks.filter_map(|(_, framework, id)| {
+        let task = cluster.framework(framework)?.task(id)?;
+        let seen = SeenTask { title: title(task).map(str::to_owned), role: task.role.clone() };
+        Some(((framework.clone(), id.clone()), seen))
+    });
+    seen.collect()
+}
 
 /// Returns the changes that would help, each on its own. `constraints`: those of the request, as users know them.
 pub(super) fn describe(facts: &Facts, constraints: &[Constraint]) -> Vec<Remedy> {
@@ -41,7 +67,7 @@ pub(super) fn describe(facts: &Facts, constraints: &[Constraint]) -> Vec<Remedy>
 fn code(facts: &Facts, change: &Change) -> &'static str {
     match change {
         Change::RaiseLimit(..) => "RAISE_LIMIT",
-        Change::Wait(_) if facts.limit.is_some() => "STOP_OTHERS",
+        Change::Wait(tasks) if in_limited_role(facts, tasks) > 0 => "STOP_OTHERS",
         Change::Wait(_) => "WAIT",
         Change::StopServices(..) => "STOP_OTHERS",
         Change::TimeLimit(..) => "TIME_LIMIT",
@@ -64,9 +90,9 @@ fn text(facts: &Facts, constraints: &[Constraint], change: &Change) -> Option<St
     let and = |it: &Effect| if *it == Effect::Books { ", and the end of other tasks" } else { "" };
     let is_gang = facts.request.gang;
     let who = if is_gang { "the tasks have" } else { "a task has" };
-    let hosts_of = |tasks: &[(AgentId, _, _)]| {
-        let mut hosts: Vec<String> = tasks.iter().map(|(agent, ..)| host_of(agent)).collect();
-        hosts.dedup();
+    let hosts_of = |tasks: &[InTheWay]| {
+        let hosts: BTreeSet<String> = tasks.iter().map(|(agent, ..)| host_of(agent)).collect();
+        let hosts: Vec<String> = hosts.into_iter().collect();
         let many = (hosts.len() > NAMED).then(|| count(hosts.len() as u64, "machine"));
         many.unwrap_or_else(|| joined(&hosts))
     };
@@ -77,22 +103,22 @@ fn text(facts: &Facts, constraints: &[Constraint], change: &Change) -> Option<St
             format!("A higher limit{}: {how}", and(effect))
         }
         Change::Wait(tasks) => {
-            let hosts = hosts_of(tasks);
-            let end = match (&tasks[..], facts.names_task) {
-                ([(.., task)], true) => format!("task {task} on {hosts} ends"),
-                ([_], false) => format!("a task on {hosts} ends"),
-                _ => format!("{} on {hosts} have ended", count(tasks.len() as u64, "task")),
+            let (names, hosts) = (names(facts, tasks, "task"), hosts_of(tasks));
+            let end =
+                format!("{names} on {hosts} {}", verb(tasks.len() as u64, "ends", "have ended"));
+            let what = match (&facts.limit, in_limited_role(facts, tasks)) {
+                (None, _) | (_, 0) => "Waiting".to_owned(),
+                (Some(role), own) if own == tasks.len() => {
+                    format!("Stopping other work in the role {role}")
+                }
+                (Some(role), _) => {
+                    format!("Stopping other work in the role {role}, and waiting for other roles")
+                }
             };
-            let own =
-                facts.limit.as_ref().map(|it| format!("Stopping other work in the role {it}"));
-            let what = own.as_deref().unwrap_or("Waiting");
             format!("{what}: when {end}, {who} room.{}", latest(facts).unwrap_or_default())
         }
         Change::StopServices(services, others) => {
-            let (hosts, number) = (hosts_of(services), services.len() as u64);
-            let names: Vec<String> = services.iter().map(|(.., task)| task.to_string()).collect();
-            let is_named = facts.names_task && names.len() <= NAMED;
-            let what = if is_named { joined(&names) } else { count(number, "instance") };
+            let (what, hosts) = (names(facts, services, "instance"), hosts_of(services));
             let and = match others.len() as u64 {
                 0 => String::new(),
                 more => format!(", and after the end of {}", count(more, "other task")),
@@ -146,6 +172,35 @@ fn text(facts: &Facts, constraints: &[Constraint], change: &Change) -> Option<St
             format!("{what} {}{and}{}.", amounts(need), joined(&demands))
         }
     })
+}
+
+fn seen<'a>(facts: &'a Facts, (_, framework, task): &InTheWay) -> Option<&'a SeenTask> {
+    facts.in_the_way.get(&(framework.clone(), task.clone()))
+}
+
+/// Returns the number of tasks that count towards the limit which the request has reached.
+fn in_limited_role(facts: &Facts, tasks: &[InTheWay]) -> usize {
+    let Some(limited) = &facts.limit else { return 0 };
+    let seen = tasks.iter().filter_map(|task| seen(facts, task));
+    seen.filter(|task| allocator::top_of(&task.role) == *limited).count()
+}
+
+/// Names the first tasks that the viewer may see, and counts the others: `job 8_24, task t of bio and 2 other tasks`.
+fn names(facts: &Facts, tasks: &[InTheWay], noun: &str) -> String {
+    let named = tasks.iter().filter_map(|task| {
+        let SeenTask { title, role } = seen(facts, task)?;
+        let name = title.clone().unwrap_or_else(|| format!("{noun} {}", task.2));
+        let is_own = *role == facts.request.role || role.is_any();
+        Some(if is_own { name } else { format!("{name} of {role}") })
+    });
+    let mut names: Vec<String> = named.take(TASKS_NAMED).collect();
+    match (tasks.len() - names.len()) as u64 {
+        0 => {}
+        1 if names.is_empty() && noun == "task" => names.push("a task".to_owned()),
+        all if names.is_empty() => names.push(count(all, noun)),
+        others => names.push(count(others, &format!("other {noun}"))),
+    }
+    joined(&names)
 }
 
 /// Returns a sentence with the time that the limits of running tasks allow. `None`: it is unknown.

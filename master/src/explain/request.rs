@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use allocator::{AgentCheck, Obstacle, Outlook};
 use api::explain::{Closest, Explanation, Reason};
-use types::TaskRequest;
 use types::{Constraint, FrameworkId, Quota, ResourceQuantities, Role, Scalar};
+use types::{TaskId, TaskRequest};
 
 use super::words::{self, amount, amounts, count, demand, duration, excluded, full, host, joined};
 use super::words::{number, too_small, verb};
@@ -28,8 +28,8 @@ pub(super) struct Facts {
     pub(super) outlook: Outlook,
     /// Names of the first requests ahead of it that the viewer may see.
     pub(super) ahead: Vec<String>,
-    /// True if the viewer may see the tasks whose end would make room.
-    pub(super) names_task: bool,
+    /// The tasks whose end would make room, as far as the viewer may see them.
+    pub(super) in_the_way: BTreeMap<(FrameworkId, TaskId), SeenTask>,
     /// Time after which unanswered offers are taken back, in milliseconds.
     pub(super) answer_ms: u64,
     /// First-level role of the request, if the tasks would exceed its limit.
@@ -39,6 +39,14 @@ pub(super) struct Facts {
     /// True while the master waits for agents of its predecessor, and offers nothing.
     pub(super) is_starting: bool,
     pub(super) now_ms: u64,
+}
+
+/// A task that the viewer may see.
+#[derive(Debug, Clone)]
+pub(super) struct SeenTask {
+    /// The name that its scheduler shows. `None`: its id.
+    pub(super) title: Option<String>,
+    pub(super) role: Role,
 }
 
 /// An agent, as a request sees it.

@@ -6,7 +6,7 @@ use allocator::{AgentCheck, Effect, Forecast, Obstacle, Outlook, QuotaCheck, Rem
 use api::explain::Explanation;
 use types::{Quota, ResourceLimits, ResourceName, ResourceQuantities, Role, Scalar, TaskRequest};
 
-use super::request::{AgentFacts, Closed, Facts, explain};
+use super::request::{AgentFacts, Closed, Facts, SeenTask, explain};
 
 fn amounts(text: &str) -> ResourceQuantities {
     text.parse().unwrap()
@@ -45,13 +45,25 @@ fn facts(agents: Vec<AgentFacts>) -> Facts {
         agents,
         outlook: Outlook::default(),
         ahead: Vec::new(),
-        names_task: true,
+        in_the_way: Default::default(),
         answer_ms: 300_000,
         limit: None,
         quotas: Default::default(),
         is_starting: false,
         now_ms: 14 * 60_000,
     }
+}
+
+/// Returns a task on a host, which the viewer may see.
+fn seen(
+    facts: &mut Facts,
+    (host, id): (&str, &str),
+    title: Option<&str>,
+    role: &str,
+) -> (types::AgentId, types::FrameworkId, types::TaskId) {
+    let task = SeenTask { title: title.map(str::to_owned), role: role.parse().unwrap() };
+    facts.in_the_way.insert((facts.framework_id.clone(), id.parse().unwrap()), task);
+    (host.parse().unwrap(), facts.framework_id.clone(), id.parse().unwrap())
 }
 
 fn reasons(explanation: &Explanation) -> Vec<(&str, u64, &str)> {
@@ -79,7 +91,7 @@ fn explanation_counts_agents_by_reason_and_says_what_would_help() {
     facts.outlook.place = Some(4);
     let n17: types::AgentId = "n17".parse().unwrap();
     facts.outlook.remedies = vec![
-        Remedy::Wait(vec![(n17.clone(), facts.framework_id.clone(), "build-7".parse().unwrap())]),
+        Remedy::Wait(vec![seen(&mut facts, ("n17", "build-7"), None, "*")]),
         Remedy::Smaller(amounts("cpus:2"), n17),
         Remedy::DropConstraint(0),
     ];
@@ -108,7 +120,8 @@ What would help:
         within_ms: Some(852_000),
         is_booked: true,
     };
-    (facts.outlook.booking, facts.names_task) = (Some(booking), false);
+    facts.outlook.booking = Some(booking);
+    facts.in_the_way.clear();
     let explained = explain(&facts);
     assert!(explained.state.ends_with("1 agent is booked, and free within 15 minutes."));
     assert_eq!(
@@ -243,16 +256,20 @@ fn reached_limit_names_the_command_that_raises_it() {
         agent("n2", 1, [Obstacle::Full, Obstacle::Limit]),
     ]);
     let raised = Quota { limits: cpu_limit(202), ..Quota::default() };
-    let task = ("n2".parse().unwrap(), facts.framework_id.clone(), "t".parse().unwrap());
+    facts.request.role = shop();
+    let tasks = vec![
+        seen(&mut facts, ("n2", "job-8-23-0"), Some("job 8_24"), "shop"),
+        seen(&mut facts, ("n2", "t"), None, "shop/web"),
+    ];
     facts.outlook.remedies =
-        vec![Remedy::RaiseLimit(shop(), raised, Effect::Starts), Remedy::Wait(vec![task; 2])];
+        vec![Remedy::RaiseLimit(shop(), raised, Effect::Starts), Remedy::Wait(tasks)];
     let explained = explain(&facts);
     let text = "the role shop uses 198 of its limit of 200 cpus, and a task needs 4; without the limit, 1 agent would have room";
     assert_eq!(reasons(&explained)[0], ("QUOTA_LIMIT", 0, text));
     assert_eq!(explained.summary, text);
     let raise = "A higher limit: tepui admin quota shop --limit='cpus:202'";
-    let stop =
-        "Stopping other work in the role shop: when 2 tasks on n2 have ended, a task has room.";
+    let stop = "Stopping other work in the role shop: when job 8_24 and task t of shop/web on n2 have ended, \
+                a task has room.";
     assert_eq!(remedies(&explained), [("RAISE_LIMIT", raise), ("STOP_OTHERS", stop)]);
 
     // The viewer may not see the quota.
@@ -261,6 +278,34 @@ fn reached_limit_names_the_command_that_raises_it() {
     assert_eq!(reasons(&explained)[0], ("QUOTA_LIMIT", 0, "the role shop has reached its limit"));
     let raise = "A higher limit: an operator can set that of the role shop.";
     assert_eq!(remedies(&explained)[0], ("RAISE_LIMIT", raise));
+}
+
+#[test]
+fn heading_of_a_remedy_follows_the_owners_of_its_tasks() {
+    let mut facts = limited(vec![agent("n1", 0, [Obstacle::Full, Obstacle::Limit])]);
+    facts.request.role = shop();
+    let own = seen(&mut facts, ("n2", "a"), Some("job 1"), "shop");
+    let other = seen(&mut facts, ("n1", "b"), Some("job 2"), "bio");
+    let hidden = (own.0.clone(), own.1.clone(), "c".parse().unwrap());
+    let both = "Stopping other work in the role shop, and waiting for other roles: when";
+    let many = format!(
+        "Stopping other work in the role shop: when {} and 2 other tasks on n2",
+        ["job 1"; 8].join(", ")
+    );
+    for (tasks, code, start) in [
+        (vec![other.clone()], "WAIT", "Waiting: when job 2 of bio on n1 ends".to_owned()),
+        (vec![hidden.clone(); 2], "WAIT", "Waiting: when 2 tasks on n2 have ended".to_owned()),
+        (
+            vec![own.clone(), other, hidden],
+            "STOP_OTHERS",
+            format!("{both} job 1, job 2 of bio and 1 other task on n1 and n2 have"),
+        ),
+        (vec![own; 10], "STOP_OTHERS", many),
+    ] {
+        facts.outlook.remedies = vec![Remedy::Wait(tasks)];
+        let remedy = &explain(&facts).remedies[0];
+        assert!(remedy.code == code && remedy.text.starts_with(&start), "{remedy:?}");
+    }
 }
 
 #[test]

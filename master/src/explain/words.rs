@@ -4,12 +4,21 @@ use api::explain::Closest;
 use types::constraint::Operator;
 use types::{
     Constraint, NO_BRIDGE, NO_FORWARDER, NO_IMAGES, NO_SECRETS, NO_VOLUMES, ResourceName,
-    ResourceQuantities, Scalar,
+    ResourceQuantities, Scalar, TITLE_LABEL, Task,
 };
 
 /// Units of time with their length in milliseconds.
 const UNITS: [(&str, u64); 4] =
     [("day", 86_400_000), ("hour", 3_600_000), ("minute", 60_000), ("second", 1_000)];
+
+/// Maximum length of the title of a task, in bytes.
+const TITLE_MAX: usize = 100;
+
+/// Returns the name by which the users of its scheduler know a task. `None`: it has none that fits into a sentence.
+pub(super) fn title(task: &Task) -> Option<&str> {
+    let fits = |it: &&str| (1..=TITLE_MAX).contains(&it.len()) && !it.contains(char::is_control);
+    task.labels.get(TITLE_LABEL).filter(fits)
+}
 
 /// Returns a number with its noun: `1 task`, `3 tasks`.
 pub(super) fn count(count: u64, noun: &str) -> String {
