@@ -6,8 +6,8 @@ use types::Role;
 
 use crate::ids::{JobId, Target};
 use crate::job::App;
-use crate::queue::{Change, Terms, Usage};
-use crate::spec::Spec;
+use crate::queue::{Change, Stalled, Standing, Terms, Usage};
+use crate::spec::{Part, Spec};
 use crate::view::{JobView, Page, Query};
 
 /// The id of the queue's process on its node.
@@ -55,13 +55,21 @@ protocol! {
         /// Returns what the client may submit in a role, or in its default one. Queues that would ignore the role of a job do not
         /// accept this message.
         message GetTerms { role: Option<Role> } -> Result<Terms, String>;
+        /// Returns what a job or a run waits for, and the runs ahead of it.
+        message GetStanding { target: Target } -> Result<Standing, String>;
+        /// Kills the runs of an array with an index in a range of up to [`RANGE_MAX`](crate::queue::RANGE_MAX) indices.
+        /// Returns the number of those that had not ended.
+        message KillRange { job: JobId, range: Part } -> Result<u64, String>;
+        /// Returns the jobs that wait for something other than resources.
+        message GetStalled {} -> Result<Stalled, String>;
     }
 }
 
 api::rights! {
     /// The purposes of the messages to a queue.
     RIGHTS of Jobbing {
-        Read: List, Show, ReadOutput, ReadAttempt, ListOutput, Apps, Find, TaskFormat, GetUsage, GetTerms;
-        Write: Submit, Kill, PutApp, RemoveApp, Update;
+        Read: List, Show, ReadOutput, ReadAttempt, ListOutput, Apps, Find, TaskFormat, GetUsage, GetTerms, GetStanding,
+            GetStalled;
+        Write: Submit, Kill, KillRange, PutApp, RemoveApp, Update;
     }
 }

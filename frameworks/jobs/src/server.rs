@@ -11,10 +11,11 @@ use serde_json::{Value, json};
 use crate::ids::{JobId, Target};
 use crate::job::App;
 use crate::protocol::{
-    Apps, Find, GetTerms, GetUsage, JOBS, JOBS_PORT, Jobbing, Kill, List, ListOutput, PutApp,
-    RIGHTS, ReadAttempt, ReadOutput, RemoveApp, Show, Submit, TaskFormat, Update,
+    Apps, Find, GetStalled, GetStanding, GetTerms, GetUsage, JOBS, JOBS_PORT, Jobbing, Kill,
+    KillRange, List, ListOutput, PutApp, RIGHTS, ReadAttempt, ReadOutput, RemoveApp, Show, Submit,
+    TaskFormat, Update,
 };
-use crate::queue::{Queue, Terms, Usage};
+use crate::queue::{Queue, RANGE_MAX, Stalled, Standing, Terms, Usage};
 use crate::view::JobView;
 use crate::{output, retz, view};
 
@@ -93,6 +94,18 @@ impl Handler<Show> for ApiServer<Queue> {
     }
 }
 
+impl Answers<GetStanding> for Queue {
+    fn answer(&mut self, message: GetStanding, calls: &mut Calls) -> Result<Standing, String> {
+        self.standing(message.target, calls).ok_or_else(|| no_such(message.target))
+    }
+}
+
+impl Answers<GetStalled> for Queue {
+    fn answer(&mut self, _: GetStalled, calls: &mut Calls) -> Result<Stalled, String> {
+        Ok(self.stalled(calls))
+    }
+}
+
 impl Answers<Find> for Queue {
     fn answer(&mut self, Find { key }: Find, calls: &mut Calls) -> Result<JobId, String> {
         let id = self.by_key(&key).filter(|id| self.is_seen(*id, calls));
@@ -109,6 +122,25 @@ impl Answers<Kill> for Queue {
         let allowed = self.check_owner(target.job, calls);
         allowed.map_err(|error| error.to_string())?;
         self.kill_all(target, calls).ok_or_else(|| no_such(target))
+    }
+}
+
+impl Answers<KillRange> for Queue {
+    fn answer(
+        &mut self,
+        KillRange { job, range }: KillRange,
+        calls: &mut Calls,
+    ) -> Result<u64, String> {
+        let seen = self.job(job).filter(|_| self.is_seen(job, calls));
+        let title = seen.ok_or_else(|| no_such(Target { job, index: None }))?.spec.title();
+        let step = if range.step > 1 { format!(":{}", range.step) } else { String::new() };
+        let runs = format!("{job}_{}-{}{step}", range.first, range.last);
+        calls.audit([Action::change("kill_job", &runs).labelled(title)]);
+        self.check_owner(job, calls).map_err(|error| error.to_string())?;
+        let killed = self.kill_range(job, range, calls);
+        killed.ok_or_else(|| {
+            format!("invalid range {runs}: expected 1 to {RANGE_MAX} ascending indices")
+        })
     }
 }
 

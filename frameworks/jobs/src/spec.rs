@@ -18,7 +18,7 @@ pub use array::{ARRAY_MAX, Array, Indices, Part};
 pub use sdk::Command;
 
 /// Priorities as `nice` has them: the lowest number runs first.
-const PRIORITIES: std::ops::RangeInclusive<i8> = -20..=19;
+pub(crate) const PRIORITIES: std::ops::RangeInclusive<i8> = -20..=19;
 
 /// Attribute of agents with the number of CPUs of their largest NUMA node.
 const NUMA_CPUS: &str = "numa_cpus";

@@ -91,7 +91,7 @@ pub struct RunView {
     pub outcome: Option<Outcome>,
     /// Exit code of the command.
     pub code: Option<i32>,
-    /// Why the run waits, or why it failed.
+    /// Why the run waits, why it failed, or that its agent is unreachable.
     pub reason: Option<String>,
     /// Name of the request under which the master knows the run while it waits for resources, as for `tepui explain`.
     #[serde(default)]
@@ -233,9 +233,16 @@ impl Queue {
         page.jobs.iter().map(request).collect()
     }
 
-    /// Like [`show_from`](Queue::show_from), if the present client may see the job.
+    /// Like [`show_from`](Queue::show_from), if the present client may see the job. Runs on unreachable agents get
+    /// a reason.
     pub(crate) fn show_for(&self, target: Target, skip: usize, calls: &Calls) -> Option<JobView> {
-        self.is_seen(target.job, calls).then(|| self.show_from(target, skip))?
+        let mut job = self.is_seen(target.job, calls).then(|| self.show_from(target, skip))??;
+        for (run, place) in job.run.iter_mut().zip(self.places_of(target).skip(skip)) {
+            if let Some(it) = self.unreachable(RunId { job: job.id, place }, calls.steady_ms()) {
+                run.reason = Some(it.to_string());
+            }
+        }
+        Some(job)
     }
 
     /// Returns a job with the runs that a target names. `None`: there is no such job or index.

@@ -55,6 +55,8 @@ const FOREIGN: &[&str] = &[
     "TEPUI_INSTANCE",
     "TEPUI_INSTANCES",
     "TEPUI_JOB_ATTEMPT",
+    "TEPUI_JOB_CPUS",
+    "TEPUI_JOB_HOSTS",
     "TEPUI_JOB_ID",
     "TEPUI_JOB_INDEX",
     "TEPUI_LEASE_STORE",

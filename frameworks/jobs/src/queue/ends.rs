@@ -10,7 +10,10 @@ use super::submit::is_met;
 use super::{ENDED_RUNS_MAX, Origin, Queue, RECORDS_MAX};
 use crate::ids::{JobId, RunId, Target};
 use crate::job::{Others, Outcome, Over, RunState};
-use crate::spec::JobRef;
+use crate::spec::{JobRef, Part};
+
+/// Maximum number of indices in a range of runs to kill. Each run has a record to store.
+pub const RANGE_MAX: u32 = RECORDS_MAX;
 
 impl Queue {
     /// Kills the runs that a target names. Returns the number that had not ended, or `None` if
@@ -24,6 +27,18 @@ impl Queue {
         }
         let run = *self.runs_of(target).first()?;
         Some(self.kill(run, calls).into())
+    }
+
+    /// Kills the runs of an array with an index in a range. Returns the number that had not ended, or `None` if the
+    /// range is invalid or has more than [`RANGE_MAX`] indices.
+    pub(crate) fn kill_range(&mut self, job: JobId, range: Part, calls: &mut Calls) -> Option<u64> {
+        if range.last.checked_sub(range.first)?.checked_div(range.step)? >= RANGE_MAX {
+            return None;
+        }
+        let indices = (range.first..=range.last).step_by(range.step as usize);
+        let killed =
+            indices.filter_map(|index| self.kill_all(Target { job, index: Some(index) }, calls));
+        Some(killed.sum())
     }
 
     /// Returns the entry of the audit log for a request to kill runs.

@@ -31,6 +31,7 @@ mod revoked;
 mod settings;
 mod share;
 mod sizes;
+mod standing;
 mod status;
 mod submit;
 mod task;
@@ -38,6 +39,7 @@ mod teams;
 #[cfg(test)]
 mod tests;
 mod together;
+mod unreachable;
 mod updates;
 mod usage;
 mod why;
@@ -68,11 +70,15 @@ use crate::spec::BadSpec;
 
 pub use agents::Impossible;
 pub use changes::Change;
+pub use ends::RANGE_MAX;
 pub use launch::Launched;
 pub use origin::{Launch, Origin, Submitted};
+pub use requests::UNLISTED;
 pub use settings::Settings;
+pub use standing::{Ahead, Stalled, Standing};
 pub use submit::{BATCH_MAX, Refused};
 pub use teams::Terms;
+pub use unreachable::Unreachable;
 pub use usage::{USAGE_DAYS, Usage, Used};
 pub use why::Why;
 

@@ -8,7 +8,7 @@ use sdk::{Author, Calls};
 use types::{Offer, TaskId};
 
 use super::{job_name, run_name};
-use crate::ids::{JobId, QueueName, RunId};
+use crate::ids::{JobId, QueueName, RunId, Target};
 use crate::job::{Job, JobRecord, Over, Run};
 use crate::spec::Spec;
 
@@ -20,6 +20,11 @@ pub trait Origin: fmt::Debug + Clone + Send + Unpin + 'static {
     /// Returns the name of the [request](sdk::Framework::requests) for the runs of a job, which users search for.
     fn request(&self, job: JobId) -> String {
         format!("job {job}")
+    }
+
+    /// Returns the name of a run in explanations. `None`: the id of its task.
+    fn title(&self, _run: RunId, _spec: &Spec) -> Option<String> {
+        None
     }
 
     /// Returns the variables of an attempt that are not in the specification of the job.
@@ -86,12 +91,17 @@ impl Origin for Submitted {
         run.task_id(self.queue.as_ref(), attempt)
     }
 
+    fn title(&self, run: RunId, spec: &Spec) -> Option<String> {
+        Some(format!("job {}", Target { job: run.job, index: spec.index(run.place) }))
+    }
+
     fn variables(&self, launch: &Launch<'_>) -> Vec<(&'static str, String)> {
         let index = launch.spec.index(launch.run.place);
         let index = index.map(|index| ("TEPUI_JOB_INDEX", index.to_string()));
         let always = [
             ("TEPUI_JOB_ID", launch.run.job.to_string()),
             ("TEPUI_JOB_ATTEMPT", launch.attempt.to_string()),
+            ("TEPUI_JOB_CPUS", launch.spec.task.need.total_cpus().to_string()),
         ];
         always.into_iter().chain(index).collect()
     }

@@ -262,7 +262,26 @@ impl Pending {
         None
     }
 
-    /// Returns the number of runs of the same user ahead of a run, counted up to `most`.
+    /// Returns the groups of the same user and role with runs ahead of a job, and the number of those runs. `priority`:
+    /// that of the job, or a better one to try.
+    pub(super) fn ahead(
+        &self,
+        spec: &Spec,
+        priority: i8,
+        job: JobId,
+    ) -> impl Iterator<Item = (&RunSet, usize)> {
+        let own = (Reverse(spec.task.urgency), priority);
+        let ranks = self.users.get(&spec.user).into_iter().flatten();
+        let ranks = ranks.take_while(move |rank| (rank.urgency, rank.priority) <= own);
+        ranks.filter_map(move |rank| {
+            let waiting = self.kinds.get(&rank.kind).filter(|it| it.kind.role == spec.role)?;
+            let is_first = (rank.urgency, rank.priority) < own;
+            let count = if is_first { waiting.runs.len() } else { waiting.runs.len_before(job) };
+            (count > 0).then_some((&waiting.runs, count))
+        })
+    }
+
+    /// Returns the number of runs of the same user and role ahead of a run, counted up to `most`.
     pub(super) fn before(&self, spec: &Spec, run: RunId, most: usize) -> usize {
         let Some(ranks) = self.users.get(&spec.user) else {
             return 0;
@@ -274,7 +293,8 @@ impl Pending {
             if order.is_gt() || count >= most {
                 break;
             }
-            let Some(waiting) = self.kinds.get(&rank.kind) else {
+            let Some(waiting) = self.kinds.get(&rank.kind).filter(|it| it.kind.role == spec.role)
+            else {
                 continue;
             };
             let all = order.is_lt();

@@ -28,6 +28,21 @@ impl RunSet {
         })
     }
 
+    /// Returns the jobs that have runs in the set, in their order.
+    pub(super) fn jobs(&self) -> impl Iterator<Item = JobId> {
+        let mut last = None;
+        self.ranges
+            .keys()
+            .map(|first| first.job)
+            .filter(move |job| last.replace(*job) != Some(*job))
+    }
+
+    /// Returns the number of runs of the jobs before one.
+    pub(super) fn len_before(&self, job: JobId) -> usize {
+        let ranges = self.ranges.range(..RunId { job, place: 0 });
+        ranges.map(|(first, end)| (end - first.place) as usize).sum()
+    }
+
     /// Adds runs. Those of an array are fastest in order.
     pub(super) fn extend(&mut self, runs: impl IntoIterator<Item = RunId>) {
         let mut range: Option<(RunId, u32)> = None;

@@ -11,6 +11,7 @@ use types::{MAX_REQUESTS, TaskRequest};
 
 use super::pending::Group;
 use super::sizes::Readiness;
+use super::why::verb;
 use super::{Origin, Queue};
 use crate::ids::{JobId, RunId};
 use crate::job::Job;
@@ -26,7 +27,7 @@ const PAGE_TIME: Duration = Duration::from_secs(1);
 /// Token of the timer for the next page. Ids of jobs start at 1, so no run has this token.
 pub(super) const NEXT_PAGE: u64 = 1;
 /// Name of the request that counts the waiting runs without a request of their own.
-const UNLISTED: &str = "unlisted runs";
+pub const UNLISTED: &str = "unlisted runs";
 
 /// The page of the smallest groups that is listed.
 #[derive(Debug, Default)]
@@ -151,8 +152,9 @@ impl<O: Origin> Queue<O> {
         let mut seen = BTreeSet::new();
         let first = move |(before, dependents): (&JobId, &Vec<JobId>)| {
             let job = self.jobs.get(dependents.first()?)?;
+            let (_, on) = self.open_dependencies(job).find(|(id, _)| id == before)?;
             let request = TaskRequest {
-                waits_for: Some(format!("job {before} to end")),
+                waits_for: Some(format!("job {before} to {}", verb(on))),
                 ..job.request(job.open)
             };
             (self.settings.serves(&job.spec) && seen.insert(job.id))

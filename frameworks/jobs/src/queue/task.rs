@@ -1,7 +1,7 @@
 //! Tasks of the runs.
 
 use sdk::{Task, TaskSpec};
-use types::{ACCOUNT_LABEL, GANG_LABEL, Labels, Offer, Resources, WAITED_LABEL};
+use types::{ACCOUNT_LABEL, GANG_LABEL, Labels, Offer, Resources, TITLE_LABEL, WAITED_LABEL};
 
 use super::{Launch, Origin, Queue};
 use crate::ids::RunId;
@@ -34,7 +34,7 @@ impl<O: Origin> Queue<O> {
         let described = in_app.as_ref().unwrap_or(&spec.task);
         let redirected = spec.redirected(&spec.command, id, attempt, job.submitted_ms);
         let task = described.task(redirected.as_ref().unwrap_or(&spec.command), &files, used);
-        let task = task.id(task_id).name(spec.title()).labels(labels(job, attempt, now_ms));
+        let task = task.id(task_id).name(spec.title()).labels(labels(job, id, attempt, now_ms));
         let names_master = MASTER_VARIABLES.iter().any(|name| described.env.contains_key(*name));
         let master =
             self.settings.masters.as_ref().or(self.master.as_ref()).filter(|_| !names_master);
@@ -44,10 +44,13 @@ impl<O: Origin> Queue<O> {
     }
 }
 
-/// Returns the labels by which the master accounts for an attempt.
-fn labels<O: Origin>(job: &Job<O>, attempt: u32, now_ms: u64) -> Labels {
+/// Returns the labels by which the master accounts for an attempt, and names it.
+fn labels<O: Origin>(job: &Job<O>, id: RunId, attempt: u32, now_ms: u64) -> Labels {
     let spec = &job.spec;
     let mut labels = Labels::new().with(ACCOUNT_LABEL, &spec.user);
+    if let Some(title) = job.origin.title(id, spec) {
+        labels = labels.with(TITLE_LABEL, title);
+    }
     if spec.nodes > 0 {
         // All runs of such a job have the same number of attempts.
         labels =

@@ -3,6 +3,7 @@
 mod changed;
 mod ended;
 mod listed;
+mod standing;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -222,7 +223,7 @@ fn jobs_are_skipped_when_a_dependency_ends_in_another_way() {
     let specs = vec![keyed("last", &["then"]), keyed("then", &["fails"]), fails, on_failure];
     let ids = stage.visit(|queue, calls| queue.submit(specs, calls)).unwrap();
     let why = stage.framework().why(RunId { job: ids[0], place: 0 }).unwrap();
-    assert_eq!(why.to_string(), format!("waits for job {} to end", ids[1]));
+    assert_eq!(why.to_string(), format!("waits for job {} to succeed", ids[1]));
     assert!(stage.until(HOUR, |queue| queue.open() == 0));
     let outcomes: Vec<_> = ids.iter().map(|id| outcome(stage.framework(), *id, 0)).collect();
     let skipped = Outcome::Skipped;

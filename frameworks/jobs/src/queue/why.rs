@@ -2,18 +2,19 @@
 
 use std::fmt;
 
+use serde::{Deserialize, Serialize};
 use types::Role;
 
 use super::{Origin, Queue};
 use crate::ids::{JobId, RunId};
-use crate::job::RunState;
-use crate::spec::JobRef;
+use crate::job::{Job, RunState};
+use crate::spec::{JobRef, On};
 
 /// Maximum number of runs ahead of another that are counted.
 const BEFORE_MAX: usize = 10_000;
 
 /// The reason why a run waits.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Why {
     /// A user has held its job, which has this id.
@@ -22,7 +23,7 @@ pub enum Why {
     Revoked(String),
     /// The queue was restarted without the role of its job.
     Role(Role),
-    /// These jobs have to end first.
+    /// These jobs have to end first, in any way.
     Jobs(Vec<JobId>),
     /// An attempt failed. The next one begins at this time, in milliseconds since 1970.
     Retry(u64),
@@ -39,6 +40,26 @@ pub enum Why {
         /// True if runs of other users wait, too.
         has_others: bool,
     },
+    /// These jobs have to end first, at least one of them in a particular way.
+    After(Vec<(JobId, On)>),
+    /// An operator has held its job, which has this id.
+    HeldByOperator(JobId),
+}
+
+/// Returns what a dependency has to do: `succeed`.
+pub(super) fn verb(on: On) -> &'static str {
+    match on {
+        On::Success => "succeed",
+        On::Failure => "fail",
+        On::Any => "end",
+    }
+}
+
+/// Returns `job 1 to succeed`, or `the jobs 1, 2 to end`.
+fn dependencies(jobs: &[JobId], on: On) -> String {
+    let numbers: Vec<String> = jobs.iter().map(ToString::to_string).collect();
+    let noun = if jobs.len() == 1 { "job" } else { "the jobs" };
+    format!("{noun} {} to {}", numbers.join(", "), verb(on))
 }
 
 impl fmt::Display for Why {
@@ -49,12 +70,17 @@ impl fmt::Display for Why {
             Why::Role(role) => {
                 write!(f, "waits until the queue is started with --roles={role} again")
             }
-            Why::Jobs(jobs) => {
-                let jobs: Vec<String> = jobs.iter().map(ToString::to_string).collect();
-                match jobs.as_slice() {
-                    [job] => write!(f, "waits for job {job} to end"),
-                    jobs => write!(f, "waits for the jobs {} to end", jobs.join(", ")),
-                }
+            Why::HeldByOperator(job) => {
+                write!(f, "is held until an operator runs `tepui jobs release {job}`")
+            }
+            Why::Jobs(jobs) => write!(f, "waits for {}", dependencies(jobs, On::Any)),
+            Why::After(all) => {
+                let parts = [On::Success, On::Failure, On::Any].into_iter().filter_map(|on| {
+                    let jobs = all.iter().filter(|it| it.1 == on).map(|(job, _)| *job);
+                    let jobs: Vec<JobId> = jobs.collect();
+                    (!jobs.is_empty()).then(|| dependencies(&jobs, on))
+                });
+                write!(f, "waits for {}", parts.collect::<Vec<_>>().join(", and for "))
             }
             Why::Retry(_) => f.write_str("failed, and waits for its retry"),
             Why::Failed(reason) => write!(f, "failed ({reason}), and waits for its retry"),
@@ -81,11 +107,35 @@ impl<O: Origin> Queue<O> {
     /// Returns the reason why a run waits, or `None` if it does not.
     pub fn why(&self, id: RunId) -> Option<Why> {
         let job = self.jobs.get(&id.job)?;
+        if let Some(obstacle) = self.obstacle(id) {
+            return Some(obstacle);
+        }
+        matches!(self.run(id)?.state, RunState::Queued).then(|| Why::Resources {
+            before: self.pending.before(&job.spec, id, BEFORE_MAX),
+            has_others: self.pending.users().nth(1).is_some(),
+        })
+    }
+
+    /// Returns the dependencies of a job that have not ended.
+    pub(super) fn open_dependencies(&self, job: &Job<O>) -> impl Iterator<Item = (JobId, On)> {
+        job.spec.after.iter().filter_map(|after| {
+            let id = match &after.job {
+                JobRef::Id(id) => *id,
+                JobRef::Key(key) => self.by_key(key)?,
+            };
+            (!self.jobs.get(&id)?.is_over()).then_some((id, after.on))
+        })
+    }
+
+    /// Returns why a run could not start even if there were room. `None`: it could, or it does not wait.
+    pub(super) fn obstacle(&self, id: RunId) -> Option<Why> {
+        let job = self.jobs.get(&id.job)?;
         match &job.runs.get(id.place as usize)?.state {
             RunState::Active(_) | RunState::Over(_) => return None,
             _ if job.refusal.is_some() => {
                 return job.refusal.as_deref().map(|it| Why::Revoked(it.to_owned()));
             }
+            _ if job.is_held_by_operator => return Some(Why::HeldByOperator(job.id)),
             _ if job.spec.held => return Some(Why::Held(job.id)),
             _ if !self.settings.serves(&job.spec) => return job.spec.role.clone().map(Why::Role),
             RunState::Retrying(until_ms) => {
@@ -95,23 +145,16 @@ impl<O: Origin> Queue<O> {
             RunState::Queued => {}
         }
         if job.blocked > 0 {
-            let jobs = job.spec.after.iter().filter_map(|after| match &after.job {
-                JobRef::Id(id) => Some(*id),
-                JobRef::Key(key) => self.by_key(key),
+            let open: Vec<(JobId, On)> = self.open_dependencies(job).collect();
+            return Some(match open.iter().all(|(_, on)| *on == On::Any) {
+                true => Why::Jobs(open.into_iter().map(|(id, _)| id).collect()),
+                false => Why::After(open),
             });
-            let open = |id: &JobId| self.jobs.get(id).is_some_and(|job| !job.is_over());
-            return Some(Why::Jobs(jobs.filter(open).collect()));
         }
         let limit = job.spec.at_once;
         if limit > 0 && job.active >= limit {
             return Some(Why::Limit(limit));
         }
-        if job.spec.nodes > 0 && job.active > 0 {
-            return Some(Why::Others);
-        }
-        Some(Why::Resources {
-            before: self.pending.before(&job.spec, id, BEFORE_MAX),
-            has_others: self.pending.users().nth(1).is_some(),
-        })
+        (job.spec.nodes > 0 && job.active > 0).then_some(Why::Others)
     }
 }

@@ -88,7 +88,13 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
         };
         // The schedulers know more about what does not wait for the master.
         let is_ambiguous = found.as_deref().is_ok_and(has_several_owners);
-        if let Some(name) = args.name.as_ref().filter(|_| !waits(&found) && !is_ambiguous)
+        let name = args.name.as_ref().filter(|_| !is_ambiguous);
+        if let Some(name) = name
+            && is_for_queue(&client, name, found.as_deref().unwrap_or_default()).await
+            && let Some(job) = Box::pin(jobs::explain_open(&client, &args.master, name)).await
+        {
+            found = Ok(vec![job]);
+        } else if let Some(name) = name.filter(|_| !waits(&found))
             && let Some(told) = Box::pin(ask_schedulers(&client, &args.master, name)).await
         {
             let shared = match &told.request {
@@ -101,6 +107,9 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
             };
         }
         let mut found = found.map_err(|error| anyhow!(error))?;
+        if args.name.is_none() {
+            Box::pin(jobs::add_stalled(&client, &mut found)).await?;
+        }
         // Only the scheduler knows the machine of the lost agent, and that it has data of the app.
         let is_lost = |it: &Explanation| it.remedies.iter().any(|it| it.code == START_AGENT);
         if let Some(name) = args.name.as_ref().filter(|_| found.iter().any(is_lost))
@@ -122,6 +131,25 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
         }
         Ok(ExitCode::SUCCESS)
     })
+}
+
+/// Returns whether a name can be that of a job: a queue is connected, and the master has `found` no waiting tasks of
+/// other schedulers under it.
+async fn is_for_queue(client: &Client, name: &str, found: &[Explanation]) -> bool {
+    if is_app(name) {
+        return false;
+    }
+    let mut queues = client.frameworks().await.unwrap_or_default();
+    queues.retain(|it| {
+        it.state == FrameworkState::Active && it.info.labels.get(LABEL) == Some(Queue::ID)
+    });
+    let mut waiting = found.iter().filter(|it| it.waiting > 0);
+    !queues.is_empty()
+        && waiting.all(|it| queues.iter().any(|queue| queue.info.id == it.framework_id))
+}
+
+fn is_app(name: &str) -> bool {
+    name.starts_with('/') || name.starts_with("app ")
 }
 
 /// Returns the user's queue, if a name is that of a job and several queues number their jobs. `None`: any framework can be meant.
@@ -164,7 +192,7 @@ async fn ask_schedulers(client: &Client, master: &MasterFlag, name: &str) -> Opt
         labels.any(|label| label == id)
     };
     let is_job = name.starts_with(|c: char| c.is_ascii_digit()) || name.starts_with("job ");
-    let is_app = name.starts_with('/') || name.starts_with("app ");
+    let is_app = is_app(name);
     if !is_app
         && has(Queue::ID)
         && let Ok(told) = jobs::explain(master, name).await

@@ -73,8 +73,12 @@ const MESSAGES: &[(&str, For, &str)] = &[
     ),
     ("SCHEDULER", Anyone, "GetFramework GetWork"),
     ("owner", Anyone, "GetOwner"),
-    ("jobs", Anyone, "Submit List Show Apps Find TaskFormat GetUsage GetTerms"),
-    ("jobs", Owner, "Kill ReadOutput ReadAttempt ListOutput PutApp RemoveApp Update"),
+    (
+        "jobs",
+        Anyone,
+        "Submit List Show Apps Find TaskFormat GetUsage GetTerms GetStanding GetStalled",
+    ),
+    ("jobs", Owner, "Kill KillRange ReadOutput ReadAttempt ListOutput PutApp RemoveApp Update"),
     ("cron", Anyone, "List Show Outputs Upload TaskFormat"),
     ("cron", Owner, "Add AddUploaded RunNow Enable Disable Remove Kill"),
     (

@@ -175,13 +175,39 @@ fn impossible_jobs_are_rejected_and_waiting_jobs_give_a_reason() {
     let explained = queue.cluster.run(&["explain", &second]).text();
     assert!(explained.contains("What would help:"), "{explained}");
     let explained = queue.cluster.run(&["explain", &third]).text();
-    assert_contains!(explained, &format!("waits for job {second} to end"));
-    assert_eq!(reason(&third), format!("waits for job {second} to end"));
+    assert_contains!(explained, &format!("waits for job {second} to succeed"));
+    assert_eq!(reason(&third), format!("waits for job {second} to succeed"));
     assert_eq!(queue.run(&["kill", &first]).text(), format!("killing {first}\n"));
     assert_eq!(queue.run(&["wait", &third]).code, Some(0));
     assert_ne!(queue.run(&["wait", &first]).code, Some(0));
     let killed = queue.run(&["show", &first, "--json"]).json();
     assert_eq!(killed["run"][0]["outcome"], "killed");
+}
+
+#[test]
+fn advice_for_a_job_behind_an_array_starts_it() {
+    let queue = Queue::start(&["--agents=1", "--agent-resources=cpus:2;mem:512"]);
+    let explain = |name: &[&str]| queue.cluster.run(&[&["explain"], name].concat()).text();
+    queue.submit(&["--hold", "--user=ann", "true"]);
+    assert_contains!(explain(&[]), "job 1 (jobs): is held until");
+    queue.submit(&["--array=11-20", "--cpus=2", "--user=bob", "sleep 1000"]);
+    queue.submit(&["--cpus=2", "--user=bob", "echo $TEPUI_JOB_CPUS"]);
+    eventually("the master knows that no agent has room", || {
+        let text = explain(&["3"]);
+        text.contains("behind 9 runs") && text.contains("is full")
+    });
+    assert_contains!(explain(&["3"]), "`tepui jobs update 3 --priority=-1`");
+    assert!(!explain(&["3"]).contains("2_11"), "its room would go to the array");
+    queue.succeed(&["update", "3", "--priority=-1"]);
+    eventually("the run in the way is named", || explain(&["3"]).contains("when job 2_11 on"));
+    assert_eq!(queue.succeed(&["kill", "2_[11,19-30]"]), "killing 3 runs of 2\n");
+    queue.succeed(&["wait", "3"]);
+    assert_eq!(queue.succeed(&["logs", "3"]), "2\n");
+
+    assert_contains!(queue.run(&["kill", "2_1-5"]).stderr, "its indices are 11-20");
+    assert_contains!(queue.run(&["kill", "1_1-5"]).stderr, "job 1 is not an array");
+    assert_eq!(queue.succeed(&["kill", "--user=bob"]), "killing 7 runs of 2\n");
+    assert_eq!(queue.succeed(&["kill", "--user=ann"]), "killing 1\n");
 }
 
 #[test]

@@ -1,18 +1,30 @@
 //! Explains a job for `tepui explain`.
 
+use std::time::Duration;
+
 use anyhow::Result;
-use api::explain::Explanation;
+use api::explain::{ExplainQuery, Explanation};
+use api::master::{Explain, FrameworkSummary};
+use client::ClusterClient;
+use futures_util::future::join_all;
 use jobs::ids::Target;
 use jobs::job::Outcome;
-use jobs::protocol::{GetTerms, Show};
+use jobs::protocol::{GetStalled, GetStanding, GetTerms, Show};
+use jobs::queue::{Queue, Stalled, UNLISTED, Why};
 use jobs::view::{JobView, Phase};
+use libproc::env::unix_ms;
 use types::FrameworkId;
 
 use super::client::{Client, JobsFlag};
 use super::named::NamedJob;
 use super::show::read_failure;
+use super::standing;
 use crate::client::MasterFlag;
 use crate::commands::explain::Told;
+use crate::output;
+
+/// Maximum time for a queue to list its stalled jobs.
+const LISTING: Duration = Duration::from_secs(5);
 
 /// Code of the advice to submit tasks as urgent.
 const URGENT: &str = "URGENT";
@@ -41,6 +53,96 @@ pub(crate) async fn remove_refused_remedies(master: &MasterFlag, found: &mut [Ex
 pub(crate) async fn framework(master: &MasterFlag) -> Option<FrameworkId> {
     let client = Client::new(&JobsFlag::of(master)).await.ok()?;
     client.framework().await
+}
+
+/// Explains a job with runs that wait or are unreachable. `None`: it has no such runs, or the queue cannot tell, as in
+/// earlier releases.
+pub(crate) async fn explain_open(
+    cluster: &ClusterClient,
+    master: &MasterFlag,
+    name: &str,
+) -> Option<Explanation> {
+    let client = Client::new(&JobsFlag::of(master)).await.ok()?;
+    let named: NamedJob = name.strip_prefix("job ").unwrap_or(name).parse().ok()?;
+    let target = named.find(&client).await.ok()?;
+    let standing = client.ask(GetStanding { target }).await.ok()?;
+    if standing.waiting == 0 && standing.unreachable.is_empty() {
+        return None;
+    }
+    let framework_id = client.framework().await;
+    let mut request = None;
+    // The master also lists some jobs that wait for others.
+    let is_after = matches!(standing.why, Some(Why::Jobs(_) | Why::After(_)));
+    let name = standing.request.clone().or_else(|| is_after.then(|| format!("job {}", target.job)));
+    if name.is_some() {
+        let framework_id = framework_id.clone();
+        let query = ExplainQuery { name, framework_id, ..ExplainQuery::default() };
+        let found = cluster.ask(Explain { query }).await.ok()?;
+        request = found.into_iter().flatten().find(|it| it.waiting > 0);
+    }
+    let mut explained = standing::explanation(&standing, request, unix_ms());
+    if explained.framework_id.is_none() {
+        let frameworks = cluster.frameworks().await.ok()?;
+        let queue = frameworks.into_iter().find(|it| it.info.id == framework_id);
+        explained.framework = queue.map(|it| it.info.name).unwrap_or_default();
+        explained.framework_id = framework_id;
+    }
+    Some(explained)
+}
+
+/// Adds the jobs of all queues that wait for something other than resources to the master's list of what waits.
+///
+/// # Errors
+/// Fails if the master does not answer.
+pub(crate) async fn add_stalled(
+    cluster: &ClusterClient,
+    found: &mut Vec<Explanation>,
+) -> Result<()> {
+    let frameworks = cluster.frameworks().await?;
+    let answers = join_all(frameworks.iter().map(|it| stalled_of(cluster, it))).await;
+    for (queue, stalled) in frameworks.iter().map(|it| &it.info).zip(answers) {
+        let Some(Stalled { jobs, more, .. }) = stalled else {
+            output::note(&format!(
+                "tepui: the queue {} does not answer, so held jobs are missing",
+                queue.name
+            ));
+            continue;
+        };
+        let mut added = 0;
+        for standing in &jobs {
+            let job = Explanation {
+                framework_id: queue.id.clone(),
+                framework: queue.name.clone(),
+                ..standing::explanation(standing, None, unix_ms())
+            };
+            if !found.iter().any(|it| it.framework_id == queue.id && it.name == job.name) {
+                added += job.waiting;
+                found.push(job);
+            }
+        }
+        found.retain(|it| it.framework_id != queue.id || it.name != UNLISTED || it.waiting > added);
+        if more > 0 {
+            output::note(&format!(
+                "tepui: only the oldest jobs of the queue {} are listed: see `tepui jobs list --state=queued`",
+                queue.name
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the stalled jobs of a framework. Only connected queues of this release have any. `None`: it does not answer.
+async fn stalled_of(cluster: &ClusterClient, framework: &FrameworkSummary) -> Option<Stalled> {
+    let asked = async {
+        match cluster.scheduler_of::<Queue>(framework).await? {
+            Some(queue) => queue.ask(GetStalled {}).await,
+            None => Ok(Stalled::default()),
+        }
+    };
+    match tokio::time::timeout(LISTING, Box::pin(asked)).await.ok()? {
+        Err(error) if error.is_transient() => None,
+        answer => Some(answer.unwrap_or_default()),
+    }
 }
 
 /// Asks the queue what a job waits for, or how it has ended.

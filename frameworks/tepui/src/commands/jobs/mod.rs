@@ -6,10 +6,12 @@ mod client;
 mod explain;
 mod file;
 mod interactive;
+mod kill;
 mod named;
 mod output;
 mod run;
 mod show;
+mod standing;
 mod start;
 mod submit;
 mod time_limit;
@@ -21,7 +23,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::Subcommand;
 
-pub(crate) use explain::{explain, framework, remove_refused_remedies};
+pub(crate) use explain::{add_stalled, explain, explain_open, framework, remove_refused_remedies};
 
 /// Examples at the end of the help.
 const EXAMPLES: &str = "\
@@ -60,7 +62,7 @@ enum Command {
     GetFile(output::GetFileArgs),
     ListFiles(output::ListFilesArgs),
     #[command(aliases = ["stop", "cancel"])]
-    Kill(show::KillArgs),
+    Kill(kill::Args),
     Wait(show::WaitArgs),
     /// Keeps the waiting runs of jobs from starting, until they are released.
     Hold(change::Jobs),
@@ -101,7 +103,7 @@ pub(crate) fn run(args: Args) -> Result<ExitCode> {
         Command::Logs(args) => output::logs(&args),
         Command::GetFile(args) => output::get_file(&args),
         Command::ListFiles(args) => output::list_files(&args),
-        Command::Kill(args) => show::kill(&args),
+        Command::Kill(args) => kill::run(&args),
         Command::Wait(args) => show::wait(&args),
         Command::Hold(args) => change::hold(&args, true),
         Command::Release(args) => change::hold(&args, false),

@@ -63,9 +63,17 @@ pub(super) async fn for_each(
     client: &Client,
     change: impl AsyncFn(Target) -> Result<()>,
 ) -> Result<()> {
+    try_each(named, async |job| change(job.find(client).await?).await).await
+}
+
+/// Like [`for_each`], for a change that looks up the name itself.
+pub(super) async fn try_each(
+    named: &[NamedJob],
+    change: impl AsyncFn(&NamedJob) -> Result<()>,
+) -> Result<()> {
     let mut last = None;
     for job in named {
-        let Err(error) = async { change(job.find(client).await?).await }.await else { continue };
+        let Err(error) = change(job).await else { continue };
         if exit::is_closed(&error) {
             continue;
         }

@@ -1,4 +1,4 @@
-//! `tepui jobs list`, `show`, `kill` and `wait`.
+//! `tepui jobs list`, `show` and `wait`.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use jobs::ids::{JobId, Target};
 use jobs::job::Outcome;
-use jobs::protocol::{GetTerms, Kill, List, Show};
+use jobs::protocol::{GetTerms, List, Show};
 use jobs::view::{JobView, PAGE_MAX, Phase, Query, RunView, Turn};
 use libproc::env::unix_ms;
 use types::{Role, TaskUsage};
@@ -61,16 +61,6 @@ pub(super) struct ShowArgs {
     /// Print JSON
     #[arg(long)]
     json: bool,
-    #[command(flatten)]
-    jobs: JobsFlag,
-}
-
-/// Cancels waiting jobs, and ends running ones.
-#[derive(Debug, clap::Args)]
-pub(super) struct KillArgs {
-    /// Numbers or keys of jobs, or indices of arrays
-    #[arg(required = true, value_name = "JOB", value_parser = flags::value::<NamedJob>)]
-    named: Vec<NamedJob>,
     #[command(flatten)]
     jobs: JobsFlag,
 }
@@ -158,19 +148,6 @@ fn missing_runs(job: &JobView) -> Option<String> {
     };
     (listed < all as usize).then(|| {
         format!("tepui: these are the first {listed} of {all} runs{others}. --json lists all")
-    })
-}
-
-pub(super) fn kill(args: &KillArgs) -> Result<ExitCode> {
-    commands::alone(async {
-        let client = Client::new(&args.jobs).await?;
-        let kill = async |target: Target| match client.ask(Kill { target }).await? {
-            0 => output::line(&format!("{target} has ended already")),
-            1 => output::line(&format!("killing {target}")),
-            runs => output::line(&format!("killing {runs} runs of {target}")),
-        };
-        super::named::for_each(&args.named, &client, kill).await?;
-        Ok(ExitCode::SUCCESS)
     })
 }
 
