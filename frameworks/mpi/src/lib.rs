@@ -4,7 +4,7 @@
 //! [`Gang`] is the scheduler, a pure framework: it gathers offers until all ranks have room,
 //! launches them, and decides why they ended. [`Mpiexec`] is the launcher of MPICH, which connects
 //! the ranks: it names a proxy for each agent, which runs as a task. `tepui mpi run` puts the two
-//! together.
+//! together. [`job`] runs a program as a job of the queue instead.
 //!
 //! ```
 //! use mpi::{Gang, News, Plan, Program};
@@ -28,6 +28,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used, reason = "a test may panic"))]
 
 mod gang;
+pub mod job;
 mod mpiexec;
 pub mod placement;
 mod plan;

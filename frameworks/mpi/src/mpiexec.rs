@@ -106,7 +106,7 @@ impl Drop for Mpiexec {
 
 /// Returns the arguments of hydra. It gets made-up hostnames: it does not look them up, and several
 /// agents can have the same real one.
-fn arguments(here: IpAddr, ranks: &[u32]) -> Vec<String> {
+pub(crate) fn arguments(here: IpAddr, ranks: &[u32]) -> Vec<String> {
     let hosts = ranks.iter().enumerate();
     let hosts = hosts.map(|(number, ranks)| format!("agent{}:{ranks}", number + 1));
     let hosts: Vec<String> = hosts.collect();

@@ -77,17 +77,31 @@ fn room(plan: &Plan, resources: &Resources, most: u32) -> (u32, Resources) {
     (most, used)
 }
 
-/// Checks that all agents together would have room for a program if nothing else ran. Succeeds without agents.
-///
-/// # Errors
-/// Fails with what the program needs, and the room that there is.
-pub fn check(plan: &Plan, agents: &[AgentSummary]) -> Result<(), String> {
+/// Returns the lowest number of agents that have room for equal parts of a program if nothing else runs. `None`:
+/// no number of them has.
+pub fn fewest_agents(plan: &Plan, agents: &[AgentSummary]) -> Option<u32> {
+    let mut rooms = rooms(plan, agents);
+    rooms.sort_unstable_by_key(|room| std::cmp::Reverse(*room));
+    let mut counted = (1..).zip(rooms);
+    counted.find(|(count, room)| plan.ranks.div_ceil(*count) <= *room).map(|(count, _)| count)
+}
+
+/// Returns the number of ranks that each active agent has room for if nothing else runs.
+fn rooms(plan: &Plan, agents: &[AgentSummary]) -> Vec<u32> {
     let active = agents.iter().filter(|agent| agent.state == AgentState::Active);
     let rooms = active.map(|agent| {
         let resources = agent.total.allocatable_to(&plan.role);
         room(plan, &resources, plan.most_on_one()).0
     });
-    let rooms: Vec<u32> = rooms.collect();
+    rooms.collect()
+}
+
+/// Checks that all agents together would have room for a program if nothing else ran. Succeeds without agents.
+///
+/// # Errors
+/// Fails with what the program needs, and the room that there is.
+pub fn check(plan: &Plan, agents: &[AgentSummary]) -> Result<(), String> {
+    let rooms = rooms(plan, agents);
     let (agents, all) = (rooms.len(), rooms.iter().sum::<u32>());
     if agents == 0 || all >= plan.ranks {
         return Ok(());
@@ -198,6 +212,9 @@ mod tests {
         let text = format!("3 {each}, at most 1 on each: all 2 agents together have room for 2");
         assert_eq!(check(3, Some(1)), Err(text));
         assert_eq!(check(8, None), Ok(()));
+        let fewest = [(4, None), (7, None), (2, Some(1)), (9, None)]
+            .map(|(ranks, per_agent)| fewest_agents(&plan(ranks, per_agent), &agents));
+        assert_eq!(fewest, [Some(1), Some(2), Some(2), None]);
         assert_eq!(super::check(&plan(1, None), &[]), Ok(()));
     }
 }

@@ -20,7 +20,7 @@ pub(crate) const RANK: &str = "eval \"$TEPUI_MPI_RANK\"";
 ///
 /// MPICH ends ranks that miss another one with 15, `MPI_ERR_OTHER`. They wait a moment, so that the
 /// failed rank is recorded first.
-const RANK_SCRIPT: &str = r#": >"$TEPUI_MPI_SANDBOX/mpi.begun"
+pub(crate) const RANK_SCRIPT: &str = r#": >"$TEPUI_MPI_SANDBOX/mpi.begun"
 (cd "$TEPUI_MPI_DIRECTORY" && exec sh -c "$TEPUI_MPI_PROGRAM") >&3 2>&4 3>&- 4>&-
 code=$?
 [ "$code" = 0 ] && exit 0
@@ -44,21 +44,27 @@ exit "$code""#
     )
 }
 
+/// Returns words as a line for `sh -c`.
+pub(crate) fn quoted(words: &[String]) -> String {
+    let quoter = shlex::Quoter::new().allow_nul(true);
+    quoter.join(words.iter().map(String::as_str)).expect("NUL characters are allowed")
+}
+
+/// Returns a program as a line for `sh -c`.
+pub(crate) fn line(program: &Program) -> String {
+    match program {
+        Program::Shell(line) => line.clone(),
+        Program::Argv(words) => format!("exec {}", quoted(words)),
+    }
+}
+
 /// Returns the environment variables of the scripts.
 pub(crate) fn variables(
     program: &Program,
     directory: Option<&str>,
 ) -> impl Iterator<Item = (&'static str, String)> {
-    let line = match program {
-        Program::Shell(line) => line.clone(),
-        Program::Argv(words) => {
-            let quoter = shlex::Quoter::new().allow_nul(true);
-            let words = quoter.join(words.iter().map(String::as_str));
-            format!("exec {}", words.expect("NUL characters are allowed"))
-        }
-    };
     let directory = directory.map(|directory| ("TEPUI_MPI_DIRECTORY", directory.to_owned()));
-    [("TEPUI_MPI_RANK", RANK_SCRIPT.to_owned()), ("TEPUI_MPI_PROGRAM", line)]
+    [("TEPUI_MPI_RANK", RANK_SCRIPT.to_owned()), ("TEPUI_MPI_PROGRAM", line(program))]
         .into_iter()
         .chain(directory)
 }

@@ -195,7 +195,7 @@ const OPTIONS: &[(&[&str], &[&str], &str)] = &[
     (
         &["jobs submit"],
         &["-n", "--instances", "--count"],
-        "--array=1-5 runs the command five times",
+        "--array=1-5 runs the command five times, and --ranks=5 runs it as one MPI program",
     ),
     (
         &["jobs submit"],

@@ -215,15 +215,7 @@ impl TaskFlags {
     /// Fails if a file with variables cannot be read, or the name of a port is invalid.
     pub(crate) fn spec_without_data(&self) -> Result<TaskSpec> {
         self.check()?;
-        let mut need = Resources::new();
-        for (name, amount) in [
-            (ResourceName::CPUS, self.cpus),
-            (ResourceName::MEM, self.mem),
-            (ResourceName::DISK, self.disk),
-            (ResourceName::GPUS, self.gpus),
-        ] {
-            need.insert(Resource::scalar(name, amount))?;
-        }
+        let need = self.need()?;
         let secrets = self.secrets.iter();
         let secrets = secrets.map(|(place, name)| (place.clone(), name.to_string()));
         let published = (0..PublishedPort::count_offered(&self.published)).map(|_| None);
@@ -250,6 +242,23 @@ impl TaskFlags {
         // Schedulers of earlier releases do not add those that follow from other fields.
         spec.constraints = spec.constraints().cloned().collect();
         Ok(spec)
+    }
+
+    /// Returns the resources of each task, without its ports.
+    ///
+    /// # Errors
+    /// Fails if an amount is invalid.
+    pub(crate) fn need(&self) -> Result<Resources> {
+        let mut need = Resources::new();
+        for (name, amount) in [
+            (ResourceName::CPUS, self.cpus),
+            (ResourceName::MEM, self.mem),
+            (ResourceName::DISK, self.disk),
+            (ResourceName::GPUS, self.gpus),
+        ] {
+            need.insert(Resource::scalar(name, amount))?;
+        }
+        Ok(need)
     }
 
     /// Refuses options of `docker run` that are not supported.

@@ -3,6 +3,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 
 use sdk::attempt::{Next, Verdict};
 use sdk::placement::{Constraint, Fleet};
@@ -15,6 +16,8 @@ use crate::job::{Job, Others, Outcome, Run, RunState};
 
 /// Variable with the hostnames of the machines of a job, separated by commas.
 const HOSTS: &str = "TEPUI_JOB_HOSTS";
+/// Variable with the IP address of the first machine, whose hostname other machines may not be able to resolve.
+const ADDRESS: &str = "TEPUI_JOB_ADDRESS";
 /// Variable with the number of the machine that a run is on, from 0.
 const NODE: &str = "TEPUI_JOB_NODE";
 /// Variable with the first port of the first run, if the job has ports. Other runs can connect to it.
@@ -72,6 +75,12 @@ impl<O: Origin> Queue<O> {
             let hosts = hosts.join(",");
             let first = machines.first().and_then(|machine| machine.runs.first());
             let port = first.and_then(|(_, used)| used.total_ports().numbers().next());
+            let first = machines.first().and_then(|machine| offers.get(machine.offer));
+            let address = first.and_then(|offer| offer.agent_address.parse::<SocketAddr>().ok());
+            let of_first = [
+                (PORT, port.map(|port| port.to_string())),
+                (ADDRESS, address.map(|address| address.ip().to_string())),
+            ];
             for (node, machine) in machines.into_iter().enumerate() {
                 let Some(offer) = offers.get(machine.offer) else {
                     continue;
@@ -79,7 +88,9 @@ impl<O: Origin> Queue<O> {
                 let tasks = machine.runs.into_iter().filter_map(|(run, used)| {
                     let task = self.launch(run, used, offer, calls)?;
                     let task = task.env(HOSTS, &hosts).env(NODE, node.to_string());
-                    Some(port.iter().fold(task, |task, it| task.env(PORT, it.to_string())))
+                    let known =
+                        of_first.iter().filter_map(|(name, it)| Some((*name, it.as_ref()?)));
+                    Some(known.fold(task, |task, (name, value)| task.env(name, value)))
                 });
                 started.insert(machine.offer, tasks.collect());
             }
@@ -265,20 +276,22 @@ mod tests {
     }
 
     #[test]
-    fn all_runs_get_the_port_of_the_first() {
+    fn all_runs_get_address_and_port_of_the_first() {
         let (mut queue, mut calls) = (Queue::new(Limits::default()), Calls::default());
         let mut spec = Spec::new(Command::Shell("train".to_owned()));
         (spec.array, spec.nodes, spec.task.ports) = (Some(Array { first: 0, last: 1 }), 2, 1);
         queue.submit(vec![spec.clone()], &mut calls).unwrap();
-        let with_port =
-            |port| offer(&format!("a{port}"), spec.task.need.clone().ports(port..=port));
+        let with_port = |port| Offer {
+            agent_address: format!("10.0.0.{}:5051", port / 1_000),
+            ..offer(&format!("a{port}"), spec.task.need.clone().ports(port..=port))
+        };
         queue.on_offers(vec![with_port(7_000), with_port(8_000)], &mut calls);
         let calls = calls.take();
         let ports = calls.iter().flat_map(Call::tasks).map(|task| {
             let env = &task.command.as_ref().unwrap().environment.0;
-            (env["PORT0"].as_str(), env[PORT].as_str())
+            (env["PORT0"].as_str(), env[ADDRESS].as_str(), env[PORT].as_str())
         });
-        assert!(ports.eq([("7000", "7000"), ("8000", "7000")]));
+        assert!(ports.eq([("7000", "10.0.0.7", "7000"), ("8000", "10.0.0.7", "7000")]));
     }
 
     #[test]

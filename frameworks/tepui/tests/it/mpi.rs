@@ -1,13 +1,15 @@
 //! `tepui mpi`: MPI programs on several agents, with a real MPICH.
 
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::process::Command;
 
 use nix::sys::signal::Signal;
-use test_rig::assert_contains;
+use test_rig::{Identity, assert_contains, processes};
 
 use crate::clients::{get, mpi::compile, program, python::PythonClient};
-use crate::support::{Cluster, finish};
+use crate::support::{Cluster, Program, eventually, finish};
 
 /// Its wheel works with any MPI library that has MPICH's file names.
 const MPI4PY: PythonClient = PythonClient {
@@ -55,6 +57,45 @@ fn mpi_program_starts_completely_or_not_at_all() {
     let (status, errors) = program.end_by(Signal::SIGINT);
     assert_eq!(status.code(), Some(130), "{errors}");
     assert_eq!(cluster.run(&["ps", "--json"]).json(), serde_json::json!([]));
+}
+
+#[test]
+fn member_with_a_token_queues_an_mpi_program() {
+    let scratch = tempfile::tempdir().unwrap();
+    let Some(()) = get("mpich", || compile(&scratch.path().join("pi"))) else {
+        return;
+    };
+    fs::set_permissions(scratch.path(), fs::Permissions::from_mode(0o755)).unwrap();
+    let cluster = Cluster::typed_by(Identity::Token, &["--agents=2"], &[]);
+    let member = |line: &str, program: &str| {
+        let mut command = cluster.command(&line.split(' ').collect::<Vec<_>>());
+        command.env("TEPUI_TOKEN_FILE", cluster.team.as_ref().unwrap().token());
+        command.args(["--cpus=0.1", "--mem=64", program]).current_dir(scratch.path());
+        command
+    };
+    let done = finish(member("mpi run -n2 --per-agent=1", "./pi"));
+    assert_eq!(done.code, Some(0), "{}", done.stderr);
+    assert_contains!(done.text(), "2 processes say 3.14159265");
+
+    // The other ranks wait for the failed one, until the queue kills them.
+    let done = finish(member("jobs run --nodes=2 --ranks=3 --chdir=.", "./pi 2"));
+    assert_eq!(done.code, Some(3), "{}", done.stderr);
+    assert_contains!(done.stderr, "rank 2 exited with 3");
+    assert_contains!(cluster.run(&["jobs", "show", "2"]).text(), "./pi 2", "ranks");
+
+    // All processes of the job have this variable: launcher, proxies and ranks.
+    let mark = scratch.path().to_str().unwrap();
+    let line = format!("mpi run -n3 --per-agent=2 --env=MPI_TEST={mark}");
+    let program = Program::start(member(&line, "exec sleep 1000"));
+    let all = || processes::with_variable("MPI_TEST", mark);
+    let is_rank = |pid: &i32| processes::words(*pid) == ["sleep", "1000"];
+    eventually("all ranks run", || all().into_iter().filter(is_rank).count() == 3);
+    let (status, errors) = program.end_by(Signal::SIGTERM);
+    assert_eq!(status.code(), Some(143), "{errors}");
+    eventually("all processes have ended", || all().is_empty());
+
+    let done = finish(member("jobs run --nodes=2", "true mpi4py"));
+    assert_contains!(done.stderr, "add --ranks");
 }
 
 #[test]

@@ -49,7 +49,7 @@ const END: Duration = Duration::from_secs(5);
 #[derive(Debug, clap::Args)]
 pub(super) struct InteractiveFlags {
     /// Send standard input to the command
-    #[arg(long, short, conflicts_with_all = ["array", "nodes", "retries", "output"])]
+    #[arg(long, short, conflicts_with_all = ["array", "nodes", "ranks", "retries", "output"])]
     interactive: bool,
     /// Give the command a terminal. Only with -i
     #[arg(long, short)]

@@ -7,8 +7,10 @@ mod explain;
 mod file;
 mod interactive;
 mod kill;
+mod mpi_run;
 mod named;
 mod output;
+mod ranks;
 mod run;
 mod show;
 mod standing;
@@ -24,6 +26,7 @@ use anyhow::Result;
 use clap::Subcommand;
 
 pub(crate) use explain::{add_stalled, explain, explain_open, framework, remove_refused_remedies};
+pub(crate) use mpi_run::run_mpi;
 
 /// Examples at the end of the help.
 const EXAMPLES: &str = "\
@@ -96,8 +99,8 @@ impl Args {
 pub(crate) fn run(args: Args) -> Result<ExitCode> {
     match args.command {
         Command::Start(args) => start::run(&args),
-        Command::Submit(args) => submit::run(&args),
-        Command::Run(args) => run::run(&args),
+        Command::Submit(args) => submit::run(*args),
+        Command::Run(args) => run::run(*args),
         Command::List(args) => show::list(&args),
         Command::Show(args) => show::show(&args),
         Command::Logs(args) => output::logs(&args),

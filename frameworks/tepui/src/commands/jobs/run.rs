@@ -2,18 +2,23 @@
 
 use std::io::{self, IsTerminal as _};
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use jobs::ids::Target;
 use jobs::protocol::{Kill, Show};
-use jobs::view::JobView;
+use jobs::spec::Spec;
+use jobs::view::{JobView, Phase};
 use os::lifeline::{Asked, Signals};
+use sdk::uploads::Content;
+use types::format_duration;
 
 use super::client::{Client, JobsFlag};
-use super::interactive::{self, InteractiveFlags};
+use super::interactive::{self, InteractiveFlags, Session};
 use super::submit::{JobFlags, submit};
 use super::{output as streams, show};
 use crate::output::OutputError;
+use crate::schedulers::SchedulerFlag as _;
 use crate::{commands, exit, output};
 
 /// Submits a job to the queue, prints its output while it runs, and exits with its exit code.
@@ -38,15 +43,41 @@ pub(super) struct Args {
     command: Vec<String>,
 }
 
-pub(super) fn run(args: &Args) -> Result<ExitCode> {
-    let session = args.interactive.session(&args.job, &args.command)?;
-    let (spec, upload) = match &session {
-        Some(session) => session.job(&args.job)?,
-        None => args.job.spec(&args.command)?,
+/// How a job depends on the command that has submitted it.
+pub(super) enum Mode {
+    /// Only Ctrl-C ends the job.
+    Batch,
+    /// Every signal ends the job.
+    Attached {
+        /// Maximum time to wait for its start. `None`: unlimited.
+        patience: Option<Duration>,
+    },
+    /// The job reads the input of this machine, and ends with the command.
+    Interactive(Session),
+}
+
+pub(super) fn run(mut args: Args) -> Result<ExitCode> {
+    args.job.choose_nodes(args.jobs.master())?;
+    match args.interactive.session(&args.job, &args.command)? {
+        Some(session) => follow(&args.jobs, session.job(&args.job)?, Mode::Interactive(session)),
+        None => follow(&args.jobs, args.job.spec(&args.command)?, Mode::Batch),
+    }
+}
+
+/// Submits a job, prints its output, and returns its exit code.
+pub(super) fn follow(
+    queue: &JobsFlag,
+    (spec, upload): (Spec, Option<Content>),
+    mode: Mode,
+) -> Result<ExitCode> {
+    let (is_attached, patience, session) = match mode {
+        Mode::Batch => (false, None, None),
+        Mode::Attached { patience } => (true, patience, None),
+        Mode::Interactive(session) => (true, None, Some(session)),
     };
     let single = spec.array.is_none();
     commands::alone(async {
-        let client = Client::new(args.jobs.serving(spec.role.as_ref())).await?;
+        let client = Client::new(queue.serving(spec.role.as_ref())).await?;
         let ids = submit(&client, vec![spec], upload).await?;
         let Some(job) = ids.first().copied() else {
             bail!("the queue did not accept the job");
@@ -54,6 +85,9 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
         let target = Target { job, index: None };
         let mut signals = Signals::take().context("could not handle signals")?;
         let awaited = async {
+            if let Some(patience) = patience {
+                started_within(&client, target, patience).await?;
+            }
             match session {
                 Some(_) => interactive::started(&client, target).await,
                 None => printed(&client, target, single).await,
@@ -64,7 +98,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
                 "tepui: job {target} continues: end it with `tepui jobs kill {target}`"
             ))
         };
-        let is_warned = session.is_some() || warn_of_input();
+        let is_warned = session.is_some() || warn_of_input(single);
         let mut job = tokio::select! {
             job = Box::pin(awaited) => match job {
                 Err(error) if exit::is_closed(&error) => {
@@ -78,7 +112,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
             },
             asked = signals.next() => {
                 // A closed terminal or a stopped script must not destroy hours of work.
-                match session.is_some() || matches!(asked, Asked::Interrupt) {
+                match is_attached || matches!(asked, Asked::Interrupt) {
                     true => cancel(&client, target, &mut signals).await?,
                     false => continues(),
                 }
@@ -92,7 +126,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
             };
         }
         if !is_warned {
-            warn_of_input(); // its writer may have been slow
+            warn_of_input(single); // its writer may have been slow
         }
         if session.is_some() && job.failed > 0 {
             // The task says why it could not start the command. Without its agent, the reason of the job remains.
@@ -103,15 +137,33 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
     })
 }
 
-/// Warns if data waits on standard input, and returns whether it does.
-fn warn_of_input() -> bool {
+/// Waits until a job has started or ended. Kills it if that takes longer than `patience`.
+async fn started_within(client: &Client, target: Target, patience: Duration) -> Result<()> {
+    if let Ok(job) = tokio::time::timeout(patience, interactive::started(client, target)).await {
+        return job.map(drop);
+    }
+    if client.poll(target, 0).await?.state != Phase::Queued {
+        return Ok(());
+    }
+    client.ask_patiently(Kill { target }).await?;
+    let why = format!(
+        "job {target} has not started within {}, and is killed: raise --timeout, or let it wait with \
+         `tepui jobs submit --ranks`",
+        format_duration(patience)
+    );
+    Err(exit::error(exit::NOT_RUN, why))
+}
+
+/// Warns if data waits on standard input, and returns whether it does. `single`: the job is not an array.
+fn warn_of_input(single: bool) -> bool {
     let stdin = io::stdin();
     let has_data =
         !stdin.is_terminal() && rustix::io::ioctl_fionread(&stdin).is_ok_and(|bytes| bytes > 0);
     if has_data {
-        output::note(
-            "tepui: the job does not get standard input: add -i to send it, or `< /dev/null` if it is for another command",
-        );
+        let way_out = if single { "add -i to send it, or" } else { "use a file, or add" };
+        output::note(&format!(
+            "tepui: the job does not get standard input: {way_out} `< /dev/null` if it is for another command"
+        ));
     }
     has_data
 }

@@ -327,7 +327,8 @@ fn peak_memory(usage: TaskUsage) -> String {
 fn shown(job: &JobView, now_ms: u64) -> String {
     let spec = &job.spec;
     let line = spec.command.line();
-    let command = match job_files::typed(&line) {
+    let of_mpi = mpi::job::unwrapped(&spec.task, &spec.command);
+    let command = match of_mpi.map_or_else(|| job_files::typed(&line), |(_, program)| program) {
         AWAIT_CODE => "(interactive)",
         typed => typed,
     };
@@ -354,6 +355,7 @@ fn shown(job: &JobView, now_ms: u64) -> String {
         ("directory", spec.chdir.clone()),
         ("output", spec.output.clone()),
         ("machines", (spec.nodes > 0).then(|| spec.nodes.to_string())),
+        ("ranks", of_mpi.map(|(ranks, _)| ranks.to_string())),
     ];
     rows.extend(more.into_iter().filter_map(|(name, value)| Some((name, value?))));
     if let [run] = job.run.as_slice() {

@@ -7,17 +7,21 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
+use clap::builder::ArgPredicate;
 use jobs::ids::JobId;
 use jobs::protocol::{Apps, GetTerms, Submit, TaskFormat};
 use jobs::spec::{ARRAY_MAX, After, Array, Command, Indices, Spec};
+use mpi::{Plan, Program, RANKS_MAX};
 use sdk::uploads::Content;
 use types::Role;
 
 use super::client::{Client, JobsFlag};
-use super::file;
 use super::user::default_user;
+use super::{file, ranks};
+use crate::client::MasterFlag;
 use crate::commands::script;
 use crate::job_files::JobFiles;
+use crate::schedulers::SchedulerFlag as _;
 use crate::task_flags::{TaskFlags, check_format};
 use crate::{commands, flags, output};
 
@@ -40,6 +44,7 @@ Examples:
   tepui jobs submit --file=crunch.py --file=https://here/data.csv python3 crunch.py data.csv
   tepui jobs submit --after=prepare --after=17:any ./crunch
   tepui jobs submit --nodes=4 --cpus=8 ./train      # on four machines at the same time
+  tepui jobs submit --ranks=32 --nodes=4 ./solve    # an MPI program
   tepui jobs submit --from=flow.json       # many at once, all of them or none
 ")]
 pub(super) struct Args {
@@ -66,7 +71,9 @@ pub(super) struct Args {
 /// The options of a job.
 #[derive(Debug, clap::Args)]
 #[command(mut_arg("cpus", |arg| arg.default_value("1")))]
-#[command(mut_arg("mem", |arg| arg.default_value("32")))]
+#[command(mut_arg("mem", |arg| {
+    arg.default_value("32").default_value_if("ranks", ArgPredicate::IsPresent, "256")
+}))]
 #[command(mut_arg("per_agent", |arg| arg.visible_alias("ntasks-per-node")))]
 #[command(mut_arg("run_as", |arg| {
     arg.help("Operating system user to run as [default: the user of its application, or else you]")
@@ -103,9 +110,14 @@ pub(super) struct JobFlags {
     #[arg(long, value_name = "INDICES", value_parser = flags::value::<Indices>)]
     array: Option<Indices>,
     /// Run the command on this number of machines at the same time, once on each, or --per-agent times. It finds its
-    /// number, from 0, in TEPUI_JOB_INDEX, and all hostnames in TEPUI_JOB_HOSTS
+    /// number, from 0, in TEPUI_JOB_INDEX, and all hostnames in TEPUI_JOB_HOSTS. MPI programs also need --ranks
     #[arg(long, short = 'N', value_name = "COUNT", conflicts_with = "array")]
     nodes: Option<NonZero<u32>>,
+    /// Run the command as an MPI program with this number of ranks, on --nodes machines or else on as few as possible.
+    /// Resources are for each rank, and --mem is 256 by default. The agents or the image need MPICH
+    #[arg(long, value_name = "COUNT", conflicts_with = "array", requires = "command",
+          value_parser = clap::value_parser!(u32).range(1..=i64::from(RANKS_MAX)))]
+    ranks: Option<u32>,
     /// Number or key of a job that has to succeed first. JOB:failure requires that it fails, JOB:any only that it
     /// ends. Repeatable
     #[arg(long, value_name = "JOB", value_parser = flags::value::<After>)]
@@ -148,7 +160,8 @@ impl Args {
     }
 }
 
-pub(super) fn run(args: &Args) -> Result<ExitCode> {
+pub(super) fn run(mut args: Args) -> Result<ExitCode> {
+    args.job.choose_nodes(args.jobs.master())?;
     let (mut specs, upload) = match &args.from {
         Some(path) => {
             let mut specs = file::read(path)?;
@@ -281,6 +294,22 @@ impl JobFlags {
         Ok(())
     }
 
+    /// Sets the number of machines for an MPI program that names none.
+    pub(super) fn choose_nodes(&mut self, master: &MasterFlag) -> Result<()> {
+        let (Some(ranks), None) = (self.ranks, self.nodes) else {
+            return Ok(());
+        };
+        // Only the resources decide, so the plan needs neither the name nor the command.
+        let plan = Plan {
+            per_agent: self.task.per_agent().map(NonZero::get),
+            need: self.task.need()?,
+            role: self.role.clone().unwrap_or_default(),
+            ..Plan::new("job", Program::Shell("true".to_owned()), ranks)
+        };
+        self.nodes = Some(commands::alone(Box::pin(ranks::fewest_machines(master, plan)))?);
+        Ok(())
+    }
+
     /// Returns the job, and the upload that it needs.
     pub(super) fn spec(&self, words: &[String]) -> Result<(Spec, Option<Content>)> {
         self.spec_of(match self.chdir() {
@@ -318,14 +347,22 @@ impl JobFlags {
                  out --file, or pass an empty --chdir="
             );
         }
-        let each = self.task.per_agent().map_or(1, NonZero::get);
+        let each = self.task.per_agent().filter(|_| self.ranks.is_none()).map_or(1, NonZero::get);
         if let Some(nodes) = self.nodes.filter(|it| it.get().saturating_mul(each) > ARRAY_MAX) {
             bail!(
                 "--nodes={nodes} with {each} on each machine: a job has at most {ARRAY_MAX} runs"
             );
         }
         let of_command = || Spec::new(command.clone()).title();
-        let title = script::title(&command).or_else(|| files.changes_command().then(of_command));
+        let is_wrapped = files.changes_command() || self.ranks.is_some();
+        let title = script::title(&command).or_else(|| is_wrapped.then(of_command));
+        if self.ranks.is_none() && self.nodes.is_some_and(|nodes| nodes.get() > 1) {
+            ranks::warn_of_separate_worlds(&command);
+        }
+        let command = match self.ranks.zip(self.nodes) {
+            Some(size) => ranks::wrap(&mut task, command, size, self.task.per_agent())?,
+            None => command,
+        };
         task.env.extend(files.variable());
         task.timeout = self.timeout;
         let together = self.nodes.map(|nodes| {

@@ -15,14 +15,16 @@ use sdk::retry::Retries;
 use types::{FrameworkCapability, FrameworkInfo, Resource, ResourceName, Resources, Role, Scalar};
 
 use crate::client::{Client, MASTER_LOST, MasterFlag};
-use crate::flags;
 use crate::run::printer::Style;
 use crate::variables::EnvFlags;
+use crate::{exit, flags};
 use launcher::Program as Launcher;
 use session::MpiRun;
 
 /// Time that ranks continue after this program is killed or disconnected.
 const FAILOVER: Duration = Duration::from_secs(10);
+/// Variable with the launcher, both here and in jobs.
+const MPIEXEC: &str = "TEPUI_MPIEXEC";
 
 /// Examples at the end of the help.
 const EXAMPLES: &str = "\
@@ -52,6 +54,9 @@ enum Command {
 /// holds offers for some time, and returns them in between. If one rank fails, all end. MPICH must
 /// be installed here and on the agents, at the same path. The first rank reads standard input,
 /// unless that is a terminal. Ctrl-C ends all ranks.
+///
+/// With an access token, the program runs as a job of the queue, like `tepui jobs run --ranks`. Only
+/// the agents then need MPICH, no rank reads standard input, and the job continues after SIGKILL.
 ///
 /// Exit codes: 0 if all ranks succeed; that of the first failed rank; 128 + N if signal N ended it;
 /// 124 if it reached its time limit; 125 if it never ran or was lost.
@@ -107,7 +112,7 @@ struct RunArgs {
     #[arg(long)]
     json: bool,
     /// Launcher to use, of MPICH 3 or 4
-    #[arg(long, value_name = "PROGRAM", default_value = "mpiexec.hydra", env = "TEPUI_MPIEXEC")]
+    #[arg(long, value_name = "PROGRAM", default_value = "mpiexec.hydra", env = MPIEXEC)]
     mpiexec: String,
     #[command(flatten)]
     master: MasterFlag,
@@ -122,9 +127,11 @@ struct RunArgs {
 /// Fails if no master answers, the launcher is missing, or the program can never run.
 pub(crate) fn run(args: Args) -> Result<ExitCode> {
     let Command::Run(args) = args.command;
-    args.master.token.check_absent("tepui mpi run")?;
     let plan = plan(&args)?;
     plan.check()?;
+    if args.master.token.file().is_some() {
+        return run_as_job(&args, plan);
+    }
     let launcher = Launcher::find(&args.mpiexec)?;
     let style = match (args.json, plan.ranks) {
         (true, _) => Style::Json,
@@ -143,6 +150,31 @@ pub(crate) fn run(args: Args) -> Result<ExitCode> {
         let session = MpiRun::start(client, launcher, plan, info, style)?;
         session.run().await
     })
+}
+
+/// Runs the program through the job queue, which starts the launcher on an agent.
+fn run_as_job(args: &RunArgs, mut plan: Plan) -> Result<ExitCode> {
+    for (is_set, option, way_out) in [
+        (
+            args.json,
+            "--json",
+            "use `tepui jobs submit --ranks --json` and `tepui jobs show --json`",
+        ),
+        (
+            args.retries > 0,
+            "--retries",
+            "use `tepui jobs run --ranks`, which restarts after a lost agent",
+        ),
+        (args.wait, "--wait", "leave it out, and run the command when the agents exist"),
+    ] {
+        if is_set {
+            let why = format!("{option} cannot be used with an access token: {way_out}");
+            return Err(exit::error(exit::USAGE, why));
+        }
+    }
+    // A variable of --env comes later, and takes precedence.
+    plan.environment.insert(0, (MPIEXEC.to_owned(), args.mpiexec.clone()));
+    super::jobs::run_mpi(plan, &args.master)
 }
 
 fn plan(args: &RunArgs) -> Result<Plan> {
