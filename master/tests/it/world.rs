@@ -433,8 +433,19 @@ impl World {
         id: &str,
         info: FrameworkInfo,
     ) -> (Scheduler, FrameworkId) {
+        self.suppressed_scheduler(id, info, Vec::new()).await
+    }
+
+    /// Subscribes a framework that gets no offers for some of its roles.
+    pub(crate) async fn suppressed_scheduler(
+        &self,
+        id: &str,
+        info: FrameworkInfo,
+        suppressed: Vec<types::Role>,
+    ) -> (Scheduler, FrameworkId) {
         let mut scheduler = SchedulerStand::start(&self.node, id, Mute::No).await;
-        self.subscribe(&scheduler, info);
+        let subscribe = master::Subscribe { info, suppressed, scheduler: scheduler.pid.clone() };
+        scheduler.say(&self.master, subscribe);
         let subscribed = scheduler.expect::<scheduler::Subscribed>().await;
         (scheduler, subscribed.framework_id)
     }

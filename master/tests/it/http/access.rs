@@ -96,13 +96,9 @@ fn hidden_things_appear_nowhere() {
             ..framework_info("both")
         };
         info.capabilities.insert(FrameworkCapability::MultiRole);
-        let (mut both, both_id) = world.scheduler_of("both", info.clone()).await;
-        let suppress = master::Suppress {
-            framework_id: both_id.clone(),
-            roles: vec!["shop".parse().unwrap()],
-        };
-        both.say(&world.master, suppress);
-        both.said().await;
+        let suppressed = vec!["shop".parse().unwrap()];
+        let (mut both, both_id) =
+            world.suppressed_scheduler("both", info.clone(), suppressed).await;
         let _second = world.agent("second").await;
         let offer = both.expect::<scheduler::Offers>().await.offers.remove(0);
         assert_eq!(offer.role.as_str(), HIDDEN);
