@@ -29,6 +29,8 @@ impl Allocator {
         }
         self.roles.totals_changed();
         self.agents.add_candidate(index);
+        // Thousands of agents return to a new master at once, which would otherwise make one round long.
+        self.refresh_quotas();
     }
 
     /// Removes an agent with all its allocations. Does nothing if the agent is unknown.

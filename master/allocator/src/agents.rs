@@ -74,6 +74,8 @@ pub(crate) struct Agent {
     pub(crate) is_plain: bool,
     /// Tasks and open offers, sorted by their ends.
     pub(crate) tasks: Vec<Task>,
+    /// `None`: no framework without requests has declined it since its tasks last changed.
+    pub(crate) decliners: Option<crate::line::Decliners>,
     /// When planned maintenance begins and ends, in milliseconds.
     pub(crate) maintenance: Option<(u64, u64)>,
     /// True if the agent may be offered.
@@ -98,6 +100,7 @@ impl Agent {
             amounts: Amounts::of(&entry.total),
             is_plain: is_plain(&entry.total),
             tasks: Vec::new(),
+            decliners: None,
             maintenance: None,
             active: true,
             candidate: false,

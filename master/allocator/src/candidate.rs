@@ -6,6 +6,7 @@ use types::{Resource, ResourceLimits, ResourceQuantities, Resources, Role};
 
 use crate::agents::{Agent, AgentIndex};
 use crate::frameworks::Framework;
+use crate::roles::ClientIndex;
 
 /// A candidate agent, with values that are needed for each framework.
 pub(crate) struct Candidate<'a> {
@@ -17,8 +18,10 @@ pub(crate) struct Candidate<'a> {
     pub(crate) special: bool,
     /// How much of the unreserved resources quotas allow. `None`: no limit.
     pub(crate) allowance: Option<ResourceLimits>,
-    /// True if the agent is booked. Only roles below their guarantee get a part of it.
-    pub(crate) is_booked: bool,
+    /// Roles that have booked the agent. If there are any, only reservations of other roles are offered.
+    pub(crate) booked: Vec<&'a Role>,
+    /// Clients that are only offered reservations.
+    pub(crate) barred: &'a [ClientIndex],
     /// True if only frameworks that are likely to use the offer are considered.
     pub(crate) only_likely: bool,
 }
@@ -38,14 +41,19 @@ impl Candidate<'_> {
         }
     }
 
-    /// Returns the part of an offer that the capabilities of a framework allow.
+    /// Returns the part of an offer that bookings and the capabilities of a framework allow.
     pub(crate) fn strip<'a>(
         &self,
         offer: &'a Resources,
         framework: &Framework,
+        client: ClientIndex,
     ) -> Cow<'a, Resources> {
-        let can_take = |resource: &Resource| framework.takes.allow(resource);
-        if !self.special || offer.iter().all(can_take) {
+        let is_open = self.booked.is_empty() && !self.barred.contains(&client);
+        let is_own = |it: &Resource| {
+            !it.is_unreserved() && !self.booked.iter().any(|role| it.is_allocatable_to(role))
+        };
+        let can_take = |it: &Resource| framework.takes.allow(it) && (is_open || is_own(it));
+        if is_open && !self.special || offer.iter().all(can_take) {
             return Cow::Borrowed(offer);
         }
         Cow::Owned(offer.filter(can_take))

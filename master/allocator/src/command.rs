@@ -155,11 +155,13 @@ impl Allocator {
             Command::Recover(freed) => self.free(&freed, 0, None, now_ms),
             Command::UseOffer { rest, launched, filters } => {
                 self.offer_used(&rest.framework, &rest.agent, &rest.role);
+                self.note_answer(&rest, true);
                 self.free(&rest, launched, Some(filters), now_ms);
             }
             Command::DeclineOffer(offer, filters) => {
                 let Allocation { framework, role, agent, resources, .. } = &offer;
                 self.offer_declined(framework, agent, role, resources);
+                self.note_answer(&offer, false);
                 self.free(&offer, 0, Some(filters), now_ms);
             }
             Command::UpdateWeights(weights) => self.update_weights(weights),

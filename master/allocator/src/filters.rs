@@ -9,6 +9,7 @@ use types::Resources;
 
 use crate::agents::AgentIndex;
 use crate::frameworks::FrameworkIndex;
+use crate::line::Amounts;
 use crate::roles::{ClientIndex, NodeIndex};
 
 /// Maximum number of filters of a client on one agent. The filter that ends first is dropped for a
@@ -80,6 +81,19 @@ impl OfferFilters {
     pub(crate) fn of(&self, agent: AgentIndex, node: NodeIndex) -> &[OfferFilter] {
         let refusals = self.by_agent.get(&agent).and_then(|nodes| nodes.get(&node));
         refusals.map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns when the last filter of a client ends that covers some amounts on an agent, in milliseconds. 0: there is none.
+    pub(crate) fn covered_until_ms(
+        &self,
+        agent: AgentIndex,
+        client: ClientIndex,
+        need: &Amounts,
+    ) -> u64 {
+        let ends = self.of(agent, client.node).iter().filter_map(|it| {
+            it.until_ms.get(&client.framework).filter(|_| Amounts::of(&it.refused).contains(need))
+        });
+        ends.copied().max().unwrap_or(0)
     }
 
     /// Removes expired filters. Returns their agents.

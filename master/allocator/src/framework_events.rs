@@ -133,8 +133,11 @@ impl Allocator {
         framework.declined.retain(|role, _| !named.contains(role));
         let requests = framework.requests.iter_mut().flatten();
         requests.for_each(Request::revive);
-        for node in named.iter().filter_map(|role| self.roles.find(role)) {
-            self.filters.remove_client(ClientIndex { framework: index, node });
+        for client in self.clients_of(index) {
+            if self.roles.node(client.node).role().is_some_and(|it| named.contains(it)) {
+                self.filters.remove_client(client);
+                self.roles.demand_mut(client).revive();
+            }
         }
         self.settle_all(index);
         self.agents.add_all_candidates();
@@ -205,11 +208,15 @@ impl Allocator {
     }
 
     fn free_all(&mut self, index: FrameworkIndex) {
-        let mut charges = Vec::new();
+        let (mut charges, mut starts) = (Vec::new(), Vec::new());
         for (agent_index, agent) in self.agents.iter() {
             let of_framework = agent.allocated.iter().filter(|(c, _)| c.framework == index);
             charges.extend(of_framework.map(|(client, r)| (agent_index, *client, r.clone())));
+            let tasks =
+                agent.tasks.iter().filter(|it| it.client.framework == index && it.id().is_some());
+            starts.extend(tasks.map(|it| (it.client, it.detail.started_ms)));
         }
+        starts.into_iter().for_each(|(client, started_ms)| self.note_duration(client, started_ms));
         for (agent, client, resources) in charges {
             self.uncharge_only(agent, client, &resources);
             self.agents.add_candidate(agent);

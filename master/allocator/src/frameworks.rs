@@ -70,6 +70,8 @@ pub(crate) struct Framework {
     used_agents: VecDeque<(Role, AgentIndex)>,
     /// Tasks that the framework wants to run. `None`: it does not say, and is offered whole agents.
     pub(crate) requests: Option<Vec<Request>>,
+    /// Its requests in the line while it sends none, as of the last round that had any.
+    pub(crate) implied: Vec<Request>,
     /// True if it has requested tasks that are spread. These are services, which are not expected to end.
     pub(crate) runs_services: bool,
     /// True if it has requested other tasks.
@@ -110,6 +112,11 @@ impl Takes {
 }
 
 impl Framework {
+    /// Returns its own requests, or else the implied ones.
+    pub(crate) fn in_line(&self) -> &[Request] {
+        self.requests.as_ref().unwrap_or(&self.implied)
+    }
+
     /// Returns whether the framework can be offered resources for a role now.
     pub(crate) fn is_willing(&self, role: &Role) -> bool {
         let asks = |requests: &Vec<Request>| requests.iter().any(|it| it.tasks.role == *role);
@@ -199,7 +206,8 @@ impl Frameworks {
     }
 
     pub(crate) fn request_mut(&mut self, (framework, place): RequestIndex) -> &mut Request {
-        &mut self.slab[framework].requests.as_deref_mut().unwrap_or_default()[place]
+        let Framework { requests, implied, .. } = &mut self.slab[framework];
+        &mut requests.as_mut().unwrap_or(implied)[place]
     }
 
     /// Returns the index of a framework, adding an unregistered one if it is unknown.
@@ -219,6 +227,7 @@ impl Frameworks {
             declined: BTreeMap::new(),
             used_agents: VecDeque::new(),
             requests: None,
+            implied: Vec::new(),
             runs_services: false,
             runs_batch: false,
             disconnected_ms: 0,

@@ -6,7 +6,7 @@
 //! lowest share. Quotas guarantee resources to a role, which are allocated first, and limit others.
 //!
 //! Frameworks can [request](Allocator::set_requests) resources for certain tasks. They are offered room for these tasks
-//! only, and nothing if none waits. All others are offered everything that is free on an agent. Requests wait in one line,
+//! only, and nothing if none waits. All others are offered everything that is free on an agent. Both kinds wait in one line,
 //! which also books room that becomes free later, and decides which tasks are [stopped](Allocator::take_stops). The same code
 //! [explains](Allocator::outlooks) why tasks wait.
 //!
@@ -163,11 +163,14 @@ impl Allocator {
     /// Sets the quotas of first-level roles, which include all roles below them. All agents become
     /// candidates. A role above its new limit keeps what it has.
     pub fn set_quotas(&mut self, quotas: impl IntoIterator<Item = (Role, Quota)>) {
+        let mut has_other_roles = false;
         for (role, quota) in quotas {
-            self.quotas.set(&role, quota);
+            has_other_roles |= self.quotas.set(&role, quota);
         }
         self.review_bookings();
-        self.agents.note_changes(!self.quotas.is_empty());
+        if has_other_roles {
+            self.agents.note_changes(!self.quotas.is_empty());
+        }
         self.agents.add_all_candidates();
     }
 

@@ -10,7 +10,7 @@ use types::{Quota, Resource, ResourceLimits, ResourceName, ResourceQuantities, R
 use types::{Scalar, Value};
 
 use crate::agents::{Agent, AgentIndex, Agents};
-use crate::line::{Task, limits, stricter};
+use crate::line::Task;
 use crate::roles::Roles;
 
 /// Stages of the offers to frameworks without requests.
@@ -82,14 +82,20 @@ impl Quotas {
         self.quotas.is_empty()
     }
 
-    /// Sets the quota of a role. The next refresh sums up all agents.
-    pub(crate) fn set(&mut self, role: &Role, quota: Quota) {
+    /// Sets the quota of a role. Returns true if all agents have to be summed up again, because other roles have quotas now.
+    pub(crate) fn set(&mut self, role: &Role, quota: Quota) -> bool {
+        let before = self.quotas.len();
         if quota.is_default() {
             self.quotas.remove(role);
         } else {
             self.quotas.insert(role.clone(), quota);
         }
-        *self = Self { quotas: std::mem::take(&mut self.quotas), ..Self::default() };
+        (self.left, self.kept_back) = Default::default();
+        let has_other_roles = self.quotas.len() != before;
+        if has_other_roles {
+            *self = Self { quotas: std::mem::take(&mut self.quotas), ..Self::default() };
+        }
+        has_other_roles
     }
 
     /// Updates the sums for agents that have changed.
@@ -196,15 +202,6 @@ impl Quotas {
             allowance = allowance.with(name.clone(), helps + more);
         }
         Some(allowance)
-    }
-
-    /// Reduces the allowance of a first-level role to what it lacks for its guarantee. Names without a guarantee are not
-    /// restricted.
-    pub(crate) fn only_lacking(&self, role: &Role, allowance: ResourceLimits) -> ResourceLimits {
-        let consumed = |name| self.sums.roles.get(role).map(|it| it.consumed.get(name));
-        let guarantees = self.quotas.get(role).into_iter().flat_map(|it| it.guarantees.iter());
-        let lacks = guarantees.map(|(name, it)| (name, it - consumed(name).unwrap_or_default()));
-        stricter(allowance, &limits(lacks))
     }
 
     fn room(&self) -> Room {

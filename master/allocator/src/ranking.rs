@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use types::ResourceQuantities;
+use types::{ResourceName, ResourceQuantities, Scalar};
 
+use crate::line::Amounts;
 use crate::share::{Share, Totals, Weight};
 
 /// Competitors ordered by share, then by number of allocations, then by name. Only those that can
@@ -30,6 +31,8 @@ pub(crate) struct Rank {
 pub(crate) struct Standing {
     /// Resources on all agents.
     pub(crate) allocated: ResourceQuantities,
+    /// The part of them that is offered to frameworks without requests, and has no room for their tasks.
+    pub(crate) unusable: Amounts,
     pub(crate) allocations: u64,
     /// Weight that divides the share.
     pub(crate) weight: Weight,
@@ -47,6 +50,18 @@ impl Standing {
     /// Records that the ranking was emptied.
     pub(crate) fn unlist(&mut self) {
         self.listed = None;
+    }
+
+    /// Returns the dominant share without the weight, and without offered resources that cannot be used.
+    pub(crate) fn used(&self, totals: &Totals) -> f64 {
+        let share = |it| totals.dominant_share(it, Weight::ONE).fraction();
+        if self.unusable == Amounts::default() {
+            return share(&self.allocated);
+        }
+        let mut usable = self.allocated.clone();
+        usable -= &self.unusable.quantities();
+        usable.subtract(&ResourceName::PORTS, Scalar::MAX);
+        share(&usable)
     }
 
     /// Computes the position from the present allocations.

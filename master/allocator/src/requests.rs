@@ -10,7 +10,7 @@ use types::{ResourceQuantities, Role, Siblings, TaskRequest, is_request_named};
 use crate::Allocator;
 use crate::agents::{Agent, AgentIndex, Agents};
 use crate::frameworks::FrameworkIndex;
-use crate::line::{Amounts, Memo, top_of};
+use crate::line::{Amounts, Implied, Memo, top_of};
 use crate::offered::Offered;
 
 /// Longest time for which an agent is skipped, in milliseconds. The time doubles each time a framework declines the agent
@@ -56,6 +56,8 @@ pub(crate) struct Request {
     /// Identifies the request while its name and position change.
     pub(crate) serial: u64,
     pub(crate) memo: Memo,
+    /// `None`: the framework has sent the request.
+    pub(crate) implied: Option<Implied>,
     pub(crate) forbidden_users: BTreeSet<String>,
     running: BTreeMap<AgentIndex, u32>,
     /// Number of tasks that open offers have room for, by agent.
@@ -94,6 +96,7 @@ impl Request {
             rules: rules.fold(String::new(), |all, it| all + &it.to_string() + "\n").into(),
             serial,
             memo,
+            implied: None,
             forbidden_users,
             tasks,
             running: running.collect(),
@@ -141,6 +144,11 @@ impl Request {
         if self.offered.total() > 0 {
             self.count_siblings(agents);
         }
+    }
+
+    /// Returns whether the request is implied for a framework that may have no tasks for it.
+    pub(crate) fn is_tentative(&self) -> bool {
+        self.implied.is_some_and(|it| it != Implied::Tasks)
     }
 
     pub(crate) fn has_name(&self, name: &str) -> bool {
@@ -269,7 +277,7 @@ impl Allocator {
             framework.runs_batch |= !request.tasks.spread;
         }
         let is_new = requests.iter().any(|it| !it.memo.is_settled && it.left() > 0);
-        framework.requests = Some(requests);
+        (framework.requests, framework.implied) = (Some(requests), Vec::new());
         self.line.is_due |= is_new || self.line.bookings.iter().any(|it| it.framework == index);
         self.named_tasks.is_outdated = true;
         self.settle_all(index);
@@ -329,7 +337,7 @@ impl Allocator {
     }
 
     pub(crate) fn request(&self, (framework, place): RequestIndex) -> &Request {
-        &self.frameworks.get(framework).requests.as_deref().unwrap_or_default()[place]
+        &self.frameworks.get(framework).in_line()[place]
     }
 
     /// Forgets a removed agent in all requests.

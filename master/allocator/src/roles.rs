@@ -12,7 +12,7 @@ use std::sync::Arc;
 use types::{FrameworkId, Resources, Role};
 
 use crate::frameworks::FrameworkIndex;
-use crate::line::{Amounts, Task};
+use crate::line::{Amounts, Demand, Task};
 use crate::ranking::{Numbered, Ranking, Standing};
 use crate::share::{self, Share, Totals, Weight};
 use crate::slab::{Index, Slab};
@@ -42,6 +42,8 @@ pub(crate) struct Node {
     pub(crate) subtree: Standing,
     /// Allocations of the role itself, for the ranking among the roles below it.
     pub(crate) own: Standing,
+    /// Longest recent duration of the tasks that frameworks without requests have run in the role, in milliseconds.
+    pub(crate) longest_task_ms: u64,
     /// Number of clients in the subtree that can be offered resources.
     willing_below: usize,
     /// Number of clients of the role itself that can be offered resources.
@@ -68,6 +70,8 @@ pub(crate) struct Client {
     agents: usize,
     /// Accounts by name. The default account has the empty name.
     accounts: BTreeMap<String, Account>,
+    /// Only used if the framework sends no requests.
+    demand: Demand,
 }
 
 /// Resources of the tasks and offers of an account.
@@ -80,6 +84,8 @@ pub(crate) struct Account {
 
 /// Past share below which an account without tasks is forgotten.
 const FORGOTTEN: f64 = 1e-9;
+/// Maximum number of roles without frameworks whose durations of tasks are remembered.
+const DURATIONS_MAX: usize = 10_000;
 
 /// All roles with frameworks or allocations, and their parents.
 #[derive(Debug)]
@@ -88,6 +94,8 @@ pub(crate) struct Roles {
     root: NodeIndex,
     by_role: HashMap<Role, NodeIndex>,
     weights: HashMap<Role, Weight>,
+    /// [`Node::longest_task_ms`] of roles without frameworks. Each application of Spark is a framework of its own.
+    durations: HashMap<Role, u64>,
     stale: Vec<ClientIndex>,
     /// True if all positions have to be updated, because totals, weights or the tree have changed.
     all_stale: bool,
@@ -105,6 +113,7 @@ impl Roles {
             root,
             by_role,
             weights,
+            durations: HashMap::new(),
             stale: Vec::new(),
             all_stale: false,
             unnumbered: false,
@@ -150,6 +159,7 @@ impl Roles {
             name: role.components().next_back().unwrap_or_default().into(),
             parent: Some(parent),
             subtree: Standing::weighing(weight),
+            longest_task_ms: self.durations.remove(role).unwrap_or(0),
             ..Node::default()
         });
         self.by_role.insert(role.clone(), node);
@@ -188,6 +198,7 @@ impl Roles {
                 stale: false,
                 agents: 0,
                 accounts: BTreeMap::new(),
+                demand: Demand::default(),
             }
         });
         if entry.willing == willing {
@@ -221,7 +232,12 @@ impl Roles {
                 break;
             }
             let node = self.nodes.remove(index);
-            node.role.map(|role| self.by_role.remove(&role));
+            if let Some(role) = node.role {
+                self.by_role.remove(&role);
+                if node.longest_task_ms > 0 && self.durations.len() < DURATIONS_MAX {
+                    self.durations.insert(role, node.longest_task_ms);
+                }
+            }
             self.nodes[parent].children -= 1;
             next = Some(parent);
         }
@@ -264,6 +280,23 @@ impl Roles {
         by(&mut self.client_mut(task.client).accounts.entry(name).or_default().used, task.amounts);
     }
 
+    /// Adds the unusable part of an offer to the standings of its client, or subtracts it.
+    pub(crate) fn count_unusable(&mut self, offer: &Task, by: fn(&mut Amounts, Amounts)) {
+        self.for_standings(offer.client, |it| by(&mut it.unusable, offer.detail.unusable));
+    }
+
+    pub(crate) fn demand(&self, client: ClientIndex) -> Option<&Demand> {
+        Some(&self.nodes[client.node].clients.get(&client.framework)?.demand)
+    }
+
+    pub(crate) fn demand_mut(&mut self, client: ClientIndex) -> &mut Demand {
+        &mut self.client_mut(client).demand
+    }
+
+    pub(crate) fn longest_task_ms_mut(&mut self, node: NodeIndex) -> &mut u64 {
+        &mut self.nodes[node].longest_task_ms
+    }
+
     pub(crate) fn standing(&self, client: ClientIndex) -> Option<&Standing> {
         Some(&self.nodes[client.node].clients.get(&client.framework)?.standing)
     }
@@ -277,7 +310,8 @@ impl Roles {
     pub(crate) fn remember(&mut self, kept: f64, totals: &Totals) {
         let mix = |past: &mut f64, now: f64| *past = *past * kept + now * (1.0 - kept);
         let update = |it: &mut Standing| {
-            mix(&mut it.past, totals.dominant_share(&it.allocated, Weight::ONE).fraction());
+            let used = it.used(totals);
+            mix(&mut it.past, used);
         };
         for (_, node) in self.nodes.iter_mut() {
             update(&mut node.subtree);

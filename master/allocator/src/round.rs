@@ -3,16 +3,19 @@
 use std::borrow::Cow;
 use std::collections::HashMap;
 
-use types::{AgentId, FrameworkId, OfferedTasks, Priority, ResourceQuantities, Resources, Role};
+use types::{AgentId, FrameworkId, OfferedTasks, ResourceQuantities, Resources, Role};
 
 use crate::Allocator;
 use crate::agents::{Agent, AgentIndex, Locality};
 use crate::candidate::{Candidate, is_allocatable, is_special};
 use crate::filters::PassedOver;
 use crate::frameworks::{Framework, FrameworkIndex};
-use crate::line::{Amounts, BUDGET_MS, Changes, Offer, Task, Walk};
+use crate::line::{Amounts, BUDGET_MS, Booking, Changes, Offer, Task, Walk};
 use crate::quotas::{Stage, cut};
 use crate::roles::{ClientIndex, Node, NodeIndex};
+
+/// Time after which agents that were kept from a framework are considered again, in milliseconds.
+const WITHHELD_MS: u64 = 5_000;
 
 /// Resources of one agent for one framework.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,8 +37,6 @@ struct Choice {
     client: ClientIndex,
     /// `None`: everything that is free.
     part: Option<Resources>,
-    /// True if it is the turn of a framework that is likely to use an offer, and this one is not.
-    is_unlikely: bool,
 }
 
 /// A round in progress.
@@ -56,8 +57,8 @@ impl Allocator {
         self.allocate(now_ms)
     }
 
-    /// Runs a round. Requests get room in the order of the line. Frameworks without requests get the agents that have changed since
-    /// the last round, in random order.
+    /// Runs a round. Requests get room in the order of the line, which includes frameworks without requests while others wait.
+    /// These frameworks then get the rest of the agents that have changed since the last round, in random order.
     ///
     /// The free resources of an agent go to the role with the lowest dominant share, and within it to the
     /// framework with the lowest share. The framework gets everything that its capabilities and the
@@ -80,6 +81,8 @@ impl Allocator {
         if self.paused {
             return Vec::new();
         }
+        self.imply_requests();
+        self.release_withheld();
         if !self.quotas.is_empty() {
             for agent in self.quotas.loosened() {
                 self.agents.add_candidate(agent);
@@ -98,6 +101,7 @@ impl Allocator {
         let mut round = Round { changes, ..Round::default() };
         self.walk(&mut round).begin();
         self.carry_out(&mut round);
+        self.walk_on(&mut round, false);
         let has_silent = self.roles.root().children().next().is_some();
         if has_silent && self.quotas.is_empty() {
             self.give_away(&candidates, None, &mut round);
@@ -107,10 +111,7 @@ impl Allocator {
             }
             self.give_away(&candidates, Some(Stage::FairShare), &mut round);
         }
-        while let Some(ask) = self.walk(&mut round).next(false) {
-            self.walk(&mut round).serve(ask, false);
-            self.carry_out(&mut round);
-        }
+        self.walk(&mut round).book_overtaken();
         if !self.quotas.is_empty() {
             self.quotas.refresh(&mut self.agents, &self.roles);
             let is_needed = has_silent || round.changes.asks.is_empty();
@@ -125,22 +126,50 @@ impl Allocator {
 
     /// Updates the sums that a walk reads.
     pub(crate) fn prepare_line(&mut self) {
-        if !self.quotas.is_empty() {
-            self.quotas.refresh(&mut self.agents, &self.roles);
-        }
+        self.refresh_quotas();
         self.agents.refresh();
         self.count_siblings();
         self.update_neighbors();
+    }
+
+    pub(crate) fn refresh_quotas(&mut self) {
+        if !self.quotas.is_empty() {
+            self.quotas.refresh(&mut self.agents, &self.roles);
+        }
     }
 
     fn walk<'a>(&'a self, round: &'a mut Round) -> Walk<'a> {
         Walk { all: self, changes: &mut round.changes }
     }
 
+    /// Continues the walk to its end. `is_contested`: others take the room that is not booked. Returns false if it had ended already.
+    fn walk_on(&mut self, round: &mut Round, is_contested: bool) -> bool {
+        let mut has_moved = false;
+        while let Some(ask) = self.walk(round).next(is_contested) {
+            self.walk(round).serve(ask, is_contested);
+            self.carry_out(round);
+            has_moved = true;
+        }
+        has_moved
+    }
+
+    /// Makes the agents candidates again that were kept from frameworks with lasting tasks. The requests may have started elsewhere.
+    fn release_withheld(&mut self) {
+        let (agents, due_ms) = &mut self.line.withheld;
+        if self.now_ms >= *due_ms || agents.is_empty() || !self.line.is_mixed {
+            std::mem::take(agents).into_iter().for_each(|agent| self.agents.add_candidate(agent));
+            *due_ms = self.now_ms + WITHHELD_MS;
+        }
+    }
+
     /// Allocates the room that the walk has offered since the last call.
     fn carry_out(&mut self, round: &mut Round) {
         for Offer { ask, agent, tasks, record } in &round.changes.offers[round.carried_out..] {
             let new = self.grant(*agent, record.clone());
+            let Some(tasks) = tasks else {
+                round.allocations.push(new);
+                continue;
+            };
             let last = round.merged.get(&(*ask, *agent)).map(|it| &mut round.allocations[*it]);
             match last {
                 Some(Allocation { resources, request: Some(same), .. })
@@ -171,7 +200,8 @@ impl Allocator {
         }
         // Requests have tried these agents again already.
         let has_silent = self.roles.root().children().next().is_some();
-        let released = changes.released.iter().filter(|it| changes.booking_on(**it).is_none());
+        let released =
+            changes.released.iter().filter(|it| changes.bookings_on(**it).next().is_none());
         released.filter(|_| has_silent).for_each(|agent| self.agents.add_candidate(*agent));
         self.named_tasks.is_outdated |= self.named_tasks.is_used && !changes.offers.is_empty();
         for ask in changes.asks {
@@ -179,8 +209,11 @@ impl Allocator {
             ask.store(request);
         }
         self.line.budget.0 = changes.budget;
-        (self.line.wake_ms, self.line.is_due) = (changes.wake_ms, false);
+        let (withheld, due_ms) = &self.line.withheld;
+        let wakes_ms = changes.wake_ms.into_iter().chain(withheld.first().map(|_| *due_ms));
+        (self.line.wake_ms, self.line.is_due) = (wakes_ms.min(), false);
         self.line.bookings = changes.bookings.into_iter().flatten().collect();
+        self.line.probes.note_round(self.line.bookings.iter().any(Booking::is_probe), self.now_ms);
     }
 
     /// Returns whether an allocation is for tasks that start together.
@@ -222,53 +255,57 @@ impl Allocator {
         (!likely.is_empty()).then_some(likely)
     }
 
-    /// Offers the free resources of some agents to frameworks without requests. Requests that come before these have their turns
-    /// first. `stage` is `None` if there are no quotas.
+    /// Offers the rest of some agents to frameworks without requests. `stage` is `None` if there are no quotas.
     fn give_away(&mut self, agents: &[AgentIndex], stage: Option<Stage>, round: &mut Round) {
         for agent in agents {
             loop {
-                if stage.is_some() {
-                    self.quotas.refresh(&mut self.agents, &self.roles);
-                }
+                self.refresh_quotas();
                 self.roles.refresh(&self.totals);
-                let Some(choice) = self.choose(*agent, stage, &round.changes) else { break };
-                let mut walk = self.walk(round);
-                let is_guaranteed = stage == Some(Stage::Guarantees);
-                let ask =
-                    walk.next(true).filter(|it| comes_first(&walk, *it, &choice, is_guaranteed));
-                if let Some(ask) = ask {
-                    walk.serve(ask, true);
-                    self.carry_out(round);
+                let Some(choice) = self.choose(*agent, stage, &round.changes, &[]) else { break };
+                // Requests first book what they can. A rest without cpus is hardly ever used, and so is no reason to.
+                let has_cpus = !self.agents.get(*agent).free.total_cpus().is_zero();
+                if has_cpus && self.walk_on(round, true) {
                     continue;
                 }
-                let part = choice.part.unwrap_or_else(|| self.agents.get(*agent).free.clone());
-                let role = self.roles.node(choice.client.node).role().cloned().unwrap_or_default();
-                let record = Task::offer(choice.client, &role, part);
+                let barred = self.walk(round).barred_on(*agent);
+                let choice = if barred.contains(&choice.client) {
+                    self.line.withheld.0.insert(*agent);
+                    self.choose(*agent, stage, &round.changes, &barred)
+                } else {
+                    Some(choice)
+                };
+                let Some(Choice { client, part }) = choice else { break };
+                let part = part.unwrap_or_else(|| self.agents.get(*agent).free.clone());
+                let record = self.silent_offer(client, part);
                 round.changes.note_offer(*agent, &record);
                 round.allocations.push(self.grant(*agent, record));
             }
         }
     }
 
-    /// Chooses the next framework without requests for free resources of an agent.
-    fn choose(&self, index: AgentIndex, stage: Option<Stage>, changes: &Changes) -> Option<Choice> {
+    /// Chooses the next framework without requests for free resources of an agent. `barred`: those that only get their reservations.
+    fn choose(
+        &self,
+        index: AgentIndex,
+        stage: Option<Stage>,
+        changes: &Changes,
+        barred: &[ClientIndex],
+    ) -> Option<Choice> {
         let agent = self.agents.get(index);
-        let (free, booking) = (&agent.free, changes.booking_on(index));
-        let is_open =
-            booking.is_none_or(|is_guaranteed| !is_guaranteed && stage == Some(Stage::Guarantees));
-        if !agent.active || free.is_empty() || !is_open {
+        let booked: Vec<&Role> = changes.bookings_on(index).map(|it| &it.tasks.role).collect();
+        let free = &agent.free;
+        let reserved = free.iter().any(|resource| !resource.is_unreserved());
+        if !agent.active || free.is_empty() || !booked.is_empty() && !reserved {
             return None;
         }
-        let reserved = free.iter().any(|resource| !resource.is_unreserved());
-        let unreserved = reserved.then(|| free.unreserved());
-        let special = free.iter().any(is_special);
         let mut candidate = Candidate {
             index,
             agent,
-            unreserved,
-            special,
+            unreserved: reserved.then(|| free.unreserved()),
+            special: free.iter().any(is_special),
             allowance: None,
-            is_booked: booking.is_some(),
+            booked,
+            barred,
             only_likely: self.likely_next && self.likely.is_some(),
         };
         let choice = self.choose_at(stage, &mut candidate);
@@ -276,7 +313,7 @@ impl Allocator {
             return choice;
         }
         candidate.only_likely = false;
-        self.choose_at(stage, &mut candidate).map(|choice| Choice { is_unlikely: true, ..choice })
+        self.choose_at(stage, &mut candidate)
     }
 
     fn choose_at(&self, stage: Option<Stage>, candidate: &mut Candidate<'_>) -> Option<Choice> {
@@ -286,11 +323,7 @@ impl Allocator {
         };
         for child in root.children() {
             let node = self.roles.node(child);
-            let role = node.role()?;
-            let allowance = self.quotas.allowance(role, candidate.index, stage);
-            let lacking =
-                |it| if candidate.is_booked { self.quotas.only_lacking(role, it) } else { it };
-            candidate.allowance = allowance.map(lacking);
+            candidate.allowance = self.quotas.allowance(node.role()?, candidate.index, stage);
             if candidate.allowance.is_none() {
                 continue;
             }
@@ -350,7 +383,7 @@ impl Allocator {
                 return None;
             }
             let client = ClientIndex { framework: framework_index, node: index };
-            let stripped = candidate.strip(&offer, framework);
+            let stripped = candidate.strip(&offer, framework, client);
             let own_min = framework.min_allocatable.get(role);
             let fits = match (own_min, &stripped) {
                 (None, Cow::Borrowed(_)) => worthwhile,
@@ -374,7 +407,7 @@ impl Allocator {
             }
             let is_whole = !is_cut && stripped.len() == candidate.agent.free.len();
             let part = (!is_whole).then(|| stripped.into_owned());
-            Some(Choice { client, part, is_unlikely: false })
+            Some(Choice { client, part })
         })
     }
 
@@ -415,18 +448,5 @@ impl Allocator {
         let framework = self.frameworks.get(client.framework).id.clone();
         let role = self.roles.node(client.node).role().cloned().unwrap_or_default();
         Allocation { framework, role, agent, resources, request: None }
-    }
-}
-
-/// Returns whether a request has its turn before a framework without requests. Only present shares count between them.
-fn comes_first(walk: &Walk<'_>, ask: usize, silent: &Choice, is_guaranteed: bool) -> bool {
-    let (client, totals) = (walk.changes.asks[ask].client, &walk.all.totals);
-    let rivals = walk.all.roles.rivals(silent.client, client);
-    match walk.request(ask).tasks.priority {
-        _ if walk.is_guaranteed(ask) != is_guaranteed => !is_guaranteed,
-        _ if silent.is_unlikely => true,
-        Priority::High if client.node == silent.client.node => true,
-        Priority::Low if client.node == silent.client.node => false,
-        _ => rivals.is_none_or(|[theirs, own]| own.rank(totals) <= theirs.rank(totals)),
     }
 }

@@ -3,6 +3,7 @@
 //! Nothing is recorded. The allocator walks along its line as in a round, and tries remedies. The master adds what only it knows:
 //! names, offers, and why agents are closed.
 
+mod implied;
 mod others;
 mod plan;
 mod remedies;
@@ -65,11 +66,15 @@ impl MasterProcess {
                 Some((framework.id.clone(), counts))
             });
             let offers: OfferCounts = counters.collect();
-            let explain = move |snapshot: ClientSnapshot| {
-                let snapshot = snapshot.visible();
-                snapshot.explain_others(&query, &offers)
+            let asked = query.clone();
+            let answer = move |master: &mut Self, viewer, assumed, ctx: &mut Context<Self>| {
+                let explain = move |snapshot: ClientSnapshot| {
+                    let snapshot = snapshot.visible();
+                    snapshot.add_assumed(snapshot.explain_others(&query, &offers), assumed)
+                };
+                master.read(viewer, explain, then, ctx);
             };
-            return self.read(viewer, explain, then, ctx);
+            return self.with_assumed(&asked, viewer, answer, ctx);
         }
         if !self.allocator_client.is_open() {
             return then(Err("the master is starting: try again".to_owned()));
@@ -190,7 +195,10 @@ impl Snapshot {
 
     /// Returns the name of a request, with its role unless that is `*`. `None`: the viewer may not see it.
     fn request_name(&self, (framework, name): &(FrameworkId, String)) -> Option<String> {
-        let requests = self.cluster.framework(framework)?.requests.as_ref()?;
+        let framework = self.cluster.framework(framework)?;
+        let Some(requests) = &framework.requests else {
+            return Some(format!("framework {}", framework.info.name));
+        };
         let role = &requests.iter().find(|it| it.name == *name)?.role;
         Some(if role.is_any() { name.clone() } else { format!("{name} of {role}") })
     }

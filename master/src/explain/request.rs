@@ -304,7 +304,7 @@ fn state(facts: &Facts) -> String {
 }
 
 /// Returns sentences about the place in line, and the booking. `None`: nothing is ahead or booked.
-fn place(facts: &Facts) -> Option<String> {
+pub(super) fn place(facts: &Facts) -> Option<String> {
     let booking = facts.outlook.booking.as_ref().filter(|it| it.is_booked);
     if let Some(agents) = booking.map(|it| it.agents.len() as u64).filter(|it| *it > 0) {
         let within =

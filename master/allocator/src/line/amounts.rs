@@ -2,7 +2,7 @@
 
 use std::ops::{AddAssign, SubAssign};
 
-use types::{Resource, ResourceName, ResourceQuantities, Resources, TaskRequest, Value};
+use types::{Resource, ResourceName, ResourceQuantities, Resources, Scalar, TaskRequest, Value};
 
 use crate::candidate::is_special;
 
@@ -13,6 +13,8 @@ const NAMES: [ResourceName; 5] = [
     ResourceName::GPUS,
     ResourceName::PORTS,
 ];
+/// Position of GPUs in [`NAMES`].
+const GPUS: usize = 3;
 
 /// Amounts of [`NAMES`] in thousandths, regardless of reservations. Ports count by their number.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -20,6 +22,8 @@ pub(crate) struct Amounts([u64; NAMES.len()]);
 
 impl Amounts {
     pub(crate) const MAX: Self = Self([u64::MAX; NAMES.len()]);
+    /// One cpu and 32 MiB of memory.
+    pub(crate) const USUAL_TASK: Self = Self([1_000, 32_000, 0, 0, 0]);
 
     pub(crate) fn of(resources: &Resources) -> Self {
         let mut amounts = Self::default();
@@ -38,6 +42,31 @@ impl Amounts {
 
     pub(crate) fn of_quantities(quantities: &ResourceQuantities) -> Self {
         Self(NAMES.map(|name| quantities.get(&name).thousandths()))
+    }
+
+    /// Returns the amounts without the ports.
+    pub(crate) fn quantities(&self) -> ResourceQuantities {
+        let mut quantities = ResourceQuantities::new();
+        let scalars = NAMES.iter().zip(self.0).filter(|(name, _)| **name != ResourceName::PORTS);
+        scalars.for_each(|(name, it)| quantities.add(name, Scalar::from_thousandths(it)));
+        quantities
+    }
+
+    /// Returns the cpus and the memory, and optionally the GPUs.
+    pub(crate) fn computing(self, with_gpus: bool) -> Self {
+        let [cpus, mem, _, gpus, _] = self.0;
+        Self([cpus, mem, 0, if with_gpus { gpus } else { 0 }, 0])
+    }
+
+    pub(crate) fn has_gpus(&self) -> bool {
+        self.0[GPUS] > 0
+    }
+
+    /// Returns a fraction of each amount, rounded up. GPUs are rounded up to whole ones.
+    pub(crate) fn part(&self, fraction: f64) -> Self {
+        let mut part = self.0.map(|amount| (amount as f64 * fraction - 1e-6).ceil() as u64);
+        part[GPUS] = part[GPUS].div_ceil(1_000).saturating_mul(1_000);
+        Self(part)
     }
 
     /// Returns whether amounts describe the need of a task completely.
@@ -67,6 +96,17 @@ impl Amounts {
     /// Returns the smaller amount of each resource.
     pub(crate) fn least(self, other: &Self) -> Self {
         Self(std::array::from_fn(|place| self.0[place].min(other.0[place])))
+    }
+
+    /// Returns the larger amount of each resource.
+    pub(crate) fn most(self, other: &Self) -> Self {
+        Self(std::array::from_fn(|place| self.0[place].max(other.0[place])))
+    }
+
+    /// Returns the smallest fraction of any resource of a total. Resources that the total lacks do not count.
+    pub(crate) fn scarcest_of(&self, total: &Self) -> f64 {
+        let both = self.0.iter().zip(&total.0).filter(|(_, total)| **total > 0);
+        both.map(|(ours, total)| *ours as f64 / *total as f64).reduce(f64::min).unwrap_or(1.0)
     }
 
     /// Returns the largest fraction of any resource of a total. Resources that the total lacks do not count.

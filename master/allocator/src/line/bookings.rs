@@ -9,7 +9,7 @@ use super::ledger::{count, stricter};
 use super::room::{Claim, Rank};
 use super::seats::Seat;
 use super::walk::{Found, SEARCHED, Terms};
-use super::{Amounts, Task, UNKNOWN, Walk};
+use super::{Amounts, Implied, Task, UNKNOWN, Walk};
 use crate::Allocator;
 use crate::agents::AgentIndex;
 use crate::frameworks::FrameworkIndex;
@@ -49,6 +49,8 @@ pub(crate) struct Booking {
     pub(crate) seats: Arc<[Seat]>,
     /// Position of the request in the present walk. `None`: its framework is not connected.
     pub(super) ask: Option<usize>,
+    /// `None`: the framework has sent the request.
+    pub(super) implied: Option<Implied>,
     pub(super) top: Role,
     pub(super) need: Amounts,
     pub(super) count: u32,
@@ -99,6 +101,10 @@ impl Booking {
             self.seats = self.agents().map(|agent| (agent, count)).collect();
             self.count = count;
         }
+    }
+
+    pub(crate) fn is_probe(&self) -> bool {
+        matches!(self.implied, Some(Implied::Probe(_)))
     }
 
     pub(super) fn rank(&self) -> Rank<'_> {
@@ -186,7 +192,7 @@ impl Walk<'_> {
             let mut booking = Booking { ask: asks.get(&before.serial).copied(), ..before.clone() };
             let left = booking.ask.map_or(0, |ask| self.changes.asks[ask].left);
             let owner = all.frameworks.get(booking.framework);
-            if !owner.active || owner.requests.is_none() {
+            if booking.implied.is_none() && (!owner.active || owner.requests.is_none()) {
                 booking.ask = None;
                 if now_ms < owner.disconnected_ms + RESTART_MS {
                     self.wake(owner.disconnected_ms + RESTART_MS);
@@ -247,8 +253,16 @@ impl Walk<'_> {
             }
         }
         self.stop_for(ask, Some(own));
-        if let Some(lapse_ms) = self.booking(Some(own)).map(|it| self.lapse_ms(it)) {
-            self.wake(lapse_ms.max(now_ms + 1));
+        if let Some(booking) = self.booking(Some(own)).cloned() {
+            self.watch(&booking);
+        }
+    }
+
+    /// Plans the round that ends a booking if its tasks have not started.
+    fn watch(&mut self, booking: &Booking) {
+        self.wake(self.lapse_ms(booking).max(self.all.now_ms + 1));
+        if booking.at_ms == UNKNOWN {
+            self.watch_ends(booking.agents());
         }
     }
 
@@ -312,7 +326,8 @@ impl Walk<'_> {
         let is_due = (is_firm || has_waited || is_inherited) && now_ms >= memo.paused_ms;
         // One booking keeps the quotas of a role from the requests behind it.
         let has_quota = |it: &Booking| it.seats.is_empty() && it.top == *claim.rank.top;
-        if !is_due || self.changes.is_closed || self.ahead(&claim).any(has_quota) {
+        let is_closed = self.changes.is_closed || !self.may_book(ask);
+        if !is_due || is_closed || self.ahead(&claim).any(has_quota) {
             return false;
         }
         let known = memo.vain.filter(|(_, until_ms)| now_ms < *until_ms && !self.is_subject(ask));
@@ -324,18 +339,18 @@ impl Walk<'_> {
                 self.changes.asks[ask].memo.vain = Some((*vain, now_ms + pause_ms));
             }),
         };
+        self.continue_probe(ask, found.as_ref().map(|it| it.1).map_err(|it| *it));
         match found {
             Ok((_, UNKNOWN)) if self.all.options.gang_hold.is_zero() => {}
             Ok((seats, at_ms)) => {
-                let has_backlog = self.changes.asks[ask].left > wanted
-                    || self.changes.order.account_of(ask).any(|other| other != ask);
                 let booking = Booking {
                     count: wanted,
-                    has_backlog,
+                    has_backlog: self.has_backlog(&claim),
                     ..self.new_booking(&claim, seats, at_ms)
                 };
                 self.displace(&booking);
-                self.wake(self.lapse_ms(&booking));
+                self.watch(&booking);
+                self.changes.asks[ask].memo.vain = None;
                 self.add_booking(booking, None);
                 self.charge(ask, wanted);
                 return true;
@@ -344,10 +359,21 @@ impl Walk<'_> {
                 self.await_agents(ask)
             }
             Err(Vain::Never) => {}
+            // A probe may have no use for the agents, and must not keep them from others.
+            Err(Vain::Closed(_)) if self.request(ask).is_tentative() => {}
             Err(Vain::Closed(true)) => self.changes.is_closed = true,
             Err(Vain::Closed(false)) => self.changes.closed.push(ask),
         }
         false
+    }
+
+    /// Returns whether further tasks of the account wait behind those of a claim.
+    fn has_backlog(&self, &Claim { ask, own, .. }: &Claim<'_>) -> bool {
+        let waits = || {
+            self.changes.asks[ask].left > self.at_once(ask)
+                || self.changes.order.account_of(ask).any(|other| other != ask)
+        };
+        self.booking(own).map_or_else(waits, |it| it.has_backlog)
     }
 
     /// Keeps all agents that suit a gang, because those that it lacks may be about to return to a new master.
@@ -385,7 +411,33 @@ impl Walk<'_> {
     /// Returns the earliest room for tasks that start together, and when it is free at the latest.
     fn search(&mut self, claim: &Claim<'_>, wanted: u32) -> Result<Room, Vain> {
         self.changes.budget = self.changes.budget.saturating_sub(self.all.agents.len());
+        let room = self.search_among(claim, wanted, |_| true)?;
+        let need = &self.changes.asks[claim.ask].need;
+        let is_free = |on| self.view(on).0.contains(need) && self.suits(claim.ask, on);
+        if !room.0.is_empty() || self.all.agents.iter().any(|(on, _)| is_free(on)) {
+            return Ok(room);
+        }
+        // For a role at its limit in a full cluster, the end of its own tasks frees both the quota and the room.
+        let beside =
+            self.search_among(claim, wanted, |on| self.has_tasks_of(claim.rank.top, on)).ok();
+        Ok(beside.filter(|(seats, at_ms)| !seats.is_empty() && *at_ms <= room.1).unwrap_or(room))
+    }
+
+    /// Returns whether a first-level role has tasks on an agent.
+    pub(super) fn has_tasks_of(&self, top: &Role, agent: AgentIndex) -> bool {
+        self.tasks_on(agent).iter().any(|it| it.detail.top == *top)
+    }
+
+    fn search_among(
+        &self,
+        claim: &Claim<'_>,
+        wanted: u32,
+        is_among: impl Fn(AgentIndex) -> bool,
+    ) -> Result<Room, Vain> {
         let ask = claim.ask;
+        // Tasks without time limits always seem to end last. An account that only booked the room of its own tasks would never
+        // gain any from a framework without requests.
+        let avoids_own = self.is_below_implied(ask) && self.has_backlog(claim);
         let own = self.booking(claim.own);
         let (mut open, mut taken) = (Vec::new(), Vec::new());
         let (mut suiting, mut booked, mut active, mut worst) = (0, 0, 0, None);
@@ -402,8 +454,11 @@ impl Walk<'_> {
             let is_closed = self.changes.closed.iter().any(|it| self.could_run(*it, index));
             suiting += 1;
             booked += usize::from(is_booked);
+            if !is_among(index) {
+                continue;
+            }
             let list = if is_booked || is_closed { &mut taken } else { &mut open };
-            let limits = (worst.filter(|_| !is_own), suiting <= COUNTED || is_own);
+            let limits = (worst.filter(|_| !is_own), suiting <= COUNTED || is_own, avoids_own);
             self.add_openings(claim, (index, wanted), limits, list);
             if open.len() > 2 * wanted as usize && self.others(ask).is_empty() {
                 worst = Some(*open.select_nth_unstable(wanted as usize - 1).1);
@@ -452,12 +507,13 @@ impl Walk<'_> {
     }
 
     /// Adds the room that an agent has for at most `wanted` tasks: now, when tasks reach their time limits, and when all others have
-    /// ended that are expected to. Room that is worse than `worst` may be left out.
+    /// ended that are expected to. Room that is worse than `worst` may be left out. `avoids_own`: the time limits of the
+    /// framework's own tasks are ignored.
     fn add_openings(
         &self,
         claim: &Claim<'_>,
         (index, wanted): Seat,
-        (worst, is_counted): (Option<Opening>, bool),
+        (worst, is_counted, avoids_own): (Option<Opening>, bool, bool),
         openings: &mut Vec<Opening>,
     ) {
         let is_own = self.booking(claim.own).is_some_and(|it| it.on(index) > 0);
@@ -493,6 +549,7 @@ impl Walk<'_> {
         let (worst_ms, most) = worst.map_or((UNKNOWN, u32::MAX), |it| (it.0, it.1));
         let timed =
             tasks.iter().take_while(|it| it.ends_ms <= worst_ms.min(UNKNOWN - 1)).filter(stays);
+        let timed = timed.filter(|it| !avoids_own || it.client != self.changes.asks[ask].client);
         for task in timed.filter(|it| !it.is_stopping || it.ends_ms > now_ms) {
             space.add(task);
             if add(task.ends_ms.max(now_ms), &space) {
@@ -519,15 +576,6 @@ impl Walk<'_> {
             is_needed
         });
         needed.filter(|task| !self.stands_higher(task, ask)).count() as u32
-    }
-
-    /// Returns whether a request cannot wait for the end of a task. Services run for ever, and so may the tasks of frameworks without
-    /// requests. Only gangs wait for these.
-    fn lasts(&self, ask: usize, task: &Task) -> bool {
-        task.ends_ms == UNKNOWN && {
-            let owner = self.all.frameworks.get(task.client.framework);
-            owner.runs_services || !owner.runs_batch && !self.request(ask).tasks.gang
-        }
     }
 
     /// Returns whether a task only ends when it is stopped.
@@ -634,6 +682,7 @@ impl Walk<'_> {
             count: seats.iter().map(|(_, tasks)| tasks).sum(),
             seats: seats.into(),
             ask: Some(claim.ask),
+            implied: request.implied,
             top: request.top.clone(),
             need: request.amounts,
             at_ms,

@@ -8,6 +8,9 @@
 
 mod amounts;
 mod bookings;
+mod demand;
+mod implied;
+mod lasting;
 mod ledger;
 mod order;
 mod outlook;
@@ -18,11 +21,16 @@ mod tasks;
 mod victims;
 mod walk;
 
+use std::collections::BTreeSet;
+
 use types::Role;
+
+use crate::agents::AgentIndex;
 
 pub(crate) use amounts::{Amounts, is_plain};
 pub(crate) use bookings::{BUDGET_MS, Booking};
-pub(crate) use ledger::{limits, stricter};
+pub(crate) use demand::{Demand, ProbeClock};
+pub(crate) use implied::{Decliners, Implied};
 pub use outlook::{AgentCheck, Forecast, Outlook, Plan, QuotaCheck};
 pub use remedies::{Effect, Remedy};
 pub use room::Obstacle;
@@ -56,6 +64,11 @@ pub(crate) struct Line {
     pub(crate) serial: u64,
     /// Number of agents that searches may still read, and when that is renewed, in milliseconds.
     pub(crate) budget: (usize, u64),
+    /// True if frameworks without requests were in the line in the last round.
+    pub(crate) is_mixed: bool,
+    pub(crate) probes: ProbeClock,
+    /// Agents whose rest was kept from frameworks with lasting tasks, and when they are considered again, in milliseconds.
+    pub(crate) withheld: (BTreeSet<AgentIndex>, u64),
     /// When the past shares were updated, in milliseconds.
     pub(crate) remembered_ms: u64,
 }

@@ -9,6 +9,7 @@ use std::collections::HashMap;
 
 use types::Priority;
 
+use super::Implied;
 use super::walk::{Ask, Walk};
 use crate::Allocator;
 use crate::ranking::Standing;
@@ -182,6 +183,14 @@ impl Walk<'_> {
         theirs > own
     }
 
+    /// Returns whether a framework without requests that is assumed to have more tasks has a higher standing than a request.
+    pub(super) fn is_below_implied(&self, ask: usize) -> bool {
+        let (asks, all) = (&self.changes.asks, self.all);
+        let others = (0..asks.len()).filter(|it| self.request(*it).implied == Some(Implied::Tasks));
+        let mut pairs = others.filter_map(|it| all.roles.rivals(asks[it].client, asks[ask].client));
+        pairs.any(|[theirs, own]| all.standing(theirs) > all.standing(own))
+    }
+
     fn raise(&mut self, ask: usize, tasks: u32) {
         let share = self.changes.asks[ask].need.times(tasks).share_of(&self.changes.total);
         raise(&mut self.changes.order.groups, self.changes.order.accounts[ask], share);
@@ -253,8 +262,7 @@ impl Allocator {
     }
 
     fn standing(&self, of: &Standing) -> f64 {
-        let now = self.totals.dominant_share(&of.allocated, Weight::ONE).fraction();
-        (now + PAST * of.past) * 1_000.0 / of.weight.thousandths() as f64
+        (of.used(&self.totals) + PAST * of.past) * 1_000.0 / of.weight.thousandths() as f64
     }
 
     fn standing_of_account(&self, client: ClientIndex, name: Option<&str>) -> f64 {

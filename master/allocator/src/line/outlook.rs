@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
-use types::{AgentId, FrameworkId, Priority, ResourceLimits, ResourceQuantities, Resources, Role};
+use types::{AgentId, FrameworkId, Priority, ResourceLimits, ResourceQuantities, Resources};
+use types::{Role, TaskRequest};
 
 use super::ledger::{Ledger, count, limits, stricter};
 use super::room::Claim;
 use super::seats::Seat;
 use super::walk::Ask;
-use super::{Changes, Obstacle, Remedy, Stop, UNKNOWN, Walk};
+use super::{Changes, Implied, Obstacle, Remedy, Stop, UNKNOWN, Walk};
 use crate::Allocator;
 use crate::agents::{Agent, AgentIndex};
 use crate::requests::{Request, RequestEntry};
@@ -102,7 +103,7 @@ impl Allocator {
     /// Returns the outlook of requests, from one walk. A request that is not in the list of its framework is added for this walk,
     /// and so is an unknown framework. Nothing is changed.
     ///
-    /// The first `detailed` outlooks also have remedies, and bookings that are not made yet. That takes about ten walks for each.
+    /// The first `detailed` outlooks also have remedies, and bookings that are not made yet. That takes 10 to 30 walks for each.
     pub fn outlooks(
         &mut self,
         requests: Vec<(FrameworkId, RequestEntry)>,
@@ -119,6 +120,30 @@ impl Allocator {
             }
             outlooks
         })
+    }
+
+    /// Returns the tasks that the line assumes for a framework without requests, and their outlook, for each role in which it
+    /// competes for room. Empty: no request of another framework waits, or the framework seems idle. Nothing is changed.
+    pub fn implied_outlooks(
+        &mut self,
+        id: &FrameworkId,
+        now_ms: u64,
+    ) -> Vec<(TaskRequest, Outlook)> {
+        let clock_ms = std::mem::replace(&mut self.now_ms, now_ms);
+        self.prepare_line();
+        let framework = self.frameworks.find(id).filter(|_| self.line.is_mixed);
+        let outlooks = framework.into_iter().flat_map(|framework| {
+            let all = self.frameworks.get(framework).in_line().iter().enumerate();
+            let estimated = all.filter(|(_, it)| it.implied.is_some_and(|it| it != Implied::Turn));
+            estimated.map(move |(place, request)| (framework, place, &request.tasks))
+        });
+        let outlooks = outlooks.filter_map(|(framework, place, tasks)| {
+            let subject = (ClientIndex { framework, node: self.roles.find(&tasks.role)? }, place);
+            Some((tasks.clone(), self.read_line(&[subject], false, false).pop()?))
+        });
+        let outlooks = outlooks.collect();
+        self.now_ms = clock_ms;
+        outlooks
     }
 
     /// Returns what the next round would do for a further request. Its checks are for the tasks that would still wait then.

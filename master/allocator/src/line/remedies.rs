@@ -1,5 +1,6 @@
 //! Remedies: changes of a request or of the cluster. Each is tried by a walk, and only named if that walk starts the tasks.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use types::{AgentId, FrameworkId, MAX_REQUESTS, Priority, Quota, ResourceQuantities, Resources};
@@ -8,7 +9,7 @@ use types::{ResourceName, Role, Scalar, TaskId, TaskRequest};
 use super::ledger::{Ledger, limits};
 use super::outlook::Subject;
 use super::victims::Takes;
-use super::{Obstacle, Outlook, Task, Walk, top_of};
+use super::{Obstacle, Offer, Outlook, Plan, Task, Walk, top_of};
 use crate::agents::{Agent, AgentIndex};
 use crate::requests::Request;
 use crate::{AgentEntry, Allocator};
@@ -23,13 +24,15 @@ const SMALLEST_PERCENT: u64 = 10;
 const ADDED_MAX: u32 = 1_000;
 /// Maximum number of constraints that are left out on trial.
 const CONSTRAINTS_MAX: usize = 4;
+/// Maximum number of walks between the ends of tasks on trial. If there are more tasks, several end together.
+const STEPS_MAX: usize = 8;
 
 /// A change that gives a waiting task room, or all tasks of a gang.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Remedy {
     /// A quota with a higher limit for the first-level role of the request.
     RaiseLimit(Role, Quota, Effect),
-    /// The end of these tasks.
+    /// The end of these tasks, one after the other.
     Wait(Vec<(AgentId, FrameworkId, TaskId)>),
     /// Stopping the first tasks, which are services, and the end of the second ones.
     StopServices(Vec<(AgentId, FrameworkId, TaskId)>, Vec<(AgentId, FrameworkId, TaskId)>),
@@ -109,6 +112,35 @@ impl Trial<'_> {
         Some((agent.clone(), plan.stops.iter().map(|stop| stop.tasks.len()).sum()))
     }
 
+    /// Returns whether a task starts if some others end one by one. In between, other requests may only get room if the task has a
+    /// booking, where it then starts without stopping them. Otherwise the result would depend on the moments of the ends.
+    fn starts_after(&mut self, tasks: &[(AgentIndex, Task)]) -> bool {
+        let (bookings, mut taken) = (self.all.line.bookings.clone(), Vec::new());
+        let (step, mut booked) = (tasks.len().div_ceil(STEPS_MAX).max(1), BTreeSet::new());
+        let mut counts = (1..tasks.len()).step_by(step).chain([tasks.len()]);
+        let starts = counts.find_map(|ended| {
+            let (mut changes, asks) = self.all.begin_with(&[self.subject]);
+            let mut walk = Walk { all: self.all, changes: &mut changes };
+            tasks[..ended].iter().for_each(|(on, task)| walk.end(*on, task));
+            taken.iter().for_each(|offer| walk.repeat(offer));
+            walk.run(false);
+            let Plan { now, later, .. } = walk.plan(asks[0]);
+            let stops_others = !later.is_empty() && !taken.is_empty();
+            let starts_on: BTreeSet<_> = now.into_iter().chain(later).map(|it| it.0).collect();
+            if !starts_on.is_empty() {
+                return Some(booked.is_subset(&starts_on) && !stops_others);
+            }
+            let agents = walk.forecast(asks[0]).unwrap_or_default().agents;
+            let is_lost = agents.is_empty() && !changes.offers.is_empty();
+            booked.extend(agents);
+            taken.append(&mut changes.offers);
+            self.all.line.bookings = changes.bookings.into_iter().flatten().collect();
+            is_lost.then_some(false)
+        });
+        self.all.line.bookings = bookings;
+        starts == Some(true)
+    }
+
     /// Calls `read` while the request is replaced by a changed one.
     fn edited<T>(&mut self, edit: impl FnOnce(&mut TaskRequest), read: fn(&Self) -> T) -> T {
         let at = (self.subject.0.framework, self.subject.1);
@@ -176,14 +208,19 @@ impl Trial<'_> {
 
     fn try_requests(&mut self) {
         let outlook = self.outlook;
-        let read = |walk: &Walk<'_>, ask| {
-            (walk.in_the_way(ask), walk.time_limit(ask, outlook), walk.smaller(ask, outlook))
-        };
-        let (in_the_way, limit, smaller) = self.walk(false, |_| {}, read);
-        if let Some((ended, remedy)) = in_the_way
-            && self.starts(|walk| ended.iter().for_each(|(on, task)| walk.end(*on, task))).is_some()
-        {
-            self.found.push(remedy);
+        let read =
+            |walk: &Walk<'_>, ask| (walk.time_limit(ask, outlook), walk.smaller(ask, outlook));
+        let (limit, smaller) = self.walk(false, |_| {}, read);
+        // If the fewest tasks do not help, those may that are on the agents that it would book, or beside its role's own.
+        for (is_contested, is_beside_own) in [(false, false), (true, false), (false, true)] {
+            let read = |walk: &Walk<'_>, ask| walk.in_the_way(ask, is_beside_own);
+            let in_the_way = self.walk(is_contested, |_| {}, read);
+            if let Some((ended, remedy)) = in_the_way
+                && self.starts_after(&ended)
+            {
+                self.found.push(remedy);
+                break;
+            }
         }
         if let Some(limit) = limit {
             let starts = self.starts_with(|tasks| tasks.time_limit = Some(limit));
@@ -296,6 +333,16 @@ impl Walk<'_> {
         self.reopen(&[agent]);
     }
 
+    /// Takes the room that an earlier walk has offered.
+    fn repeat(&mut self, Offer { ask, agent, tasks, record }: &Offer) {
+        self.view_mut(*agent);
+        self.changes.note_offer(*agent, record);
+        let (asked, count) =
+            (&mut self.changes.asks[*ask], tasks.as_ref().map_or(1, |it| it.count));
+        asked.left = asked.left.saturating_sub(count);
+        *asked.offered.entry(*agent).or_default() += count;
+    }
+
     /// Returns whether the suitable agents have no room for a request even when only services run.
     fn is_stuck(&self, ask: usize) -> bool {
         let agents = self.all.agents.iter().filter(|(agent, _)| self.could_run(ask, *agent));
@@ -311,11 +358,18 @@ impl Walk<'_> {
     }
 
     /// Returns few tasks whose end makes room for a request, and the remedy that names them. Services are the last choice.
-    fn in_the_way(&self, ask: usize) -> Option<(Vec<(AgentIndex, Task)>, Remedy)> {
+    fn in_the_way(
+        &self,
+        ask: usize,
+        is_beside_own: bool,
+    ) -> Option<(Vec<(AgentIndex, Task)>, Remedy)> {
         let own = self.bookings().find(|(_, it)| it.ask == Some(ask));
         let wanted = own.map_or_else(|| self.at_once(ask), |(_, it)| it.count);
         let among = own.map(|(_, it)| it.agents().collect::<Vec<_>>()).filter(|it| !it.is_empty());
         let claim = self.claim(ask, own.map(|(place, _)| place));
+        let agents = self.all.agents.iter().map(|(agent, _)| agent);
+        let beside = agents.filter(|it| self.has_tasks_of(claim.rank.top, *it));
+        let among = if is_beside_own { Some(beside.collect()) } else { among };
         let find = |takes| self.victims(&claim, wanted, among.clone(), takes);
         let tasks = find(Takes::Ending).or_else(|| find(Takes::Any))?.tasks;
         let (mut services, mut others) = (Vec::new(), Vec::new());

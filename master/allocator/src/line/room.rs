@@ -134,7 +134,11 @@ impl<'a> Walk<'a> {
             test(fits, Obstacle::Constraint(Some(place)))?;
         }
         test(!agent.goes_down_within(request.tasks.time_limit, now_ms), Obstacle::Maintenance)?;
-        let declined_ms = request.declined.get(&index).map_or(0, |it| it.until_ms);
+        let client = self.changes.asks[ask].client;
+        let declined_ms = match request.implied {
+            None => request.declined.get(&index).map_or(0, |it| it.until_ms),
+            Some(_) => self.all.filters.covered_until_ms(index, client, &request.amounts),
+        };
         test(declined_ms <= now_ms, Obstacle::Declined(declined_ms.saturating_sub(now_ms)))
     }
 

@@ -86,6 +86,8 @@ pub(crate) struct Detail {
     pub(crate) grace_ms: u64,
     /// Serial number of the request on whose booked room it runs, and which may stop it.
     pub(crate) lender: Option<u64>,
+    /// The part of an offer to a framework without requests that has no room for its tasks. It does not count for its standing.
+    pub(crate) unusable: Amounts,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -116,6 +118,7 @@ impl Task {
                 started_ms: i64::MAX,
                 grace_ms: 0,
                 lender: None,
+                unusable: Amounts::default(),
             }),
         }
     }
@@ -165,14 +168,22 @@ impl Allocator {
         let offers = own().filter(|(_, it)| it.id().is_none());
         let offers = offers.filter(|(_, it)| it.detail.resources.contains(&entry.resources));
         let offer = offers.min_by_key(|(_, it)| (it.is_low != is_low, it.amounts));
+        let is_launch = known.is_none() && own().any(|(_, it)| it.detail.kind == Kind::Silent);
         let before = known.or(offer).map(|(place, _)| place);
         let before = before.map(|place| self.remove_entry(index, place));
         let lender = before.as_ref().and_then(|it| it.detail.lender);
+        let mut left = Amounts::default();
         if let Some(mut offer) = before.filter(|it| it.id().is_none()) {
-            Arc::make_mut(&mut offer.detail).resources -= &entry.resources;
-            offer.amounts = Amounts::of(&offer.detail.resources);
+            let detail = Arc::make_mut(&mut offer.detail);
+            detail.resources -= &entry.resources;
+            left = Amounts::of(&detail.resources);
+            (offer.amounts, detail.unusable) = (left, detail.unusable.least(&left));
             self.add_entry(index, offer);
         }
+        if let Some(demand) = self.demand(client).filter(|_| is_launch) {
+            demand.add_task(Amounts::of(&entry.resources).computing(true), left.computing(true));
+        }
+        self.agents.get_mut(index).decliners = None;
         // Requests do not count the default grace period either, so a task ends when its offer said.
         let excess = entry.grace_period.saturating_sub(GRACE);
         let longest = entry.time_limit.map(|it| it.saturating_add(excess));
@@ -192,7 +203,13 @@ impl Allocator {
     pub fn end_task(&mut self, freed: &Allocation, id: &TaskId, now_ms: u64) {
         let Allocation { framework, role, agent, resources, .. } = freed;
         if let Some((index, client)) = self.find(framework, agent, role) {
-            self.remove_first(index, |it| it.client == client && it.id() == Some(id));
+            let is_it = |it: &Task| it.client == client && it.id() == Some(id);
+            if let Some(place) = self.agents.get(index).tasks.iter().position(is_it) {
+                let task = self.remove_entry(index, place);
+                self.advance(now_ms);
+                self.note_duration(client, task.detail.started_ms);
+                self.agents.get_mut(index).decliners = None;
+            }
         }
         self.recover(framework, agent, role, resources, None, now_ms);
     }
@@ -250,8 +267,9 @@ impl Allocator {
         if task.detail.gang.is_none() {
             by(&mut self.line.alone, task.amounts);
         }
-        if task.detail.kind != Kind::Silent {
-            self.roles.count(task, by);
+        match task.detail.kind {
+            Kind::Silent => self.roles.count_unusable(task, by),
+            Kind::Task(_) | Kind::Offer(..) => self.roles.count(task, by),
         }
     }
 

@@ -232,7 +232,9 @@ impl<'a> Walk<'a> {
     /// Returns whether a request may stop tasks without a booking.
     pub(super) fn may_claim(&self, ask: usize) -> bool {
         let can_preempt = self.can_preempt(self.changes.asks[ask].priority);
-        self.all.line.stoppable > 0 && (can_preempt || self.is_guaranteed(ask))
+        self.all.line.stoppable > 0
+            && (can_preempt || self.is_guaranteed(ask))
+            && self.may_preempt(ask)
     }
 
     /// Stops tasks for those of a booking, or for others of a request, and books their room. Returns false if that gives no task
@@ -242,6 +244,7 @@ impl<'a> Walk<'a> {
         let (memo, now_ms) = (self.changes.asks[ask].memo, self.all.now_ms);
         let claim = self.claim(ask, own);
         let has_rank = claim.rank.is_guaranteed || self.can_preempt(claim.rank.priority);
+        let has_rank = has_rank && self.may_preempt(ask);
         let has_room = |(agent, seats): &Seat| {
             let tasks = self.tasks_on(*agent);
             let gone = (0..tasks.len()).filter(|place| self.may_stop(&claim.rank, &tasks[*place]));
@@ -253,6 +256,9 @@ impl<'a> Walk<'a> {
             return false;
         }
         let mut wanted = booking.map_or(self.changes.asks[ask].left, |it| it.count);
+        if self.request(ask).implied.is_some() {
+            wanted = 1;
+        }
         let seats = booking.filter(|_| !has_rank).map(|it| it.agents().collect());
         let due_ms = if is_ready { 0 } else { memo.stops_ms }.max(memo.seen_ms + PATIENCE_MS);
         if now_ms < due_ms && !self.is_subject(ask) {

@@ -1,6 +1,6 @@
 //! The walk along the line: gives each request its turn, and offers the room that is free now.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use types::{
@@ -27,6 +27,8 @@ use crate::schedule::milliseconds;
 pub(super) const SEARCHED: usize = 40_000;
 /// Largest share of the cluster that a step gives to a request with rivals, unless a single task is larger.
 const STEP: f64 = 1.0 / 256.0;
+/// Time after which a request books room although only tasks with a better place in line take it, in milliseconds.
+const OVERTAKEN_MS: i64 = 10_000;
 /// Number of passes after which tasks are spread less evenly, so that a walk ends soon.
 const EVEN_PASSES: u32 = 8;
 
@@ -83,6 +85,8 @@ pub(crate) struct Changes {
     pub(super) can_start: bool,
     /// All requests before this position cannot stop tasks.
     claimant: usize,
+    /// Account and priority whose requests were all tried last, and the number of offers at that time.
+    tried_instead: Option<(usize, Priority, usize)>,
 }
 
 /// A request in a walk.
@@ -100,6 +104,8 @@ pub(crate) struct Ask {
     pub(super) priority: Priority,
     pub(super) is_plain: bool,
     pub(super) most_per_agent: u32,
+    /// Part of the cluster that a framework with lasting tasks can still get. `None`: only the order limits it.
+    pub(super) most_share: Option<f64>,
     search: Search,
     /// Number of tasks that the walk has offered room for, by agent.
     pub(super) offered: BTreeMap<AgentIndex, u32>,
@@ -149,7 +155,8 @@ struct Search {
 pub(crate) struct Offer {
     pub(crate) ask: usize,
     pub(crate) agent: AgentIndex,
-    pub(crate) tasks: OfferedTasks,
+    /// `None`: the request is implied.
+    pub(crate) tasks: Option<OfferedTasks>,
     pub(crate) record: Task,
 }
 
@@ -169,6 +176,13 @@ pub(super) enum Terms {
     Passing(usize),
 }
 
+impl Memo {
+    /// Returns whether the last search has found that the tasks have no room even when others have ended.
+    pub(super) fn is_hopeless(&self) -> bool {
+        matches!(self.vain, Some((Vain::Never, _)))
+    }
+}
+
 impl Ask {
     pub(super) fn new(client: ClientIndex, place: usize, request: &Request) -> Self {
         Self {
@@ -181,6 +195,7 @@ impl Ask {
             priority: request.tasks.priority,
             is_plain: request.is_plain,
             most_per_agent: if request.excludes_itself() { 1 } else { u32::MAX },
+            most_share: None,
             search: Search::default(),
             offered: BTreeMap::new(),
             others: None,
@@ -191,7 +206,9 @@ impl Ask {
     pub(crate) fn store(self, request: &mut Request) {
         let is_settled = self.search.has_failed && !self.search.depends_on_quotas;
         request.memo = Memo { is_settled, ..self.memo };
-        self.offered.into_iter().for_each(|(agent, tasks)| request.offered.add(agent, tasks));
+        if request.implied.is_none() {
+            self.offered.into_iter().for_each(|(agent, tasks)| request.offered.add(agent, tasks));
+        }
         self.others.into_iter().for_each(|others| request.others = others);
     }
 }
@@ -202,7 +219,10 @@ impl Changes {
         let mut asks = Vec::new();
         for (framework, owner) in all.frameworks.indexed().filter(|(_, it)| it.active) {
             let mut last: Option<(&Role, Option<_>)> = None;
-            for (place, request) in owner.requests.iter().flatten().enumerate() {
+            let requests = owner.in_line().iter().enumerate();
+            for (place, request) in
+                requests.filter(|it| it.1.implied.is_none() || all.line.is_mixed)
+            {
                 let role = &request.tasks.role;
                 let find = || (role, all.roles.find(role).filter(|_| owner.is_willing(role)));
                 last = last.filter(|(last, _)| *last == role).or_else(|| Some(find()));
@@ -224,10 +244,10 @@ impl Changes {
         }
     }
 
-    /// Returns whether an agent is booked, and if so, whether for tasks within a guarantee.
-    pub(crate) fn booking_on(&self, agent: AgentIndex) -> Option<bool> {
+    /// Returns the bookings on an agent.
+    pub(crate) fn bookings_on(&self, agent: AgentIndex) -> impl Iterator<Item = &Booking> {
         let places = self.booked.get(&agent).into_iter().flatten();
-        places.filter_map(|it| Some(self.bookings[*it].as_ref()?.is_guaranteed)).max()
+        places.filter_map(|it| self.bookings[*it].as_ref())
     }
 
     /// Records an offer that is in the allocator already, or will not be added to it.
@@ -248,6 +268,7 @@ impl<'a> Walk<'a> {
     pub(crate) fn begin(&mut self) {
         let needs = self.changes.asks.iter().map(|ask| &ask.need);
         self.changes.least = needs.fold(Amounts::MAX, Amounts::least);
+        self.limit_lasting();
         self.serve_bookings();
         if !self.changes.offers.is_empty() {
             self.begin_order(); // before a round adds these offers to the shares
@@ -268,14 +289,43 @@ impl<'a> Walk<'a> {
 
     /// Gives a request its turn.
     pub(crate) fn serve(&mut self, ask: usize, is_contested: bool) {
-        let is_served = self.start(ask, None)
-            || self.stop_for(ask, None)
+        if self.start(ask, None) {
+            while self.takes_the_rest(ask) && self.start(ask, None) {}
+            return;
+        }
+        let is_served = self.stop_for(ask, None)
             // Without others that would take the room, nothing has to be booked.
             || (is_contested || self.can_any_start())
                 && (self.start_instead(ask) || self.book(ask));
         if !is_served {
             self.pass(ask);
         }
+    }
+
+    /// Books room for the oldest request that smaller tasks have just overtaken, if nothing is booked and their owners have no more
+    /// waiting. Such owners keep the lower share for hours, while most of the room that the request needs is idle.
+    pub(crate) fn book_overtaken(&mut self) {
+        let Changes { offers, asks, order, .. } = &*self.changes;
+        if offers.is_empty() || self.bookings().next().is_some() {
+            return;
+        }
+        let served: BTreeSet<usize> = offers.iter().map(|it| order.account(it.ask)).collect();
+        let waits = |ask: &usize| asks[*ask].left > 0 && !self.request(*ask).is_tentative();
+        let waiting: Vec<usize> = (0..asks.len()).filter(waits).collect();
+        if waiting.iter().any(|ask| served.contains(&order.account(*ask))) {
+            return;
+        }
+        let size = |ask: usize| {
+            let tasks = &self.request(ask).tasks;
+            asks[ask].need.times(if tasks.gang { tasks.count } else { 1 })
+        };
+        let is_overtaken = |ask: &usize| {
+            asks[*ask].memo.since_ms.saturating_add(OVERTAKEN_MS) <= self.all.now_ms as i64
+                && offers.iter().any(|it| !size(it.ask).contains(&size(*ask)))
+        };
+        let mut overtaken: Vec<usize> = waiting.into_iter().filter(is_overtaken).collect();
+        overtaken.sort_by_key(|it| asks[*it].memo.since_ms);
+        overtaken.into_iter().any(|ask| self.book(ask));
     }
 
     /// Walks to the end. If `is_contested`, the walk ends when the subject has a booking or has had its last turn.
@@ -314,11 +364,16 @@ impl<'a> Walk<'a> {
         let priority = asks[ask].priority;
         let is_own =
             |it: usize| order.account(it) == order.account(ask) && asks[it].priority >= priority;
-        if !self.bookings().any(|(_, booking)| booking.ask.is_some_and(is_own)) {
+        let attempt = Some((order.account(ask), priority, self.changes.offers.len()));
+        if attempt == self.changes.tried_instead
+            || !self.bookings().any(|(_, booking)| booking.ask.is_some_and(is_own))
+        {
             return false;
         }
         let equals = order.account_of(ask).take_while(|it| asks[*it].priority == priority);
-        equals.collect::<Vec<usize>>().into_iter().any(|other| self.start(other, None))
+        let equals: Vec<usize> = equals.collect();
+        self.changes.tried_instead = attempt;
+        equals.into_iter().any(|other| self.start(other, None))
     }
 
     /// Offers room to the tasks of a booking, or to others of a request. Returns false if there is none.
@@ -333,14 +388,14 @@ impl<'a> Walk<'a> {
             self.use_booking(own, started);
         }
         let asked = &mut self.changes.asks[ask];
-        asked.left -= started;
-        (asked.memo.lapses, asked.search.has_placed) = (0, true);
+        asked.left = asked.left.saturating_sub(started); // an implied request can get more than its estimate
+        (asked.memo.lapses, asked.memo.vain, asked.search.has_placed) = (0, None, true);
         self.charge(ask, started);
         true
     }
 
     /// Returns free room: on one agent, or for all tasks of a gang.
-    fn find(&mut self, ask: usize, own: Option<usize>) -> Option<Vec<Found>> {
+    pub(super) fn find(&mut self, ask: usize, own: Option<usize>) -> Option<Vec<Found>> {
         let booking = self.booking(own);
         let wanted = booking.map_or(self.changes.asks[ask].left, |it| it.count);
         if self.request(ask).tasks.gang {
@@ -451,12 +506,21 @@ impl<'a> Walk<'a> {
     /// Returns the room on an agent for at most `most` tasks.
     fn find_on(&self, (claim, allowance): &Rights<'_>, on: AgentIndex, most: u32) -> Option<Found> {
         let (room, terms) = self.room_or_lent(claim, on);
+        let (ask, is_implied) =
+            (&self.changes.asks[claim.ask], self.request(claim.ask).implied.is_some());
+        let most = match ask.most_share {
+            _ if !is_implied => most,
+            _ if self.was_passed_around(claim, on) => 0,
+            Some(share) => ((share / ask.need.share_of(&self.changes.total)) as u32).max(1),
+            None => room,
+        };
         let mut most = self.allowed(claim.ask, on).fold(most.min(room), u32::min);
         if claim.rank.is_guaranteed && claim.own.is_none() {
             most = most.min(self.guaranteed(claim.ask)); // further tasks have a lower rank
         }
         let (tasks, used) =
             (most > 0).then(|| self.fit(claim.ask, self.view(on).1, allowance, most))?;
+        let used = if is_implied && tasks > 0 { self.widened(claim, on, tasks) } else { used };
         (tasks > 0).then_some((on, tasks, used, terms))
     }
 
@@ -532,6 +596,13 @@ impl<'a> Walk<'a> {
     }
 
     fn offer(&mut self, claim: &Claim<'a>, (agent, count, resources, terms): Found) {
+        *self.changes.asks[claim.ask].offered.entry(agent).or_default() += count;
+        self.view_mut(agent);
+        if self.request(claim.ask).implied.is_some() {
+            let record = self.all.silent_offer(self.changes.asks[claim.ask].client, resources);
+            self.changes.note_offer(agent, &record);
+            return self.changes.offers.push(Offer { ask: claim.ask, agent, tasks: None, record });
+        }
         let lender = if let Terms::Lent(serial) = terms { Some(serial) } else { None };
         let (ask, now_ms) = (claim.ask, self.all.now_ms);
         let tasks = &self.request(ask).tasks;
@@ -557,9 +628,7 @@ impl<'a> Walk<'a> {
         if let Terms::Passing(place) = terms {
             self.note_passed(place, &record);
         }
-        self.view_mut(agent);
         self.changes.note_offer(agent, &record);
-        *self.changes.asks[ask].offered.entry(agent).or_default() += count;
         let (is_named, at) = (self.all.named_tasks.is_used, self.agent(agent));
         for other in if is_named { 0..self.changes.asks.len() } else { ask..ask + 1 } {
             let Request { others, tasks, .. } = self.request(other);
@@ -570,7 +639,7 @@ impl<'a> Walk<'a> {
                 }
             }
         }
-        self.changes.offers.push(Offer { ask, agent, tasks: offered, record });
+        self.changes.offers.push(Offer { ask, agent, tasks: Some(offered), record });
     }
 
     /// Lets all requests try agents again, which have become free or are no longer booked.
@@ -580,6 +649,7 @@ impl<'a> Walk<'a> {
         open[0].get_or_insert_default().extend(more);
         asks.iter_mut().for_each(|ask| ask.search = Search::default());
         (*misses, *witness, *can_start) = Default::default();
+        self.changes.tried_instead = None;
         for ask in 0..self.changes.asks.len() {
             if self.changes.asks[ask].left > 0 {
                 self.requeue(ask);

@@ -319,3 +319,22 @@ fn new_master_books_before_tasks_behind_start() {
     allocator.apply(Command::AddAgent(busy), 2_000);
     assert_eq!([allocator.allocate(2_000), allocator.allocate_all(20_000)], [[], []]);
 }
+
+#[test]
+fn role_at_its_limit_books_the_room_of_its_own_tasks() {
+    let mut cluster = Cluster::new(&[8]);
+    cluster.quota("a", 0, Some(8));
+    cluster.submit(job("own", "a", 1, 600).array(8));
+    cluster.add_agent(8, "rack:r0");
+    cluster.submit(job("short", "b", 1, 300).array(8).limit(300));
+    cluster.submit(job("long", "b", 1, 900).array(100).limit(900));
+    cluster.submit(job("mine", "a", 2, 10).limit(600)).run(2);
+    let remedies = cluster.explain("mine").remedies;
+    let Some(allocator::Remedy::Wait(tasks)) = remedies.first() else { panic!("{remedies:?}") };
+    assert_eq!(tasks.len(), 2);
+    for (.., id) in tasks {
+        assert_eq!(cluster.end(id).job.tasks.name, "own");
+        cluster.settle().run(2);
+    }
+    assert!(cluster.start_of("mine").is_some(), "{}", cluster.history());
+}

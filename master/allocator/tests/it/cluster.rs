@@ -45,6 +45,8 @@ pub(crate) struct Cluster {
     pub(crate) started: Vec<Run>,
     pub(crate) stopped: Vec<Run>,
     roles: Vec<Role>,
+    /// Roles whose frameworks send no requests.
+    silent: Vec<Role>,
 }
 
 /// Returns a job with one task.
@@ -108,6 +110,7 @@ impl Cluster {
             started: Vec::new(),
             stopped: Vec::new(),
             roles: Vec::new(),
+            silent: Vec::new(),
         };
         agents.iter().for_each(|cpus| {
             cluster.add_agent(*cpus, ["rack:r0", "rack:r1"][cluster.agents.len() % 2])
@@ -140,8 +143,15 @@ impl Cluster {
         self.send();
     }
 
+    /// Connects a framework that sends no requests. It launches what fits into an offer, and declines the rest for five seconds.
+    pub(crate) fn connect_silent(&mut self, name: &str) -> &mut Self {
+        self.allocator.add_framework(FrameworkEntry::new(framework(name), [role(name)]));
+        self.silent.push(role(name));
+        self
+    }
+
     pub(crate) fn submit(&mut self, job: Job) -> &mut Self {
-        if !self.roles.contains(&job.tasks.role) {
+        if !self.roles.contains(&job.tasks.role) && !self.silent.contains(&job.tasks.role) {
             self.connect(&job.tasks.role);
         }
         self.waiting.push(Job { submitted_ms: self.now_ms, ..job });
@@ -195,10 +205,34 @@ impl Cluster {
     }
 
     fn launch(&mut self, offer: Allocation) {
-        let tasks = offer.request.clone().unwrap();
+        let Some(tasks) = &offer.request else { return self.answer(offer) };
         let place = self.waiting.iter().position(|it| it.tasks.name == tasks.request).unwrap();
+        self.start(&offer, place, tasks.count);
+        self.allocator.apply(use_all(&offer, tasks.count, Filters::NONE), self.now_ms);
+    }
+
+    /// Answers an offer to a framework without requests.
+    fn answer(&mut self, mut offer: Allocation) {
+        let place = self.waiting.iter().position(|it| it.tasks.role == offer.role);
+        let mut launched = 0;
+        if let Some(place) = place {
+            let TaskRequest { need, count, .. } = self.waiting[place].tasks.clone();
+            launched = offer.resources.count(&need).min(count);
+            self.start(&offer, place, launched);
+            (0..launched).for_each(|_| offer.resources -= &need);
+        }
+        let filters = Filters::refuse(Duration::from_secs(5));
+        let answer = match launched {
+            0 => Command::DeclineOffer(offer, filters),
+            _ => Command::UseOffer { rest: offer, launched, filters },
+        };
+        self.allocator.apply(answer, self.now_ms);
+    }
+
+    /// Starts tasks of the waiting job at a position.
+    fn start(&mut self, offer: &Allocation, place: usize, count: u32) {
         let job = self.waiting[place].clone();
-        for _ in 0..tasks.count {
+        for _ in 0..count {
             let id = TaskId::new(format!("t{}", self.started.len())).unwrap();
             let TaskRequest { role, need, priority, time_limit, account, gang, name, .. } =
                 job.tasks.clone();
@@ -218,9 +252,8 @@ impl Cluster {
             self.running.push(run.clone());
             self.started.push(run);
         }
-        self.waiting[place].tasks.count -= tasks.count;
+        self.waiting[place].tasks.count -= count;
         self.waiting.retain(|job| job.tasks.count > 0);
-        self.allocator.apply(use_all(&offer, tasks.count, Filters::NONE), self.now_ms);
     }
 
     pub(crate) fn end(&mut self, id: &TaskId) -> Run {
@@ -296,6 +329,18 @@ impl Cluster {
 
     pub(crate) fn used(&self, is_counted: impl Fn(&Run) -> bool) -> u64 {
         self.running.iter().filter(|run| is_counted(run)).map(|run| run.job.cpus()).sum()
+    }
+
+    /// Runs for some seconds, and returns the mean number of cpus that each of some roles has used.
+    pub(crate) fn mean_use<const N: usize>(&mut self, roles: [&str; N], seconds: u64) -> [f64; N] {
+        let (mut sums, until_ms) = ([0; N], self.now_ms + seconds * 1_000);
+        while self.now_ms < until_ms {
+            let used = roles.map(|name| self.used(|run| run.job.tasks.role.as_str() == name));
+            let before_ms = self.now_ms;
+            self.step(until_ms);
+            (0..N).for_each(|at| sums[at] += used[at] * (self.now_ms - before_ms));
+        }
+        sums.map(|sum| sum as f64 / (seconds * 1_000) as f64)
     }
 
     /// Returns the outlooks of all waiting jobs, without remedies.

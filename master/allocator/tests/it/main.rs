@@ -13,6 +13,7 @@ mod frameworks;
 mod gangs;
 mod helpers;
 mod idle;
+mod implied;
 mod model;
 mod neighbors;
 mod offers;

@@ -30,7 +30,7 @@ struct Random {
     jobs: usize,
 }
 
-fn for_seeds(count: u64, test: impl Fn(u64)) {
+pub(crate) fn for_seeds(count: u64, test: impl Fn(u64)) {
     let number = |name| std::env::var(name).ok().map(|it| it.parse::<u64>().unwrap());
     let seeds =
         number("TEPUI_SEED").map_or(0..number("TEPUI_SEEDS").unwrap_or(count), |it| it..it + 1);
@@ -365,7 +365,15 @@ fn apply(cluster: &mut Cluster, place: usize, remedy: &Remedy) -> bool {
         Remedy::RaiseLimit(role, quota, _) | Remedy::LowerGuarantee(role, quota, _) => {
             cluster.set_quota(role, quota)
         }
-        Remedy::Wait(ended) => ended.iter().for_each(|(.., id)| _ = cluster.end(id)),
+        Remedy::Wait(ended) => {
+            for (.., id) in &ended {
+                // It may have been stopped meanwhile.
+                if cluster.running.iter().any(|run| run.id == *id) {
+                    cluster.end(id);
+                }
+                cluster.settle().run(2);
+            }
+        }
         Remedy::TimeLimit(limit, _) => tasks.time_limit = Some(limit),
         Remedy::Urgent(_) => tasks.priority = Priority::High,
         Remedy::Preemptible(_) => tasks.priority = Priority::Low,
@@ -412,4 +420,34 @@ fn each_remedy_starts_a_task() {
         assert!(is_named || helps(&Remedy::Urgent(0)) == Some(false), "--urgent helps {job:?}");
     });
     assert!(kinds.borrow().len() >= 8 || std::env::var("TEPUI_SEED").is_ok(), "{kinds:?}");
+}
+
+#[test]
+fn job_starts_when_the_named_tasks_end_one_by_one() {
+    let several = Cell::new(0);
+    for_seeds(300, |seed| {
+        // A role at its limit, and arrays of other roles that would take each free cpu.
+        let mut random = Random::new(2 * seed);
+        let (cluster, rng) = (&mut random.cluster, &mut random.random);
+        let limit = rng.random_range(4..9);
+        cluster.quota("a", 0, rng.random_bool(0.7).then_some(limit));
+        let arrays = [("own", "a", limit as u32), ("other", "b", 60), ("third", "c", 9)];
+        for (name, of, count) in arrays.into_iter().take(rng.random_range(2..=3)) {
+            let small = job(name, of, rng.random_range(1..3), 2_000).array(count);
+            let limit = [Some(600), Some(1_800), None].choose(rng).unwrap();
+            cluster.submit(limit.iter().fold(small, |it, limit| it.limit(*limit))).run(10);
+        }
+        let mine = job("mine", "a", rng.random_range(2..5), 600);
+        cluster.submit(if rng.random_bool(0.2) { mine.gang(2) } else { mine }).run(2);
+        let Some(place) = cluster.waiting.iter().position(|it| it.tasks.name == "mine") else {
+            return;
+        };
+        for remedy in cluster.explain("mine").remedies {
+            let Remedy::Wait(tasks) = &remedy else { continue };
+            several.set(several.get() + u32::from(tasks.len() > 1));
+            apply(cluster, place, &remedy);
+            assert!(cluster.run(2).start_of("mine").is_some(), "{remedy:?}\n{}", cluster.history());
+        }
+    });
+    assert!(several.get() >= 30 || std::env::var("TEPUI_SEED").is_ok(), "{several:?}");
 }

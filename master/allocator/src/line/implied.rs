@@ -1,0 +1,264 @@
+//! Implied requests: the place in line of frameworks that send no requests.
+//!
+//! While a request of another framework waits, each role of such a framework has two: one for its
+//! [estimated demand](super::demand), which books like any request, and one that only takes its turn for room that is free. Both
+//! are offered all of an agent that delays no booking, because the estimate may be too small.
+
+use types::{ResourceName, ResourceQuantities, Role, Scalar, TaskRequest};
+
+use super::bookings::Vain;
+use super::demand::{Demand, Estimate};
+use super::ledger::{limits, stricter};
+use super::room::Claim;
+use super::walk::Ask;
+use super::{Amounts, Task, Walk};
+use crate::agents::AgentIndex;
+use crate::frameworks::FrameworkIndex;
+use crate::quotas::cut;
+use crate::requests::Request;
+use crate::roles::ClientIndex;
+use crate::{Allocation, Allocator};
+
+/// Name of all implied requests.
+const NAME: &str = "tasks";
+/// Time in milliseconds for which declined room is offered to further frameworks that may be idle. Then requests get it.
+const ASKING_MS: u64 = 1_000;
+
+/// Purpose of an implied request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Implied {
+    /// Tasks like those that the framework has launched.
+    Tasks,
+    /// A probe. True if it may stop tasks, which only the first one after a launch may.
+    Probe(bool),
+    /// Any free room. It is never booked.
+    Turn,
+}
+
+/// Frameworks that have declined an agent since its tasks last changed.
+#[derive(Debug, Default)]
+pub(crate) struct Decliners {
+    /// Time of the first refusal, in milliseconds.
+    since_ms: u64,
+    frameworks: Vec<FrameworkIndex>,
+}
+
+impl Allocator {
+    /// Returns the size that is assumed for a framework until it launches a task.
+    fn default_size(&self) -> Amounts {
+        Amounts::USUAL_TASK.least(&Amounts::of_quantities(self.totals.quantities()))
+    }
+
+    /// Returns the demand of a client. `None`: its framework sends requests.
+    pub(super) fn demand(&mut self, client: ClientIndex) -> Option<&mut Demand> {
+        let framework = self.frameworks.get(client.framework);
+        framework.requests.is_none().then(|| self.roles.demand_mut(client))
+    }
+
+    /// Creates the record of an offer to a framework without requests.
+    pub(crate) fn silent_offer(&self, client: ClientIndex, resources: types::Resources) -> Task {
+        let role = self.roles.node(client.node).role().cloned().unwrap_or_default();
+        let size = self.roles.demand(client).and_then(Demand::size);
+        let size = size.unwrap_or_else(|| self.default_size());
+        let mut record = Task::offer(client, &role, resources);
+        let mut unusable = record.amounts;
+        unusable -= size.times(record.amounts.count(&size));
+        std::sync::Arc::make_mut(&mut record.detail).unusable = unusable;
+        record
+    }
+
+    /// Learns from the answer of a framework without requests. `rest`: the resources that it has not used.
+    pub(crate) fn note_answer(&mut self, rest: &Allocation, is_used: bool) {
+        let Some((index, client)) = self.find(&rest.framework, &rest.agent, &rest.role) else {
+            return;
+        };
+        let (owner, default) = (self.frameworks.get(client.framework), self.default_size());
+        if owner.requests.is_some() {
+            return;
+        }
+        let (demand, now_ms) = (self.roles.demand_mut(client), self.now_ms);
+        let rest = Amounts::of(&rest.resources).computing(true);
+        self.line.is_due |= self.line.is_mixed;
+        if is_used {
+            return demand.note_used(rest, &mut self.line.probes, now_ms);
+        }
+        let wants_gpus = owner.takes.gpus && demand.size().is_none_or(|it| it.has_gpus());
+        let total = self.agents.get(index).total_amounts.computing(wants_gpus);
+        demand.note_declined([rest, total], default, now_ms);
+        if self.line.is_mixed {
+            let first = || Decliners { since_ms: now_ms, frameworks: Vec::new() };
+            let all =
+                &mut self.agents.get_mut(index).decliners.get_or_insert_with(first).frameworks;
+            all.extend((!all.contains(&client.framework)).then_some(client.framework));
+        }
+    }
+
+    /// Updates the implied requests before a round.
+    pub(crate) fn imply_requests(&mut self) {
+        let connected = || self.frameworks.indexed().filter(|(_, it)| it.active);
+        let lists = || connected().filter_map(|(_, it)| it.requests.as_ref());
+        // Preemptible tasks also have to give way if their scheduler has nothing waiting.
+        let scavenges = !self.line.scavengers.is_empty() && self.line.stoppable > 0;
+        let has_lent =
+            lists().next().is_some() && (scavenges || !self.quotas.sums().low.is_empty());
+        self.line.is_mixed = has_lent || lists().flatten().any(|it| it.left() > 0);
+        let silent = connected().filter(|(_, it)| self.line.is_mixed && it.requests.is_none());
+        // A scheduler that has reconnected is about to send its requests again.
+        let silent = silent.filter(|(_, it)| !it.runs_batch && !it.runs_services);
+        for index in silent.map(|(index, _)| index).collect::<Vec<_>>() {
+            let mut before = std::mem::take(&mut self.frameworks.get_mut(index).implied);
+            let mut implied = Vec::with_capacity(before.len());
+            for client in self.clients_of(index) {
+                implied.extend(self.imply(client, &mut before));
+            }
+            self.frameworks.get_mut(index).implied = implied;
+        }
+    }
+
+    /// Returns the implied requests of a client. Those that have not changed are taken from `before`.
+    fn imply(&mut self, client: ClientIndex, before: &mut Vec<Request>) -> Vec<Request> {
+        let owner = self.frameworks.get(client.framework);
+        let role = self.roles.node(client.node).role().filter(|it| owner.is_silent(it));
+        let Some(role) = role.cloned() else { return Vec::new() };
+        let least = owner.min_allocatable.get(&role).unwrap_or(&self.options.min_allocatable);
+        let least = least.first().cloned().unwrap_or_default();
+        let (default, now_ms) = (self.default_size(), self.now_ms);
+        let demand = self.roles.demand_mut(client);
+        let has_failed = |it: &Request| {
+            let is_probe = matches!(it.implied, Some(Implied::Probe(_)));
+            is_probe && it.tasks.role == role && it.memo.is_hopeless()
+        };
+        if before.extract_if(.., |it| has_failed(it)).count() > 0 {
+            demand.note_too_large();
+        }
+        demand.settle(&mut self.line.probes, now_ms);
+        let estimate = demand.estimate(default, now_ms).map(|estimate| match estimate {
+            Estimate::Tasks(size, count) => (Implied::Tasks, size, count),
+            Estimate::Probe(size) => (Implied::Probe(demand.is_first_probe()), size, 1),
+        });
+        let turn = (Implied::Turn, demand.size().unwrap_or(default).least(&default), 1);
+        let requests = estimate.into_iter().chain([turn]).filter_map(|(kind, size, count)| {
+            let mut need = size.quantities();
+            least.iter().for_each(|(name, least)| need.add(name, least - need.get(name)));
+            let is_same =
+                |it: &Request| (it.implied, &it.tasks.role, &it.need) == (Some(kind), &role, &need);
+            let mut request = match before.iter().position(is_same) {
+                Some(same) => before.swap_remove(same),
+                None => self.new_implied(kind, &role, &need)?,
+            };
+            request.tasks.count = count;
+            Some(request)
+        });
+        requests.collect()
+    }
+
+    fn new_implied(
+        &mut self,
+        kind: Implied,
+        role: &Role,
+        need: &ResourceQuantities,
+    ) -> Option<Request> {
+        let need = need.to_string().parse().ok().filter(|_| !need.is_empty())?;
+        let tasks = TaskRequest { role: role.clone(), ..TaskRequest::new(NAME, need, 1) };
+        self.line.serial += 1;
+        let mut request = Request::new(tasks.into(), self.line.serial, self);
+        request.implied = Some(kind);
+        Some(request)
+    }
+}
+
+impl Walk<'_> {
+    /// Returns whether an implied request has to leave free room to others, because the framework may be idle, and the room has
+    /// been declined already. Many idle frameworks could otherwise pass it among themselves for ever.
+    pub(super) fn was_passed_around(&self, claim: &Claim<'_>, on: AgentIndex) -> bool {
+        let (Some(decliners), None) = (&self.agent(on).decliners, claim.own) else { return false };
+        let is_late = self.all.now_ms >= decliners.since_ms + ASKING_MS;
+        self.request(claim.ask).is_tentative()
+            && (is_late
+                || decliners.frameworks.contains(&self.changes.asks[claim.ask].client.framework))
+    }
+
+    /// Returns whether a request may book now. An implied one only books against others that are behind it, and only one probe
+    /// does at a time.
+    pub(super) fn may_book(&self, ask: usize) -> bool {
+        match self.request(ask).implied {
+            None => true,
+            Some(_) if !self.changes.order.has_rivals(ask) => false,
+            Some(Implied::Tasks) => true,
+            Some(Implied::Turn) => false,
+            Some(Implied::Probe(_)) => {
+                let is_alone = self.bookings().all(|(_, it)| !it.is_probe());
+                is_alone && self.all.line.probes.allows(self.all.now_ms)
+            }
+        }
+    }
+
+    /// Returns whether a request that has just got room keeps its turn, because no other can start now. Nobody could use that room
+    /// until the new tasks have ended: their framework does not say when they do.
+    pub(super) fn takes_the_rest(&mut self, ask: usize) -> bool {
+        let Ask { client, most_share, .. } = self.changes.asks[ask];
+        self.request(ask).implied == Some(Implied::Tasks)
+            && most_share.is_none()
+            && (0..self.changes.asks.len()).all(|other| {
+                let Ask { client: owner, left, .. } = self.changes.asks[other];
+                let waits = owner != client && left > 0 && !self.request(other).is_tentative();
+                !waits || self.find(other, None).is_none()
+            })
+    }
+
+    /// Returns whether a request may stop tasks that have not borrowed its room. An implied one stops them for one task at a time,
+    /// because the framework may have no further ones.
+    pub(super) fn may_preempt(&self, ask: usize) -> bool {
+        let is_stopping =
+            |it: &super::Booking| it.ask == Some(ask) && it.is_stopping(self.all.now_ms);
+        match self.request(ask).implied {
+            None => true,
+            Some(Implied::Tasks | Implied::Probe(true)) => {
+                !self.bookings().any(|it| is_stopping(it.1))
+            }
+            Some(Implied::Probe(false) | Implied::Turn) => false,
+        }
+    }
+
+    /// Plans the round that continues a probe, after its search.
+    pub(super) fn continue_probe(&mut self, ask: usize, found: Result<u64, Vain>) {
+        let is_ready = found == Err(Vain::Never) || found == Ok(self.all.now_ms);
+        if is_ready && matches!(self.request(ask).implied, Some(Implied::Probe(_))) {
+            self.wake(self.all.now_ms + 1);
+        }
+    }
+
+    /// Returns the offer for an implied request that has room for some tasks: all free resources of the agent that quotas allow
+    /// and that no booking needs.
+    pub(super) fn widened(
+        &self,
+        claim: &Claim<'_>,
+        on: AgentIndex,
+        tasks: u32,
+    ) -> types::Resources {
+        let (ask, request) = (&self.changes.asks[claim.ask], self.request(claim.ask));
+        let (mut most, free, running) = self.view(on);
+        let places = self.changes.booked.get(&on).into_iter().flatten();
+        let others = places.filter(|it| Some(**it) != claim.own);
+        let others = || others.clone().filter_map(|it| self.booking(Some(*it)));
+        for booking in others() {
+            let mut then = self.view(on).0;
+            let ending = running
+                .iter()
+                .filter(|it| self.counts_on(booking, it, booking.begins_after(it.ends_ms)));
+            ending.for_each(|task| then += task.amounts);
+            others().for_each(|it| then -= it.need.times(it.on(on)));
+            most = most.least(&then);
+        }
+        if let Some(share) = ask.most_share {
+            most = most.least(&Amounts::of_quantities(self.all.totals.quantities()).part(share));
+        }
+        let most = most.most(&ask.need.times(tasks)).quantities();
+        let names = [ResourceName::CPUS, ResourceName::MEM, ResourceName::DISK, ResourceName::GPUS];
+        let most: Vec<(_, Scalar)> = names.iter().map(|name| (name, most.get(name))).collect();
+        let allowance = stricter(self.allowance(claim), &limits(most.into_iter()));
+        let takes = self.owner(claim.ask).map(|owner| owner.takes).unwrap_or_default();
+        let usable = free.filter(|it| takes.allow(it) && it.is_allocatable_to(&request.tasks.role));
+        cut(&usable, &allowance).unwrap_or(usable)
+    }
+}

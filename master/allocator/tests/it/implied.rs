@@ -1,0 +1,170 @@
+//! Frameworks that send no requests, beside queues that do.
+
+use allocator::Weight;
+use rand::rngs::StdRng;
+use rand::{Rng as _, SeedableRng as _};
+
+use crate::cluster::{Cluster, FOR_EVER, job};
+use crate::helpers::*;
+use crate::properties::for_seeds;
+
+/// Three agents with 8 cpus, and a framework without requests in the role `silent`.
+fn cluster() -> Cluster {
+    let mut cluster = Cluster::new(&[8, 8, 8]);
+    cluster.connect_silent("silent");
+    cluster
+}
+
+/// Fills the cluster with small tasks of a role that end at different times, and leaves more waiting.
+fn fill(cluster: &mut Cluster, role: &str, with_limits: bool) {
+    let limited = |it: crate::cluster::Job| if with_limits { it.limit(120) } else { it };
+    for number in 0..24 {
+        cluster.submit(limited(job(&format!("first{number}"), role, 1, 40 + 2 * number)));
+        cluster.run(6 * u64::from(role == "silent"));
+    }
+    cluster.submit(limited(job("small", role, 1, 61).array(100_000))).run(300);
+    assert!(cluster.used(|_| true) >= 16);
+}
+
+#[test]
+fn framework_gets_its_share_beside_gangs() {
+    for (weight, due) in [(1.0, 0.5), (3.0, 0.75)] {
+        let mut cluster = cluster();
+        cluster.allocator.update_weights([(role("silent"), Weight::from_f64(weight).unwrap())]);
+        for number in 0..150 {
+            cluster.submit(job(&format!("gang{number}"), "queue", 8, 300).gang(3).limit(400));
+        }
+        cluster.submit(job("small", "silent", 1, 300).array(100_000)).run(3_600);
+        let [silent, queue] = cluster.mean_use(["silent", "queue"], 36_000);
+        assert!((silent / (silent + queue) - due).abs() < 0.06, "{silent} {queue}");
+        assert!(silent + queue > 21.0, "{silent} {queue}");
+    }
+}
+
+#[test]
+fn large_job_starts_beside_small_tasks_of_a_framework() {
+    for (cpus, tasks) in [(4, 1), (8, 1), (8, 3)] {
+        let mut cluster = cluster();
+        fill(&mut cluster, "silent", false);
+        let large = job("large", "queue", cpus, 10);
+        cluster.submit(if tasks > 1 { large.gang(tasks) } else { large }).run(62);
+        assert!(cluster.start_of("large").is_some(), "{cpus} {tasks}");
+    }
+}
+
+#[test]
+fn framework_with_large_tasks_gets_its_share_beside_small_jobs() {
+    for (cpus, with_limits) in [(2, true), (4, true), (4, false), (7, true)] {
+        let mut cluster = cluster();
+        fill(&mut cluster, "queue", with_limits);
+        cluster.submit(job("large", "silent", cpus, 200).array(100_000)).run(600);
+        assert!(cluster.start_of("large").is_some(), "{cpus} {with_limits}");
+        let [silent, queue] = cluster.mean_use(["silent", "queue"], 14_400);
+        assert!(silent > 10.0 && queue > 10.0, "{cpus} {with_limits}: {silent} {queue}");
+    }
+}
+
+#[test]
+fn gang_does_not_wait_for_an_endless_task_of_a_framework() {
+    let mut cluster = cluster();
+    cluster.submit(job("endless", "silent", 1, FOR_EVER)).run(10);
+    cluster.submit(job("gang", "queue", 8, 10).gang(3).limit(20)).run(15);
+    cluster.submit(job("short", "other", 1, 10).limit(20)).run(1);
+    assert!(cluster.start_of("short").is_some());
+    cluster.submit(job("second", "silent", 1, 10)).run(6);
+    assert!(cluster.start_of("second").is_some());
+}
+
+#[test]
+fn framework_with_endless_tasks_only_gets_its_share_while_jobs_wait() {
+    let mut cluster = cluster();
+    fill(&mut cluster, "queue", true);
+    cluster.submit(job("endless", "silent", 1, FOR_EVER).array(24)).run(3_600);
+    assert_eq!(cluster.mean_use(["silent", "queue"], 600), [12.0, 12.0]);
+}
+
+#[test]
+fn preemptible_tasks_give_way_to_a_framework() {
+    for scavenges in [false, true] {
+        let mut cluster = Cluster::new(&[8, 8, 8]);
+        if scavenges {
+            cluster.allocator.set_scavengers(vec![role("queue")]);
+        } else {
+            cluster.quota("silent", 4, None);
+        }
+        cluster.submit(job("low", "queue", 1, FOR_EVER).array(24).low()).run(60);
+        cluster.connect_silent("silent").submit(job("normal", "silent", 2, FOR_EVER)).run(600);
+        assert!(cluster.start_of("normal").is_some(), "{scavenges}");
+        assert!(cluster.stopped.len() <= 8, "{scavenges}: {}", cluster.history());
+    }
+}
+
+#[test]
+fn idle_frameworks_cost_little() {
+    for frameworks in [1, 10] {
+        let mut cluster = cluster();
+        (1..frameworks).for_each(|it| _ = cluster.connect_silent(&format!("idle{it}")));
+        (0..24).for_each(|it| _ = cluster.submit(job(&format!("j{it}"), "queue", 1, 40 + 2 * it)));
+        cluster.submit(job("small", "queue", 1, 61).array(100_000));
+        let [queue] = cluster.mean_use(["queue"], 3_600);
+        assert!(queue > 0.85 * 24.0, "{frameworks}: {queue}");
+    }
+}
+
+#[test]
+fn gang_starts_although_small_jobs_with_a_lower_share_keep_coming() {
+    let mut cluster = Cluster::new(&[8, 8, 8]);
+    cluster.submit(job("before", "physics", 8, 3_600).array(3)).run(3_600);
+    for second in 0..12 {
+        cluster.submit(job(&format!("small{second}"), "bio", 1, 15).limit(20)).run(5);
+        if second == 0 {
+            cluster.submit(job("gang", "physics", 8, 10).gang(3).limit(20));
+        }
+    }
+    assert!(cluster.start_of("gang").is_some(), "{}", cluster.history());
+}
+
+#[test]
+fn outlook_of_a_framework_names_the_booking_in_its_way() {
+    let mut cluster = cluster();
+    assert_eq!(cluster.allocator.implied_outlooks(&framework("silent"), 0), []);
+    fill(&mut cluster, "silent", false);
+    cluster.submit(job("gang", "queue", 8, 10).gang(3)).run(30);
+    let all = cluster.allocator.implied_outlooks(&framework("silent"), cluster.now_ms);
+    let [(tasks, outlook)] = &all[..] else { panic!("{all:?}") };
+    assert_eq!(tasks.need, resources("cpus:1"));
+    let gang = Some((framework("queue"), "gang".to_owned()));
+    assert!(outlook.agents.iter().any(|it| it.booked_for == gang), "{outlook:?}");
+}
+
+#[test]
+fn all_work_that_fits_starts() {
+    for_seeds(40, |seed| {
+        let mut random = StdRng::seed_from_u64(seed);
+        let mut cluster = cluster();
+        cluster.connect_silent("quiet");
+        if random.random_bool(0.3) {
+            cluster.quota(["queue", "silent"][random.random_range(0..2)], 4, None);
+        }
+        // One role has endless work, and the others a single job each.
+        let mut roles = ["silent", "quiet", "queue", "other"];
+        roles.rotate_left(random.random_range(0..4));
+        for (place, role) in roles.into_iter().enumerate() {
+            let (cpus, runs) = (random.random_range(1..=8), random.random_range(20..200));
+            let mut next = job(role, role, cpus, runs);
+            let has_requests = ["queue", "other"].contains(&role);
+            if has_requests && random.random_bool(0.5) {
+                next = next.limit(2 * runs);
+            }
+            if place == 0 {
+                next = next.array(100_000);
+            } else if has_requests && random.random_bool(0.3) {
+                next = next.gang(2);
+            }
+            cluster.submit(next).run(random.random_range(0..300));
+        }
+        cluster.run(3_600);
+        let never: Vec<_> = roles.iter().filter(|it| cluster.start_of(it).is_none()).collect();
+        assert!(never.is_empty(), "{never:?} in {:?}", cluster.waiting);
+    });
+}
