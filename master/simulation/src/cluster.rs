@@ -5,7 +5,7 @@ mod group;
 mod tests;
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use allocator::{
@@ -26,6 +26,17 @@ const IDLE_MAX_MS: u64 = 24 * 3_600_000;
 
 /// Maximum number of tasks in a trace. Each takes time and memory.
 const TASKS_MAX: u64 = 10_000_000;
+
+/// Frameworks of a trace that do not behave like a job queue, by their names.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct Frameworks {
+    /// Frameworks that send no requests. They launch the tasks that fit into an offer, and decline the rest for two minutes.
+    /// A record with 0 tasks connects such a framework.
+    pub without_requests: BTreeSet<String>,
+    /// Frameworks whose tasks are instances of services.
+    pub of_services: BTreeSet<String>,
+}
 
 /// What happens next.
 #[derive(Debug)]
@@ -66,6 +77,11 @@ struct Simulation {
     cpu_ms: f64,
     /// Time up to which cpu time is counted, in milliseconds.
     until_ms: u64,
+    /// Time at which the simulation stops, in milliseconds.
+    stops_ms: u64,
+    kinds: Frameworks,
+    /// Ids of the frameworks without requests.
+    silent: BTreeSet<FrameworkId>,
 }
 
 /// Runs a trace until all tasks that have room have ended.
@@ -81,6 +97,19 @@ pub fn simulate(records: &[Record]) -> Result<Outcome> {
 /// # Errors
 /// As for [`simulate`].
 pub fn simulate_until(records: &[Record], until: Option<Duration>) -> Result<Outcome> {
+    prepare(records, until)?.run()
+}
+
+/// Runs the first `period` of a trace with frameworks of several kinds. Tasks that still wait then count as never started.
+///
+/// # Errors
+/// As for [`simulate`].
+pub fn simulate_period(records: &[Record], period: Duration, kinds: Frameworks) -> Result<Outcome> {
+    let simulation = prepare(records, Some(period))?;
+    Simulation { stops_ms: simulation.until_ms, kinds, ..simulation }.run()
+}
+
+fn prepare(records: &[Record], until: Option<Duration>) -> Result<Simulation> {
     let tasks = records.iter().map(|record| match record {
         Record::Tasks(record) => u64::from(record.tasks),
         Record::Agent(_) | Record::Role(_) => 0,
@@ -110,11 +139,14 @@ pub fn simulate_until(records: &[Record], until: Option<Duration>) -> Result<Out
         capacity: Capacity::default(),
         cpu_ms: 0.0,
         until_ms: until.and_then(|it| it.as_millis().try_into().ok()).unwrap_or(u64::MAX),
+        stops_ms: u64::MAX,
+        kinds: Frameworks::default(),
+        silent: BTreeSet::new(),
     };
     for record in records {
         simulation.plan(milliseconds(record.at())?, Step::Record(record.clone()));
     }
-    simulation.run()
+    Ok(simulation)
 }
 
 impl Simulation {
@@ -142,6 +174,9 @@ impl Simulation {
                 (ended_ms, ended_cpu_ms) = (self.now_ms, self.cpu_ms);
             }
         }
+        for number in self.running.keys().copied().collect::<Vec<u64>>() {
+            self.end(number); // only at the end of a period
+        }
         for group in self.frameworks.values().flatten() {
             let role = self.outcome.roles.entry(group.request.role.clone()).or_default();
             role.never_started += u64::from(group.waits());
@@ -155,6 +190,9 @@ impl Simulation {
     fn continues(&self, ended_ms: u64) -> bool {
         let next = self.steps.first_key_value();
         let is_now = next.is_some_and(|((next_ms, _), _)| *next_ms == self.now_ms);
+        if self.now_ms >= self.stops_ms {
+            return false;
+        }
         let is_idle_too_long = self.now_ms - ended_ms >= IDLE_MAX_MS;
         self.pending > 0 || is_now || (!is_idle_too_long && self.allocator.has_bookings())
     }
@@ -223,7 +261,8 @@ impl Simulation {
     }
 
     fn submit(&mut self, record: &TasksRecord) -> Result<()> {
-        if record.tasks == 0 {
+        let is_silent = self.kinds.without_requests.contains(&record.framework);
+        if record.tasks == 0 && !is_silent {
             return Ok(());
         }
         let id =
@@ -233,13 +272,18 @@ impl Simulation {
             entry.capabilities.insert(types::FrameworkCapability::GpuResources);
             self.allocator.add_framework(entry);
         }
+        self.silent.extend(is_silent.then(|| id.clone()));
         let groups = self.frameworks.entry(id.clone()).or_default();
+        if record.tasks == 0 {
+            return Ok(());
+        }
         let limit_ms = record.time_limit.map(milliseconds).transpose()?;
         let request = TaskRequest {
             role: record.role.clone(),
             constraints: record.constraints.clone(),
             priority: record.priority,
             gang: record.gang,
+            spread: self.kinds.of_services.contains(&record.framework),
             account: record.account.clone(),
             time_limit: limit_ms.map(Duration::from_millis),
             ..TaskRequest::new(format!("tasks {}", self.sequence), record.need.parse()?, 0)
@@ -275,7 +319,7 @@ impl Simulation {
 
     /// Sends the requests of a framework to the allocator, in the order of a job queue: by priority, then by their oldest task.
     fn request(&mut self, id: &FrameworkId) {
-        let Some(groups) = self.frameworks.get_mut(id) else {
+        let Some(groups) = self.frameworks.get_mut(id).filter(|_| !self.silent.contains(id)) else {
             return;
         };
         groups.retain(|group| !group.waiting.is_empty() || !group.running.is_empty());
@@ -319,50 +363,68 @@ impl Simulation {
         groups.iter_mut().find(|group| group.request.name == request)
     }
 
+    /// Answers an offer.
     fn launch(&mut self, offer: Allocation) {
-        let Some(tasks) = offer.request.clone() else {
-            return;
-        };
-        let now_ms = self.now_ms;
         let (mut left, mut launched) = (offer.resources.clone(), 0);
-        for _ in 0..tasks.count {
-            let Some(group) = self.group_of(&offer.framework, &tasks.request) else {
-                break;
-            };
-            let found = left.find(&group.request.need, &offer.role);
-            let Some((resources, submission)) = found.and_then(|it| Some((it, group.take()?)))
-            else {
-                break;
-            };
-            *group.running.entry(offer.agent.clone()).or_default() += 1;
-            left -= &resources;
-            launched += 1;
-            let TaskRequest { priority, time_limit, gang, .. } = group.request;
-            let (framework, role) = (offer.framework.clone(), offer.role.clone());
-            let entry = TaskEntry {
-                priority,
-                time_limit,
-                account: submission.class.account.clone(),
-                gang: gang.then(|| tasks.request.clone()),
-                ..TaskEntry::new(framework, task_id(self.sequence + 1), role, resources.clone())
-            };
-            self.allocator.apply(Command::AddTask(offer.agent.clone(), entry), now_ms);
-            self.count_start(&submission);
-            self.plan(now_ms + submission.runs_ms, Step::End(self.sequence + 1));
-            let task = Running {
-                framework: offer.framework.clone(),
-                request: tasks.request.clone(),
-                agent: offer.agent.clone(),
-                resources,
-                started_ms: now_ms,
-                submission,
-            };
-            self.running.insert(self.sequence, task);
-        }
+        let filters = match &offer.request {
+            Some(tasks) => {
+                while launched < tasks.count && self.start(&offer, &tasks.request, &mut left) {
+                    launched += 1;
+                }
+                Filters::NONE
+            }
+            None => {
+                let groups = self.frameworks.get(&offer.framework).into_iter().flatten();
+                for name in groups.map(|it| it.request.name.clone()).collect::<Vec<_>>() {
+                    while self.start(&offer, &name, &mut left) {
+                        launched += 1;
+                    }
+                }
+                Filters::refuse(Duration::from_secs(120))
+            }
+        };
         let rest = Allocation { resources: left, ..offer };
-        let filters = Filters::NONE;
-        let used = Command::UseOffer { rest, launched, filters };
-        self.allocator.apply(used, now_ms);
+        let answer = match launched {
+            0 if rest.request.is_none() => Command::DeclineOffer(rest, filters),
+            _ => Command::UseOffer { rest, launched, filters },
+        };
+        self.allocator.apply(answer, self.now_ms);
+    }
+
+    /// Starts a task of a group with what is `left` of an offer. Returns false if none waits or fits.
+    fn start(&mut self, offer: &Allocation, request: &str, left: &mut Resources) -> bool {
+        let now_ms = self.now_ms;
+        let Some(group) = self.group_of(&offer.framework, request) else {
+            return false;
+        };
+        let found = left.find(&group.request.need, &offer.role);
+        let Some((resources, submission)) = found.and_then(|it| Some((it, group.take()?))) else {
+            return false;
+        };
+        *group.running.entry(offer.agent.clone()).or_default() += 1;
+        *left -= &resources;
+        let TaskRequest { priority, time_limit, gang, .. } = group.request;
+        let (framework, role) = (offer.framework.clone(), offer.role.clone());
+        let entry = TaskEntry {
+            priority,
+            time_limit,
+            account: submission.class.account.clone(),
+            gang: gang.then(|| request.to_owned()),
+            ..TaskEntry::new(framework, task_id(self.sequence + 1), role, resources.clone())
+        };
+        self.allocator.apply(Command::AddTask(offer.agent.clone(), entry), now_ms);
+        self.count_start(&submission);
+        self.plan(now_ms + submission.runs_ms, Step::End(self.sequence + 1));
+        let task = Running {
+            framework: offer.framework.clone(),
+            request: request.to_owned(),
+            agent: offer.agent.clone(),
+            resources,
+            started_ms: now_ms,
+            submission,
+        };
+        self.running.insert(self.sequence, task);
+        true
     }
 
     fn of_role(&mut self, role: &Role) -> &mut RoleOutcome {

@@ -7,6 +7,6 @@ mod outcome;
 pub mod swf;
 mod trace;
 
-pub use cluster::{simulate, simulate_until};
+pub use cluster::{Frameworks, simulate, simulate_period, simulate_until};
 pub use outcome::{JobClass, JobSize, Outcome, RoleOutcome, Waits};
 pub use trace::{AgentRecord, Record, RoleRecord, TasksRecord, parse, recorded, text};

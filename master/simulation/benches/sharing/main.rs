@@ -3,6 +3,7 @@
 //! `cargo bench -p simulation -- [WORKLOAD]... [LOG.swf]`. Without arguments, all generated workloads run. The exit code is 1 if a
 //! target is missed.
 
+mod offers;
 mod random;
 mod workloads;
 
@@ -196,12 +197,14 @@ fn main() -> Result<ExitCode> {
     let mut names: Vec<String> = std::env::args().skip(1).filter(|it| it != "--bench").collect();
     if names.is_empty() {
         names = BENCHMARKS.iter().map(|it| it.name.to_owned()).collect();
+        names.push(offers::NAME.to_owned());
     }
     writeln!(io::stdout(), "Waits are in minutes.")?;
     let mut are_met = true;
     for name in &names {
         are_met &= match BENCHMARKS.iter().find(|it| it.name == name) {
             Some(it) => report(name, &SEEDS.map(it.generate).collect::<Vec<_>>(), it.targets)?,
+            None if name == offers::NAME => offers::report()?,
             None if name.ends_with(".swf") => {
                 let text = std::fs::read_to_string(name);
                 let text = text.with_context(|| {
@@ -212,7 +215,7 @@ fn main() -> Result<ExitCode> {
             None => {
                 let known = BENCHMARKS.map(|it| it.name).join(", ");
                 bail!(
-                    "there is no workload {name}: expected {known}, or the log of HPC2N as FILE.swf"
+                    "there is no workload {name}: expected {known}, offers, or the log of HPC2N as FILE.swf"
                 );
             }
         };

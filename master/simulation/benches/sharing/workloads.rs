@@ -31,6 +31,31 @@ enum Shape {
     Wide,
 }
 
+/// Tasks of a framework that sends no requests.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(crate) enum Waiting {
+    Small,
+    Large,
+    Endless,
+    /// It declines all offers.
+    Idle,
+}
+
+/// Work beside such a framework.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(crate) enum Beside {
+    Arrays,
+    Large,
+    Gangs,
+    /// Arrays, and in the last group services that grow to its share during the first hours.
+    Services,
+}
+
+/// Name of the framework without requests.
+pub(crate) const WAITING: &str = "waiting";
+/// Name of the framework of services.
+pub(crate) const SERVICES: &str = "services";
+
 pub(crate) fn role(group: usize) -> Role {
     Role::new(format!("g{group}")).expect("a letter and digits are a valid role")
 }
@@ -85,6 +110,47 @@ impl Generator {
             }
         }
         self.finish([0; 3])
+    }
+
+    /// The first group has endless work in a queue, and the second in a framework without requests. That framework fills the cluster
+    /// first, unless its tasks never end.
+    pub(crate) fn offers(mut self, waiting: Waiting, beside: Beside) -> Workload {
+        let at = if waiting == Waiting::Endless { 1_200.0 } else { 0.0 };
+        let task = |tasks, cpus: u32, at| {
+            TasksRecord::new(at, tasks, format!("cpus:{cpus}"), 2.0 * PERIOD)
+        };
+        match waiting {
+            Waiting::Small => self.fill(at, 1, Shape::Small),
+            Waiting::Large => self.fill(at, 1, Shape::Large),
+            Waiting::Endless => self.jobs.push(task(AGENTS * CPUS, 1, at)),
+            Waiting::Idle => self.jobs.push(task(0, 1, at)),
+        }
+        for job in &mut self.jobs {
+            (job.framework, job.role, job.time_limit) = (WAITING.to_owned(), role(1), None);
+        }
+        let shape = match beside {
+            Beside::Arrays | Beside::Services => Shape::Small,
+            Beside::Large => Shape::Large,
+            Beside::Gangs => Shape::Gang,
+        };
+        self.fill(600.0, 0, shape);
+        for number in (0..10).filter(|_| beside == Beside::Services) {
+            let instance = task(1, 4, 900.0 * f64::from(number + 1));
+            self.jobs.push(TasksRecord {
+                framework: SERVICES.to_owned(),
+                role: role(2),
+                ..instance
+            });
+        }
+        self.finish([0; 3])
+    }
+
+    /// Adds more jobs of one shape than the cluster can run.
+    fn fill(&mut self, at: f64, group: usize, shape: Shape) {
+        self.work = 0.0;
+        while self.work < 1.1 * CAPACITY {
+            self.add(at, group, shape, Priority::Normal);
+        }
     }
 
     /// Two groups have guarantees, and the third mostly borrows them. Some jobs are urgent.
