@@ -122,6 +122,11 @@ impl Quotas {
         self.quotas.iter()
     }
 
+    /// Returns the limits of the first-level role that includes a role.
+    pub(crate) fn limits_of(&self, role: &Role) -> Option<&ResourceLimits> {
+        Some(&self.quotas.get(self.of(role)?)?.limits)
+    }
+
     pub(crate) fn sums(&self) -> &Sums {
         &self.sums
     }

@@ -234,6 +234,19 @@ impl Request {
     }
 }
 
+/// Returns whether a framework has moved a younger request of the same account ahead of another, as for a higher priority.
+/// `before`: the serial numbers of its previous list.
+fn is_passed(serial: u64, requests: &[Request], before: &[u64]) -> bool {
+    let Some(place) = requests.iter().position(|it| it.serial == serial) else { return false };
+    let own = &requests[place];
+    let behind = &before[before.iter().position(|it| *it == serial).unwrap_or(before.len())..];
+    requests[..place].iter().any(|it| {
+        (&it.tasks.role, &it.tasks.account) == (&own.tasks.role, &own.tasks.account)
+            && it.memo.since_ms > own.memo.since_ms
+            && behind.contains(&it.serial)
+    })
+}
+
 impl Allocator {
     /// Sets the tasks that a framework wants to run, the most urgent first. From then on, it is only offered resources
     /// for these. Its roles are no longer suppressed.
@@ -244,6 +257,7 @@ impl Allocator {
             return;
         };
         let mut before = self.frameworks.get_mut(index).requests.take().unwrap_or_default();
+        let old_order: Vec<u64> = before.iter().map(|it| it.serial).collect();
         before.reverse(); // most lists keep their order, and removing the last request is fast
         let names: BTreeSet<String> = entries.iter().map(|it| it.tasks.name.clone()).collect();
         let startable =
@@ -270,6 +284,7 @@ impl Allocator {
                 same.into_iter().for_each(|request| request.serial = booking.serial);
             }
         }
+        self.release(|it| it.framework == index && is_passed(it.serial, &requests, &old_order));
         let framework = self.frameworks.get_mut(index);
         for request in &requests {
             framework.suppressed.remove(&request.tasks.role);

@@ -62,7 +62,8 @@ impl MasterProcess {
         if entries.is_empty() {
             let counters = self.cluster.frameworks().filter_map(|framework| {
                 let counters = self.metrics.frameworks.get(&framework.id)?;
-                let counts = (counters.offers_sent, counters.offers_declined);
+                let is_suppressed = !self.metrics.frameworks.wants_offers(framework);
+                let counts = (counters.offers_sent, counters.offers_declined, is_suppressed);
                 Some((framework.id.clone(), counts))
             });
             let offers: OfferCounts = counters.collect();

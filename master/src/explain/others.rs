@@ -12,8 +12,8 @@ use crate::cluster::{Framework, TaskEntry};
 use crate::from_operator::so_far;
 use crate::snapshot::Snapshot;
 
-/// Number of offers that each framework has received and declined.
-pub(super) type OfferCounts = BTreeMap<FrameworkId, (u64, u64)>;
+/// Number of offers that each framework has received and declined, and whether it has suppressed offers in all its roles.
+pub(super) type OfferCounts = BTreeMap<FrameworkId, (u64, u64, bool)>;
 
 impl Snapshot {
     /// Explains a task, the tasks of a request that is met, or a framework.
@@ -160,7 +160,8 @@ impl Snapshot {
     fn explain_framework(&self, framework: &Framework, counts: &OfferCounts) -> Explanation {
         let offers = framework.offers().count() as u64;
         let offered = amounts(&(&self.cluster.offered_to(framework)).into());
-        let (sent, declined) = counts.get(&framework.id).copied().unwrap_or_default();
+        let (sent, declined, is_suppressed) =
+            counts.get(&framework.id).copied().unwrap_or_default();
         let (state, summary) = match (framework.is_active(), &framework.requests) {
             (false, _) => ("is not connected, so it gets no offers.", "is not connected"),
             (true, Some(_)) => ("none of its tasks waits.", "none of its tasks waits"),
@@ -174,6 +175,8 @@ impl Snapshot {
             reasons.extend(said);
             let text = format!("it has declined {declined} of {}", count(sent, "offer"));
             reasons.push(reason("DECLINED", text));
+            let text = "it has suppressed offers, and gets none until it revives them";
+            reasons.extend(is_suppressed.then(|| reason("SUPPRESSED", text.to_owned())));
         }
         if offers > 0 {
             let text = format!("it holds {} with {offered}", count(offers, "open offer"));

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use allocator::{Effect, Remedy as Change};
+use allocator::{Effect, Obstacle, Remedy as Change};
 use api::explain::Remedy;
 use types::{AgentId, Constraint, FrameworkId, Quota, Role, TaskId};
 
@@ -221,7 +221,9 @@ fn wait_in_line(facts: &Facts) -> Option<String> {
     {
         return None;
     }
-    if ahead == 0 || has_room || !outlook.stopping.is_empty() {
+    let is_of_room = |it: &Obstacle| *it >= Obstacle::Full;
+    let is_excluded = facts.agents.iter().all(|it| !it.check.obstacles.iter().all(is_of_room));
+    if ahead == 0 || has_room || is_excluded || !outlook.stopping.is_empty() {
         return latest(facts).map(|it| format!("Waiting.{it}"));
     }
     let (tasks, are) = (count(ahead, "task"), verb(ahead, "is", "are"));

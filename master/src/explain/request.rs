@@ -431,6 +431,9 @@ fn limit_text(facts: &Facts, role: &Role, only: u64) -> String {
     let is_larger = needed.get(name) > most;
     let needed = number(name, needed.get(name));
     match only {
+        _ if is_larger && facts.request.gang => format!(
+            "the tasks need {needed} together, and so can never start within the limit of {limit} of the role {role}"
+        ),
         _ if facts.request.gang => format!("{reached}, and the tasks need {needed} together"),
         _ if is_larger || only == 0 => format!("{reached}, and a task needs {needed}"),
         _ => format!(

@@ -326,6 +326,10 @@ fn quotas_have_to_allow_all_tasks_of_a_gang() {
     let text = "the role shop uses 198 of its limit of 200 cpus, and the tasks need 12 together";
     assert_eq!(explain(&gang).summary, text);
 
+    let mut larger = limited(vec![agent("n1", 8, [])]);
+    (larger.request.gang, larger.request.count) = (true, 1_000);
+    assert!(explain(&larger).summary.contains("can never start within the limit of 200 cpus"));
+
     (gang.limit, gang.outlook.quotas.most) = (None, cpu_limit(10));
     let explained = explain(&gang);
     assert!(explained.impossible);

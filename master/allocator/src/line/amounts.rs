@@ -52,6 +52,11 @@ impl Amounts {
         quantities
     }
 
+    /// Returns the amounts, reduced to limits.
+    pub(crate) fn within(&self, limits: &types::ResourceLimits) -> Self {
+        self.least(&Self(NAMES.map(|name| limits.get(&name).map_or(u64::MAX, Scalar::thousandths))))
+    }
+
     /// Returns the cpus and the memory, and optionally the GPUs.
     pub(crate) fn computing(self, with_gpus: bool) -> Self {
         let [cpus, mem, _, gpus, _] = self.0;

@@ -108,8 +108,8 @@ impl Booking {
     }
 
     pub(super) fn rank(&self) -> Rank<'_> {
-        let Self { serial, top, is_guaranteed, tasks, .. } = self;
-        Rank { serial: *serial, top, priority: tasks.priority, is_guaranteed: *is_guaranteed }
+        let Self { serial, is_guaranteed, implied, .. } = *self;
+        Rank { serial, top: &self.top, priority: self.tasks.priority, is_guaranteed, implied }
     }
 
     pub(crate) fn agents(&self) -> impl Iterator<Item = AgentIndex> {
@@ -342,6 +342,7 @@ impl Walk<'_> {
         self.continue_probe(ask, found.as_ref().map(|it| it.1).map_err(|it| *it));
         match found {
             Ok((_, UNKNOWN)) if self.all.options.gang_hold.is_zero() => {}
+            Ok((seats, UNKNOWN)) if self.lets_fill(ask, &seats) => {}
             Ok((seats, at_ms)) => {
                 let booking = Booking {
                     count: wanted,

@@ -16,6 +16,8 @@ const STEP: f64 = 1.0 / 8.0;
 const PAUSE_MS: u64 = 5_000;
 /// Maximum number of times that the pause doubles, after probes without a result.
 const DOUBLINGS: u32 = 2;
+/// First pause between probes that stop tasks, in milliseconds.
+const SPARED_MS: u64 = 60_000;
 /// Maximum number of tasks that a framework is assumed to have waiting.
 const TASKS_MAX: u32 = 100_000;
 
@@ -39,13 +41,17 @@ pub(crate) struct Demand {
     launched: u32,
     /// True if it has declined room for a task since its last launch.
     has_declined: bool,
+    /// True if it has launched a task since it revived offers.
+    has_launched: bool,
+    /// Until when probes stop no tasks, in milliseconds, and the number of those since the last launch that may have stopped some.
+    spares: (u64, u32),
     /// `None`: no probe has been answered since the last pause.
     probe: Option<Probe>,
     /// End and duration of the last probe, in milliseconds. `None`: there was none, or it has found a larger size.
     last_probe: Option<(u64, u64)>,
     /// Number of probes in a row that have found no larger size.
     fruitless: u32,
-    /// When a task of the framework last ended, in milliseconds. `None`: never.
+    /// When a task of the framework last ended or it last had none, in milliseconds. `None`: no task has ended yet.
     pub(super) ended_ms: Option<u64>,
 }
 
@@ -132,9 +138,10 @@ impl Demand {
         (!self.is_paused(now_ms)).then_some(Estimate::Probe(larger))
     }
 
-    /// Returns whether no probe has been fruitless since the framework last showed a larger size, or revived offers.
-    pub(super) fn is_first_probe(&self) -> bool {
-        self.fruitless == 0
+    /// Returns whether a probe may stop tasks: the framework has neither launched a task nor declined a whole probe since it
+    /// subscribed or revived offers. Some revive them without having tasks, so each such probe in vain doubles a pause.
+    pub(super) fn may_probe_stop(&self, now_ms: u64) -> bool {
+        self.fruitless == 0 && !self.has_launched && now_ms >= self.spares.0
     }
 
     fn is_paused(&self, now_ms: u64) -> bool {
@@ -169,6 +176,7 @@ impl Demand {
             self.sizes.push_back(size);
             self.sizes.drain(..self.sizes.len().saturating_sub(SIZES));
         }
+        (self.has_launched, self.spares) = (true, (0, 0));
         (self.launched, self.has_declined) = (TASKS_MAX.min(self.launched + tasks), false);
     }
 
@@ -207,13 +215,16 @@ impl Demand {
     }
 
     fn end_probe(&mut self, clock: &mut ProbeClock, now_ms: u64) {
+        if self.may_probe_stop(now_ms) {
+            self.spares = (now_ms + (SPARED_MS << self.spares.1.min(8)), self.spares.1 + 1);
+        }
         (self.probe, self.last_probe) = (None, Some((now_ms, clock.stop(now_ms))));
         self.fruitless = self.fruitless.saturating_add(1);
     }
 
     /// Records that the framework has revived offers, and so has new tasks. Some do that every few seconds, so a probe continues.
     pub(crate) fn revive(&mut self) {
-        (self.has_declined, self.fruitless) = (self.probe.is_some(), 0);
+        (self.has_declined, self.fruitless, self.has_launched) = (self.probe.is_some(), 0, false);
     }
 }
 

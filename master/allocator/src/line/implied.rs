@@ -10,8 +10,8 @@ use super::bookings::Vain;
 use super::demand::{Demand, Estimate};
 use super::ledger::{limits, stricter};
 use super::room::Claim;
-use super::walk::Ask;
-use super::{Amounts, Task, Walk};
+use super::seats::Seat;
+use super::{Amounts, Changes, Task, Walk};
 use crate::agents::AgentIndex;
 use crate::frameworks::FrameworkIndex;
 use crate::quotas::cut;
@@ -23,16 +23,25 @@ use crate::{Allocation, Allocator};
 const NAME: &str = "tasks";
 /// Time in milliseconds for which declined room is offered to further frameworks that may be idle. Then requests get it.
 const ASKING_MS: u64 = 1_000;
+/// Time in milliseconds within which the tasks of a gang usually all end, so that a framework gets their room as one turn.
+const FILLING_MS: i64 = 2_000;
 
 /// Purpose of an implied request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Implied {
     /// Tasks like those that the framework has launched.
     Tasks,
-    /// A probe. True if it may stop tasks, which only the first one after a launch may.
+    /// A probe. True if it may stop tasks.
     Probe(bool),
     /// Any free room. It is never booked.
     Turn,
+}
+
+impl Implied {
+    /// Returns whether tasks may be stopped for such a request, apart from those that have borrowed its room.
+    pub(super) fn may_preempt(self) -> bool {
+        matches!(self, Self::Tasks | Self::Probe(true))
+    }
 }
 
 /// Frameworks that have declined an agent since its tasks last changed.
@@ -77,6 +86,7 @@ impl Allocator {
             return;
         }
         let (demand, now_ms) = (self.roles.demand_mut(client), self.now_ms);
+        let limit = self.quotas.limits_of(&rest.role);
         let rest = Amounts::of(&rest.resources).computing(true);
         self.line.is_due |= self.line.is_mixed;
         if is_used {
@@ -84,6 +94,8 @@ impl Allocator {
         }
         let wants_gpus = owner.takes.gpus && demand.size().is_none_or(|it| it.has_gpus());
         let total = self.agents.get(index).total_amounts.computing(wants_gpus);
+        // Probes are parts of these amounts. The limit of one resource must not keep them small in all.
+        let total = limit.map_or(total, |limit| total.within(limit));
         demand.note_declined([rest, total], default, now_ms);
         if self.line.is_mixed {
             let first = || Decliners { since_ms: now_ms, frameworks: Vec::new() };
@@ -123,7 +135,10 @@ impl Allocator {
         let least = owner.min_allocatable.get(&role).unwrap_or(&self.options.min_allocatable);
         let least = least.first().cloned().unwrap_or_default();
         let (default, now_ms) = (self.default_size(), self.now_ms);
+        let has_nothing = self.has_nothing(client);
         let demand = self.roles.demand_mut(client);
+        // While it has no tasks, none is overdue.
+        demand.ended_ms = demand.ended_ms.map(|it| if has_nothing { now_ms } else { it });
         let has_failed = |it: &Request| {
             let is_probe = matches!(it.implied, Some(Implied::Probe(_)));
             is_probe && it.tasks.role == role && it.memo.is_hopeless()
@@ -134,7 +149,7 @@ impl Allocator {
         demand.settle(&mut self.line.probes, now_ms);
         let estimate = demand.estimate(default, now_ms).map(|estimate| match estimate {
             Estimate::Tasks(size, count) => (Implied::Tasks, size, count),
-            Estimate::Probe(size) => (Implied::Probe(demand.is_first_probe()), size, 1),
+            Estimate::Probe(size) => (Implied::Probe(demand.may_probe_stop(now_ms)), size, 1),
         });
         let turn = (Implied::Turn, demand.size().unwrap_or(default).least(&default), 1);
         let requests = estimate.into_iter().chain([turn]).filter_map(|(kind, size, count)| {
@@ -193,17 +208,22 @@ impl Walk<'_> {
         }
     }
 
-    /// Returns whether a request that has just got room keeps its turn, because no other can start now. Nobody could use that room
-    /// until the new tasks have ended: their framework does not say when they do.
-    pub(super) fn takes_the_rest(&mut self, ask: usize) -> bool {
-        let Ask { client, most_share, .. } = self.changes.asks[ask];
-        self.request(ask).implied == Some(Implied::Tasks)
-            && most_share.is_none()
-            && (0..self.changes.asks.len()).all(|other| {
-                let Ask { client: owner, left, .. } = self.changes.asks[other];
-                let waits = owner != client && left > 0 && !self.request(other).is_tentative();
-                !waits || self.find(other, None).is_none()
-            })
+    /// Returns whether a gang has to leave its seats to a framework that has only overtaken its share with tasks that it has just
+    /// started there. The gang waits for these anyway, and its other seats would be idle meanwhile.
+    pub(super) fn lets_fill(&self, ask: usize, seats: &[Seat]) -> bool {
+        let Changes { asks, total, .. } = &*self.changes;
+        let fills = |other: usize| {
+            let is_new = |it: &&Task| {
+                let is_old = it.detail.started_ms <= self.all.now_ms as i64 - FILLING_MS;
+                it.client == asks[other].client && (it.id().is_none() || !is_old)
+            };
+            let new = seats.iter().flat_map(|(agent, _)| self.tasks_on(*agent)).filter(is_new);
+            let new: f64 = new.map(|it| it.amounts.share_of(total)).sum();
+            new > 0.0 && self.lead(asks[other].client, new, ask).is_some_and(|it| it < 0.0)
+        };
+        let has_ending_tasks =
+            |it: &usize| self.request(*it).implied.is_some() && asks[*it].most_share.is_none();
+        self.request(ask).tasks.gang && (0..asks.len()).filter(has_ending_tasks).any(fills)
     }
 
     /// Returns whether a request may stop tasks that have not borrowed its room. An implied one stops them for one task at a time,
@@ -211,13 +231,8 @@ impl Walk<'_> {
     pub(super) fn may_preempt(&self, ask: usize) -> bool {
         let is_stopping =
             |it: &super::Booking| it.ask == Some(ask) && it.is_stopping(self.all.now_ms);
-        match self.request(ask).implied {
-            None => true,
-            Some(Implied::Tasks | Implied::Probe(true)) => {
-                !self.bookings().any(|it| is_stopping(it.1))
-            }
-            Some(Implied::Probe(false) | Implied::Turn) => false,
-        }
+        let implied = self.request(ask).implied;
+        implied.is_none_or(|it| it.may_preempt() && !self.bookings().any(|it| is_stopping(it.1)))
     }
 
     /// Plans the round that continues a probe, after its search.

@@ -27,6 +27,10 @@ impl Allocator {
         }
     }
 
+    pub(super) fn has_nothing(&self, client: ClientIndex) -> bool {
+        self.roles.standing(client).is_none_or(|it| it.used(&self.totals) == 0.0)
+    }
+
     /// Returns the age up to which the tasks of a client without requests are expected to end, in milliseconds.
     fn patience_ms(&self, client: ClientIndex) -> u64 {
         2 * self.roles.node(client.node).longest_task_ms
@@ -79,10 +83,8 @@ impl Walk<'_> {
         for ask in 0..self.changes.asks.len() {
             let client = self.changes.asks[ask].client;
             let ended_ms = || all.roles.demand(client).and_then(|it| it.ended_ms);
-            let has_nothing =
-                || all.roles.standing(client).is_none_or(|it| it.used(&all.totals) == 0.0);
             let is_recent = |ended_ms| all.now_ms <= ended_ms + all.patience_ms(client);
-            let has_ends = || ended_ms().is_some_and(|it| is_recent(it) || has_nothing());
+            let has_ends = || ended_ms().is_some_and(is_recent);
             if self.request(ask).implied.is_none() || has_ends() {
                 continue;
             }
@@ -96,7 +98,7 @@ impl Walk<'_> {
             let Some(due) = self.still_due(client, rivals) else { continue };
             let due = due.max(each * f64::from(self.guaranteed(ask)));
             // The last task is granted if that comes closer to the share, and the first one in any case.
-            let tasks = ((due / each).round() as u32).max(has_nothing().into());
+            let tasks = ((due / each).round() as u32).max(all.has_nothing(client).into());
             let ask = &mut self.changes.asks[ask];
             (ask.left, ask.most_share) = (ask.left.min(tasks), Some(due));
         }

@@ -185,10 +185,17 @@ impl Walk<'_> {
 
     /// Returns whether a framework without requests that is assumed to have more tasks has a higher standing than a request.
     pub(super) fn is_below_implied(&self, ask: usize) -> bool {
-        let (asks, all) = (&self.changes.asks, self.all);
+        let asks = &self.changes.asks;
         let others = (0..asks.len()).filter(|it| self.request(*it).implied == Some(Implied::Tasks));
-        let mut pairs = others.filter_map(|it| all.roles.rivals(asks[it].client, asks[ask].client));
-        pairs.any(|[theirs, own]| all.standing(theirs) > all.standing(own))
+        others.filter_map(|it| self.lead(asks[it].client, 0.0, ask)).any(|lead| lead > 0.0)
+    }
+
+    /// Returns by how much the standing of a client, without a part of its share, exceeds that of a request, at the level where
+    /// they compete. `None`: it is the request's own client.
+    pub(super) fn lead(&self, client: ClientIndex, without: f64, ask: usize) -> Option<f64> {
+        let [theirs, own] = self.all.roles.rivals(client, self.changes.asks[ask].client)?;
+        let without = without * 1_000.0 / theirs.weight.thousandths() as f64;
+        Some(self.all.standing(theirs) - without - self.all.standing(own))
     }
 
     fn raise(&mut self, ask: usize, tasks: u32) {
@@ -211,6 +218,8 @@ impl Walk<'_> {
         let key = order.first_below(number).map(|first| {
             let Ask { priority, memo, .. } = &self.changes.asks[first];
             let class = match priority {
+                // Whatever they got first would be stopped again at once.
+                Priority::Low if self.is_scavenger(&self.request(first).top) => 2,
                 _ if parent == ROOT => u8::from(!self.is_guaranteed(first)),
                 Priority::Normal if is_in_role => 1,
                 Priority::Low if is_in_role => 2,

@@ -139,7 +139,8 @@ impl Allocator {
         });
         let outlooks = outlooks.filter_map(|(framework, place, tasks)| {
             let subject = (ClientIndex { framework, node: self.roles.find(&tasks.role)? }, place);
-            Some((tasks.clone(), self.read_line(&[subject], false, false).pop()?))
+            let outlook = self.read_line(&[subject], false, false).pop()?;
+            (!outlook.is_too_large).then(|| (tasks.clone(), outlook)) // probes end beyond the largest agent
         });
         let outlooks = outlooks.collect();
         self.now_ms = clock_ms;

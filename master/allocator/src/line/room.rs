@@ -60,6 +60,8 @@ pub(super) struct Rank<'a> {
     pub(super) top: &'a Role,
     pub(super) priority: Priority,
     pub(super) is_guaranteed: bool,
+    /// `None`: the framework has sent the request.
+    pub(super) implied: Option<super::Implied>,
 }
 
 impl Rank<'_> {
@@ -283,6 +285,11 @@ impl<'a> Walk<'a> {
         priority == Priority::High || priority.is_normal() && !self.all.line.scavengers.is_empty()
     }
 
+    /// Returns whether the preemptible tasks of a first-level role give way to all others.
+    pub(super) fn is_scavenger(&self, top: &Role) -> bool {
+        self.all.line.scavengers.iter().any(|it| it.is_any() || it == top)
+    }
+
     /// Returns whether a request may stop a task.
     pub(super) fn may_stop(&self, rank: &Rank<'_>, task: &Task) -> bool {
         self.may_stop_with(&self.changes.ledger, rank, task)
@@ -293,13 +300,13 @@ impl<'a> Walk<'a> {
         let is_owed =
             |top: &Role| rank.is_guaranteed && top != rank.top && ledger.is_above_guarantee(top);
         let gives_way = |top: &Role| {
-            let mut scavengers = self.all.line.scavengers.iter();
-            scavengers.any(|it| it.is_any() || it == top)
+            self.is_scavenger(top)
                 && task.is_low
                 && rank.priority != Priority::Low
                 && (top == rank.top || ledger.is_above_guarantee(top))
         };
-        let has_rank = |top| is_urgent(top) || is_owed(top) || gives_way(top);
+        let may_preempt = rank.implied.is_none_or(super::Implied::may_preempt);
+        let has_rank = |top| may_preempt && (is_urgent(top) || is_owed(top) || gives_way(top));
         task.is_stoppable && (task.detail.lender == Some(rank.serial) || has_rank(&task.detail.top))
     }
 }

@@ -289,11 +289,8 @@ impl<'a> Walk<'a> {
 
     /// Gives a request its turn.
     pub(crate) fn serve(&mut self, ask: usize, is_contested: bool) {
-        if self.start(ask, None) {
-            while self.takes_the_rest(ask) && self.start(ask, None) {}
-            return;
-        }
-        let is_served = self.stop_for(ask, None)
+        let is_served = self.start(ask, None)
+            || self.stop_for(ask, None)
             // Without others that would take the room, nothing has to be booked.
             || (is_contested || self.can_any_start())
                 && (self.start_instead(ask) || self.book(ask));
@@ -395,7 +392,7 @@ impl<'a> Walk<'a> {
     }
 
     /// Returns free room: on one agent, or for all tasks of a gang.
-    pub(super) fn find(&mut self, ask: usize, own: Option<usize>) -> Option<Vec<Found>> {
+    fn find(&mut self, ask: usize, own: Option<usize>) -> Option<Vec<Found>> {
         let booking = self.booking(own);
         let wanted = booking.map_or(self.changes.asks[ask].left, |it| it.count);
         if self.request(ask).tasks.gang {
@@ -707,13 +704,16 @@ impl<'a> Walk<'a> {
         if self.changes.ledger.is_empty() || self.changes.asks[ask].priority == Priority::Low {
             return 0;
         }
-        let Request { top, need, .. } = self.request(ask);
+        let Request { top, need, implied, .. } = self.request(ask);
         let booked = self.changes.guaranteed.get(top);
         let tasks = self.changes.ledger.within_guarantee(top).filter_map(|(name, left)| {
             let left = booked.map_or(left, |it| left - it.get(name));
             left.thousandths().checked_div(need.get(name).thousandths())
         });
-        tasks.min().map_or(0, |tasks| u32::try_from(tasks).unwrap_or(u32::MAX))
+        // A probe is larger in all resources, of which the tasks probably need only one.
+        let is_probe = matches!(implied, Some(super::Implied::Probe(_)));
+        let tasks = if is_probe { tasks.max() } else { tasks.min() };
+        tasks.map_or(0, |tasks| u32::try_from(tasks).unwrap_or(u32::MAX))
     }
 
     /// Returns the number of tasks without a booking that need room at the same time.
@@ -736,7 +736,8 @@ impl<'a> Walk<'a> {
         let is_guaranteed = booking.map_or_else(|| self.is_guaranteed(ask), |it| it.is_guaranteed);
         let (serial, priority) = (request.serial, request.tasks.priority);
         let limit_ms = request.tasks.time_limit.map_or(UNKNOWN, milliseconds);
-        let rank = Rank { serial, top: &request.top, priority, is_guaranteed };
+        let rank =
+            Rank { serial, top: &request.top, priority, is_guaranteed, implied: request.implied };
         Claim { ask, own, rank, ends_ms: self.all.now_ms.saturating_add(limit_ms) }
     }
 }

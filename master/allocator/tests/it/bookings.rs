@@ -338,3 +338,15 @@ fn role_at_its_limit_books_the_room_of_its_own_tasks() {
     }
     assert!(cluster.start_of("mine").is_some(), "{}", cluster.history());
 }
+
+#[test]
+fn booking_goes_to_a_job_that_its_queue_has_moved_ahead() {
+    let mut cluster = Cluster::new(&[8]);
+    cluster.submit(job("running", "a", 7, 100));
+    cluster.submit(job("old", "a", 8, 100)).run(10).submit(job("young", "a", 6, 100));
+    cluster.submit(job("small", "a", 1, FOR_EVER)).run(10);
+    assert!(cluster.explain("old").booking.is_some_and(|it| it.is_booked));
+    cluster.waiting.swap(0, 1);
+    cluster.settle().run(100);
+    assert_eq!(["young", "old"].map(|it| cluster.start_of(it)), [Some(100), None]);
+}

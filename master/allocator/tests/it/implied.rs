@@ -42,6 +42,24 @@ fn framework_gets_its_share_beside_gangs() {
 }
 
 #[test]
+fn framework_gets_all_room_of_a_gang_whose_tasks_end_one_by_one() {
+    let mut cluster = cluster();
+    cluster.submit(job("first", "silent", 1, 60).array(2)).run(60);
+    for name in ["gang", "next"] {
+        cluster.submit(job(name, "queue", 8, FOR_EVER).gang(3));
+    }
+    cluster.run(600).submit(job("small", "silent", 1, 60).array(100));
+    cluster.allocator.revive(&framework("silent"), &[role("silent")].into());
+    for run in cluster.running.clone() {
+        cluster.end(&run.id);
+        let until_ms = cluster.now_ms + 100;
+        cluster.settle().step(until_ms);
+    }
+    assert_eq!(cluster.used(|run| run.job.tasks.name == "small"), 24);
+    assert!(cluster.run(61).start_of("next").is_some());
+}
+
+#[test]
 fn large_job_starts_beside_small_tasks_of_a_framework() {
     for (cpus, tasks) in [(4, 1), (8, 1), (8, 3)] {
         let mut cluster = cluster();
@@ -97,6 +115,56 @@ fn preemptible_tasks_give_way_to_a_framework() {
         assert!(cluster.start_of("normal").is_some(), "{scavenges}");
         assert!(cluster.stopped.len() <= 8, "{scavenges}: {}", cluster.history());
     }
+}
+
+#[test]
+fn quotas_with_little_memory_do_not_keep_probes_small() {
+    for (guarantee, limit) in [(true, false), (false, true), (true, true)] {
+        let mut cluster = Cluster::new(&[]);
+        crate::requests::add_with(&mut cluster.allocator, "n0", "cpus:8;mem:16384", "rack:r0");
+        let mut quota = types::Quota::default();
+        if limit {
+            quota.limits = "cpus:6;mem:1024".parse().unwrap();
+        }
+        if guarantee {
+            quota.guarantees = "cpus:4;mem:1024".parse().unwrap();
+            cluster.submit(job("low", "queue", 1, FOR_EVER).array(8).low());
+        } else {
+            (0..8).for_each(|it| _ = cluster.submit(job(&format!("j{it}"), "queue", 1, 61 + it)));
+            cluster.submit(job("small", "queue", 1, 8).array(1_000));
+        }
+        cluster.set_quota(role("silent"), quota);
+        cluster.run(60).connect_silent("silent").submit(job("large", "silent", 4, FOR_EVER));
+        assert!(cluster.run(30).start_of("large").is_some(), "{}", cluster.history());
+    }
+}
+
+#[test]
+fn scavengers_do_not_take_room_that_others_wait_for() {
+    for other in ["silent", "normal"] {
+        let mut cluster = Cluster::new(&[8, 8, 8]);
+        cluster.allocator.set_scavengers(vec![role("queue")]);
+        cluster.submit(job("low", "queue", 1, FOR_EVER).array(24).low()).run(10);
+        if other == "silent" {
+            cluster.connect_silent(other);
+        }
+        cluster.submit(job("busy", other, 2, 7).array(10_000)).run(600);
+        assert_eq!(cluster.used(|run| run.job.tasks.name == "busy"), 24, "{other}");
+        assert!(cluster.stopped.len() <= 30, "{other}: {}", cluster.stopped.len());
+    }
+}
+
+#[test]
+fn idle_framework_that_revives_offers_costs_scavengers_little_work() {
+    let mut cluster = Cluster::new(&[8, 8, 8]);
+    cluster.allocator.set_scavengers(vec![role("queue")]);
+    cluster.submit(job("low", "queue", 1, FOR_EVER).array(24).low()).run(3_600);
+    cluster.connect_silent("silent");
+    for _ in 0..120 {
+        cluster.run(30).allocator.revive(&framework("silent"), &[role("silent")].into());
+    }
+    let first = cluster.stopped.iter().filter(|run| run.started_ms == 0).count();
+    assert!(first <= 8 && cluster.stopped.len() < 240, "{first} of {}", cluster.stopped.len());
 }
 
 #[test]
