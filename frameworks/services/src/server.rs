@@ -36,6 +36,7 @@ impl Served for ServiceScheduler {
     const CHECKS_USERS: bool = true;
     const KEEPS_UPLOADS: bool = true;
     const NAMES_ACTIONS: bool = true;
+    const NEEDS_ROLE_RULES: &'static [&'static str] = &["Apply", "Recreate", "Foresee"];
     const PAGES: &'static str =
         "Services, on the paths of Marathon: /v2/apps, /v2/groups, /v2/events, /ping";
 

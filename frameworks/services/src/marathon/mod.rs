@@ -41,6 +41,9 @@ pub(crate) async fn route(handle: &FrameworkHandle<ServiceScheduler>, asked: Ask
         let text = "nothing was changed: dryRun is only supported for POST and PUT of /v2/groups";
         return Err(Refusal::bad(text));
     }
+    if [Method::POST, Method::PUT, Method::PATCH].contains(method) {
+        handle.update_role_rules().await;
+    }
     match parts.as_slice() {
         ["ping", ..] if accept::prefers_json(&asked.headers) => Ok(ok(&json!("pong"))),
         ["ping", ..] => Ok(Response::text("pong")),

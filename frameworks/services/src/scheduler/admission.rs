@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use sdk::Calls;
 use sdk::placement::{Impossible, Need};
+use types::Role;
 
 use super::change::{APPS_MAX, Change, Impossibles};
 use super::{Refused, ServiceScheduler};
@@ -168,6 +169,17 @@ impl ServiceScheduler {
         }
         let text = format!("only {placed} of {wanted} instances can start, because {why}");
         (1..wanted).contains(&placed).then_some(text)
+    }
+}
+
+/// Checks the instances of an app against the rules of the role, by which the master would refuse each of them.
+pub(super) fn check_role_rules(app: &App, role: &Role, calls: &Calls) -> Result<(), Flaws> {
+    let mut terms = app.task_spec().terms();
+    terms.is_service = true;
+    let client = || (calls.client_rights(), calls.client_names());
+    match calls.role_rules(Some(role)).check(role, terms, &client) {
+        Err(broken) if app.instances > 0 => Err(Flaw::new("/role", broken.to_string()).into()),
+        _ => Ok(()),
     }
 }
 

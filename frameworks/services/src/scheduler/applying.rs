@@ -31,6 +31,7 @@ pub(crate) async fn apply(
     if mode == Mode::Deploy {
         handle.check_room(request.json.len()).await?;
     }
+    handle.update_role_rules().await;
     let mut known = handle.ask(|it, _| it.survey.resources().count()).await?;
     if known == 0 {
         known = list_agents(&handle).await?;

@@ -227,6 +227,7 @@ impl ServiceScheduler {
         for app in apps.values_mut().flatten() {
             self.keep_digest(app);
             if self.runs_otherwise(app) {
+                super::admission::check_role_rules(app, &self.role, calls)?;
                 calls.claim(&mut app.user)?;
             }
         }

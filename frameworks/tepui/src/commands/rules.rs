@@ -87,8 +87,16 @@ pub(super) async fn run(args: Args, client: &Client) -> Result<()> {
         }
         return show(&all, args.role, args.json);
     };
+    let inherited = all.of(&role.ancestors().next().unwrap_or_default()).allow_urgent;
+    let is_urgent_open = rules.allow_urgent.is_none() && (role.is_any() || inherited.is_none());
     let set = SetRoleRules { role: role.clone(), rules, force: args.force };
     client.ask_within(set, STORING).await?.map_err(|error| anyhow!(error))?;
+    if is_urgent_open && !args.remove {
+        output::note(
+            "tepui: all members can still start urgent tasks with `tepui run`, cron and services. To prevent that, \
+             add --allow-urgent=''",
+        );
+    }
     let done = if args.remove { "removed" } else { "set" };
     output::line(&match all.iter().find(|(it, _)| **it == role) {
         Some((_, before)) => format!(

@@ -20,6 +20,10 @@ fn rules_and_decisions_of_operators_bind_a_member() {
     let user =
         if nix::unistd::geteuid().is_root() { "nobody".into() } else { sdk::submitter().unwrap() };
     operator(&format!("admin access grant shop-dev --role=shop --may=run --as={user}"));
+    operator("admin rules shop --max-timeout=1h");
+    let service = member("services run --cpus=0.1 web sleep 1000");
+    assert_ne!(service.code, Some(0));
+    assert_contains!(service.stderr, "--allow-services");
     operator("admin rules shop --max-timeout=1h --allow-services --allow-urgent=ann");
     assert_contains!(member("admin rules shop --remove").stderr, "may not");
     for start in ["run", "jobs submit", "cron add --schedule=@yearly nightly"] {
