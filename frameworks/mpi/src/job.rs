@@ -73,13 +73,16 @@ fn spread(ranks: u32, machines: u32) -> Vec<u32> {
 /// of the `machines`, whose number is from 1 to `ranks`.
 pub fn wrap(task: &mut TaskSpec, program: &Program, ranks: u32, machines: u32) -> Command {
     let spread = spread(ranks, machines);
+    // The queue sets this variable to the cpus of a run. Programs use it for the threads of a rank.
+    let start =
+        format!("exec </dev/null; export TEPUI_JOB_CPUS={}", task.request("", 1).need.total_cpus());
     task.need = task.request("", 1).need_of(spread.first().copied().unwrap_or(1));
     task.ports = 1;
     let arguments = scripts::quoted(&mpiexec::arguments(Ipv4Addr::LOCALHOST.into(), &spread));
     let variables = [
         (RANKS, ranks.to_string()),
         ("TEPUI_MPI_JOB", SCRIPT.replace("ARGUMENTS", &arguments)),
-        ("TEPUI_MPI_RANK", format!("{MARK}\n{}", scripts::RANK_SCRIPT)),
+        ("TEPUI_MPI_RANK", format!("{start}\n{MARK}\n{}", scripts::RANK_SCRIPT)),
     ];
     task.env.extend(variables.map(|(name, value)| (name.to_owned(), value)));
     let shell = ["sh", "-c", RUN, "mpi"].map(str::to_owned);
@@ -107,6 +110,7 @@ mod tests {
         let mut task = TaskSpec::default();
         let command = wrap(&mut task, &Program::Shell("./pi".to_owned()), 7, 3);
         assert_eq!((&task.need, task.ports), (&Resources::new().cpus(3.0).mem_mib(96), 1));
+        assert!(task.env["TEPUI_MPI_RANK"].contains("TEPUI_JOB_CPUS=1\n"));
         assert_eq!(unwrapped(&task, &command), Some((7, "./pi")));
         assert_eq!(unwrapped(&TaskSpec::default(), &command), None);
     }
