@@ -11,6 +11,7 @@ use anyhow::Result;
 use api::agent::{Chunk, READ_MAX};
 use archives::{Access, OutputFile};
 use jobs::ids::Target;
+use jobs::job::Outcome;
 use jobs::protocol::{ListOutput, ReadAttempt, ReadOutput, Show};
 use jobs::view::{JobView, RUNS_MAX, RunView};
 use libproc::env::Instant;
@@ -288,7 +289,7 @@ impl Followed {
     /// announces each repetition.
     ///
     /// Errors of a run that has not ended are ignored: it may have only just begun, or its agent may be
-    /// restarting. After its end, its agent has [`AWAY`] to come back.
+    /// restarting. After its end, its agent has [`AWAY`] to come back, unless the run was lost with it.
     async fn catch_up(
         &mut self,
         client: &Client,
@@ -330,7 +331,8 @@ impl Followed {
                 let since = self.missed_since.get_or_insert_with(Instant::now);
                 // Any other error than a silent agent is final.
                 let kind = error.downcast_ref().map(client::Error::kind);
-                if kind == Some(&client::ErrorKind::AgentUnreachable) && since.elapsed() < AWAY {
+                let may_return = run.outcome != Some(Outcome::Lost) && since.elapsed() < AWAY;
+                if kind == Some(&client::ErrorKind::AgentUnreachable) && may_return {
                     return Ok(());
                 }
                 self.is_done = true;

@@ -10,6 +10,10 @@ use crate::format;
 const INDEPENDENT: [&str; 6] =
     ["SMALLER_TASKS", "URGENT", "PREEMPTIBLE", "TIME_LIMIT", "DROP_CONSTRAINT", "START_AGENT"];
 
+/// Codes of the master's reasons that do not depend on free room.
+const NOT_OF_ROOM: [&str; 7] =
+    ["CLOSED", "USER", "CONSTRAINT", "GPUS", "REGION", "RESERVED", "TOO_SMALL"];
+
 /// Explains a job or a run. `request`: the master's explanation of its request, which can also stand for other runs.
 pub(super) fn explanation(
     standing: &Standing,
@@ -22,7 +26,11 @@ pub(super) fn explanation(
     let is_alone = it.name == name
         && standing.unreachable.is_empty()
         && (standing.is_together || it.waiting == u64::from(standing.waiting));
-    let ahead = standing.ahead.as_ref().filter(|_| !it.impossible);
+    // No place in line helps if only constraints, or closed agents, keep the runs waiting.
+    let is_excluded = !it.reasons.is_empty()
+        && it.agents_with_room == 0
+        && it.reasons.iter().all(|reason| NOT_OF_ROOM.contains(&reason.code.as_str()));
+    let ahead = standing.ahead.as_ref().filter(|_| !it.impossible && !is_excluded);
     let is_behind = ahead.is_some_and(|ahead| ahead.take_its_room);
     if is_behind {
         (it.booked_agents, it.starts_by_ms) = (0, None);
