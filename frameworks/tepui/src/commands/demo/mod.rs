@@ -6,6 +6,7 @@ mod clusters;
 mod deployment;
 mod failover;
 mod fair_share;
+mod loads;
 mod messages;
 mod sharing;
 mod tour;

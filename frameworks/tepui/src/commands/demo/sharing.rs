@@ -8,17 +8,15 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow, bail};
+use anyhow::{Result, bail};
 use archives::Access;
-use jobs::queue::{Limits, Queue};
-use jobs::spec::{Array, Command, Spec};
 use local::{AgentResources, Cluster, Plan};
-use sdk::Remote;
 use tokio::time::{Instant, sleep, sleep_until};
-use types::{FrameworkInfo, ResourceName, Resources};
+use types::{ResourceName, Resources};
 
 use super::chart;
 use super::clusters::{Supervisor, interrupted};
+use super::loads::{LOADS, Load, Runner};
 use crate::client::{Client, MasterFlag};
 use crate::output::Existing;
 use crate::security::DaemonSecurityFlags;
@@ -33,17 +31,11 @@ const LOOK: Duration = Duration::from_millis(100);
 /// Maximum duration of each case.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// The jobs of the frameworks: the same amount of work at different times.
-static LOADS: [Load; 3] = [
-    Load { name: "reports", at: Duration::ZERO, runs: 32, each: Duration::from_millis(1_500) },
-    Load { name: "training", at: Duration::from_secs(3), runs: 16, each: Duration::from_secs(3) },
-    Load { name: "search", at: Duration::from_secs(6), runs: 48, each: Duration::from_secs(1) },
-];
-
 /// Measures the gain of sharing a cluster.
 ///
 /// Runs the jobs of three frameworks on three separate partitions, and then on one cluster that
-/// they share by dominant resource fairness. Takes about forty seconds. Prints when the jobs of
+/// they share by dominant resource fairness. Two are job queues, and one only waits for offers, as
+/// frameworks for Apache Mesos do. Takes about forty seconds. Prints when the jobs of
 /// each framework were done and how much of the cluster was in use, and draws the usage over time.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -58,13 +50,6 @@ pub(super) struct Args {
     /// Print JSON
     #[arg(long)]
     json: bool,
-}
-
-struct Load {
-    name: &'static str,
-    at: Duration,
-    runs: u32,
-    each: Duration,
 }
 
 /// Results of one case. Times are in seconds.
@@ -162,9 +147,8 @@ async fn work(masters: &[String]) -> Result<Measured> {
             ..MasterFlag::default()
         };
         let client = Client::new(&master).await?;
-        let (queue, info) = (Queue::new(Limits::default()), FrameworkInfo::new(load.name));
-        let handle = sdk::start(&client.node, client.line(), queue, info)?;
-        queues.push((client, handle.remote()));
+        let runner = Runner::start(load, &client)?;
+        queues.push((client, runner));
     }
     let began = Instant::now();
     let mut loads = Vec::new();
@@ -186,30 +170,19 @@ async fn work(masters: &[String]) -> Result<Measured> {
         () = sleep(PATIENCE) => bail!("the jobs took longer than {PATIENCE:?}"),
     };
     for (client, queue) in &queues {
-        queue.ask(|_, calls| calls.stop()).await;
+        queue.stop().await;
         client.node.shutdown().await;
     }
     Ok(Measured { took, span, utilisation: used(&samples, span) / (capacity() * span), samples })
 }
 
 /// Submits the jobs of a framework at their time. Returns their duration.
-async fn carry(load: &Load, queue: Remote<Queue>, began: Instant) -> Result<f64> {
+async fn carry(load: &Load, runner: Runner, began: Instant) -> Result<f64> {
     sleep_until(began + load.at).await;
-    let seconds = load.each.as_secs_f64().to_string();
-    let array = Array { first: 1, last: load.runs };
-    let mut spec = Spec::new(Command::Argv(vec!["sleep".to_owned(), seconds]));
-    spec.array = Some(array);
-    spec.task.need = Resources::new().cpus(1.0).mem_mib(16);
-    let submit = |queue: &mut Queue, calls: &mut sdk::Calls| {
-        let submitted = queue.submit(vec![spec], calls);
-        submitted.map(drop).map_err(|refused| refused.to_string())
-    };
-    let submitted = queue.ask(submit).await.context("the framework has ended")?;
-    submitted.map_err(|refused| anyhow!(refused))?;
+    runner.submit(load).await?;
     loop {
         sleep(LOOK / 4).await;
-        let open = queue.ask(|queue, _| queue.open()).await;
-        if open.context("the framework has ended")? == 0 {
+        if runner.is_done().await? {
             return Ok((Instant::now() - began - load.at).as_secs_f64());
         }
     }
@@ -217,7 +190,7 @@ async fn carry(load: &Load, queue: Remote<Queue>, began: Instant) -> Result<f64>
 
 /// Samples the usage until it is cancelled.
 async fn watch(
-    queues: &[(Client, Remote<Queue>)],
+    queues: &[(Client, Runner)],
     began: Instant,
     samples: &mut Vec<Sample>,
 ) -> Result<Infallible> {
@@ -228,7 +201,7 @@ async fn watch(
 }
 
 /// Asks the masters for the usage of each framework.
-async fn sample(queues: &[(Client, Remote<Queue>)], began: Instant) -> Result<Sample> {
+async fn sample(queues: &[(Client, Runner)], began: Instant) -> Result<Sample> {
     let mut cpus = Vec::new();
     for (load, (client, _)) in LOADS.iter().zip(queues) {
         let frameworks = client.frameworks().await?;
@@ -254,6 +227,7 @@ fn told(apart: &Measured, shared: &Measured) -> String {
     for (index, load) in LOADS.iter().enumerate() {
         let mut what = format!("{}: {} runs", load.name, load.runs);
         let _ = write!(what, " of {} s, after {} s", load.each.as_secs_f64(), load.at.as_secs());
+        what.push_str(if load.sends_requests { "" } else { ", from offers" });
         let took = |measured: &Measured| format!("{:.1} s", measured.took[index]);
         table.add_row(vec![what, took(apart), took(shared)]);
     }

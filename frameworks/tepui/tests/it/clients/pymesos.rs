@@ -74,6 +74,30 @@ fn a_scheduler_on_pymesos_follows_the_leader_through_zookeeper() {
 }
 
 #[test]
+fn a_scheduler_on_pymesos_and_the_job_queue_take_turns_on_a_full_cluster() {
+    // Each has endless work, and in turn the tasks that need a whole agent.
+    for (of_framework, of_jobs, tasks) in [("1", "--cpus=4", 4), ("4", "--cpus=1", 1)] {
+        let Some(mut client) = PYMESOS.command("pymesos_endless.py") else {
+            return;
+        };
+        let cluster = Cluster::up(&["--agents=1", "--resources=cpus:4;mem:1024"], &[]);
+        let sleep = "sleep 1.$((3 * TEPUI_JOB_INDEX % 10))";
+        let jobs = |words: &[&str]| {
+            let done = cluster.run(&[&["jobs"], words, &[of_jobs, "--", sleep]].concat());
+            assert_eq!(done.code, Some(0), "{}", done.stderr);
+        };
+        jobs(&["submit", "--array=1-1000"]);
+        client.args([of_framework, &cluster.master]);
+        let client = Program::start(client);
+        (0..tasks).for_each(|_| _ = client.line(|line| line.starts_with("running")));
+        jobs(&["run", "--priority=-1"]);
+        let explained = cluster.run(&["explain", "endless"]).text();
+        assert!(explained.contains("estimated from its answers to offers"), "{explained}");
+        (0..2 * tasks).for_each(|_| _ = client.line(|line| line.starts_with("running")));
+    }
+}
+
+#[test]
 fn an_operator_on_pymesos_asks_and_watches() {
     let Some(client) = PYMESOS.command("pymesos_operator.py") else {
         return;
