@@ -83,7 +83,8 @@ impl OfferFilters {
         refusals.map_or(&[], Vec::as_slice)
     }
 
-    /// Returns when the last filter of a client ends that covers some amounts on an agent, in milliseconds. 0: there is none.
+    /// Returns when the last filter of a client ends that covers some amounts on an agent, in milliseconds. 0: there is
+    /// none.
     pub(crate) fn covered_until_ms(
         &self,
         agent: AgentIndex,

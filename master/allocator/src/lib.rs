@@ -6,9 +6,9 @@
 //! lowest share. Quotas guarantee resources to a role, which are allocated first, and limit others.
 //!
 //! Frameworks can [request](Allocator::set_requests) resources for certain tasks. They are offered room for these tasks
-//! only, and nothing if none waits. All others are offered everything that is free on an agent. Both kinds wait in one line,
-//! which also books room that becomes free later, and decides which tasks are [stopped](Allocator::take_stops). The same code
-//! [explains](Allocator::outlooks) why tasks wait.
+//! only, and nothing if none waits. All others are offered everything that is free on an agent. Both kinds wait in one
+//! line, which also books room that becomes free later, and decides which tasks are [stopped](Allocator::take_stops).
+//! The same code [explains](Allocator::outlooks) why tasks wait.
 //!
 //! Every second grant considers only frameworks that use their offers. Idle frameworks have the
 //! lowest shares, and would get everything otherwise.

@@ -82,7 +82,8 @@ impl Quotas {
         self.quotas.is_empty()
     }
 
-    /// Sets the quota of a role. Returns true if all agents have to be summed up again, because other roles have quotas now.
+    /// Sets the quota of a role. Returns true if all agents have to be summed up again, because other roles have quotas
+    /// now.
     pub(crate) fn set(&mut self, role: &Role, quota: Quota) -> bool {
         let before = self.quotas.len();
         if quota.is_default() {

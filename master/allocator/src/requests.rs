@@ -234,8 +234,8 @@ impl Request {
     }
 }
 
-/// Returns whether a framework has moved a younger request of the same account ahead of another, as for a higher priority.
-/// `before`: the serial numbers of its previous list.
+/// Returns whether a framework has moved a younger request of the same account ahead of another, as for a higher
+/// priority. `before`: the serial numbers of its previous list.
 fn is_passed(serial: u64, requests: &[Request], before: &[u64]) -> bool {
     let Some(place) = requests.iter().position(|it| it.serial == serial) else { return false };
     let own = &requests[place];

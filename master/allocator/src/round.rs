@@ -57,8 +57,9 @@ impl Allocator {
         self.allocate(now_ms)
     }
 
-    /// Runs a round. Requests get room in the order of the line, which includes frameworks without requests while others wait.
-    /// These frameworks then get the rest of the agents that have changed since the last round, in random order.
+    /// Runs a round. Requests get room in the order of the line, which includes frameworks without requests while
+    /// others wait. These frameworks then get the rest of the agents that have changed since the last round, in random
+    /// order.
     ///
     /// The free resources of an agent go to the role with the lowest dominant share, and within it to the
     /// framework with the lowest share. The framework gets everything that its capabilities and the
@@ -142,7 +143,8 @@ impl Allocator {
         Walk { all: self, changes: &mut round.changes }
     }
 
-    /// Continues the walk to its end. `is_contested`: others take the room that is not booked. Returns false if it had ended already.
+    /// Continues the walk to its end. `is_contested`: others take the room that is not booked. Returns false if it had
+    /// ended already.
     fn walk_on(&mut self, round: &mut Round, is_contested: bool) -> bool {
         let mut has_moved = false;
         while let Some(ask) = self.walk(round).next(is_contested) {
@@ -153,7 +155,8 @@ impl Allocator {
         has_moved
     }
 
-    /// Makes the agents candidates again that were kept from frameworks with lasting tasks. The requests may have started elsewhere.
+    /// Makes the agents candidates again that were kept from frameworks with lasting tasks. The requests may have
+    /// started elsewhere.
     fn release_withheld(&mut self) {
         let (agents, due_ms) = &mut self.line.withheld;
         if self.now_ms >= *due_ms || agents.is_empty() || !self.line.is_mixed {
@@ -283,7 +286,8 @@ impl Allocator {
         }
     }
 
-    /// Chooses the next framework without requests for free resources of an agent. `barred`: those that only get their reservations.
+    /// Chooses the next framework without requests for free resources of an agent. `barred`: those that only get their
+    /// reservations.
     fn choose(
         &self,
         index: AgentIndex,

@@ -31,8 +31,8 @@ const TASKS_MAX: u64 = 10_000_000;
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct Frameworks {
-    /// Frameworks that send no requests. They launch the tasks that fit into an offer, and decline the rest for two minutes.
-    /// A record with 0 tasks connects such a framework.
+    /// Frameworks that send no requests. They launch the tasks that fit into an offer, and decline the rest for two
+    /// minutes. A record with 0 tasks connects such a framework.
     pub without_requests: BTreeSet<String>,
     /// Frameworks whose tasks are instances of services.
     pub of_services: BTreeSet<String>,
@@ -100,7 +100,8 @@ pub fn simulate_until(records: &[Record], until: Option<Duration>) -> Result<Out
     prepare(records, until)?.run()
 }
 
-/// Runs the first `period` of a trace with frameworks of several kinds. Tasks that still wait then count as never started.
+/// Runs the first `period` of a trace with frameworks of several kinds. Tasks that still wait then count as never
+/// started.
 ///
 /// # Errors
 /// As for [`simulate`].

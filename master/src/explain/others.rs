@@ -12,7 +12,8 @@ use crate::cluster::{Framework, TaskEntry};
 use crate::from_operator::so_far;
 use crate::snapshot::Snapshot;
 
-/// Number of offers that each framework has received and declined, and whether it has suppressed offers in all its roles.
+/// Number of offers that each framework has received and declined, and whether it has suppressed offers in all its
+/// roles.
 pub(super) type OfferCounts = BTreeMap<FrameworkId, (u64, u64, bool)>;
 
 impl Snapshot {

@@ -12,7 +12,8 @@ pub const MAX_MESSAGE_BYTES: usize = 64 << 10;
 /// Label of a task with the time for which it has waited for resources, in milliseconds. Simulations submit it that much earlier.
 pub const WAITED_LABEL: &str = "tepui.waited_ms";
 
-/// Label of a task with the name by which the commands of its scheduler know it, such as `job 8_24`. Explanations show it.
+/// Label of a task with the name by which the commands of its scheduler know it, such as `job 8_24`. Explanations show
+/// it.
 pub const TITLE_LABEL: &str = "tepui.title";
 
 /// The component that created a status.

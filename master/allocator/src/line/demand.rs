@@ -1,8 +1,8 @@
 //! Estimates what a framework without requests needs, from its answers to offers. Pure.
 //!
-//! A framework that has launched tasks is assumed to have more of the same size, until it declines room for one. Then it is either
-//! idle or needs more room. A *probe* finds out which: it books larger and larger parts of an agent, and offers them. That keeps
-//! resources idle, so a probe is followed by a pause of several times its duration.
+//! A framework that has launched tasks is assumed to have more of the same size, until it declines room for one. Then
+//! it is either idle or needs more room. A *probe* finds out which: it books larger and larger parts of an agent, and
+//! offers them. That keeps resources idle, so a probe is followed by a pause of several times its duration.
 
 use std::collections::VecDeque;
 
@@ -43,7 +43,8 @@ pub(crate) struct Demand {
     has_declined: bool,
     /// True if it has launched a task since it revived offers.
     has_launched: bool,
-    /// Until when probes stop no tasks, in milliseconds, and the number of those since the last launch that may have stopped some.
+    /// Until when probes stop no tasks, in milliseconds, and the number of those since the last launch that may have
+    /// stopped some.
     spares: (u64, u32),
     /// `None`: no probe has been answered since the last pause.
     probe: Option<Probe>,
@@ -90,7 +91,8 @@ impl Probe {
     }
 }
 
-/// Measures for how long probes keep agents booked. All frameworks share it, because one drained agent is offered to all of them.
+/// Measures for how long probes keep agents booked. All frameworks share it, because one drained agent is offered to
+/// all of them.
 #[derive(Debug, Default)]
 pub(crate) struct ProbeClock {
     /// Booked time of the present probe, in milliseconds.
@@ -108,7 +110,8 @@ impl ProbeClock {
         self.since_ms = is_booked.then_some(now_ms);
     }
 
-    /// Returns whether a probe may book. However many frameworks are idle, an agent is booked for at most half of the time.
+    /// Returns whether a probe may book. However many frameworks are idle, an agent is booked for at most half of the
+    /// time.
     pub(super) fn allows(&self, now_ms: u64) -> bool {
         now_ms >= self.last.0.saturating_add(self.last.1)
     }
@@ -128,7 +131,8 @@ impl Demand {
         self.sizes.iter().copied().reduce(|one, other| one.most(&other))
     }
 
-    /// Returns what to book. `default`: the size of a framework that has launched nothing. `None`: nothing, during a pause.
+    /// Returns what to book. `default`: the size of a framework that has launched nothing. `None`: nothing, during a
+    /// pause.
     pub(super) fn estimate(&self, default: Amounts, now_ms: u64) -> Option<Estimate> {
         let size = self.size().unwrap_or(default);
         if !self.has_declined {
@@ -138,8 +142,9 @@ impl Demand {
         (!self.is_paused(now_ms)).then_some(Estimate::Probe(larger))
     }
 
-    /// Returns whether a probe may stop tasks: the framework has neither launched a task nor declined a whole probe since it
-    /// subscribed or revived offers. Some revive them without having tasks, so each such probe in vain doubles a pause.
+    /// Returns whether a probe may stop tasks: the framework has neither launched a task nor declined a whole probe
+    /// since it subscribed or revived offers. Some revive them without having tasks, so each such probe in vain doubles
+    /// a pause.
     pub(super) fn may_probe_stop(&self, now_ms: u64) -> bool {
         self.fruitless == 0 && !self.has_launched && now_ms >= self.spares.0
     }
@@ -180,8 +185,8 @@ impl Demand {
         (self.launched, self.has_declined) = (TASKS_MAX.min(self.launched + tasks), false);
     }
 
-    /// Records that the framework has declined an offer of an agent with the amounts `agent`. An offer without room for a task
-    /// reveals nothing.
+    /// Records that the framework has declined an offer of an agent with the amounts `agent`. An offer without room for
+    /// a task reveals nothing.
     pub(super) fn note_declined(
         &mut self,
         [offer, agent]: [Amounts; 2],
@@ -222,7 +227,8 @@ impl Demand {
         self.fruitless = self.fruitless.saturating_add(1);
     }
 
-    /// Records that the framework has revived offers, and so has new tasks. Some do that every few seconds, so a probe continues.
+    /// Records that the framework has revived offers, and so has new tasks. Some do that every few seconds, so a probe
+    /// continues.
     pub(crate) fn revive(&mut self) {
         (self.has_declined, self.fruitless, self.has_launched) = (self.probe.is_some(), 0, false);
     }
@@ -245,7 +251,8 @@ mod tests {
         demand.note_used(cpus(rest), &mut ProbeClock::default(), 0);
     }
 
-    /// Declines all probes that fit into `bookable` cpus, each after a second. Returns their cpus, and when the pause has begun.
+    /// Declines all probes that fit into `bookable` cpus, each after a second. Returns their cpus, and when the pause
+    /// has begun.
     fn decline_all(demand: &mut Demand, bookable: f64, mut now_ms: u64) -> (Vec<Amounts>, u64) {
         let (mut clock, mut offered) = (ProbeClock::default(), Vec::new());
         while let Some(Estimate::Tasks(need, _) | Estimate::Probe(need)) =

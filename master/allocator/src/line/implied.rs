@@ -1,8 +1,8 @@
 //! Implied requests: the place in line of frameworks that send no requests.
 //!
 //! While a request of another framework waits, each role of such a framework has two: one for its
-//! [estimated demand](super::demand), which books like any request, and one that only takes its turn for room that is free. Both
-//! are offered all of an agent that delays no booking, because the estimate may be too small.
+//! [estimated demand](super::demand), which books like any request, and one that only takes its turn for room that is
+//! free. Both are offered all of an agent that delays no booking, because the estimate may be too small.
 
 use types::{ResourceName, ResourceQuantities, Role, Scalar, TaskRequest};
 
@@ -21,9 +21,11 @@ use crate::{Allocation, Allocator};
 
 /// Name of all implied requests.
 const NAME: &str = "tasks";
-/// Time in milliseconds for which declined room is offered to further frameworks that may be idle. Then requests get it.
+/// Time in milliseconds for which declined room is offered to further frameworks that may be idle. Then requests get
+/// it.
 const ASKING_MS: u64 = 1_000;
-/// Time in milliseconds within which the tasks of a gang usually all end, so that a framework gets their room as one turn.
+/// Time in milliseconds within which the tasks of a gang usually all end, so that a framework gets their room as one
+/// turn.
 const FILLING_MS: i64 = 2_000;
 
 /// Purpose of an implied request.
@@ -183,8 +185,8 @@ impl Allocator {
 }
 
 impl Walk<'_> {
-    /// Returns whether an implied request has to leave free room to others, because the framework may be idle, and the room has
-    /// been declined already. Many idle frameworks could otherwise pass it among themselves for ever.
+    /// Returns whether an implied request has to leave free room to others, because the framework may be idle, and the
+    /// room has been declined already. Many idle frameworks could otherwise pass it among themselves for ever.
     pub(super) fn was_passed_around(&self, claim: &Claim<'_>, on: AgentIndex) -> bool {
         let (Some(decliners), None) = (&self.agent(on).decliners, claim.own) else { return false };
         let is_late = self.all.now_ms >= decliners.since_ms + ASKING_MS;
@@ -193,8 +195,8 @@ impl Walk<'_> {
                 || decliners.frameworks.contains(&self.changes.asks[claim.ask].client.framework))
     }
 
-    /// Returns whether a request may book now. An implied one only books against others that are behind it, and only one probe
-    /// does at a time.
+    /// Returns whether a request may book now. An implied one only books against others that are behind it, and only
+    /// one probe does at a time.
     pub(super) fn may_book(&self, ask: usize) -> bool {
         match self.request(ask).implied {
             None => true,
@@ -208,8 +210,8 @@ impl Walk<'_> {
         }
     }
 
-    /// Returns whether a gang has to leave its seats to a framework that has only overtaken its share with tasks that it has just
-    /// started there. The gang waits for these anyway, and its other seats would be idle meanwhile.
+    /// Returns whether a gang has to leave its seats to a framework that has only overtaken its share with tasks that
+    /// it has just started there. The gang waits for these anyway, and its other seats would be idle meanwhile.
     pub(super) fn lets_fill(&self, ask: usize, seats: &[Seat]) -> bool {
         let Changes { asks, total, .. } = &*self.changes;
         let fills = |other: usize| {
@@ -226,8 +228,8 @@ impl Walk<'_> {
         self.request(ask).tasks.gang && (0..asks.len()).filter(has_ending_tasks).any(fills)
     }
 
-    /// Returns whether a request may stop tasks that have not borrowed its room. An implied one stops them for one task at a time,
-    /// because the framework may have no further ones.
+    /// Returns whether a request may stop tasks that have not borrowed its room. An implied one stops them for one task
+    /// at a time, because the framework may have no further ones.
     pub(super) fn may_preempt(&self, ask: usize) -> bool {
         let is_stopping =
             |it: &super::Booking| it.ask == Some(ask) && it.is_stopping(self.all.now_ms);
@@ -243,8 +245,8 @@ impl Walk<'_> {
         }
     }
 
-    /// Returns the offer for an implied request that has room for some tasks: all free resources of the agent that quotas allow
-    /// and that no booking needs.
+    /// Returns the offer for an implied request that has room for some tasks: all free resources of the agent that
+    /// quotas allow and that no booking needs.
     pub(super) fn widened(
         &self,
         claim: &Claim<'_>,

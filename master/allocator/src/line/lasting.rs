@@ -1,8 +1,8 @@
 //! Tasks that may never end: which ones no booking waits for, and how much of the cluster their frameworks get.
 //!
-//! Frameworks without requests do not say how long their tasks run. Such a task is expected to end until it is twice as old as the
-//! longest recent one of its role. A framework whose tasks do not end never returns what it has got, so it only gets its present
-//! share of the cluster, whatever others have used in the past.
+//! Frameworks without requests do not say how long their tasks run. Such a task is expected to end until it is twice as
+//! old as the longest recent one of its role. A framework whose tasks do not end never returns what it has got, so it
+//! only gets its present share of the cluster, whatever others have used in the past.
 
 use super::{Task, UNKNOWN, Walk};
 use crate::Allocator;
@@ -50,7 +50,8 @@ impl Walk<'_> {
         }
     }
 
-    /// Returns from when a task of a framework without requests is no longer expected to end. `None`: its framework sends requests.
+    /// Returns from when a task of a framework without requests is no longer expected to end. `None`: its framework
+    /// sends requests.
     fn overdue_ms(&self, task: &Task) -> Option<u64> {
         let owner = self.all.frameworks.get(task.client.framework);
         let is_silent = owner.requests.is_none() && !owner.runs_batch && !owner.runs_services;
@@ -59,7 +60,8 @@ impl Walk<'_> {
         is_silent.then(|| overdue_ms().max(0) as u64)
     }
 
-    /// Plans a round for when the first task on some agents is no longer expected to end, so that no booking waits for it longer.
+    /// Plans a round for when the first task on some agents is no longer expected to end, so that no booking waits for
+    /// it longer.
     pub(super) fn watch_ends(&mut self, agents: impl Iterator<Item = AgentIndex>) {
         let tasks = agents.flat_map(|agent| self.tasks_on(agent));
         let tasks = tasks.filter(|it| it.ends_ms == UNKNOWN && it.id().is_some());
@@ -69,7 +71,8 @@ impl Walk<'_> {
         }
     }
 
-    /// Returns whether a request competes for room: its framework is known to have tasks, and nothing but room keeps them waiting.
+    /// Returns whether a request competes for room: its framework is known to have tasks, and nothing but room keeps
+    /// them waiting.
     fn is_rival(&self, ask: usize) -> bool {
         let request = self.request(ask);
         !request.is_tentative()
@@ -104,8 +107,8 @@ impl Walk<'_> {
         }
     }
 
-    /// Returns the part of the cluster that a client can get until it has its share, at each level of the tree of roles at which it
-    /// has rivals. `None`: it has none.
+    /// Returns the part of the cluster that a client can get until it has its share, at each level of the tree of roles
+    /// at which it has rivals. `None`: it has none.
     fn still_due(&self, client: ClientIndex, rivals: &[ClientIndex]) -> Option<f64> {
         let all = self.all;
         let mut pairs: Vec<_> =
@@ -125,8 +128,8 @@ impl Walk<'_> {
         levels.reduce(f64::min)
     }
 
-    /// Returns the clients that are not offered the rest of an agent: their tasks do not end, they have their shares, and a waiting
-    /// request could run there later.
+    /// Returns the clients that are not offered the rest of an agent: their tasks do not end, they have their shares,
+    /// and a waiting request could run there later.
     pub(crate) fn barred_on(&self, agent: AgentIndex) -> Vec<ClientIndex> {
         let asks = &self.changes.asks;
         let is_full = |ask: &usize| {

@@ -16,6 +16,7 @@ mod order;
 mod outlook;
 mod remedies;
 mod room;
+mod search;
 mod seats;
 mod tasks;
 mod victims;
@@ -67,7 +68,8 @@ pub(crate) struct Line {
     /// True if frameworks without requests were in the line in the last round.
     pub(crate) is_mixed: bool,
     pub(crate) probes: ProbeClock,
-    /// Agents whose rest was kept from frameworks with lasting tasks, and when they are considered again, in milliseconds.
+    /// Agents whose rest was kept from frameworks with lasting tasks, and when they are considered again, in
+    /// milliseconds.
     pub(crate) withheld: (BTreeSet<AgentIndex>, u64),
     /// When the past shares were updated, in milliseconds.
     pub(crate) remembered_ms: u64,

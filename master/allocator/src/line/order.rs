@@ -183,15 +183,16 @@ impl Walk<'_> {
         theirs > own
     }
 
-    /// Returns whether a framework without requests that is assumed to have more tasks has a higher standing than a request.
+    /// Returns whether a framework without requests that is assumed to have more tasks has a higher standing than a
+    /// request.
     pub(super) fn is_below_implied(&self, ask: usize) -> bool {
         let asks = &self.changes.asks;
         let others = (0..asks.len()).filter(|it| self.request(*it).implied == Some(Implied::Tasks));
         others.filter_map(|it| self.lead(asks[it].client, 0.0, ask)).any(|lead| lead > 0.0)
     }
 
-    /// Returns by how much the standing of a client, without a part of its share, exceeds that of a request, at the level where
-    /// they compete. `None`: it is the request's own client.
+    /// Returns by how much the standing of a client, without a part of its share, exceeds that of a request, at the
+    /// level where they compete. `None`: it is the request's own client.
     pub(super) fn lead(&self, client: ClientIndex, without: f64, ask: usize) -> Option<f64> {
         let [theirs, own] = self.all.roles.rivals(client, self.changes.asks[ask].client)?;
         let without = without * 1_000.0 / theirs.weight.thousandths() as f64;

@@ -103,7 +103,8 @@ impl Allocator {
     /// Returns the outlook of requests, from one walk. A request that is not in the list of its framework is added for this walk,
     /// and so is an unknown framework. Nothing is changed.
     ///
-    /// The first `detailed` outlooks also have remedies, and bookings that are not made yet. That takes 10 to 30 walks for each.
+    /// The first `detailed` outlooks also have remedies, and bookings that are not made yet. That takes 10 to 30 walks
+    /// for each.
     pub fn outlooks(
         &mut self,
         requests: Vec<(FrameworkId, RequestEntry)>,
@@ -122,8 +123,9 @@ impl Allocator {
         })
     }
 
-    /// Returns the tasks that the line assumes for a framework without requests, and their outlook, for each role in which it
-    /// competes for room. Empty: no request of another framework waits, or the framework seems idle. Nothing is changed.
+    /// Returns the tasks that the line assumes for a framework without requests, and their outlook, for each role in
+    /// which it competes for room. Empty: no request of another framework waits, or the framework seems idle. Nothing
+    /// is changed.
     pub fn implied_outlooks(
         &mut self,
         id: &FrameworkId,

@@ -112,8 +112,9 @@ impl Trial<'_> {
         Some((agent.clone(), plan.stops.iter().map(|stop| stop.tasks.len()).sum()))
     }
 
-    /// Returns whether a task starts if some others end one by one. In between, other requests may only get room if the task has a
-    /// booking, where it then starts without stopping them. Otherwise the result would depend on the moments of the ends.
+    /// Returns whether a task starts if some others end one by one. In between, other requests may only get room if the
+    /// task has a booking, where it then starts without stopping them. Otherwise the result would depend on the moments
+    /// of the ends.
     fn starts_after(&mut self, tasks: &[(AgentIndex, Task)]) -> bool {
         let (bookings, mut taken) = (self.all.line.bookings.clone(), Vec::new());
         let (step, mut booked) = (tasks.len().div_ceil(STEPS_MAX).max(1), BTreeSet::new());
@@ -211,7 +212,8 @@ impl Trial<'_> {
         let read =
             |walk: &Walk<'_>, ask| (walk.time_limit(ask, outlook), walk.smaller(ask, outlook));
         let (limit, smaller) = self.walk(false, |_| {}, read);
-        // If the fewest tasks do not help, those may that are on the agents that it would book, or beside its role's own.
+        // If the fewest tasks do not help, those may that are on the agents that it would book, or beside its role's
+        // own.
         for (is_contested, is_beside_own) in [(false, false), (true, false), (false, true)] {
             let read = |walk: &Walk<'_>, ask| walk.in_the_way(ask, is_beside_own);
             let in_the_way = self.walk(is_contested, |_| {}, read);

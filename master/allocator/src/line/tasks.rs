@@ -86,7 +86,8 @@ pub(crate) struct Detail {
     pub(crate) grace_ms: u64,
     /// Serial number of the request on whose booked room it runs, and which may stop it.
     pub(crate) lender: Option<u64>,
-    /// The part of an offer to a framework without requests that has no room for its tasks. It does not count for its standing.
+    /// The part of an offer to a framework without requests that has no room for its tasks. It does not count for its
+    /// standing.
     pub(crate) unusable: Amounts,
 }
 

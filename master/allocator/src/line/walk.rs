@@ -299,8 +299,9 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// Books room for the oldest request that smaller tasks have just overtaken, if nothing is booked and their owners have no more
-    /// waiting. Such owners keep the lower share for hours, while most of the room that the request needs is idle.
+    /// Books room for the oldest request that smaller tasks have just overtaken, if nothing is booked and their owners
+    /// have no more waiting. Such owners keep the lower share for hours, while most of the room that the request needs
+    /// is idle.
     pub(crate) fn book_overtaken(&mut self) {
         let Changes { offers, asks, order, .. } = &*self.changes;
         if offers.is_empty() || self.bookings().next().is_some() {

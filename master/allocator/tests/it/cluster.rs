@@ -143,7 +143,8 @@ impl Cluster {
         self.send();
     }
 
-    /// Connects a framework that sends no requests. It launches what fits into an offer, and declines the rest for five seconds.
+    /// Connects a framework that sends no requests. It launches what fits into an offer, and declines the rest for five
+    /// seconds.
     pub(crate) fn connect_silent(&mut self, name: &str) -> &mut Self {
         self.allocator.add_framework(FrameworkEntry::new(framework(name), [role(name)]));
         self.silent.push(role(name));

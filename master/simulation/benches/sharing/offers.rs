@@ -15,7 +15,8 @@ const USE_PERCENT: f64 = 85.0;
 /// Maximum wait of an instance of a service, in minutes.
 const SERVICE_MINUTES: f64 = 180.0;
 
-/// Returns the use of the cluster, the framework's part of what it and the queue have used, and the longest wait of a service.
+/// Returns the use of the cluster, the framework's part of what it and the queue have used, and the longest wait of a
+/// service.
 fn measure(seed: u32, waiting: Waiting, beside: Beside) -> Result<[f64; 3]> {
     let workload = Generator::new(seed, true).offers(waiting, beside);
     let mut kinds = Frameworks::default();

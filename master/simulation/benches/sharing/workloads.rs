@@ -112,8 +112,8 @@ impl Generator {
         self.finish([0; 3])
     }
 
-    /// The first group has endless work in a queue, and the second in a framework without requests. That framework fills the cluster
-    /// first, unless its tasks never end.
+    /// The first group has endless work in a queue, and the second in a framework without requests. That framework
+    /// fills the cluster first, unless its tasks never end.
     pub(crate) fn offers(mut self, waiting: Waiting, beside: Beside) -> Workload {
         let at = if waiting == Waiting::Endless { 1_200.0 } else { 0.0 };
         let task = |tasks, cpus: u32, at| {
