@@ -246,9 +246,12 @@ impl MasterProcess {
             let source = Source::Master;
             self.metrics.ended(framework_id, state, source, Some(reason));
             tracing::info!(framework = %framework_id, task = %task_id, %fault, "task refused");
-            let status = TaskStatus::new(task_id, state, source, unix_ms())
+            let mut status = TaskStatus::new(task_id, state, source, unix_ms())
                 .because(reason, fault.to_string())
                 .on(agent_id.clone());
+            if matches!(fault, TaskError::Rule(_)) {
+                status.labels = status.labels.with(api::role_rules::BROKEN_RULE_LABEL, "true");
+            }
             self.update(framework_id, status, ctx);
         }
     }

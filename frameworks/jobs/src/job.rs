@@ -28,6 +28,8 @@ pub struct Job<O = Submitted> {
     pub(crate) blocked: u32,
     /// Why its submitter may no longer run it. Not stored. `None`: it may.
     pub(crate) refusal: Option<Arc<str>>,
+    /// The rule of its role because of which the queue has held it. Not stored. `None`: there is none.
+    pub(crate) broken_rule: Option<Arc<str>>,
     /// True if only an operator may release it.
     pub(crate) is_held_by_operator: bool,
     /// Number of runs that have not ended.
@@ -248,6 +250,7 @@ impl<O> Job<O> {
             runs: vec![Run::default(); count as usize],
             blocked: 0,
             refusal: None,
+            broken_rule: None,
             is_held_by_operator: false,
             open: count,
             failed: 0,

@@ -33,6 +33,9 @@ pub struct RoleRules {
     pub scavenge: bool,
 }
 
+/// Label of the status of a task that the master has refused because of a rule. The message of the status names it.
+pub const BROKEN_RULE_LABEL: &str = "tepui.broken_rule";
+
 /// The rules of all roles that have some. A role inherits each rule from the closest role above it, and finally from
 /// `*`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

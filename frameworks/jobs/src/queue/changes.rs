@@ -102,6 +102,7 @@ impl Queue {
         let job = self.jobs.get_mut(&id).ok_or(Refused::Unknown(id))?;
         self.pending.remove_job(&job.spec, id);
         (job.spec, job.is_held_by_operator) = (Arc::new(spec), is_held_by_operator);
+        job.broken_rule = None;
         if job.may_start() {
             self.pending.add(&job.spec, job.queued());
         }

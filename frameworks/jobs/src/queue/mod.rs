@@ -418,10 +418,11 @@ impl Framework for Queue {
         }
     }
 
-    fn on_update(&mut self, update: TaskUpdate, calls: &mut Calls) {
+    fn on_update(&mut self, mut update: TaskUpdate, calls: &mut Calls) {
         // Others are tasks of another program with the id of this framework.
         if let Some(attempt) = RunId::of_task(&update.task_id) {
             self.skip_number(attempt.0.job);
+            self.hold_if_forbidden(attempt.0.job, &mut update, calls);
             self.updated(attempt, &update, calls);
         }
     }

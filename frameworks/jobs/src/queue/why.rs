@@ -44,6 +44,8 @@ pub enum Why {
     After(Vec<(JobId, On)>),
     /// An operator has held its job, which has this id.
     HeldByOperator(JobId),
+    /// The queue has held its job, which has this id, because it breaks this rule of its role.
+    BrokenRule(JobId, String),
 }
 
 /// Returns what a dependency has to do: `succeed`.
@@ -73,6 +75,11 @@ impl fmt::Display for Why {
             Why::HeldByOperator(job) => {
                 write!(f, "is held until an operator runs `tepui jobs release {job}`")
             }
+            Why::BrokenRule(job, rule) => write!(
+                f,
+                "is held, because {rule}. After `tepui jobs update {job}` or a change of the rule, run `tepui jobs \
+                 release {job}`"
+            ),
             Why::Jobs(jobs) => write!(f, "waits for {}", dependencies(jobs, On::Any)),
             Why::After(all) => {
                 let parts = [On::Success, On::Failure, On::Any].into_iter().filter_map(|on| {
@@ -136,7 +143,11 @@ impl<O: Origin> Queue<O> {
                 return job.refusal.as_deref().map(|it| Why::Revoked(it.to_owned()));
             }
             _ if job.is_held_by_operator => return Some(Why::HeldByOperator(job.id)),
-            _ if job.spec.held => return Some(Why::Held(job.id)),
+            _ if job.spec.held => {
+                let broken =
+                    job.broken_rule.as_deref().map(|it| Why::BrokenRule(job.id, it.into()));
+                return broken.or(Some(Why::Held(job.id)));
+            }
             _ if !self.settings.serves(&job.spec) => return job.spec.role.clone().map(Why::Role),
             RunState::Retrying(until_ms) => {
                 let failure = self.failures.get(&id).cloned();

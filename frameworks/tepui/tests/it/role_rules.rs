@@ -45,4 +45,13 @@ fn rules_and_decisions_of_operators_bind_a_member() {
     assert_contains!(operator("jobs show 1"), "7200 s");
     operator("jobs update 1 --timeout=1ms");
     assert_eq!(member("jobs wait 1").code, Some(124));
+
+    // The master does not know a held job, and so accepts a rule that the job breaks.
+    assert_eq!(member("jobs submit --hold --array=1-3 --cpus=0.1 --timeout=1h true").text(), "2\n");
+    operator("admin rules shop --max-timeout=30m --force");
+    assert_eq!(member("jobs release 2").code, Some(0));
+    eventually("the job is held", || member("explain 2").text().contains("above the maximum"));
+    assert_eq!(member("jobs update 2 --timeout=1m").code, Some(0));
+    assert_eq!(member("jobs release 2").code, Some(0));
+    assert_eq!(member("jobs wait 2").code, Some(0));
 }
