@@ -54,8 +54,8 @@ pub(super) struct Args {
     #[arg(long, value_name = "COUNT", alias = "most", default_value_t = Limits::default().open_max)]
     max_runs: u64,
     /// Time that the agent of a run may be unreachable before the run is repeated elsewhere
-    #[arg(long, value_name = "DURATION", alias = "patience", default_value = "5mins",
-          value_parser = flags::duration)]
+    #[arg(long, value_name = "DURATION", alias = "patience", env = "TEPUI_JOBS_UNREACHABLE_TIMEOUT",
+          default_value = "5mins", value_parser = flags::duration)]
     unreachable_timeout: Duration,
     /// Time limit of jobs that are submitted without one [default: --max-timeout]
     #[arg(long, value_name = "DURATION", value_parser = time_limit)]
