@@ -66,6 +66,12 @@ pub(super) fn wrap(
     if task.ports > 0 || !task.publish.is_empty() {
         bail!("the ranks of a machine would share their ports: leave out --ports and --publish");
     }
+    if task.options.stop_timeout.is_some() {
+        bail!(
+            "MPICH ends all ranks as soon as one machine stops, so --stop-timeout would not hold: leave it out, and save \
+             checkpoints at intervals"
+        );
+    }
     task.validate(&command)?;
     let program = match command {
         Command::Shell(line) => Program::Shell(line),

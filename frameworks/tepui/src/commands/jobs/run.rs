@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use jobs::ids::Target;
+use jobs::job::Outcome;
 use jobs::protocol::{Kill, Show};
 use jobs::spec::Spec;
 use jobs::view::{JobView, Phase};
@@ -202,6 +203,9 @@ async fn printed(client: &Client, target: Target, single: bool) -> Result<JobVie
         print(sdk::STDOUT, output::bytes),
         print(sdk::STDERR, output::error_bytes)
     )?;
-    out.and(err)?;
-    show::ended(client, target).await
+    let Err(error) = out.and(err) else { return show::ended(client, target).await };
+    // The rest of the output of a lost run is lost, too. The reason of the job says so.
+    let is_lost =
+        |job: &JobView| job.run.first().is_some_and(|it| it.outcome == Some(Outcome::Lost));
+    client.poll(target, 0).await.ok().filter(|job| job.open == 0 && is_lost(job)).ok_or(error)
 }

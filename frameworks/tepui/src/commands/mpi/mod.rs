@@ -84,7 +84,7 @@ struct RunArgs {
     /// Time limit for the program [default: none]
     #[arg(long, value_name = "DURATION", value_parser = flags::duration)]
     time_limit: Option<Duration>,
-    /// Maximum number of restarts after an agent was lost. A program that fails is not restarted
+    /// Maximum number of restarts after an agent was lost. A program that fails is not restarted. Not with a token
     #[arg(long, value_name = "COUNT", default_value = "0")]
     retries: u32,
     #[command(flatten)]
@@ -108,7 +108,7 @@ struct RunArgs {
     /// Wait for more agents, even if all existing ones together are too small
     #[arg(long)]
     wait: bool,
-    /// Print JSON: one object for each state change, each piece of output, and the end
+    /// Print JSON: one object for each state change, each piece of output, and the end. Not with a token
     #[arg(long)]
     json: bool,
     /// Launcher to use, of MPICH 3 or 4
