@@ -235,14 +235,14 @@ impl Request {
 }
 
 /// Returns whether a framework has moved a younger request of the same account ahead of another, as for a higher
-/// priority. `before`: the serial numbers of its previous list.
-fn is_passed(serial: u64, requests: &[Request], before: &[u64]) -> bool {
+/// priority. `waits_ms`: how long the oldest task of each has waited. `before`: the serial numbers of the last list.
+fn is_passed(serial: u64, requests: &[Request], waits_ms: &[u64], before: &[u64]) -> bool {
     let Some(place) = requests.iter().position(|it| it.serial == serial) else { return false };
     let own = &requests[place];
     let behind = &before[before.iter().position(|it| *it == serial).unwrap_or(before.len())..];
-    requests[..place].iter().any(|it| {
+    requests[..place].iter().zip(waits_ms).any(|(it, waited_ms)| {
         (&it.tasks.role, &it.tasks.account) == (&own.tasks.role, &own.tasks.account)
-            && it.memo.since_ms > own.memo.since_ms
+            && *waited_ms < waits_ms[place]
             && behind.contains(&it.serial)
     })
 }
@@ -263,8 +263,10 @@ impl Allocator {
         let startable =
             entries.into_iter().filter(|it| it.tasks.waits_for.is_none() && it.tasks.count > 0);
         let (mut requests, known) = (Vec::new(), self.line.serial);
+        let mut waits_ms = Vec::new();
         for entry in startable {
             self.line.serial += 1;
+            waits_ms.push(entry.waited_ms);
             let mut request = Request::new(entry, self.line.serial, self);
             let is_like = |other: &Request| other.tasks.is_like(&request.tasks);
             let same_name = |it: &Request| it.tasks.name == request.tasks.name && is_like(it);
@@ -284,7 +286,9 @@ impl Allocator {
                 same.into_iter().for_each(|request| request.serial = booking.serial);
             }
         }
-        self.release(|it| it.framework == index && is_passed(it.serial, &requests, &old_order));
+        self.release(|it| {
+            it.framework == index && is_passed(it.serial, &requests, &waits_ms, &old_order)
+        });
         let framework = self.frameworks.get_mut(index);
         for request in &requests {
             framework.suppressed.remove(&request.tasks.role);

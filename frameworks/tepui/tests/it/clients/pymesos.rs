@@ -80,7 +80,7 @@ fn a_scheduler_on_pymesos_and_the_job_queue_take_turns_on_a_full_cluster() {
         let Some(mut client) = PYMESOS.command("pymesos_endless.py") else {
             return;
         };
-        let cluster = Cluster::up(&["--agents=1", "--resources=cpus:4;mem:1024"], &[]);
+        let cluster = Cluster::up(&["--agents=1", "--agent-resources=cpus:4;mem:1024"], &[]);
         let sleep = "sleep 1.$((3 * TEPUI_JOB_INDEX % 10))";
         let jobs = |words: &[&str]| {
             let done = cluster.run(&[&["jobs"], words, &[of_jobs, "--", sleep]].concat());
