@@ -1,7 +1,6 @@
 //! Rules for what each client may do: the master sends them. Clients that are not nodes send their messages over HTTP.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::path::Path;
 
 use api::access::Level;
@@ -12,6 +11,7 @@ use api::authentication::Realm;
 use api::authority::{AGENT, NotAllowed, Requester, Right};
 use libproc::http::{Answer, Request, Response, StatusCode, handle_message};
 use libproc::prelude::*;
+use types::small_code::Collect;
 use types::{AgentInfo, ContainerId, Role};
 
 use crate::agent::Agent;
@@ -107,7 +107,7 @@ impl Agent {
         let running = running.map(|executor| (executor.sandbox.as_path(), executor.role()));
         let ended = self.state.history.frameworks().flat_map(|it| &it.executors);
         let ended = ended.map(|executor| (executor.sandbox.as_path(), executor.role()));
-        let roles: BTreeMap<&Path, Role> = ended.chain(running).collect();
+        let roles = ended.chain(running).collect_map();
         sandboxes.retain(|(_, sandbox)| {
             let role = sandbox.ancestors().find_map(|around| roles.get(around));
             let role = role.cloned().or_else(|| self.role_in_path(sandbox));

@@ -10,6 +10,7 @@ use api::agent::TaskOf;
 use api::executor::Executing;
 use devices::Book;
 use libproc::Pid;
+use types::small_code::SortIndirect;
 use types::{ContainerId, ExecutorId, FrameworkId, FrameworkInfo, Holding, Resources, Task};
 use types::{TaskId, TaskStatus};
 
@@ -167,7 +168,7 @@ impl AgentState {
     /// Returns the ids of all containers, in order.
     pub(crate) fn containers(&self) -> Vec<ContainerId> {
         let mut containers: Vec<_> = self.containers.keys().cloned().collect();
-        containers.sort();
+        containers.sort_indirect();
         containers
     }
 

@@ -8,6 +8,7 @@ use std::path::Path;
 
 use api::master::IdentityClaim;
 use serde::{Deserialize, Serialize};
+use types::small_code::Collect;
 
 /// Identifiers of a machine, which a copy of its disk does not have.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,7 +40,7 @@ impl MachineIds {
         MachineIds {
             boot,
             hardware: read(Path::new("/sys/class/dmi/id/product_uuid")),
-            network_cards: physical.filter_map(|card| read(&card.join("address"))).collect(),
+            network_cards: physical.filter_map(|card| read(&card.join("address"))).collect_set(),
         }
     }
 

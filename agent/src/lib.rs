@@ -71,6 +71,7 @@ use api::authentication::Realm;
 use libproc::env::Instant;
 use libproc::{Node, Pid, SpawnError};
 use tokio::sync::mpsc::UnboundedReceiver;
+use types::small_code::Collect;
 
 pub use disks::MinFreeDisk;
 pub use identity::MachineIds;
@@ -192,7 +193,7 @@ pub fn recover(
     let begun = Instant::now();
     let mut info =
         types::AgentInfo { checkpoint: true, volumes: true, ..options.info(node.address())? };
-    let living = survivors.keys().cloned().collect();
+    let living = survivors.keys().cloned().collect_set();
     options.containerizer.begin(&living).map_err(AgentError::Containers)?;
     let mut snapshot = Snapshot::of(&store.load()?);
     for executor in &mut snapshot.executors {

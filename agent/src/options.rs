@@ -17,6 +17,7 @@ use libproc::Pid;
 use mesos_api::verbosity::LogSwitch;
 use networks::ServiceRange;
 use nix::unistd::geteuid;
+use types::small_code::Collect;
 use types::{
     AgentInfo, Attribute, AttributeValue, Attributes, FaultDomain, ResourceName, Resources, Scalar,
 };
@@ -168,7 +169,7 @@ impl DeviceOptions {
     pub fn models(&self) -> BTreeSet<&str> {
         let offered = self.offered.iter();
         let devices = offered.filter_map(|offered| self.registry.get(&offered.device).ok());
-        devices.filter_map(|device| device.model.as_deref()).collect()
+        devices.filter_map(|device| device.model.as_deref()).collect_set()
     }
 }
 
@@ -429,7 +430,7 @@ fn boot_id() -> Option<String> {
 
 fn inherited() -> BTreeMap<String, String> {
     let set = INHERITED.iter().filter_map(|name| Some((*name, std::env::var(name).ok()?)));
-    let mut variables: BTreeMap<_, _> = set.map(|(name, value)| (name.to_owned(), value)).collect();
+    let mut variables = set.map(|(name, value)| (name.to_owned(), value)).collect_map();
     variables.entry("PATH".to_owned()).or_insert_with(|| PATH_DEFAULT.to_owned());
     if !variables.contains_key(JAVA_LIBRARY)
         && let Some(path) = java_library().and_then(|path| path.into_os_string().into_string().ok())

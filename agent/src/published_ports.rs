@@ -14,6 +14,7 @@ pub(crate) use forwarder::PortState as PortOfMachine;
 use forwarder::{Backend, Destination, Instance, Listening, Program, Published};
 use mesos_api::convert::{checked_status_code, checks_of};
 use networks::{Network, Protocol, PublishedPort, ServiceRange, SocketServer};
+use types::small_code::{Collect, SortIndirect};
 use types::{Readiness, Task, TaskState, parse_duration};
 
 /// Maximum time to wait for the connections of a task before it is ended, unless the task sets another one.
@@ -36,7 +37,7 @@ pub(crate) fn published(routes: &Routes, ip: IpAddr) -> Vec<Published> {
     let port = |number: u16, port: &ServicePort| {
         let ips = match port.listen_on {
             ListenOn::Machine if ip.is_unspecified() => BTreeSet::from(ALL_ADDRESSES),
-            ListenOn::Machine => loopback.into_iter().chain([ip]).collect(),
+            ListenOn::Machine => loopback.into_iter().chain([ip]).collect_set(),
             ListenOn::Loopback => BTreeSet::from(loopback),
         };
         Some(Published {
@@ -83,7 +84,7 @@ pub(crate) fn at_names<'a>(
         ports.map(port).collect::<Vec<_>>()
     };
     let mut ports: Vec<Published> = services.into_iter().flat_map(of_service).collect();
-    ports.sort_unstable();
+    ports.sort_indirect();
     ports.dedup(); // several published ports can lead to the same port of a service
     ports
 }
@@ -311,7 +312,7 @@ fn ports(
             None => {
                 let ips = [Ipv4Addr::LOCALHOST.into(), ip];
                 let ips = ips.into_iter().filter(|ip| !ip.is_unspecified());
-                let ips: BTreeSet<IpAddr> = ips.collect();
+                let ips = ips.collect_set();
                 ips.into_iter().map(|ip| SocketAddr::new(ip, port.number)).collect()
             }
         };
@@ -324,7 +325,7 @@ fn ports(
         };
         Some(((protocol, target), program))
     };
-    ports.filter_map(address).collect()
+    ports.filter_map(address).collect_map()
 }
 
 #[cfg(test)]

@@ -3,9 +3,9 @@
 //! Apache Mesos refuses any change (`src/slave/compatibility.cpp`). Here, only options on which
 //! running tasks depend must stay.
 
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
+use types::small_code::Collect;
 use types::{AgentInfo, Holding, Resource, ResourceQuantities, Resources, Role, Scalar};
 
 /// An option must not change while tasks are running.
@@ -84,7 +84,7 @@ pub(crate) fn check(
         return blocked("domain", text(before), text(now));
     }
     // If used resources were now reserved for another role, the master would offer them although they are in use.
-    let roles: BTreeSet<Option<&Role>> = used.iter().map(Resource::reservation_role).collect();
+    let roles = used.iter().map(Resource::reservation_role).collect_set();
     for role in roles {
         let amounts = |all: &Resources| {
             ResourceQuantities::from(&all.filter(|it| it.reservation_role() == role))

@@ -1,12 +1,12 @@
 //! Decides how an agent continues from the checkpoints of the previous one. Has no clock and no
 //! I/O.
 
-use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use libproc::Daemon;
 use libproc::security::SecurityError;
+use types::small_code::Collect;
 use types::{ContainerId, Reason, Resources, TaskState};
 
 use crate::agent_state::{AgentState, Outcome, Phase};
@@ -76,7 +76,7 @@ pub(crate) fn decide(
         orphans: Vec::new(),
     };
     let containers = recovery.state.containers();
-    let known: BTreeSet<&str> = containers.iter().map(ContainerId::as_str).collect();
+    let known = containers.iter().map(ContainerId::as_str).collect_set();
     for (id, pid) in survivors {
         match Name::of_nested(id) {
             _ if known.contains(id.as_str()) => {}

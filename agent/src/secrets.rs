@@ -7,6 +7,7 @@ use api::secrets::{SecretValue, SecretValues};
 use containers::{ProcessPlacement, SecretFile};
 use executor::OwnContainer;
 use mesos_api::convert::UsedSecrets;
+use types::small_code::Collect;
 use types::{TaskId, TaskInfo};
 
 use crate::containerizer::{ImageRequest, remedy};
@@ -35,7 +36,7 @@ impl GroupSecrets {
 
 /// Returns the names of secrets.
 pub(crate) fn names(used: &UsedSecrets) -> BTreeSet<String> {
-    used.names().into_iter().map(str::to_owned).collect()
+    used.names().into_iter().map(str::to_owned).collect_set()
 }
 
 /// Adds the secrets of an executor to the process that is about to be started.
@@ -72,7 +73,7 @@ pub(crate) fn add_to_member(
     values: &SecretValues,
 ) -> Result<(), String> {
     let secret = |(name, text): (&str, &str)| (name.to_owned(), SecretValue::new(text));
-    own.secret_variables = variables(used, values)?.into_iter().map(secret).collect();
+    own.secret_variables = variables(used, values)?.into_iter().map(secret).collect_map();
     own.secret_files = files(used, values);
     Ok(())
 }

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use api::agent::TaskOf;
+use types::small_code::Collect;
 use types::{FrameworkId, TaskState, TaskStatus, UpdateId};
 
 use crate::checkpoints::{Key, StreamRecord, encode};
@@ -117,7 +118,7 @@ impl StatusUpdates {
             };
             (record.of, stream)
         });
-        StatusUpdates { streams: streams.collect(), ..StatusUpdates::default() }
+        StatusUpdates { streams: streams.collect_map(), ..StatusUpdates::default() }
     }
 
     /// Returns the keys of changed streams, and resets them.

@@ -8,6 +8,7 @@ use std::io;
 use std::path::PathBuf;
 
 use nix::unistd::{SysconfVar, sysconf};
+use types::small_code::Collect;
 
 /// Resource usage of a container.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
@@ -155,7 +156,7 @@ fn leader_of(pid: u32, table: &BTreeMap<u32, Line>, leaders: &BTreeSet<u32>) -> 
 
 fn scan() -> io::Result<BTreeMap<u32, Line>> {
     let lines = crate::process_table::read(|pid, stat| Some((pid, parse(stat)?)))?;
-    Ok(lines.into_iter().collect())
+    Ok(lines.into_iter().collect_map())
 }
 
 /// Parses `/proc/<pid>/stat`, see proc(5). The name of the program in parentheses may contain any

@@ -17,6 +17,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use containers::UserNamespace;
 use libproc::text::Chain;
 use serde::{Deserialize, Serialize};
+use types::small_code::{Collect, SortIndirect};
 use types::{Holding, Resource, Resources, VolumeFiles};
 
 use crate::sandbox::{self, Sandbox, quota};
@@ -111,7 +112,7 @@ fn root_of(resource: &Resource, work_dir: &Path) -> Option<PathBuf> {
 /// Returns the directories of an agent with persistent volumes outside of its work directory, which tasks must not see.
 pub fn volume_directories(resources: &Resources, work_dir: &Path) -> BTreeSet<PathBuf> {
     let roots = resources.iter().filter_map(|it| root_of(it, work_dir));
-    roots.map(|root| root.join(VOLUMES)).collect()
+    roots.map(|root| root.join(VOLUMES)).collect_set()
 }
 
 impl Volumes {
@@ -247,7 +248,7 @@ impl Volumes {
             directory.is_dir().then_some(holding)
         };
         let mut found: Vec<_> = labels.filter_map(read).collect();
-        found.sort_by_key(|it| it.resources.to_string());
+        found.sort_indirect_by_key(|it| it.resources.to_string());
         found
     }
 

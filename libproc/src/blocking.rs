@@ -1,11 +1,14 @@
 //! Runs blocking work outside the worker threads, and lets such work wait for a future.
 
+use std::any::Any;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
+
+type AnyValue = Box<dyn Any + Send>;
 
 /// Runs blocking `work` on a separate thread and returns its result.
 ///
@@ -31,6 +34,12 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
     if crate::net::in_simulation() {
         return work();
     }
+    let value = on_other_thread(Box::new(move || Box::new(work()))).await;
+    *value.downcast().expect("the work returns this type")
+}
+
+/// Runs `work` on a thread for blocking work. Not generic, so that the runtime's code for tasks is compiled once.
+async fn on_other_thread(work: Box<dyn FnOnce() -> AnyValue + Send>) -> AnyValue {
     match tokio::task::spawn_blocking(work).await {
         Ok(value) => value,
         Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),

@@ -10,6 +10,7 @@ use std::time::Duration;
 use api::agent::Drain as DrainTasks;
 use libproc::env::unix_ms;
 use libproc::prelude::*;
+use types::small_code::Collect;
 use types::{AgentId, FrameworkId};
 
 use crate::audit::Action;
@@ -101,12 +102,12 @@ impl MasterProcess {
     pub(crate) fn vacating(&self, id: &AgentId) -> BTreeSet<FrameworkId> {
         let agent = self.cluster.agent(id);
         let tasks = agent.into_iter().flat_map(|agent| agent.tasks());
-        let owners: BTreeSet<&FrameworkId> = tasks.map(|of| &of.framework_id).collect();
+        let owners = tasks.map(|of| &of.framework_id).collect_set();
         let vacates = |id: &&FrameworkId| {
             let framework = self.cluster.framework(id);
             framework.is_some_and(|framework| framework.info.vacates_agents())
         };
-        owners.into_iter().filter(vacates).cloned().collect()
+        owners.into_iter().filter(vacates).cloned().collect_set()
     }
 
     /// Records that a draining agent is empty, and marks it gone if that was requested.

@@ -9,6 +9,7 @@ use api::master::{
 };
 use api::master::{SetRequests, Suppress, Teardown, ToExecutor, Wait};
 use libproc::prelude::*;
+use types::small_code::Collect;
 use types::{AgentId, FrameworkId, KillPolicy, MAX_DATA_BYTES, TaskId};
 
 use crate::audit::Change;
@@ -109,7 +110,7 @@ impl MasterProcess {
             return self.drop_message("Revive", "the framework does not have the role", ctx);
         }
         self.metrics.frameworks.of(&framework_id).revive(&roles);
-        let revive = Command::Revive(framework_id, roles.into_iter().collect());
+        let revive = Command::Revive(framework_id, roles.into_iter().collect_set());
         self.allocator_client.send(revive);
     }
 
@@ -130,7 +131,7 @@ impl MasterProcess {
         let suppressed =
             if roles.is_empty() { framework.info.roles.clone() } else { roles.clone() };
         self.metrics.frameworks.of(&framework_id).suppress(suppressed);
-        let suppress = Command::Suppress(framework_id, roles.into_iter().collect());
+        let suppress = Command::Suppress(framework_id, roles.into_iter().collect_set());
         self.allocator_client.send(suppress);
     }
 

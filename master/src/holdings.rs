@@ -2,12 +2,13 @@
 
 pub(crate) mod limits;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use api::claims::Refusal;
 use api::master::{AgentHoldings, GetHoldings, GetHoldingsPage, GetLimitsLeft, HeldResources};
 use libproc::Soon;
 use libproc::prelude::*;
+use types::small_code::{Collect, SortIndirect};
 use types::{AgentId, Conversion, Holding, OfferId, Operation, Resource, Resources, Task, TaskId};
 use types::{Quota, ResourceQuantities, Role};
 
@@ -164,7 +165,7 @@ impl Snapshot {
             .map(|(id, record)| self.holdings_of(&agent_of(id, record), Some(self.started_ms)));
         let all = here.chain(lost).chain(awaited);
         let mut all: Vec<_> = all.filter(|agent| !agent.holdings.is_empty()).collect();
-        all.sort_by(|a, b| (&a.hostname, &a.agent_id).cmp(&(&b.hostname, &b.agent_id)));
+        all.sort_indirect_by(|a, b| (&a.hostname, &a.agent_id).cmp(&(&b.hostname, &b.agent_id)));
         all
     }
 
@@ -246,8 +247,7 @@ impl ClusterState {
         let mut have = agent.free();
         let mut chosen = BTreeSet::new();
         let offers = agent.offers().filter_map(|id| self.offer(id));
-        let mut left: BTreeMap<&OfferId, &Resources> =
-            offers.map(|offer| (&offer.id, &offer.resources)).collect();
+        let mut left = offers.map(|offer| (&offer.id, &offer.resources)).collect_map();
         while !have.contains(needed) {
             let lacks = needed - &have;
             // What would still be missing with this offer. The smallest rest is the best.

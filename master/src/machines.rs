@@ -11,6 +11,7 @@ use api::scheduler;
 use libproc::Upid;
 use libproc::env::{Instant, unix_ms};
 use libproc::prelude::*;
+use types::small_code::Collect;
 use types::{AgentId, AgentInfo, FrameworkId, InverseOffer, MachineId, OfferId, Unavailability};
 
 use crate::audit::Done;
@@ -191,7 +192,7 @@ impl MasterProcess {
         let offers = agent.offers().filter_map(|id| self.cluster.offer(id));
         let offered = offers.map(|offer| offer.framework_id.clone());
         let used = self.cluster.used_by(&agent.id).into_keys();
-        offered.chain(used).collect()
+        offered.chain(used).collect_set()
     }
 
     fn take_back_inverse(&self, void: Vec<InverseOffer>, ctx: &Context<Self>) {

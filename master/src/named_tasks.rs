@@ -1,8 +1,9 @@
 //! Tasks that constraints such as `zone:WITH:cache` name. The allocator receives their number on each agent.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use allocator::Command;
+use types::small_code::Collect;
 use types::{AgentId, FrameworkId, Task, TaskId, TaskRequest, TaskState, TaskStatus};
 
 use crate::process::MasterProcess;
@@ -20,7 +21,7 @@ impl MasterProcess {
         let frameworks = self.cluster.frameworks();
         let requests = frameworks.filter_map(|framework| framework.requests.as_deref());
         let names = requests.flat_map(names_in).map(str::to_owned);
-        let names: BTreeSet<String> = names.collect();
+        let names = names.collect_set();
         let has_more = !names.is_subset(&self.task_names);
         self.task_names = names;
         if has_more {

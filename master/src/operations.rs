@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use api::agent::Convert;
 use api::master::ConversionOutcome;
+use types::small_code::Collect;
 use types::{AgentId, FrameworkId, Operation, OperationId, OperationState, OperationStatus};
 use types::{Conversion, Resources};
 
@@ -100,7 +101,7 @@ impl Operations {
     /// Removes all operations of an agent, in order.
     pub(crate) fn take_of(&mut self, agent_id: &AgentId) -> BTreeMap<u64, PendingOperation> {
         let is_its = |_: &u64, it: &mut PendingOperation| it.agent_id == *agent_id;
-        self.pending.extract_if(.., is_its).collect()
+        self.pending.extract_if(.., is_its).collect_map()
     }
 
     /// Returns whether an agent has to confirm operations.

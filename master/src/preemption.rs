@@ -2,12 +2,13 @@
 //!
 //! The framework of a stopped task receives TASK_KILLED with the reason `CONTAINER_PREEMPTED`, and can start it again elsewhere.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use allocator::{Command, Stop, TaskEntry};
 use api::agent::TaskOf;
 use libproc::env::unix_ms;
 use libproc::prelude::*;
+use types::small_code::Collect;
 use types::{ACCOUNT_LABEL, FrameworkId, GANG_LABEL, OfferId, Priority, Reason, Task, TaskId};
 use types::{AgentId, TaskState, TaskStatus};
 
@@ -101,7 +102,7 @@ impl MasterProcess {
             let is_own = offer.request.as_ref().is_some_and(|it| it.request == request);
             offers.contains(&offer.framework_id) && !(is_own && offer.framework_id == framework)
         });
-        let open: BTreeSet<OfferId> = open.map(|offer| offer.id.clone()).collect();
+        let open = open.map(|offer| offer.id.clone()).collect_set();
         self.rescind(&open, ctx);
         let name = self.cluster.framework(&framework).map(|it| &it.info.name);
         let owner = name.filter(|name| **name != request).map(|name| format!(" of {name}"));

@@ -24,6 +24,7 @@ use libproc::prelude::*;
 use libproc::{AskError, Security};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
+use types::small_code::Collect;
 use types::{FrameworkId, TaskId};
 
 use crate::cluster::{Agent, ClusterState};
@@ -225,7 +226,7 @@ impl Snapshot {
         let cluster = &self.cluster;
         let holders = cluster.holders(held);
         let lost = cluster.unreachable_agents().map(|lost| lost.agent.pid.upid());
-        let lost: BTreeSet<_> = lost.collect(); // the rules look for their successors
+        let lost = lost.collect_set(); // the rules look for their successors
         let is_ordinary = |agent: &&Agent| {
             agent.state(cluster.deactivation(&agent.id)) == AgentState::Active
                 && agent.problems.is_empty()

@@ -8,6 +8,7 @@ use api::secrets::{Sealed, SecretValue};
 use libproc::prelude::*;
 use libproc::security::LocalUser;
 use mesos_api::convert::UsedSecrets;
+use types::small_code::SortIndirect;
 use types::{Role, Task, TaskState};
 
 use crate::audit::{Action, Change};
@@ -154,7 +155,7 @@ impl MasterProcess {
             }));
         }
         found.retain(|task| !task.ports.is_empty());
-        found.sort_by_key(|task| !task.has_volume);
+        found.sort_indirect_by_key(|task| !task.has_volume);
         found.truncate(PROGRAM_TASKS_MAX);
         found
     }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use allocator::Command;
 use libproc::prelude::*;
+use types::small_code::Collect;
 use types::{OfferId, Quota, ResourceLimits, ResourceQuantities, Role};
 
 use crate::audit::Done;
@@ -57,7 +58,7 @@ impl MasterProcess {
             // master ends.
             this.quotas = this.registrar.registry().quotas().clone();
             let now = |role: &Role| this.quotas.get(role).cloned().unwrap_or_default();
-            let quotas: Quotas = quotas.keys().map(|role| (role.clone(), now(role))).collect();
+            let quotas: Quotas = quotas.keys().map(|role| (role.clone(), now(role))).collect_map();
             tracing::debug!(?quotas, "quotas set");
             this.allocator_client.send(Command::SetQuotas(quotas.clone()));
             for (role, quota) in &quotas {
@@ -165,7 +166,7 @@ impl MasterProcess {
     /// Sets weights after the registry has stored them.
     pub(crate) fn update_weights(&mut self, weights: Weights, done: Done, ctx: &mut Context<Self>) {
         let thousandths = weights.iter().map(|(role, weight)| (role.clone(), weight.thousandths()));
-        let operation = Operation::SetWeights(thousandths.collect());
+        let operation = Operation::SetWeights(thousandths.collect_map());
         self.store(operation, done, ctx, move |this, _| {
             tracing::debug!(?weights, "weights updated");
             this.options.weights.extend(weights.iter().cloned());

@@ -8,6 +8,7 @@ use api::agent::Ping;
 use api::scheduler;
 use libproc::env::unix_ms;
 use libproc::prelude::*;
+use types::small_code::Collect;
 use types::{
     AgentId, Filters, FrameworkId, Offer, OfferId, OperationState, Reason, Role, TaskState,
 };
@@ -52,7 +53,7 @@ impl MasterProcess {
         let ids = self
             .cluster
             .framework(id)
-            .map_or_else(BTreeSet::new, |framework| framework.offers().cloned().collect());
+            .map_or_else(BTreeSet::new, |framework| framework.offers().cloned().collect_set());
         for offer in self.cluster.take_offers(&ids) {
             self.allocator_client.recover(offer.into());
         }
@@ -72,7 +73,7 @@ impl MasterProcess {
             let offer = self.cluster.offer(offer);
             offer.is_some_and(|offer| roles.contains(&offer.role))
         };
-        let ids: BTreeSet<OfferId> = framework.offers().filter(of_role).cloned().collect();
+        let ids = framework.offers().filter(of_role).cloned().collect_set();
         self.rescind(&ids, ctx);
     }
 
@@ -81,7 +82,7 @@ impl MasterProcess {
         let ids = self
             .cluster
             .agent(id)
-            .map_or_else(BTreeSet::new, |agent| agent.offers().cloned().collect());
+            .map_or_else(BTreeSet::new, |agent| agent.offers().cloned().collect_set());
         self.rescind(&ids, ctx);
     }
 
@@ -104,7 +105,7 @@ impl MasterProcess {
             let offer = self.cluster.offer(id)?;
             Some((&offer.framework_id, &offer.request.as_ref()?.request))
         };
-        let requests: BTreeSet<_> = ids.iter().filter_map(request_of).collect();
+        let requests = ids.iter().filter_map(request_of).collect_set();
         let gangs = requests.into_iter().filter(|(id, request)| self.is_gang(id, request));
         let mut all = ids.clone();
         for gang in gangs {

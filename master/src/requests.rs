@@ -9,6 +9,7 @@ use api::master::SetRequests;
 use libproc::env::unix_ms;
 use libproc::prelude::*;
 use types::TaskRequest;
+use types::small_code::Collect;
 use types::{Constraint, FrameworkId, MAX_REQUESTS, OfferedTasks, Role};
 
 use crate::cluster::Framework;
@@ -77,7 +78,7 @@ impl MasterProcess {
                 priority: self.allowed_priority(framework, tasks),
                 ..tasks.clone()
             },
-            running: running.map(|(id, tasks)| (id.clone(), tasks)).collect(),
+            running: running.map(|(id, tasks)| (id.clone(), tasks)).collect_map(),
             waited_ms: tasks.since_ms.map_or(0, |since_ms| unix_ms().saturating_sub(since_ms)),
             forbidden_users: self.forbidden_users(&framework.requester),
         }
@@ -86,7 +87,7 @@ impl MasterProcess {
     /// Returns the users as which some agents run all tasks, and which a client may not act as.
     pub(crate) fn forbidden_users(&self, requester: &Requester) -> BTreeSet<String> {
         let users = self.only_users.iter().filter(|user| requester.check(Some(user)).is_err());
-        users.cloned().collect()
+        users.cloned().collect_set()
     }
 
     /// Subtracts launched tasks from the request of their offer, until the framework sends its next list.

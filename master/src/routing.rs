@@ -21,6 +21,7 @@ use api::services::{
 };
 use libproc::env::Instant;
 use libproc::prelude::*;
+use types::small_code::{Collect, SortIndirect};
 use types::{AgentId, FrameworkId, FrameworkInfo, Role};
 
 use crate::cluster::{ServiceChanges, ServiceMembers, ServiceRecord, Services};
@@ -101,7 +102,7 @@ impl Routing {
         let services = Services::restored(records);
         let mut routing = Routing {
             sent: Routes::new(services.iter().map(ServiceRecord::routed), []),
-            described: services.frameworks().into_iter().cloned().collect(),
+            described: services.frameworks().into_iter().cloned().collect_set(),
             services,
             is_outdated: true,
             ..Routing::default()
@@ -117,7 +118,7 @@ impl Routing {
 
     fn update_scopes(&mut self) {
         let records = self.services.iter();
-        let scopes: Scopes = records.map(|it| (it.service.number, it.scope.clone())).collect();
+        let scopes: Scopes = records.map(|it| (it.service.number, it.scope.clone())).collect_map();
         let digest = scopes_digest(&scopes);
         self.scopes = (scopes, digest);
     }
@@ -126,7 +127,7 @@ impl Routing {
     fn message(&self, changes: Changes) -> ChangeRoutes {
         let scope = |it: &Service| Some((it.number, self.scopes.0.get(&it.number)?.clone()));
         ChangeRoutes {
-            scopes: changes.services.iter().filter_map(scope).collect(),
+            scopes: changes.services.iter().filter_map(scope).collect_map(),
             services: changes.services,
             added: changes.added,
             removed: changes.removed,
@@ -179,7 +180,7 @@ impl Handler<ReportRoutes> for MasterProcess {
             return;
         }
         ports.truncate(PORTS_MAX);
-        ports.sort_unstable_by_key(|it| it.port);
+        ports.sort_indirect_by_key(|it| it.port);
         let known = self.routing.reports.get(&agent_id);
         self.routing.is_outdated |= known.is_none_or(|known| known.forwarder != forwarder);
         let mut report = Report { forwarder, ports, held, terms: Terms::default() };
@@ -242,7 +243,7 @@ impl MasterProcess {
         let changed = changes.changed.iter().map(ServiceRecord::routed);
         let services: Vec<Service> = changed.chain(removed).collect();
         let ended = services.iter().filter(|it| it.info.is_empty());
-        let ended: BTreeSet<u16> = ended.map(|it| it.number).collect();
+        let ended = ended.map(|it| it.number).collect_set();
         let backends = sent.backends().iter();
         let changes = Changes {
             services,
@@ -303,7 +304,8 @@ impl MasterProcess {
             return terms;
         };
         let frameworks = held.frameworks.keys();
-        terms.kept_frameworks = frameworks.filter(|id| self.may_have_lost(id)).cloned().collect();
+        terms.kept_frameworks =
+            frameworks.filter(|id| self.may_have_lost(id)).cloned().collect_set();
         if let Some(agent) = self.cluster.agent(id) {
             let address = agent.pid.upid().address();
             self.routing.ports.withhold(&mut terms, address, report);
@@ -453,7 +455,7 @@ impl MasterProcess {
     /// tasks, even if the master does not.
     fn last_backends(&self, backends: &[Backend]) -> Vec<Backend> {
         let services = self.routing.services.iter();
-        let mut unserved: BTreeSet<u16> = services.map(|it| it.service.number).collect();
+        let mut unserved = services.map(|it| it.service.number).collect_set();
         for backend in backends {
             unserved.remove(&backend.service);
         }

@@ -1,7 +1,5 @@
 //! Subscription of frameworks, and changes of their registration.
 
-use std::collections::BTreeSet;
-
 use allocator::Command;
 use api::access::{Object, Permission};
 use api::authority::{NotAllowed, Requester, owner_of};
@@ -10,6 +8,7 @@ use api::scheduler::{self, RejectionCause};
 use libproc::env::unix_ms;
 use libproc::prelude::*;
 use mesos_api::convert::min_allocatable;
+use types::small_code::Collect;
 use types::{AgentId, FrameworkId, FrameworkInfo, InvalidInfo, Role};
 
 use crate::audit;
@@ -275,9 +274,9 @@ impl MasterProcess {
         }
         let left = known.roles.iter().filter(|role| !info.roles.contains(role));
         let left: Vec<Role> = left.cloned().collect();
-        let roles: BTreeSet<Role> = info.roles.iter().cloned().collect();
+        let roles = info.roles.iter().cloned().collect_set();
         let suppressed = suppressed.into_iter().filter(|role| roles.contains(role));
-        let suppressed: BTreeSet<Role> = suppressed.collect();
+        let suppressed = suppressed.collect_set();
         let capabilities = info.capabilities.clone();
         let min_allocatable = min_allocatable(&info).unwrap_or_default();
         let constraints = terms.constraints.clone();
@@ -374,7 +373,7 @@ impl MasterProcess {
         };
         let waiting = framework.tasks().map(|entry| &entry.task);
         let waiting = waiting.filter(|task| task.status_update_id.is_some());
-        let agents: BTreeSet<&AgentId> = waiting.map(|task| &task.agent_id).collect();
+        let agents = waiting.map(|task| &task.agent_id).collect_set();
         for agent in agents.into_iter().filter_map(|id| self.cluster.agent(id)) {
             if agent.connected {
                 let framework_id = id.clone();
@@ -407,7 +406,7 @@ impl MasterProcess {
         let roles = framework.info.roles.iter().cloned();
         let mut entry = allocator::FrameworkEntry::new(id.clone(), roles);
         entry.suppressed =
-            suppressed.into_iter().filter(|role| entry.roles.contains(role)).collect();
+            suppressed.into_iter().filter(|role| entry.roles.contains(role)).collect_set();
         entry.capabilities = framework.info.capabilities.clone();
         entry.min_allocatable = min_allocatable(&framework.info).unwrap_or_default();
         let constraints = framework.terms.constraints.clone();

@@ -197,7 +197,7 @@ pub(crate) async fn receive<T: DeserializeOwned>(
     }
     let mut body = vec![0; length as usize];
     from.read_exact(&mut body).await?;
-    let message = rmp_serde::from_slice(&body);
+    let message = libproc::decode(&body);
     if let Err(error) = &message {
         tracing::warn!(%error, "ignoring a message that this version of the forwarder does not know");
     }

@@ -183,7 +183,7 @@ pub(crate) async fn receive<S: AsyncRead + AsyncWrite + Unpin>(
         answer(stream, Answer::Denied).await?;
         return Err(io::ErrorKind::PermissionDenied.into());
     }
-    rmp_serde::from_slice(&body).map_err(io::Error::other)
+    libproc::decode(&body).map_err(io::Error::other)
 }
 
 /// Answers a request.

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use libproc::Context;
+use types::small_code::SortIndirect;
 use types::{AgentId, ExecutorKind};
 
 use crate::agent::Agent;
@@ -48,7 +49,7 @@ impl Agent {
         };
         let former = entries.flatten().filter(|entry| entry.file_name() != agent_id.as_str());
         let mut former: Vec<PathBuf> = former.map(|entry| entry.path()).collect();
-        former.sort();
+        former.sort_indirect();
         for directory in former {
             self.garbage.discard(&directory, now);
         }
@@ -65,7 +66,7 @@ impl Agent {
         let used: HashSet<&Path> = used.collect();
         let mut left: Vec<PathBuf> =
             executors.filter(|executor| !used.contains(executor.as_path())).collect();
-        left.sort();
+        left.sort_indirect();
         for executor in left {
             self.garbage.discard(&executor, now);
         }

@@ -10,6 +10,7 @@ use api::agent::TaskOf;
 use containers::ProcessPlacement;
 use images::built::Unpacked;
 use libproc::Context;
+use types::small_code::Collect;
 use types::{ContainerId, ExecutorKind, Reason, TaskId, TaskInfo, TaskState, UploadDigest, Uri};
 
 use crate::agent::Agent;
@@ -111,7 +112,7 @@ impl Agent {
         };
         let used = tasks.tasks().iter();
         let used = used.filter_map(|task| executor.settings.secrets_of_task(&task.task_id));
-        let secrets: BTreeSet<String> = used.flat_map(names).collect();
+        let secrets = used.flat_map(names).collect_set();
         if uris.is_empty() && secrets.is_empty() {
             return self.provision_for_members(container_id, batch, ctx);
         }

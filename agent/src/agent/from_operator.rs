@@ -1,6 +1,5 @@
 //! Requests of operators about tasks and their files, even after a task has ended.
 
-use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
@@ -10,6 +9,7 @@ use api::agent::{MakeDirectory, ReadFile, TaskOf, WriteFile};
 use executor::TASKS;
 use libproc::prelude::*;
 use libproc::text::Chain;
+use types::small_code::Collect;
 use types::{ExecutorKind, Task};
 
 use crate::agent::Agent;
@@ -179,7 +179,7 @@ impl Handler<GetAgent> for Agent {
             unacknowledged: {
                 let sees_all = client.sees_all();
                 let seen = tasks.iter().filter(|_| !sees_all);
-                let seen: BTreeSet<TaskOf> = seen.map(TaskOf::from).collect();
+                let seen = seen.map(TaskOf::from).collect_set();
                 let all = self.updates.unacknowledged();
                 let all = all.filter(|of| sees_all || seen.contains(*of));
                 all.cloned().collect()

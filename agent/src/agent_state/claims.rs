@@ -1,9 +1,8 @@
 //! Assignment of devices to tasks and executors.
 
-use std::collections::BTreeSet;
-
 use devices::{Book, Claim, Offered};
 use serde::{Deserialize, Serialize};
+use types::small_code::Collect;
 use types::{FrameworkId, ResourceName, Resources, TaskId, TaskInfo};
 
 use super::{AgentState, Executor, RejectReason};
@@ -74,8 +73,7 @@ impl AgentState {
         tasks: &[TaskInfo],
     ) -> Result<Vec<Assigned>, RejectReason> {
         let names = self.devices.resources().into_iter();
-        let names: BTreeSet<ResourceName> =
-            names.filter_map(|name| ResourceName::new(name).ok()).collect();
+        let names = names.filter_map(|name| ResourceName::new(name).ok()).collect_set();
         let executor = executor.map(|resources| (None, resources));
         let tasks = tasks.iter().map(|task| (Some(&task.task_id), &task.resources));
         let mut all: Vec<Assigned> = Vec::new();

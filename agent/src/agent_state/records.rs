@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::path::PathBuf;
 
 use api::agent::TaskOf;
+use types::small_code::SortIndirect;
 use types::{ContainerId, FrameworkId, Resources, Task};
 
 use super::{AgentState, Batch, Container, ContainerSettings, Executor, ExecutorSlot};
@@ -237,7 +238,7 @@ impl Executor {
 
 /// Combines waiting tasks to the batch that they belong to.
 fn batch(mut waiting: Vec<Waiting>) -> Option<Batch> {
-    waiting.sort_by_key(|waiting| waiting.place);
+    waiting.sort_indirect_by_key(|waiting| waiting.place);
     let grouped = waiting.first()?.place.is_some();
     let mut tasks = waiting.into_iter().map(|waiting| waiting.info);
     match grouped {

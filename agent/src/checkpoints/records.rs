@@ -14,6 +14,7 @@ use libproc::Pid;
 use networks::Network;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use types::small_code::Collect;
 use types::{
     AgentInfo, ContainerId, ExecutorId, ExecutorInfo, FrameworkId, FrameworkInfo, Holding,
 };
@@ -215,7 +216,7 @@ impl Snapshot {
         let tasks = self.tasks.iter().map(|record| Key::Task(TaskOf::from(&record.task)));
         let streams = self.streams.iter().map(|record| Key::Stream(record.of.clone()));
         let keys = agent.chain(frameworks).chain(executors);
-        keys.chain(tasks).chain(streams).collect()
+        keys.chain(tasks).chain(streams).collect_set()
     }
 
     /// Decodes the records of a store.

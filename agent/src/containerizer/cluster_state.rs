@@ -8,6 +8,8 @@ use std::io::Read as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
+use types::small_code::SortIndirect;
+
 /// Directory below which the package keeps the state of all daemons.
 const PACKAGE: &str = "/var/lib/tepui";
 /// Directories of the package's master and schedulers. They are also hidden if they are created later than a container.
@@ -26,7 +28,7 @@ pub(super) fn find(work_dir: &Path) -> Vec<PathBuf> {
     let mut found: Vec<PathBuf> = places.into_iter().flatten().flat_map(found_in).collect();
     found.retain(|path| !units.iter().any(|unit| path.starts_with(unit)));
     found.extend(units);
-    found.sort();
+    found.sort_indirect();
     found.dedup();
     found
 }

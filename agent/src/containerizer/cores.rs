@@ -5,6 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use containers::Cpuset;
+use types::small_code::{Collect, SortIndirect};
 
 /// Processors of the machine, and their assignment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -26,7 +27,7 @@ impl Cores {
             let cpus = numbers(&read(&entry.path().join("cpulist")));
             (!cpus.is_empty()).then_some((number, cpus))
         });
-        let mut nodes: BTreeMap<u32, Vec<u32>> = nodes.collect();
+        let mut nodes = nodes.collect_map();
         if nodes.is_empty() {
             nodes.insert(0, numbers(&read(&system.join("cpu/online"))));
         }
@@ -51,11 +52,11 @@ impl Cores {
         // Returns the least used of these processors, and their load.
         let least = |cpus: Vec<u32>| {
             let mut cpus: Vec<(u64, u32)> = cpus.iter().map(|cpu| (load(cpu), *cpu)).collect();
-            cpus.sort_unstable();
+            cpus.sort_indirect();
             cpus.truncate(wanted);
             let sum: u64 = cpus.iter().map(|(load, _)| load).sum();
             let mut cpus: Vec<u32> = cpus.into_iter().map(|(_, cpu)| cpu).collect();
-            cpus.sort_unstable();
+            cpus.sort_indirect();
             (sum, cpus)
         };
         let large = self.nodes.values().filter(|cpus| cpus.len() >= wanted);

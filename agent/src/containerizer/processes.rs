@@ -3,6 +3,7 @@
 use std::fs;
 
 use containers::{Namespaces, read_text};
+use types::small_code::SortIndirect;
 
 /// Maximum number of generations between the first process of a container and one in its
 /// namespaces.
@@ -30,7 +31,7 @@ fn children(pid: u32) -> Vec<u32> {
             pids.collect::<Vec<u32>>()
         })
         .collect();
-    children.sort_unstable();
+    children.sort_indirect();
     children
 }
 

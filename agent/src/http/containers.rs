@@ -1,7 +1,6 @@
 //! The endpoints `/containers`, `/containerizer/debug`, `/monitor/statistics` and GET_CONTAINERS: containers,
 //! their pending operations, and their resource usage.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ::containers::DeviceIo;
@@ -14,6 +13,7 @@ use mesos_api::agent::response::Container;
 use mesos_api::{BlkioOperation, BlkioStatistics, BlkioValue, ContainerStatus, DeviceNumber};
 use mesos_api::{ResourceStatistics, ThrottlingStatistics};
 use serde_json::{Value, json};
+use types::small_code::Collect;
 use types::{FrameworkId, Scalar};
 
 use super::files::later;
@@ -218,7 +218,7 @@ pub(super) fn with_statistics(
         let status = described.container.container_status.as_ref();
         status.and_then(|status| status.executor_pid)
     };
-    let leaders: BTreeSet<u32> = described.iter().filter_map(pid).collect();
+    let leaders = described.iter().filter_map(pid).collect_set();
     let usage = measure(&leaders).map_err(|error| ApiError::failed(&error))?;
     let mut described = described;
     for container in &mut described {

@@ -20,6 +20,7 @@ use nix::errno::Errno;
 use nix::unistd::{Gid, Group, Uid, User};
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
+use types::small_code::Collect;
 
 use super::{ApiError, Query, page};
 use crate::agent::Agent;
@@ -125,7 +126,7 @@ pub(super) fn download(agent: &mut Agent, request: Request, ctx: &mut Context<Ag
 pub(super) fn debug(agent: &mut Agent, request: Request, _: &mut Context<Agent>) -> Answer {
     let attached = agent.attached().collect();
     let attached = agent.without_hidden(&agent.client(&request), attached);
-    let attached: BTreeMap<String, &Path> = attached.into_iter().collect();
+    let attached = attached.into_iter().collect_map();
     page(&request, &json!(attached))
 }
 
@@ -142,6 +143,8 @@ pub(super) fn later(
 ) -> Answer {
     let (answer, later) = Later::new();
     let turns = Arc::clone(&agent.page_turns);
+    // Boxed, so that the runtime's code for tasks is not compiled for each page.
+    let work: Box<dyn FnOnce() -> _ + Send> = Box::new(work);
     let done = async move {
         let _turn = turns.acquire().await;
         tokio::task::spawn_blocking(work).await

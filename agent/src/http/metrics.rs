@@ -7,6 +7,7 @@ use std::time::Duration;
 use libproc::http::{Answer, Request, Response};
 use libproc::prelude::*;
 use serde_json::{Map, Value, json};
+use types::small_code::Collect;
 use types::{Holding, ResourceName, Task, TaskState, VolumeFiles};
 
 use super::{Query, page};
@@ -42,7 +43,7 @@ pub(super) fn serve(agent: &mut Agent, request: Request, ctx: &mut Context<Agent
 }
 
 pub(super) fn system_stats(_: &mut Agent, request: Request, _: &mut Context<Agent>) -> Answer {
-    let metrics: Metrics = mesos_api::system::metrics().into_iter().collect();
+    let metrics: Metrics = mesos_api::system::metrics().into_iter().collect_map();
     let names = [
         ("avg_load_1min", "system/load_1min"),
         ("avg_load_5min", "system/load_5min"),
@@ -52,12 +53,12 @@ pub(super) fn system_stats(_: &mut Agent, request: Request, _: &mut Context<Agen
         ("mem_total_bytes", "system/mem_total_bytes"),
     ];
     let known = names.iter().filter_map(|(name, metric)| Some((*name, metrics.get(*metric)?)));
-    page(&request, &json!(known.collect::<BTreeMap<_, _>>()))
+    page(&request, &json!(known.collect_map()))
 }
 
 impl Agent {
     pub(super) fn metrics(&self) -> Metrics {
-        let mut metrics: Metrics = mesos_api::system::metrics().into_iter().collect();
+        let mut metrics: Metrics = mesos_api::system::metrics().into_iter().collect_map();
         let mut set = |name: &str, value: f64| {
             metrics.insert(format!("slave/{name}"), value);
         };

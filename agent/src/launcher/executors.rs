@@ -17,6 +17,7 @@ use nix::{
 };
 use tracing::warn;
 use types::TaskUsage;
+use types::small_code::Collect;
 
 use super::{
     Destroy, ExitStatus, LaunchRequest, What, attended::ASKED, child::Prepared, descriptors,
@@ -160,7 +161,7 @@ impl Executors {
     pub(super) fn abandon(&mut self, now: Instant, grace: Duration) {
         let bound = self.executors.iter();
         let bound = bound.filter(|(_, executor)| !executor.outlives_agent);
-        let bound: BTreeSet<Pid> = bound.map(|(pid, _)| *pid).collect();
+        let bound = bound.map(|(pid, _)| *pid).collect_set();
         for pid in &bound {
             self.announce(*pid);
             self.kill_by(*pid, now + grace);
@@ -196,7 +197,7 @@ impl Executors {
     /// these files, such as their sandbox, even if they have a mount namespace for the names of services.
     pub(super) fn processes_with_hidden_files(&self) -> Vec<u32> {
         let isolated = self.executors.iter().filter(|(_, it)| it.hides_files);
-        let roots = isolated.map(|(pid, _)| *pid).collect();
+        let roots = isolated.map(|(pid, _)| *pid).collect_set();
         let table = processes::scan().unwrap_or_default(); // fails without `/proc`, and so without containers
         let family = processes::family(&table, &roots).into_iter();
         family.map(|pid| pid.as_raw() as u32).collect()
@@ -365,7 +366,7 @@ impl Executors {
 
     /// Asks all executors and their processes to end, and kills each after its own grace period.
     pub(super) fn terminate(&mut self, now: Instant) {
-        let all: BTreeSet<Pid> = self.executors.keys().copied().collect();
+        let all = self.executors.keys().copied().collect_set();
         for pid in &all {
             self.announce(*pid);
             let grace = self.executors.get(pid).and_then(|executor| executor.grace);

@@ -20,6 +20,7 @@ use tokio::{
     task,
 };
 use tracing::{error, warn};
+use types::small_code::{Collect, SortIndirect};
 
 use super::{
     Destroy, ExitStatus, Launch, LaunchError, LaunchRequest, LauncherEvent, Launching,
@@ -123,7 +124,7 @@ impl Launcher {
         let former = earlier_zygotes::find(&survival.directory)?;
         let survivors = former.iter().flat_map(|former| &former.executors);
         let survivors = survivors.map(|known| (known.container_id.clone(), known.pid));
-        let survivors = survivors.collect();
+        let survivors = survivors.collect_map();
         let (child, mut socket) = spawn_zygote(executable, arguments)?;
         let frames = await_agents(&mut socket, survival)?;
         let (events, receiver) = mpsc::unbounded_channel();
@@ -330,7 +331,7 @@ async fn read(
     let orphans = running.values().map(|running| (running.pid, running.sandbox.as_path()));
     sweep::kill_all(orphans.collect()).await;
     let mut running: Vec<_> = running.into_iter().map(|(id, running)| (running.pid, id)).collect();
-    running.sort();
+    running.sort_indirect();
     for (pid, container_id) in running {
         let status = ExitStatus::Unknown;
         let _ = events.send(LauncherEvent::Exited { container_id, pid, status, usage: None });

@@ -15,6 +15,7 @@ use std::{
 };
 
 use nix::libc;
+use types::small_code::SortIndirect;
 
 /// Socket of a zygote. Dropping it removes the file.
 #[derive(Debug)]
@@ -98,7 +99,7 @@ pub(super) fn connect_all(directory: &Path) -> io::Result<Vec<(PathBuf, UnixStre
             }
         }
     }
-    answered.sort_by(|(a, _), (b, _)| a.cmp(b));
+    answered.sort_indirect_by(|(a, _), (b, _)| a.cmp(b));
     Ok(answered)
 }
 

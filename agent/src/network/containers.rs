@@ -5,7 +5,6 @@
 //! from these records, and `nft` loads them. The kernel applies them while no agent runs. Without root there are neither
 //! bridge nor rules: the forwarder opens the ports, also while no agent runs.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
@@ -15,6 +14,7 @@ use networks::cni::{self, NetworkConfig, PluginNetwork};
 use networks::{Bridge, BridgePort, Network, PublishedPort};
 use tokio::sync::oneshot;
 use types::ContainerId;
+use types::small_code::Collect;
 
 use super::firewall::{FirewallWatch, Tested};
 use super::forwarder::Forwarding;
@@ -211,7 +211,7 @@ impl ContainerNetworks {
             None => self.create_bridge()?,
         };
         let used = state.living().filter_map(address);
-        let used: BTreeSet<Ipv4Addr> = used.collect();
+        let used = used.collect_set();
         let address = bridge.subnet.free_address(self.last, &used);
         let address = address.ok_or_else(|| {
             format!(

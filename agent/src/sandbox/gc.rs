@@ -9,6 +9,8 @@ use std::{
     time::Duration,
 };
 
+use types::small_code::SortIndirect;
+
 /// The whole disk, in millionths.
 const WHOLE_PPM: u32 = 1_000_000;
 
@@ -90,7 +92,7 @@ impl Collector {
     pub fn older_than(&mut self, age_max: Duration, now: Duration) -> Vec<PathBuf> {
         let is_due = |since: &Duration| now.saturating_sub(*since) >= age_max;
         let mut due: Vec<_> = self.unused.extract_if(.., |_, since| is_due(since)).collect();
-        due.sort_by_key(|(_, since)| *since);
+        due.sort_indirect_by_key(|(_, since)| *since);
         due.into_iter().map(|(directory, _)| directory).collect()
     }
 }

@@ -18,6 +18,7 @@ use nix::{
     fcntl::{OFlag, OpenHow, ResolveFlag, openat2},
     sys::stat::{Mode, SFlag, fstat, lstat},
 };
+use types::small_code::SortIndirect;
 
 use super::{Sandbox, SandboxError};
 
@@ -151,7 +152,7 @@ impl Sandbox {
                 modified_s: stat.st_mtime,
             });
         }
-        entries.sort_by(|a, b| a.name.cmp(&b.name));
+        entries.sort_indirect_by(|a, b| a.name.cmp(&b.name));
         Ok(entries)
     }
 

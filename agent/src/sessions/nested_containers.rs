@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use containers::ProcessPlacement;
 use libproc::prelude::*;
 use types::ContainerId;
+use types::small_code::SortIndirect;
 
 use super::{Kind, Started, files};
 use crate::agent::Agent;
@@ -120,7 +121,7 @@ impl Agent {
     pub(crate) fn all_nested(&self) -> Vec<(&Name, &Record)> {
         let inside = self.state.activities().flat_map(|it| it.nested.iter());
         let mut all: Vec<_> = inside.chain(self.standalone.iter()).collect();
-        all.sort_unstable_by_key(|(name, _)| *name);
+        all.sort_indirect_by_key(|(name, _)| *name);
         all
     }
 

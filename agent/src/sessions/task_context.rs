@@ -14,6 +14,7 @@ use executor::TASKS;
 use executor::environment::CONTAINER_ID;
 use nix::unistd::{Uid, User, geteuid};
 use types::TaskId;
+use types::small_code::Collect;
 
 use crate::containerizer::{GENERATIONS, descendants};
 
@@ -72,7 +73,7 @@ fn environment(pid: u32) -> BTreeMap<String, String> {
     }
     let text = String::from_utf8_lossy(&bytes);
     let variables = text.split('\0').filter_map(|line| line.split_once('='));
-    variables.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+    variables.map(|(name, value)| (name.to_owned(), value.to_owned())).collect_map()
 }
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
 //! Problems of persistent volumes, for operators.
 
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use api::master::AgentProblem;
+use types::small_code::Collect;
 use types::{Holding, Resource, Resources, VolumeFiles};
 
 use super::Volumes;
@@ -20,7 +20,7 @@ impl Volumes {
             problems.push(AgentProblem { code: code.to_owned(), text, blocks_tasks: false });
         };
         let disks = total.iter().filter_map(|it| self.missing_disk(it));
-        for root in disks.collect::<BTreeSet<PathBuf>>() {
+        for root in disks.collect_set() {
             let root = root.display();
             let text = format!(
                 "the disk of {root} is missing, so no task can use volumes there. Mount it, or remove it from --resources of \

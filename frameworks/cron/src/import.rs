@@ -13,6 +13,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use types::small_code::Collect;
+
 use crate::ids::NAME_MAX;
 use crate::schedule::Schedule;
 use crate::spec::{Spec, When};
@@ -145,7 +147,7 @@ impl Reader<'_> {
         let when = When::Schedule { repeating: schedule, zone };
         let mut spec = Spec::new(self.name(command), when, with_input(command));
         let env = self.env.iter().filter(|(name, _)| !OF_CRON.contains(&name.as_str()));
-        spec.task.env = env.map(|(name, value)| (name.clone(), value.clone())).collect();
+        spec.task.env = env.map(|(name, value)| (name.clone(), value.clone())).collect_map();
         if let Some(shell) = self.env.get("SHELL").filter(|it| !USUAL_SHELLS.contains(&it.as_str()))
         {
             let line = std::mem::replace(&mut spec.command, shell.clone());

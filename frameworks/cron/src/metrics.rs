@@ -1,6 +1,7 @@
 //! Metrics of cron jobs on `/metrics`.
 
 use libproc::metrics::Families;
+use types::small_code::SortIndirect;
 
 use crate::job::{Job, Outcome};
 use crate::timetable::Timetable;
@@ -22,7 +23,9 @@ impl Timetable {
         let help = "Number of runs that wait or are launched";
         families.gauges("tepui_cron_runs", help, runs.into());
         // Jobs without a successful last run come first, so that they are shown in any case.
-        jobs.sort_by_key(|job| matches!(last_outcome(job), None | Some(Outcome::Succeeded)));
+        jobs.sort_indirect_by_key(|job| {
+            matches!(last_outcome(job), None | Some(Outcome::Succeeded))
+        });
         jobs.truncate(SHOWN);
         let each = |value: &dyn Fn(&Job) -> Option<f64>| {
             let members = jobs.iter().filter_map(|job| {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use sdk::retry::Retries;
 use sdk::{BadTaskSpec, Command, TaskSpec};
 use serde::{Deserialize, Serialize};
+use types::small_code::SortIndirect;
 use types::{Resources, Uri};
 
 use crate::ids::{NAME_MAX, is_name};
@@ -236,7 +237,7 @@ impl Spec {
         }
         if let When::After(parents) = &self.when {
             let mut once = parents.clone();
-            once.sort_unstable();
+            once.sort_indirect();
             once.dedup();
             if parents.is_empty() || once.len() != parents.len() {
                 return Err(BadSpec::Parents);

@@ -108,6 +108,7 @@ mod arguments;
 pub mod attempt;
 mod calls;
 mod demand;
+mod erased;
 mod error;
 pub mod executable;
 mod executors;

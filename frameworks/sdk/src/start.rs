@@ -15,6 +15,7 @@ use tokio::sync::{mpsc, oneshot};
 use types::FrameworkInfo;
 
 use crate::calls::Calls;
+use crate::erased::{self, AnyResult, Erased};
 use crate::error::{Error, Result};
 use crate::framework::{Framework, Interrupt};
 use crate::master_client::MasterClient;
@@ -223,6 +224,10 @@ impl<F: Framework> Remote<F> {
         &self,
         visit: impl FnOnce(&mut F, &mut Calls) -> R + Send + 'static,
     ) -> Option<R> {
+        Some(erased::restore(self.ask_erased(erased::erase(visit)).await?))
+    }
+
+    async fn ask_erased(&self, visit: Erased<F>) -> Option<AnyResult> {
         let (tell, told) = oneshot::channel();
         let visit: Visit<dyn AnyFramework> = Box::new(|framework, calls| {
             let result = visit(known(framework), calls);

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
+use types::small_code::{Collect, SortIndirect};
 
 use crate::app::{App, Flaw, Flaws, GROUP, checked, read_app, read_member};
 use crate::deployment::Group;
@@ -53,7 +54,7 @@ pub fn named_apps(text: &str) -> BTreeSet<PathId> {
         }
     }
     let json = serde_json::from_str(text).unwrap_or_default();
-    of(&json, &PathId::root()).into_iter().collect()
+    of(&json, &PathId::root()).into_iter().collect_set()
 }
 
 /// Parses a group. If it lists its apps or its groups, all others in it are removed.
@@ -169,7 +170,7 @@ pub fn group_json(scheduler: &ServiceScheduler, path: &PathId) -> Option<Value> 
     }
     let groups = groups().filter(|group| *group != path);
     inner.extend(groups.filter_map(|group| child_of(path, group)));
-    inner.sort_unstable();
+    inner.sort_indirect();
     inner.dedup();
     let groups = inner.iter().filter_map(|group| group_json(scheduler, group));
     let dependencies = scheduler.groups().get(path).map(|group| &group.dependencies);

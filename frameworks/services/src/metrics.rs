@@ -1,6 +1,7 @@
 //! Metrics of services on `/metrics`.
 
 use libproc::metrics::Families;
+use types::small_code::SortIndirect;
 
 use crate::path::PathId;
 use crate::scheduler::{Service, ServiceScheduler};
@@ -34,7 +35,7 @@ impl ServiceScheduler {
         let help = "Number of apps";
         families.gauge("tepui_service_apps", help, apps.len() as f64);
         // Apps that lack instances come first, so that they are shown in any case.
-        apps.sort_by_key(|(_, instances)| instances.ready >= instances.wanted);
+        apps.sort_indirect_by_key(|(_, instances)| instances.ready >= instances.wanted);
         apps.truncate(SHOWN);
         let each = |value: &dyn Fn(&(&Service, Instances)) -> Option<f64>| {
             let members = apps.iter().filter_map(|app| {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use api::work::Wait;
 use types::Reason;
+use types::small_code::Collect;
 
 use crate::path::PathId;
 use crate::version::Version;
@@ -151,7 +152,7 @@ impl Observer {
         let is_current = |task: &&TaskView| is_complete || task.config == view.config;
         let current = view.tasks.iter().filter(is_current);
         let ready = current.filter(|task| task.ready);
-        let ready: BTreeSet<String> = ready.map(|task| task.id.clone()).collect();
+        let ready = ready.map(|task| task.id.clone()).collect_set();
         let is_checked =
             !view.app.health_checks.is_empty() || !view.app.readiness_checks.is_empty();
         let instances = view.app.instances as usize;

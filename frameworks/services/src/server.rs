@@ -9,6 +9,7 @@ use libproc::prelude::*;
 use sdk::Calls;
 use sdk::server::{Answers, ApiServer, Asked, FrameworkHandle, Page, Refusal, Served};
 use serde_json::Value;
+use types::small_code::Collect;
 
 use crate::journal::Event;
 use crate::path::PathId;
@@ -77,7 +78,7 @@ impl Answers<Recreate> for ServiceScheduler {
     fn answer(&mut self, message: Recreate, calls: &mut Calls) -> TextResult<Deployed> {
         let change = in_words(group::read_any(self, &message.json).map_err(Refused::from))?;
         let change = Change {
-            restart: change.apps.keys().cloned().collect(),
+            restart: change.apps.keys().cloned().collect_set(),
             force: message.force,
             impossible: Impossibles::Refused,
             ..change

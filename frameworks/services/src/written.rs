@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use api::claims::NamedVolume;
 use types::VolumeWriter;
+use types::small_code::{Collect, SortIndirect};
 
 use crate::app::App;
 use crate::compose::{PROJECT, SERVICE};
@@ -16,10 +17,10 @@ impl Written {
     /// Selects the volumes with data. Of several with one name, that of the nearest role counts.
     pub fn new<'a>(volumes: impl IntoIterator<Item = &'a NamedVolume>) -> Written {
         let mut volumes = Vec::from_iter(volumes);
-        volumes.sort_by_key(|it| it.role.as_str().len());
-        let mut nearest = BTreeMap::from_iter(volumes.into_iter().map(|it| (it.name(), it)));
+        volumes.sort_indirect_by_key(|it| it.role.as_str().len());
+        let mut nearest = volumes.into_iter().map(|it| (it.name(), it)).collect_map();
         nearest.retain(|_, it| it.has_data());
-        Written(nearest.into_iter().map(|(name, it)| (name.to_owned(), it.clone())).collect())
+        Written(nearest.into_iter().map(|(name, it)| (name.to_owned(), it.clone())).collect_map())
     }
 
     /// Returns the volume with a name.

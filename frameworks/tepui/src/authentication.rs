@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, bail};
 use api::authentication::{Authentication, Credentials, MAX_CREDENTIALS_BYTES, Realm};
 use clap::Args;
+use types::small_code::Collect;
 
 use crate::security::warn_if_readable;
 
@@ -137,7 +138,7 @@ fn authentication(
     flag: &str,
 ) -> Result<Authentication> {
     let asked = realms.iter().filter(|(asked, _)| asked.unwrap_or_default());
-    let realms: BTreeSet<Realm> = asked.map(|(_, realm)| *realm).collect();
+    let realms = asked.map(|(_, realm)| *realm).collect_set();
     if !realms.is_empty() && credentials.is_empty() {
         bail!("no client could authenticate: set {flag} to a file with credentials");
     }

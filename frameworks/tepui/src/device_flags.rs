@@ -7,6 +7,7 @@ use anyhow::{Result, bail};
 use clap::Args;
 use devices::{Access, Declaration, DeviceName, Number, Registry, offer};
 use serde::Deserialize;
+use types::small_code::SortIndirect;
 use types::{Resource, ResourceName, Resources, Scalar};
 
 use crate::flags;
@@ -117,7 +118,7 @@ fn with_devices(
     devices: &DeviceOptions,
 ) -> Result<Resources> {
     let mut names: Vec<&str> = devices.offered.iter().map(|one| one.resource.as_str()).collect();
-    names.sort_unstable();
+    names.sort_indirect();
     names.dedup();
     for name in names {
         let of_name = devices.offered.iter().filter(|one| one.resource == name);

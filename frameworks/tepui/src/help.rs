@@ -1,6 +1,7 @@
 //! The layout of the help: groups of commands, and the summary that `-h` prints.
 
 use clap::{Arg, Command};
+use types::small_code::SortIndirect;
 
 /// Maximum size of a summary, in lines and columns: one screen.
 const LINES: usize = 40;
@@ -67,7 +68,7 @@ pub(crate) fn summary(root: &mut Command, path: &[String]) -> String {
     let is_usual = |arg: &&Arg| !arg.is_hide_set() && arg.get_help_heading().is_none();
     let mut options = Vec::from_iter(command.get_arguments().filter(is_usual));
     options.retain(|arg| !matches!(arg.get_long(), Some("help" | "version")));
-    options.sort_by_key(|arg| (!arg.is_positional(), arg.get_short().is_none()));
+    options.sort_indirect_by_key(|arg| (!arg.is_positional(), arg.get_short().is_none()));
     options.truncate(LINES.saturating_sub(lines.len() + 3));
     if !options.is_empty() {
         lines.push("Options:".to_owned());

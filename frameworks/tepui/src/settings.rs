@@ -8,6 +8,7 @@ use anyhow::{Context as _, bail};
 use clap::Arg;
 use nix::unistd::{Pid, getppid};
 use text_file::settings::{self, Content, Setting};
+use types::small_code::Collect;
 
 /// The settings file of the units.
 pub(crate) const FILE: &str = "/etc/default/tepui";
@@ -92,7 +93,7 @@ pub(crate) fn described(name: &str) -> String {
         // The file may be missing, or private.
         let content = read(Path::new(FILE)).unwrap_or_default();
         let line = |setting: Setting| (setting.name, (setting.value, setting.line));
-        content.settings.into_iter().map(line).collect()
+        content.settings.into_iter().map(line).collect_map()
     });
     let value = std::env::var(name).unwrap_or_default();
     match LINES.get(name).filter(|(set, _)| *set == value) {

@@ -9,6 +9,7 @@ use clap::builder::NonEmptyStringValueParser;
 use sdk::placement::Constraint;
 use sdk::{PublishedPort, TaskOptions, TaskSpec, Volume};
 use services::app::{DataVolume, DiskChoice};
+use types::small_code::Collect;
 use types::{Priority, Resource, ResourceName, Resources, Scalar, VolumeMount};
 
 use crate::published::Published;
@@ -232,7 +233,7 @@ impl TaskFlags {
             image: self.image.clone(),
             volumes: directories.collect(),
             env: self.env.all()?,
-            secrets: secrets.collect(),
+            secrets: secrets.collect_map(),
             constraints: self.rules(),
             run_as: self.run_as.clone(),
             urgency: self.urgency(),

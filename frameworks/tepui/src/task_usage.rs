@@ -1,6 +1,6 @@
 //! The memory that tasks use, as their agents measure it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -8,6 +8,7 @@ use api::master::TaskSummary;
 use client::Operator;
 use serde_json::Value;
 use tokio::task::JoinSet;
+use types::small_code::Collect;
 
 /// Maximum time for all agents together.
 const ANSWERS: Duration = Duration::from_secs(5);
@@ -20,7 +21,7 @@ impl TaskUsage {
     /// Asks the agents of running tasks. Agents that do not answer in time are left out.
     pub(crate) async fn of(operator: Operator, tasks: &[TaskSummary]) -> TaskUsage {
         let open = tasks.iter().filter(|one| !one.task.state.is_terminal());
-        let agents: BTreeSet<String> = open.map(|one| one.task.agent_id.to_string()).collect();
+        let agents = open.map(|one| one.task.agent_id.to_string()).collect_set();
         let (operator, mut readers) = (Rc::new(operator), JoinSet::new());
         for agent in agents {
             let operator = Rc::clone(&operator);

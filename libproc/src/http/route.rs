@@ -193,23 +193,30 @@ impl Call {
         let method = if request.method() == Method::HEAD { &Method::GET } else { request.method() };
         let serves = |route: &&Route<A>| route.method.as_ref().is_none_or(|ours| ours == method);
         let Some(route) = here.find(serves) else {
-            let response = match first {
-                None => Response::error(StatusCode::NOT_FOUND, "no such page; see /help\n"),
-                Some(first) => {
-                    let text = format!("use {} here\n", first.methods());
-                    Response::error(StatusCode::METHOD_NOT_ALLOWED, text)
-                }
-            };
-            return drop(responder.send(response));
+            return respond(responder, unserved(first.map(Route::methods)));
         };
-        match (route.serve)(actor, *request, ctx) {
-            // The client may have disconnected.
-            Answer::Now(response) => drop(responder.send(response)),
-            Answer::Later(later) => spawn_task(async move {
-                if let Some(response) = later.await {
-                    drop(responder.send(response));
-                }
-            }),
+        respond(responder, (route.serve)(actor, *request, ctx));
+    }
+}
+
+/// Returns the answer to a request that no route serves. `methods` are those that its path accepts, if it exists.
+fn unserved(methods: Option<&str>) -> Answer {
+    Answer::Now(match methods {
+        None => Response::error(StatusCode::NOT_FOUND, "no such page; see /help\n"),
+        Some(methods) => {
+            Response::error(StatusCode::METHOD_NOT_ALLOWED, format!("use {methods} here\n"))
         }
+    })
+}
+
+fn respond(responder: Responder, answer: Answer) {
+    match answer {
+        // The client may have disconnected.
+        Answer::Now(response) => drop(responder.send(response)),
+        Answer::Later(later) => spawn_task(async move {
+            if let Some(response) = later.await {
+                drop(responder.send(response));
+            }
+        }),
     }
 }

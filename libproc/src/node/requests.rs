@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 
 use super::Node;
 use crate::ask::{AskError, unbox};
-use crate::asker::{Asker, ReplyTo};
+use crate::asker::{Asker, Outcome, ReplyTo};
 use crate::blocking;
 use crate::pid::{Pid, Upid};
 use crate::protocol::{Accepts, Wire};
@@ -18,6 +18,11 @@ use crate::task::{either, spawn_task};
 use crate::terms::Tags;
 use crate::transport::{self, Outgoing};
 use crate::worker::LocalWorker;
+
+/// Returns the outcome of an ask with a time limit. `answer` is `None` if the time is over.
+fn outcome_of(answer: Option<Result<Outcome, oneshot::error::RecvError>>) -> Outcome {
+    answer.ok_or(AskError::Timeout)?.unwrap_or(Err(AskError::Lost))
+}
 
 /// # Asking with limits
 /// Ask with a time limit, also from synchronous code.
@@ -33,8 +38,18 @@ impl Node {
         message: M,
         within: Duration,
     ) -> impl Future<Output = Result<M::Result, AskError>> + Send + 'static + use<P, M> {
-        let answer = self.within(within, self.ask_until(to, message, within));
-        async move { answer.await.unwrap_or(Err(AskError::Timeout)) }
+        let outcome = self.outcome_within(within, self.ask_until(to, message, within));
+        async move { unbox(&mut outcome.await) }
+    }
+
+    /// Waits for the outcome of an ask. Not generic, so that the timer's code is not compiled for each message.
+    fn outcome_within(
+        &self,
+        limit: Duration,
+        answer: oneshot::Receiver<Outcome>,
+    ) -> impl Future<Output = Outcome> + Send + use<> {
+        let answer = self.within(limit, answer);
+        async move { outcome_of(answer.await) }
     }
 
     /// Sends an ask that expires `within` this time. The caller has to stop waiting by then.
@@ -43,12 +58,12 @@ impl Node {
         to: &Pid<P>,
         message: M,
         within: Duration,
-    ) -> impl Future<Output = Result<M::Result, AskError>> + Send + 'static + use<P, M> {
+    ) -> oneshot::Receiver<Outcome> {
         self.asks_within(within);
         let (sender, answer) = oneshot::channel();
         let reply = ReplyTo(Asker::Task(sender)).with_terms(within, Tags::NONE);
         self.post(None, None, to, message, Some(reply));
-        async move { unbox(&mut answer.await.unwrap_or(Err(AskError::Lost))) }
+        answer
     }
 
     /// Returns the output of `future`, or `None` if it takes longer than `limit`. Works on any thread.
@@ -122,7 +137,7 @@ impl Node {
             in a process with `defer`"
         );
         let answer = blocking::wait_for(pin!(self.ask_until(to, message, within)), within);
-        answer.unwrap_or(Err(AskError::Timeout))
+        unbox(&mut outcome_of(answer))
     }
 
     /// Runs a future on this node, and blocks the thread until it completes. For synchronous code that

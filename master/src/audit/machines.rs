@@ -6,6 +6,7 @@ use std::time::Duration;
 use api::audit::{Action, Entry, Identity};
 use libproc::prelude::Context;
 use types::AgentId;
+use types::small_code::SortIndirect;
 
 use super::PROGRAM;
 use crate::process::MasterProcess;
@@ -72,7 +73,7 @@ fn joined(event: MachineEvent, actions: Vec<Action>) -> Vec<Action> {
     let count = actions.len();
     let names = actions.into_iter().map(|it| it.label.unwrap_or(it.on));
     let mut names: Vec<String> = names.collect();
-    names.sort();
+    names.sort_indirect();
     names.truncate(NAMED_MAX);
     let mut listed = names.join(", ");
     if count > NAMED_MAX {

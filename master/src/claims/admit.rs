@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::claims::{NamedVolume, Refusal, VolumeSource, VolumeState, Wanted, WantedVolume, find};
+use types::small_code::Collect;
 use types::{AgentId, Operation, Resource, ResourceQuantities, Role, Scalar};
 use types::{VolumeFiles, VolumeLabel, VolumeMount, VolumeWriter, check_volume_name};
 
@@ -132,7 +133,7 @@ fn check_ports(wanted: &Wanted, taken: &[PortClaim]) -> Result<(), Refusal> {
     let Some(framework_id) = &wanted.framework_id else {
         return Err(Refusal::Denied("only a framework can claim ports".to_owned()));
     };
-    let ports: BTreeSet<_> = wanted.ports.iter().collect();
+    let ports = wanted.ports.iter().collect_set();
     let mut taken = taken.iter().filter(|it| ports.contains(&it.port));
     match taken.find(|it| it.excludes(framework_id, &wanted.role)) {
         Some(taken) => Err(Refusal::Port { port: taken.port, user: taken.user }),

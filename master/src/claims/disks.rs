@@ -3,9 +3,10 @@
 //! The higher revision of a label is the valid one, wherever it is, so a rename reaches a machine that was away, and a disk
 //! corrects a restored registry. The higher number of starts is kept, so an older copy of a disk is noticed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use api::claims::VolumeState;
+use types::small_code::Collect;
 use types::{AgentId, AgentInfo, Holding, Resource, Scalar, VolumeFiles};
 
 use crate::registry::{VolumeChanges, VolumeId, VolumeRecord, VolumeRecords};
@@ -54,8 +55,7 @@ pub(super) fn compare(
     holdings: &[Holding],
     is_removed: impl Fn(&AgentId) -> bool,
 ) -> Compared {
-    let reported: BTreeMap<VolumeId, &Holding> =
-        holdings.iter().filter_map(|it| Some((id_of(it.volume()?)?, it))).collect();
+    let reported = holdings.iter().filter_map(|it| Some((id_of(it.volume()?)?, it))).collect_map();
     let mut compared = Compared::default();
     for resource in &agent.resources {
         let Some(id) = id_of(resource) else { continue };
@@ -92,7 +92,7 @@ pub(super) fn superseded(
             && on_disk(new).is_some_and(|it| it.state == VolumeState::Ready)
             && new.label.starts >= starts_min
     };
-    let names: BTreeSet<_> = records.on(agent_id).map(|it| (&it.role, &it.label.name)).collect();
+    let names = records.on(agent_id).map(|it| (&it.role, &it.label.name)).collect_set();
     let mut found = Vec::new();
     for (role, name) in names {
         let all = records.named(role, name);

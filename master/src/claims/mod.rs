@@ -10,7 +10,7 @@ mod placement;
 mod reports;
 mod space;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use api::authority::{Requester, owner_of};
 use api::claims::{NamedVolume, Refusal, VolumeSource, VolumeState, Wanted, find};
@@ -18,6 +18,7 @@ use api::master::{AgentState, Claim};
 use libproc::prelude::*;
 use mesos_api::convert::TaskMount;
 use rand::Rng as _;
+use types::small_code::Collect;
 use types::{AgentId, Resource, Role, TaskId, VolumeMount};
 
 use crate::audit::{Action, Change};
@@ -285,14 +286,13 @@ impl MasterProcess {
 
     /// Adds the tasks that mount or consume the volumes.
     fn add_tasks(&self, volumes: &mut [NamedVolume]) {
-        let agents: BTreeSet<&AgentId> = volumes.iter().map(|volume| &volume.agent_id).collect();
+        let agents = volumes.iter().map(|volume| &volume.agent_id).collect_set();
         let mut users: BTreeMap<(AgentId, VolumeId), Vec<TaskId>> = BTreeMap::new();
         for agent in agents.into_iter().filter_map(|id| self.cluster.agent(id)) {
             for task in self.cluster.live_tasks_on(agent) {
                 let mounts = TaskMount::of_task(&task.opaque).unwrap_or_default().into_iter();
                 let mounted = mounts.filter_map(|it| it.role.zip(it.mount.id));
-                let used: BTreeSet<_> =
-                    mounted.chain(task.resources.iter().filter_map(id_of)).collect();
+                let used = mounted.chain(task.resources.iter().filter_map(id_of)).collect_set();
                 for id in used {
                     users.entry((agent.id.clone(), id)).or_default().push(task.task_id.clone());
                 }

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use api::claims::{Mounter, NamedVolume, Refusal};
+use types::small_code::{Collect, SortIndirect};
 use types::{Ability, AgentId, AgentInfo, AgentProperties, Attributes, Constraint, ResourceName};
 use types::{Holding, ResourceQuantities, Resources, Role, Scalar, Siblings};
 
@@ -90,7 +91,7 @@ pub(super) fn place(
     let mut placer = Placer { volumes, rooms, siblings: BTreeMap::new() };
     let mut groups = groups(volumes, mounters)?;
     // Existing volumes first: the others have a choice.
-    groups.sort_by_key(|group| placer.existing(group).next().is_none());
+    groups.sort_indirect_by_key(|group| placer.existing(group).next().is_none());
     let mut places = BTreeMap::new();
     for group in &groups {
         let machine = match placer.existing(group).next() {
@@ -106,7 +107,7 @@ pub(super) fn place(
 
 /// Joins the volumes that a service mounts together.
 fn groups<'a>(volumes: &[Placed<'_>], mounters: &'a [Mounter]) -> Result<Vec<Group<'a>>, Refusal> {
-    let indices: BTreeMap<&str, usize> = volumes.iter().map(Placed::name).zip(0..).collect();
+    let indices = volumes.iter().map(Placed::name).zip(0..).collect_map();
     let mut parents: Vec<usize> = (0..volumes.len()).collect();
     let root = |parents: &mut [usize], mut index: usize| {
         while parents[index] != index {

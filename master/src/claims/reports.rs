@@ -1,6 +1,6 @@
 //! Keeps the records of named volumes and the disks of agents in agreement, and tells schedulers about changes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::access::{Object, Permission};
@@ -10,6 +10,7 @@ use api::claims::{NamedVolume, VolumeList};
 use api::master::GetVolumes;
 use libproc::Answer;
 use libproc::prelude::*;
+use types::small_code::Collect;
 use types::{Ability, AgentId, Operation, Role, Scalar};
 
 use super::disks::{self, OnDisk};
@@ -246,7 +247,7 @@ impl MasterProcess {
         let records = self.volume_records();
         let moved = presence.keys().filter(is_changed).flat_map(|id| records.on(id));
         let copies = moved.flat_map(|record| records.copies(&record.volume_id()));
-        let with_copies: BTreeSet<AgentId> = copies.map(|it| it.agent_id.clone()).collect();
+        let with_copies = copies.map(|it| it.agent_id.clone()).collect_set();
         if !with_copies.is_empty() {
             self.volumes_changed(ctx);
         }

@@ -13,6 +13,7 @@ use imbl::OrdSet;
 use libproc::Pid;
 use mesos_api::scheduler::OfferConstraints;
 use types::TaskStatus;
+use types::small_code::Collect;
 use types::{AgentId, ExecutorId, ExecutorInfo, ExecutorKind, FrameworkCapability, FrameworkId};
 use types::{FrameworkInfo, KillPolicy, OfferId, Resources, Role, Task, TaskId};
 use types::{TaskRequest, TaskState};
@@ -282,7 +283,7 @@ impl Framework {
     pub(crate) fn agents(&self) -> BTreeSet<AgentId> {
         let tasks = self.tasks().map(|entry| &entry.task.agent_id);
         let executors = self.executors().map(|(agent, _)| agent);
-        tasks.chain(executors).cloned().collect()
+        tasks.chain(executors).cloned().collect_set()
     }
 
     /// Returns its open offers.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use api::access::{Object, Permission};
 use api::agent::TaskOf;
 use api::authority::Requester;
+use types::small_code::Collect;
 use types::{AgentId, ExecutorId, FrameworkId, OfferId, Task};
 
 use super::ended_tasks::EndedTasks;
@@ -127,7 +128,7 @@ impl ClusterState {
         let mut known = agent.clone();
         known.live_tasks = tasks.iter().filter(is_live).count() as u32;
         known.tasks = tasks.into_iter().cloned().collect();
-        known.executors = agent.executors.iter().filter(executor).cloned().collect();
+        known.executors = agent.executors.iter().filter(executor).cloned().collect_set();
         known.offers = agent.offers.iter().filter(offer).cloned().collect();
         Some(known)
     }

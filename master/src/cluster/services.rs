@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::services::{PortOfMachines, PortUser, Protocol, Scope, Service, ServiceInfo, ServicePort};
 use serde::{Deserialize, Serialize};
+use types::small_code::Collect;
 use types::{FrameworkId, Role};
 
 /// Maximum number of services: each has an address whose last two bytes are its number.
@@ -91,8 +92,7 @@ impl Services {
     /// Creates the services from stored records.
     pub(crate) fn restored(records: impl IntoIterator<Item = ServiceRecord>) -> Services {
         let records = records.into_iter();
-        let records: BTreeMap<u16, ServiceRecord> =
-            records.map(|it| (it.service.number, it)).collect();
+        let records = records.map(|it| (it.service.number, it)).collect_map();
         let last = records.keys().next_back().copied().unwrap_or_default();
         Services { records, last, ..Services::default() }
     }
@@ -123,7 +123,7 @@ impl Services {
     /// Returns the frameworks that have services or keep ports.
     pub(crate) fn frameworks(&self) -> BTreeSet<&FrameworkId> {
         let records = self.records.values();
-        records.map(|it| &it.service.framework_id).collect()
+        records.map(|it| &it.service.framework_id).collect_set()
     }
 
     /// Returns the service that has a published port.
@@ -189,7 +189,7 @@ impl Services {
 
     /// Keeps ports for a framework until it publishes them. No [claim](PortClaim::excludes) may exclude it from them.
     pub(crate) fn claim(&mut self, (id, role): (&FrameworkId, &Role), ports: &[PortOfMachines]) {
-        let held: BTreeSet<PortOfMachines> = self.iter().flat_map(ServiceRecord::ports).collect();
+        let held = self.iter().flat_map(ServiceRecord::ports).collect_set();
         for port in ports.iter().filter(|port| !held.contains(port)) {
             self.claimed.insert(*port, (id.clone(), role.clone(), self.now_ms + CLAIM_MS));
         }
@@ -199,7 +199,7 @@ impl Services {
     pub(crate) fn contested(&self) -> BTreeSet<u16> {
         let ports = self.iter().flat_map(ServiceRecord::ports);
         let ports = ports.filter(|port| self.daemon(*port).is_some());
-        ports.map(|port| port.number).collect()
+        ports.map(|port| port.number).collect_set()
     }
 
     /// Sets the time and the ports of daemons, and frees ports that were kept for long enough. Returns the differences.
@@ -227,7 +227,7 @@ impl Services {
         complete: bool,
     ) -> Result<ServiceChanges, ServicesError> {
         let mut next = self.clone();
-        let listed: BTreeSet<&str> = services.iter().map(|it| it.id.as_str()).collect();
+        let listed = services.iter().map(|it| it.id.as_str()).collect_set();
         let is_dropped = |it: &&Service| {
             complete && it.framework_id == *framework_id && !listed.contains(it.info.id.as_str())
         };
@@ -260,7 +260,7 @@ impl Services {
         for record in next.records.values_mut() {
             record.kept.retain(|(_, until_ms)| *until_ms > now_ms);
         }
-        let held: BTreeSet<PortOfMachines> = next.iter().flat_map(ServiceRecord::ports).collect();
+        let held = next.iter().flat_map(ServiceRecord::ports).collect_set();
         next.claimed.retain(|port, _| !held.contains(port));
         next.records.retain(|_, record| {
             record.kept.retain(|(port, _)| !held.contains(port));
@@ -292,9 +292,9 @@ impl Services {
         };
         let existing = former.as_ref().filter(|it| !it.service.info.is_empty());
         let is_private = existing.is_none_or(|it| it.scope.is_private);
-        let had: BTreeSet<_> = former.iter().flat_map(ServiceRecord::ports).collect();
+        let had = former.iter().flat_map(ServiceRecord::ports).collect_set();
         let published = info.ports.iter().filter_map(ServicePort::on_machines);
-        let wanted: BTreeSet<_> = published.collect();
+        let wanted = published.collect_set();
         let given_up = had.difference(&wanted);
         let mut kept: Vec<_> = given_up.map(|port| (*port, self.now_ms + KEEP_MS)).collect();
         kept.extend(former.into_iter().flat_map(|it| it.kept));
@@ -306,7 +306,7 @@ impl Services {
             service: Service { number, framework_id: id.clone(), info },
         };
         let new = wanted.difference(&had).copied();
-        record.refused = new.filter(|port| self.obstacle(*port, &record).is_some()).collect();
+        record.refused = new.filter(|port| self.obstacle(*port, &record).is_some()).collect_set();
         self.records.insert(number, record);
         Ok(())
     }

@@ -6,6 +6,7 @@ use allocator::Outlook;
 use api::authority::Requester;
 use api::explain::{ExplainQuery, Explanation};
 use libproc::prelude::*;
+use types::small_code::Collect;
 use types::{FrameworkId, TaskRequest};
 
 use super::{Found, is_meant, request};
@@ -48,7 +49,7 @@ impl MasterProcess {
                     outlooks.retain(|(tasks, _)| viewer.sees_framework_in(info, &tasks.role));
                     Some((id, outlooks.into_iter().next()?))
                 });
-                let assumed = visible.collect();
+                let assumed = visible.collect_map();
                 then(master, viewer, assumed, ctx);
             });
         });

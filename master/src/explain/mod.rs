@@ -18,6 +18,7 @@ use api::explain::{ExplainQuery, Explanation};
 use api::master::{AgentState, Explain};
 use libproc::env::unix_ms;
 use libproc::prelude::*;
+use types::small_code::{Collect, SortIndirect};
 use types::{
     AgentId, FrameworkId, MAX_REQUESTS, ResourceName, ResourceQuantities, Resources, Role,
 };
@@ -66,7 +67,7 @@ impl MasterProcess {
                 let counts = (counters.offers_sent, counters.offers_declined, is_suppressed);
                 Some((framework.id.clone(), counts))
             });
-            let offers: OfferCounts = counters.collect();
+            let offers: OfferCounts = counters.collect_map();
             let asked = query.clone();
             let answer = move |master: &mut Self, viewer, assumed, ctx: &mut Context<Self>| {
                 let explain = move |snapshot: ClientSnapshot| {
@@ -129,7 +130,7 @@ impl MasterProcess {
             selected.map(|request| (framework.id.clone(), request.clone()))
         });
         let mut all: Vec<(FrameworkId, TaskRequest)> = all.collect();
-        all.sort_by_key(|(_, request)| request.since_ms);
+        all.sort_indirect_by_key(|(_, request)| request.since_ms);
         let exact =
             |(_, request): &(FrameworkId, TaskRequest)| Some(&request.name) == query.name.as_ref();
         if all.iter().any(exact) {

@@ -1,9 +1,10 @@
 //! Texts for the changes that the allocator has found to give a waiting task room. Pure.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use allocator::{Effect, Obstacle, Remedy as Change};
 use api::explain::Remedy;
+use types::small_code::Collect;
 use types::{AgentId, Constraint, FrameworkId, Quota, Role, TaskId};
 
 use super::request::{Closed, Facts, NAMED, SeenTask, at_once};
@@ -30,7 +31,7 @@ pub(super) fn seen_tasks(
         let seen = SeenTask { title: title(task).map(str::to_owned), role: task.role.clone() };
         Some(((framework.clone(), id.clone()), seen))
     });
-    seen.collect()
+    seen.collect_map()
 }
 
 /// Returns the changes that would help, each on its own. `constraints`: those of the request, as users know them.
@@ -91,7 +92,7 @@ fn text(facts: &Facts, constraints: &[Constraint], change: &Change) -> Option<St
     let is_gang = facts.request.gang;
     let who = if is_gang { "the tasks have" } else { "a task has" };
     let hosts_of = |tasks: &[InTheWay]| {
-        let hosts: BTreeSet<String> = tasks.iter().map(|(agent, ..)| host_of(agent)).collect();
+        let hosts = tasks.iter().map(|(agent, ..)| host_of(agent)).collect_set();
         let hosts: Vec<String> = hosts.into_iter().collect();
         let many = (hosts.len() > NAMED).then(|| count(hosts.len() as u64, "machine"));
         many.unwrap_or_else(|| joined(&hosts))

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use allocator::{AgentCheck, Obstacle, Outlook};
 use api::explain::{Closest, Explanation, Reason};
+use types::small_code::{Collect, SortIndirect};
 use types::{Constraint, FrameworkId, Quota, ResourceQuantities, Role, Scalar};
 use types::{TaskId, TaskRequest};
 
@@ -210,7 +211,7 @@ pub(super) fn explain(facts: &Facts) -> Explanation {
     }
     let groups = groups.into_iter();
     let mut groups: Vec<Group<'_>> = groups.map(|(why, agents)| Group { why, agents }).collect();
-    groups.sort_by_key(|group| std::cmp::Reverse(group.agents.len()));
+    groups.sort_indirect_by_key(|group| std::cmp::Reverse(group.agents.len()));
     let agents_with_room = all.iter().filter(|(_, whys)| whys.is_empty()).count() as u64;
     let outlook = &facts.outlook;
     let is_excluded = !outlook.is_too_large && !outlook.quotas.most.allow(&at_once(request));
@@ -400,9 +401,9 @@ fn of_request(
 fn preempting(facts: &Facts) -> String {
     let rooms = &facts.outlook.stopping;
     let tasks = rooms.iter().map(|(_, tasks)| u64::from(*tasks)).sum();
-    let ids: BTreeSet<_> = rooms.iter().map(|(agent, _)| agent).collect();
+    let ids = rooms.iter().map(|(agent, _)| agent).collect_set();
     let agents = facts.agents.iter().filter(|agent| ids.contains(&agent.check.agent));
-    let hosts: BTreeSet<&String> = agents.map(|agent| &agent.hostname).collect();
+    let hosts = agents.map(|agent| &agent.hostname).collect_set();
     let hosts: Vec<String> = match hosts.len() {
         0..=NAMED => hosts.into_iter().cloned().collect(),
         more => vec![count(more as u64, "machine")],
@@ -523,7 +524,7 @@ fn reason(
         }
         Why::Offered => {
             let names = group.agents.iter().flat_map(|agent| &agent.offered_to);
-            let names: BTreeSet<&String> = names.collect();
+            let names = names.collect_set();
             reason.frameworks = names.into_iter().cloned().collect();
             match reason.frameworks.as_slice() {
                 [] => format!("{have} room, which is reserved for another offer"),
@@ -553,7 +554,7 @@ fn reason(
 /// Returns the names of the requests for which agents are kept.
 fn holders(group: &Group<'_>) -> String {
     let names = group.agents.iter().filter_map(|it| it.held_for.as_ref());
-    let names: BTreeSet<&String> = names.collect();
+    let names = names.collect_set();
     let names: Vec<String> = names.into_iter().take(NAMED).cloned().collect();
     joined(&names)
 }

@@ -9,6 +9,7 @@ use api::problems::{Problem, Severity};
 use libproc::metrics::{Families, FamilyRequest, Sample};
 use libproc::prelude::*;
 use mesos_api as v1;
+use types::small_code::{Collect, SortIndirect};
 use types::{AgentId, Reason, ResourceName, ResourceQuantities, Role, Scalar, TaskState};
 
 use crate::cluster::Agent;
@@ -220,7 +221,7 @@ impl ClusterMetrics {
     fn add_roles(&self, families: &mut Families) {
         let known = self.snapshot.known_roles();
         let mut roles: Vec<(&Role, &KnownRole)> = known.iter().collect();
-        roles.sort_by_key(|(role, known)| {
+        roles.sort_indirect_by_key(|(role, known)| {
             let has_quota = self.snapshot.quotas.contains_key(role);
             Reverse((has_quota, known.allocated.get(&ResourceName::CPUS)))
         });
@@ -357,7 +358,7 @@ fn problems_of(agent: &Agent) -> BTreeSet<&str> {
     let reported = agent.problems.iter().map(|problem| problem.code.as_str());
     let ahead_ms = agent.clock_ahead_ms.unwrap_or_default();
     let clock = (ahead_ms != 0).then_some("clock-differs");
-    reported.chain(clock).collect()
+    reported.chain(clock).collect_set()
 }
 
 /// Returns the frameworks with the most tasks, and the sum of the others.
@@ -366,7 +367,7 @@ fn largest(named: BTreeMap<&str, FrameworkSums>) -> Vec<(&str, FrameworkSums)> {
     if named.len() <= SHOWN {
         return named;
     }
-    named.sort_by_key(|(_, seen)| Reverse(seen.tasks.values().sum::<u64>()));
+    named.sort_indirect_by_key(|(_, seen)| Reverse(seen.tasks.values().sum::<u64>()));
     let mut others = FrameworkSums::default();
     for (_, seen) in named.drain(SHOWN..) {
         others.add(&seen);

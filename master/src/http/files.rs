@@ -1,7 +1,6 @@
 //! Files that the master shows, such as its log: `/files/{browse,read,download,debug}`, LIST_FILES
 //! and READ_FILE.
 
-use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _, PermissionsExt as _};
@@ -13,6 +12,7 @@ use mesos_api::target::parameter;
 use mesos_api::{FileInfo, TimeInfo};
 use serde_json::json;
 use tokio::sync::mpsc;
+use types::small_code::Collect;
 
 use super::api_error::ApiError;
 use super::v0;
@@ -56,7 +56,7 @@ pub(super) fn routes(routes: &mut Routes<MasterProcess>) {
     routes.any("files/download", |master, request, ctx| later(master, request, ctx, download));
     routes.any("files/debug", |master, request, _| {
         master.gated(request, Realm::MasterReadOnly, |master, request| {
-            let attached: BTreeMap<&str, &Path> = master.attached().collect();
+            let attached = master.attached().collect_map();
             v0::json(&request, &json!(attached)).unwrap_or_else(Response::from)
         })
     });

@@ -7,6 +7,7 @@ use libproc::prelude::Context;
 use mesos_api as v1;
 use mesos_api::master::call;
 use mesos_api::quota::{QuotaConfig, QuotaInfo, QuotaRequest, QuotaStatus};
+use types::small_code::Collect;
 use types::{Quota, ResourceLimits, ResourceName, ResourceQuantities, Role, Scalar};
 
 use super::api_error::ApiError;
@@ -179,8 +180,8 @@ impl Snapshot {
                 |(name, amount): (&ResourceName, Scalar)| (name.to_string(), scalar(amount));
             QuotaConfig {
                 role: role.to_string(),
-                guarantees: quota.guarantees.iter().map(named).collect(),
-                limits: quota.limits.iter().map(named).collect(),
+                guarantees: quota.guarantees.iter().map(named).collect_map(),
+                limits: quota.limits.iter().map(named).collect_map(),
             }
         });
         QuotaStatus { infos: infos.collect(), configs: configs.collect() }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use libproc::metrics::Timer;
 use state::{Encoded, State, Transaction, Variable};
 use tokio::sync::{mpsc, oneshot};
+use types::small_code::Collect;
 
 use super::{RegistrarError, StoreResult};
 use crate::registry::{ACCESS, Edit, GRANTS, RULES, Record, SECRETS, SERVICES, VOLUMES};
@@ -197,7 +198,7 @@ impl WriteLoop {
         let added = edits.iter().filter(|(_, record)| record.is_some());
         let added = added.filter_map(|(name, _)| feature_of(name));
         // Earlier versions must not read a registry with these features, not even a part of the changes.
-        let during: Features = added.chain(before).collect();
+        let during: Features = added.chain(before).collect_set();
         if !self.store_edits(edits, &during).await {
             return false;
         }
@@ -214,7 +215,7 @@ impl WriteLoop {
             rest.next().is_some_and(|(name, _)| name.starts_with(prefix))
         };
         let used = FEATURES.into_iter().filter(|(_, prefix)| has(prefix));
-        used.map(|(feature, _)| feature).collect()
+        used.map(|(feature, _)| feature).collect_set()
     }
 
     async fn store_edits(

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+use types::small_code::Collect;
 use types::{MachineId, Unavailability};
 
 /// Machines that are unavailable at the same time.
@@ -49,7 +50,7 @@ fn by_machine(windows: &[Window]) -> BTreeMap<MachineId, Unavailability> {
         let machines = window.machines.iter();
         machines.map(|id| (id.clone(), window.unavailability))
     });
-    times.collect()
+    times.collect_map()
 }
 
 /// Maintenance operations.

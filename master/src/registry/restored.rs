@@ -1,10 +1,11 @@
 //! Replacement of a registry by a snapshot: the records that are lost, and those that are kept.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use api::audit;
 use state::{Encoded, Entry, MemoryStorage, State, Variable};
 use types::FrameworkId;
+use types::small_code::Collect;
 
 use super::changes::ChangeRecord;
 use super::record::{self, ACCESS, AccessRecord, CHANGES, Presence, Record};
@@ -25,9 +26,8 @@ fn record_in(entries: &[Entry], name: &str) -> Option<Record> {
 /// Every record is a setting, unless masters, agents and schedulers are known to store it again by themselves.
 pub fn replaced_settings(present: &[Entry], restored: &[Entry]) -> BTreeSet<&'static str> {
     let own = present.iter().filter(|entry| entry.name != EPOCH && !entry.name.starts_with(KEPT));
-    let records: BTreeMap<&str, Option<Record>> =
-        own.map(|entry| (entry.name.as_str(), decoded(entry))).collect();
-    let restored: BTreeSet<&str> = restored.iter().map(|entry| entry.name.as_str()).collect();
+    let records = own.map(|entry| (entry.name.as_str(), decoded(entry))).collect_map();
+    let restored = restored.iter().map(|entry| entry.name.as_str()).collect_set();
     let is_connected = |name: String| match records.get(name.as_str()) {
         Some(Some(Record::Agent(agent))) => agent.presence == Presence::Admitted,
         Some(Some(Record::Framework(it))) => it.away_since_ms.is_none() && it.ended_ms.is_none(),
@@ -65,7 +65,7 @@ pub fn replaced_settings(present: &[Entry], restored: &[Entry]) -> BTreeSet<&'st
             Record::Program(_) => Some("deployed programs"),
         }
     };
-    records.iter().filter_map(kind).collect()
+    records.iter().filter_map(kind).collect_set()
 }
 
 /// Returns a restored registry in which the tokens stay invalid that the `present` one has revoked.
@@ -142,8 +142,8 @@ pub async fn with_history(
     restoration: audit::Entry,
 ) -> Result<Vec<Entry>, state::Error> {
     let is_change = |entry: &&Entry| entry.name.starts_with(CHANGES);
-    let present: BTreeMap<&str, &Entry> =
-        present.iter().filter(is_change).map(|entry| (entry.name.as_str(), entry)).collect();
+    let present =
+        present.iter().filter(is_change).map(|entry| (entry.name.as_str(), entry)).collect_map();
     restored.retain(|entry| !present.contains_key(entry.name.as_str()));
     restored.extend(present.into_values().cloned());
     let names = restored.iter().map(|entry| entry.name.as_str());

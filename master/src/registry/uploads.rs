@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::uploads::{Hasher, UploadInfo, in_role, usable_roles};
 use serde::{Deserialize, Serialize};
+use types::small_code::Collect;
 use types::{FrameworkId, Role, UploadDigest};
 
 use super::{Edit, Record};
@@ -166,7 +167,7 @@ pub fn uploads_in(entries: &[state::Entry]) -> Result<Vec<(UploadInfo, bool)>, s
             catalog.restore(record);
         }
     }
-    let needed: BTreeSet<&UploadDigest> = catalog.needs.values().flatten().collect();
+    let needed = catalog.needs.values().flatten().collect_set();
     let all = catalog.uploads().map(|record| &record.upload);
     let all = all.map(|upload| (upload.clone(), needed.contains(&upload.digest)));
     Ok(all.collect())

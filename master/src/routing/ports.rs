@@ -9,6 +9,7 @@ use api::services::{PortOfMachines, TakenPorts, Terms};
 use libproc::Answer;
 use libproc::env::{Instant, unix_ms};
 use libproc::prelude::*;
+use types::small_code::Collect;
 use types::{FrameworkId, Role};
 
 use super::daemons::Daemons;
@@ -65,7 +66,7 @@ impl Ports {
     pub(super) fn withhold(&self, terms: &mut Terms, agent: SocketAddr, report: &Report) {
         let is_needed =
             |port: &u16| self.daemons.need(*port, agent.ip()) && !report.has_open(*port);
-        terms.withheld = self.contested.iter().copied().filter(is_needed).collect();
+        terms.withheld = self.contested.iter().copied().filter(is_needed).collect_set();
     }
 }
 

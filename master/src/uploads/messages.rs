@@ -1,6 +1,6 @@
 //! Messages of clients, schedulers, agents and keepers about uploads.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use api::access::{Object, Permission};
 use api::authority::{NotAllowed, Requester};
@@ -9,6 +9,7 @@ use api::master::{ReportUploads, SendUpload, SetUploads};
 use api::uploads::{KeeperOrders, Location, MAX_UPLOADS, Progress};
 use api::uploads::{UploadList, UploadRefusal, UploadSummary};
 use libproc::prelude::*;
+use types::small_code::Collect;
 use types::{Role, UploadDigest};
 
 use super::replication::Step;
@@ -172,7 +173,7 @@ impl MasterProcess {
 
     /// Returns the names of the frameworks that need each upload. Those that the viewer may not see are not named.
     fn upload_users(&self, viewer: &Requester) -> BTreeMap<UploadKey, Vec<String>> {
-        let users: BTreeSet<_> = users(self.catalog(), &self.cluster).collect();
+        let users = users(self.catalog(), &self.cluster).collect_set();
         let mut names: BTreeMap<UploadKey, Vec<String>> = BTreeMap::new();
         for (key, id) in users {
             let shown = self.cluster.framework(id);
@@ -331,7 +332,7 @@ impl Handler<SetUploads> for MasterProcess {
         let checked = known.map(drop).ok_or(UploadRefusal::Busy);
         match checked.and_then(|()| check_count(&message.digests)) {
             Ok(()) => {
-                let digests = message.digests.into_iter().collect();
+                let digests = message.digests.into_iter().collect_set();
                 let stored = self.change_catalog(CatalogChange::Need(id, digests));
                 ctx.defer(stored, move |_, stored, _| {
                     answer.send(stored.map_err(|_| UploadRefusal::Busy));

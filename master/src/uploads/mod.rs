@@ -25,6 +25,7 @@ use std::time::Duration;
 use api::uploads::{KeeperOrders, Progress, UploadRefusal};
 use libproc::env::unix_ms;
 use libproc::prelude::*;
+use types::small_code::Collect;
 use types::{FrameworkId, Task};
 
 use crate::audit::Change;
@@ -293,5 +294,5 @@ fn users<'a>(
 
 /// Returns the uploads that must not be removed. `is_learning`: agents have not reported their tasks yet.
 fn needed(catalog: &Catalog, cluster: &crate::cluster::ClusterState, is_learning: bool) -> Needed {
-    (!is_learning).then(|| users(catalog, cluster).map(|(key, _)| key).collect())
+    (!is_learning).then(|| users(catalog, cluster).map(|(key, _)| key).collect_set())
 }

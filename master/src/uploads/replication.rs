@@ -11,6 +11,7 @@ use api::uploads::{KeeperKey, KeeperReport, Keeping, Location, Progress};
 use api::uploads::{MAX_NAME_BYTES, MAX_UPLOAD_BYTES, PIECE_BYTES, UploadInfo, UploadRefusal};
 use libproc::Pid;
 use types::UploadDigest;
+use types::small_code::Collect;
 
 use super::retention::{self, Limit, Needed};
 use crate::registry::{Catalog, UploadKey};
@@ -252,7 +253,7 @@ impl Replication {
         let arriving = self.transfers.values().map(|it| &it.upload);
         let arriving = arriving.filter(|it| catalog.get(it.digest, &it.role).is_none());
         let arriving: Vec<&UploadInfo> = arriving.collect();
-        let needed = || Some(needed()?.into_iter().chain(self.arriving()).collect());
+        let needed = || Some(needed()?.into_iter().chain(self.arriving()).collect_set());
         retention::make_room(
             catalog,
             (upload.size, &arriving),
@@ -337,8 +338,8 @@ impl Replication {
         let keeper = Keeper {
             pid: report.keeper,
             key: report.key,
-            held: report.held.into_iter().collect(),
-            failed: report.failed.into_iter().collect(),
+            held: report.held.into_iter().collect_set(),
+            failed: report.failed.into_iter().collect_map(),
             reported_ms: now.steady_ms,
         };
         self.keepers.insert(address, keeper);
@@ -384,8 +385,7 @@ impl Replication {
         now: Now,
     ) -> Vec<UploadDigest> {
         let recorded = catalog.uploads().map(|record| record.upload.digest);
-        let wanted: BTreeSet<UploadDigest> =
-            recorded.chain(self.arriving().map(|it| it.0)).collect();
+        let wanted = recorded.chain(self.arriving().map(|it| it.0)).collect_set();
         let keeper = self.keepers.get(&keeper);
         let surplus = keeper.iter().flat_map(|it| it.held.difference(&wanted));
         let is_due =

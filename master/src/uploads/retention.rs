@@ -4,6 +4,7 @@ use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::uploads::{MAX_UPLOADS, UploadInfo, UploadRefusal, format_size};
+use types::small_code::SortIndirect;
 use types::{Quota, ResourceName, Role};
 
 use crate::registry::{Catalog, UploadKey, UploadRecord};
@@ -99,7 +100,7 @@ pub(super) fn make_room(
             .chain(arriving.iter().copied().filter(|it| counts(it)));
         let (mut bytes, mut count) =
             all.fold((size, 1), |(bytes, count), it| (bytes + it.size, count + 1));
-        stored.sort_by_key(|record| record.used_ms);
+        stored.sort_indirect_by_key(|record| record.used_ms);
         let mut unused = stored.into_iter().filter(|it| is_unused(it, &needed, FRESH_MS, now_ms));
         while bytes > bytes_max || count > count_max {
             let Some(record) = unused.next() else { return false };
@@ -125,7 +126,7 @@ fn largest(catalog: &Catalog) -> Vec<(Role, u64)> {
         *sizes.entry(upload.role.clone()).or_default() += upload.size;
     }
     let mut sizes: Vec<(Role, u64)> = sizes.into_iter().collect();
-    sizes.sort_by_key(|(_, size)| std::cmp::Reverse(*size));
+    sizes.sort_indirect_by_key(|(_, size)| std::cmp::Reverse(*size));
     sizes.truncate(LARGEST);
     sizes
 }

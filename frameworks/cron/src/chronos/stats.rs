@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 
 use serde_json::{Value, json};
+use types::small_code::SortIndirect;
 
 use crate::job::{Outcome, Past};
 use crate::schedule::timestamp;
@@ -84,7 +85,7 @@ pub(super) fn of_all(jobs: &[JobView], statistic: &str) -> Option<Value> {
     let time =
         |job: &JobView| Some((job.spec.name.clone(), percentile(&sorted_times(job), share)?));
     let mut times: Vec<(String, f64)> = jobs.iter().filter_map(time).collect();
-    times.sort_by(|(_, a), (_, b)| b.total_cmp(a));
+    times.sort_indirect_by(|(_, a), (_, b)| b.total_cmp(a));
     let times = times.into_iter();
     let times = times.map(|(name, ms)| json!({"jobNameLabel": name, "time": ms / 1_000.0}));
     Some(times.collect())
@@ -95,7 +96,7 @@ fn sorted_times(job: &JobView) -> Vec<u64> {
     let succeeded = job.past.iter().filter(|past| past.outcome == Outcome::Succeeded);
     let mut times: Vec<u64> =
         succeeded.map(|past| past.ended_ms.saturating_sub(past.due_ms)).collect();
-    times.sort_unstable();
+    times.sort_indirect();
     times
 }
 

@@ -8,6 +8,7 @@ use sdk::placement::{CONSTRAINTS_MAX, Constraint};
 use sdk::server::{Field, FieldError, Form};
 use sdk::{BRIDGE, Volume};
 use serde_json::{Map, Value, json};
+use types::small_code::Collect;
 use types::{Resource, ResourceName, Resources, Scalar, Uri};
 
 use super::extension::{self, Extension};
@@ -366,7 +367,7 @@ impl Fields<'_> {
         };
         let name = "environmentVariables";
         let list = self.list(name, "list of objects with a name and a value", variable)?;
-        Ok(list.into_iter().collect())
+        Ok(list.into_iter().collect_map())
     }
 
     /// The files of `fetch`, or of its earlier form `uris`. Clients that send a job back have both.

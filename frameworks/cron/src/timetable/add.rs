@@ -7,6 +7,7 @@ use sdk::Calls;
 use sdk::placement::Impossible;
 use sdk::server::Action;
 use serde::{Deserialize, Serialize};
+use types::small_code::Collect;
 
 use super::{Timetable, job_name, past_name, progress_name};
 use crate::crontab;
@@ -212,7 +213,7 @@ impl Timetable {
             return;
         };
         let (mut spec, mut progress) = ((*job.spec).clone(), job.progress.clone());
-        let mut parents: BTreeSet<String> = spec.parents().iter().cloned().collect();
+        let mut parents = spec.parents().iter().cloned().collect_set();
         parents.remove(&*gone.name);
         progress.parents.remove(&*gone.name);
         parents.extend(gone.spec.parents().iter().cloned());

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use sdk::{Calls, Kept, TaskSpec};
+use types::small_code::{Collect, SortIndirect};
 
 use super::Timetable;
 use crate::due::Record;
@@ -39,8 +40,7 @@ impl Timetable {
         calls: &mut Calls,
     ) -> Result<(), state::Error> {
         self.floor = kept.take("floor")?.unwrap_or(0);
-        let mut progress: BTreeMap<String, Progress> =
-            kept.take_all("progress/")?.into_iter().collect();
+        let mut progress = kept.take_all("progress/")?.into_iter().collect_map();
         for (_, spec) in kept.take_all_up_to::<Arc<Spec>, { TaskSpec::FORMAT }>("job/")? {
             let progress = progress.remove(&progress_name(&spec.name));
             let job = Job::new(spec, progress.unwrap_or_default(), calls.now_ms());
@@ -54,7 +54,7 @@ impl Timetable {
             }
         }
         // The queue launches its jobs in the order in which they were submitted.
-        runs.sort_by_key(|(due, _)| due.due_ms);
+        runs.sort_indirect_by_key(|(due, _)| due.due_ms);
         for (due, run) in runs {
             self.submit(due, run, calls);
         }
@@ -66,7 +66,7 @@ impl Timetable {
         for mut job in std::mem::take(&mut self.jobs).into_values() {
             // Records are sorted by stamp, but ended runs are kept in the order of their ends.
             let past: &mut VecDeque<_> = &mut job.past;
-            past.make_contiguous().sort_by_key(|(_, past)| past.ended_ms);
+            past.make_contiguous().sort_indirect_by_key(|(_, past)| past.ended_ms);
             self.insert(job, calls);
         }
         Ok(())

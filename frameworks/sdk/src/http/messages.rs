@@ -124,10 +124,14 @@ pub(super) struct Answered {
 /// Returns the request that carries a message. `root`: see [`HttpMaster::ask`].
 pub(super) fn request_of<M: Wire>(root: &str, message: &M) -> Result<Request, HttpError> {
     let mut body = Vec::new();
-    if !message.to_wire(&mut body) {
-        return Err(HttpError::Undecodable);
+    match message.to_wire(&mut body) {
+        true => request_with(root, M::NAME, body),
+        false => Err(HttpError::Undecodable),
     }
-    let request = hyper::Request::post(format!("{root}/messages/{}", M::NAME));
+}
+
+fn request_with(root: &str, name: &str, body: Vec<u8>) -> Result<Request, HttpError> {
+    let request = hyper::Request::post(format!("{root}/messages/{name}"));
     let request = request.header(header::CONTENT_TYPE, MESSAGE);
     let request = request.body(body.into());
     request.map_err(|_| HttpError::Undecodable)

@@ -20,6 +20,7 @@ use types::{FrameworkId, Role};
 use super::audited::Audited;
 use super::{ApiServer, Served};
 use crate::calls::Calls;
+use crate::erased::{self, AnyResult, Erased};
 use crate::start::Remote;
 
 /// Maximum time for the master to explain why tasks wait.
@@ -137,6 +138,10 @@ impl<F: Served> FrameworkHandle<F> {
         &self,
         what: impl FnOnce(&mut F, &mut Calls) -> R + Send + 'static,
     ) -> Result<R, Gone> {
+        Ok(erased::restore(self.ask_erased(erased::erase(what)).await?))
+    }
+
+    async fn ask_erased(&self, what: Erased<F>) -> Result<AnyResult, Gone> {
         let (requester, request) = (self.requester.clone(), self.request.clone());
         let asked = self.framework.ask(move |framework: &mut F, calls: &mut Calls| {
             let requester = calls.admit(requester, F::SERVES_ALL_ROLES)?;

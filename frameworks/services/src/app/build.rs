@@ -8,6 +8,7 @@ use sdk::placement::Constraint;
 use sdk::{BRIDGE, Command, PublishedPort, TaskOptions, TaskSpec};
 use serde_json::Value;
 use types::Priority;
+use types::small_code::Collect;
 
 use super::{
     App, BRIDGED, Container, DEFAULT_PORT, DataVolume, Docker, HealthCheck, HealthProtocol, JOINED,
@@ -126,8 +127,8 @@ impl App {
             force_pull: force_pull == Some(true),
             volumes: directories.collect(),
             network: self.joined_network().or(bridge).map(str::to_owned),
-            env: texts.collect(),
-            secrets: secrets.collect(),
+            env: texts.collect_map(),
+            secrets: secrets.collect_map(),
             constraints: self.constraints.iter().cloned().chain(forwards).collect(),
             run_as: self.user.clone(),
             timeout: None,
@@ -303,7 +304,7 @@ fn mapping(port: &PublishedPort) -> PortMapping {
     PortMapping {
         container_port: port.container_port,
         protocol: if port.udp { "udp" } else { "tcp" }.to_owned(),
-        labels: labels.map(|(name, it)| (name.to_owned(), it)).collect(),
+        labels: labels.map(|(name, it)| (name.to_owned(), it)).collect_map(),
         ..PortMapping::default()
     }
 }

@@ -1,6 +1,7 @@
 //! Which disk of an agent a persistent volume uses.
 
 use serde::{Deserialize, Serialize};
+use types::small_code::SortIndirect;
 use types::{Constraint, DiskSource, DiskSourceKind, Resource, ResourceName, Resources, Scalar};
 
 use super::DataVolume;
@@ -78,11 +79,11 @@ impl DataVolume {
             // The smallest one: a volume has the whole disk.
             DiskKind::Mount => {
                 disks.retain(|(amount, _)| (size..=max).contains(amount));
-                disks.sort_by_key(|(amount, _)| *amount);
+                disks.sort_indirect_by_key(|(amount, _)| *amount);
             }
             DiskKind::Root | DiskKind::Path => {
                 disks.retain(|(amount, _)| *amount >= size);
-                disks.sort_by_key(|(amount, _)| std::cmp::Reverse(*amount));
+                disks.sort_indirect_by_key(|(amount, _)| std::cmp::Reverse(*amount));
                 disks.iter_mut().for_each(|(amount, _)| *amount = size);
             }
         }

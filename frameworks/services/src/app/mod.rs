@@ -26,6 +26,7 @@ use std::collections::BTreeMap;
 use sdk::Command;
 use sdk::placement::Constraint;
 use serde::{Deserialize, Serialize};
+use types::small_code::SortIndirect;
 use types::{Priority, Resources, Uri};
 
 use crate::path::PathId;
@@ -379,7 +380,7 @@ impl App {
             if let Some(container) = &mut app.container {
                 // The order of secrets has no effect.
                 let key = |it: &Volume| it.secret.is_some().then(|| it.container_path.clone());
-                container.volumes.sort_by_key(key);
+                container.volumes.sort_indirect_by_key(key);
             }
             // Earlier releases stored the default port without a name.
             if let [port] = app.port_definitions.as_mut_slice() {

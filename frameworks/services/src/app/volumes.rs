@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use types::Constraint;
+use types::small_code::SortIndirect;
 
 use super::{
     App, Disabled, DiskChoice, DiskKind, Flaw, UnreachableStrategy, UpgradeStrategy, Volume,
@@ -175,7 +176,7 @@ impl App {
             return flaws;
         }
         let mut names: Vec<String> = self.data_volumes().into_iter().map(|it| it.name).collect();
-        names.sort_unstable();
+        names.sort_indirect();
         if names.windows(2).any(|pair| pair[0] == pair[1]) {
             flaw(
                 "/container/volumes".to_owned(),

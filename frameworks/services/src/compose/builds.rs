@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use serde_json::Value;
+use types::small_code::Collect;
 
 use super::converting::id_of;
 use super::loading::VALUE;
@@ -104,8 +105,7 @@ impl Project {
     /// Returns the first value that is invalid.
     pub fn builds(&self, images: &[Buildable]) -> Result<Vec<Build>, Flaw> {
         let mut builds = Vec::new();
-        let firsts: BTreeMap<&str, &str> =
-            images.iter().map(|it| (&*it.tag, &*it.service)).collect();
+        let firsts = images.iter().map(|it| (&*it.tag, &*it.service)).collect_map();
         for (name, service) in self.all.iter().filter(|(_, it)| !it["build"].is_null()) {
             let tag = self.image_of(name).unwrap_or_default();
             let Some(first) = firsts.get(tag.as_str()) else {
@@ -216,7 +216,7 @@ impl Project {
             context: text_at("context")?.unwrap_or_else(|| self.directory.display().to_string()),
             dockerfile,
             options,
-            contexts: contexts.map(|(name, it)| (name, it.unwrap_or_default())).collect(),
+            contexts: contexts.map(|(name, it)| (name, it.unwrap_or_default())).collect_map(),
             bases: BTreeMap::new(),
             secrets: self.build_secrets(service)?,
             no_cache: is_set("no_cache")?,

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use serde_json::{Value, json};
+use types::small_code::Collect;
 
 use super::builds::Build;
 use super::copies::{Copied, InnerMount, WrittenDirectory};
@@ -262,8 +263,7 @@ impl Converter<'_> {
     fn check_networks(&mut self) {
         let networks = |service: &Value| -> BTreeSet<String> {
             let networks = service.get("networks").and_then(Value::as_object);
-            let names: BTreeSet<String> =
-                networks.into_iter().flat_map(|it| it.keys().cloned()).collect();
+            let names = networks.into_iter().flat_map(|it| it.keys().cloned()).collect_set();
             match names.is_empty() {
                 true => ["default".to_owned()].into(),
                 false => names,

@@ -3,11 +3,12 @@
 //! Each is an archive with one top entry, which agents unpack in the sandbox. The conversion only mounts these entries. The
 //! caller packs the archives, and [adds](App::fetch_copy) them to the apps.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 use types::UploadDigest;
+use types::small_code::Collect;
 
 use super::converting::Converter;
 use super::earlier::plain;
@@ -211,8 +212,7 @@ impl Converter<'_> {
     pub(super) fn note_inner_volumes(&mut self, path: &Path, outer: &str, is_read_only: bool) {
         let named = self.existing.iter().filter_map(|name| self.project.path_of_volume(name));
         let named = named.map(|it| self.project.directory.join(it));
-        let mut inner: BTreeSet<PathBuf> =
-            named.chain(self.written_paths.keys().cloned()).collect();
+        let mut inner = named.chain(self.written_paths.keys().cloned()).collect_set();
         inner.retain(|it| it != path && self.existing.contains(&self.volume_of(it)));
         for directory in &inner {
             let Ok(below) = directory.strip_prefix(path) else { continue };

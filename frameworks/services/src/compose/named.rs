@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
+use types::small_code::SortIndirect;
 
 use super::converting::Converter;
 use super::earlier::{name_file, plain};
@@ -53,7 +54,7 @@ pub fn add_image_volumes(app: &mut App, paths: &[String]) {
         return;
     };
     let mut paths: Vec<PathBuf> = paths.iter().map(|it| Path::new("/").join(it)).collect();
-    paths.sort();
+    paths.sort_indirect();
     for path in paths.iter().filter(|it| it.parent().is_some()) {
         let target = path.components().collect::<PathBuf>().display().to_string();
         let parameters = app.docker().into_iter().flat_map(|it| &it.parameters);

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
+use types::small_code::Collect;
 
 use super::project::Project;
 use super::values::{text_of, texts};
@@ -33,8 +34,7 @@ impl Names {
                 }
             }
         }
-        let mut taken =
-            BTreeSet::from_iter(names.given.values().flatten().map(|it| it.to_lowercase()));
+        let mut taken = names.given.values().flatten().map(|it| it.to_lowercase()).collect_set();
         for (name, service) in &project.all {
             let hostname = text_of(&service["hostname"]);
             if let Some(hostname) = hostname.filter(|it| taken.insert(it.to_lowercase())) {

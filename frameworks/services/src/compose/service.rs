@@ -5,6 +5,7 @@ use std::path::Path;
 
 use api::services::TARGET;
 use serde_json::{Value, json};
+use types::small_code::Collect;
 
 use super::converting::{Awaited, Converter, awaited_state};
 use super::findings::ignored;
@@ -264,7 +265,7 @@ impl Converter<'_> {
         }
         let (given, hostname) = self.names.of_service(service.name);
         let hostname = hostname.filter(|name| name_error(name).is_none());
-        let mut names: BTreeSet<String> = given.chain(hostname).cloned().collect();
+        let mut names = given.chain(hostname).cloned().collect_set();
         let is_taken = |it: &String| {
             name_error(it).is_none() && !names.iter().any(|name| name.eq_ignore_ascii_case(it))
         };
@@ -379,7 +380,7 @@ impl Converter<'_> {
                 service_port: 0,
                 protocol,
                 name: field("name"),
-                labels: labels.map(|(name, it)| (name.to_owned(), it)).collect(),
+                labels: labels.map(|(name, it)| (name.to_owned(), it)).collect_map(),
             });
         }
         Ok(mappings)

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 use types::Role;
+use types::small_code::Collect;
 
 use super::earlier::{keys_by_name, plain};
 use super::project::Project;
@@ -41,10 +42,10 @@ impl Project {
         files: &dyn Files,
         existing: &BTreeSet<String>,
     ) -> VolumeOptions {
-        let selected: BTreeSet<&String> = self.services().map(|(name, _)| name).collect();
+        let selected = self.services().map(|(name, _)| name).collect_set();
         let others: Vec<(&String, &Value)> =
             self.all.iter().filter(|(name, _)| !selected.contains(name)).collect();
-        let names: BTreeSet<String> = others.iter().flat_map(|it| self.names_in(it.1)).collect();
+        let names = others.iter().flat_map(|it| self.names_in(it.1)).collect_set();
         // Only the mounts are converted, so that an error in another key does not drop the service.
         let only_mounts = |(name, it): &(&String, &Value)| {
             Some(((*name).clone(), json!({"image": "none", "volumes": it.get("volumes")?})))
@@ -55,7 +56,7 @@ impl Project {
         let mounted = claim_for(&Role::any(), &Vec::from_iter(&apps)).volumes;
         let (present, missing): (Vec<_>, _) =
             mounted.into_iter().partition(|it| existing.contains(&it.name));
-        let present: BTreeSet<String> = present.into_iter().map(|it| it.name).collect();
+        let present = present.into_iter().map(|it| it.name).collect_set();
         let is_used = |name: &&String| {
             names.contains(*name)
                 || present.contains(*name)
@@ -63,7 +64,7 @@ impl Project {
         };
         let mut connected: Vec<BTreeSet<String>> = Vec::new();
         for service in self.all.values().filter(|_| !names.is_empty()) {
-            let mut own: BTreeSet<String> = self.names_in(service).collect();
+            let mut own = self.names_in(service).collect_set();
             let joined: Vec<_> = connected.extract_if(.., |it| !it.is_disjoint(&own)).collect();
             own.extend(joined.into_iter().flatten());
             connected.push(own);
@@ -91,8 +92,8 @@ impl Project {
     /// # Errors
     /// Fails if a new app writes to a volume of one that the file does not contain.
     pub fn check_orphans(&self, apps: &[App], present: &[&App]) -> Result<(), SecondWriter> {
-        let ids: BTreeSet<&PathId> = present.iter().map(|it| &it.id).collect();
-        let known: BTreeSet<String> = self.all.keys().map(|name| self.app_of(name)).collect();
+        let ids = present.iter().map(|it| &it.id).collect_set();
+        let known = self.all.keys().map(|name| self.app_of(name)).collect_set();
         let orphans =
             present.iter().filter(|it| it.instances > 0 && !known.contains(it.id.as_str()));
         for orphan in orphans {

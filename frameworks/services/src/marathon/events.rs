@@ -8,6 +8,7 @@ use libproc::http::Response;
 use sdk::server::{Asked, FrameworkHandle, Gone};
 use serde_json::json;
 use tokio::sync::mpsc;
+use types::small_code::Collect;
 
 use crate::journal::Event;
 use crate::scheduler::ServiceScheduler;
@@ -19,7 +20,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// Returns the event stream of a subscriber.
 pub(super) fn listen(handle: &FrameworkHandle<ServiceScheduler>, asked: &Asked) -> Response {
     let kinds = asked.query.all("event_type").map(str::to_owned);
-    let subscriber = Subscriber { kinds: kinds.collect(), address: client(asked) };
+    let subscriber = Subscriber { kinds: kinds.collect_set(), address: client(asked) };
     let asks = handle.clone();
     handle.stream("text/event-stream", |listener| async move {
         // An error means that the scheduler or the subscriber has disconnected.

@@ -1,6 +1,6 @@
 //! Asks agents about the images and the tasks of a draft.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::agent::{Agenting, CheckTasks, INSPECTION, InspectImage};
@@ -12,6 +12,7 @@ use libproc::env::Instant;
 use libproc::{AskError, Node, Pid, Upid};
 use sdk::placement::Need;
 use sdk::server::FrameworkHandle;
+use types::small_code::Collect;
 use types::{AgentId, Attributes, Role};
 
 use super::draft::Draft;
@@ -262,7 +263,7 @@ pub(super) async fn check(
     let first = candidates.iter().flat_map(|it| it.agents.iter().map(move |agent| (it, agent)));
     let mut verdicts = ask(handle.node(), first.collect(), &agents).await;
     let refused = verdicts.iter().filter(|(_, all)| all.iter().any(|it| it.refusal.is_some()));
-    let refused: BTreeSet<PathId> = refused.map(|(app, _)| app.clone()).collect();
+    let refused = refused.map(|(app, _)| app.clone()).collect_set();
     if !refused.is_empty() {
         let widen = move |scheduler: &mut ServiceScheduler, _: &mut sdk::Calls| {
             for it in candidates.iter_mut().filter(|it| refused.contains(&it.app.id)) {

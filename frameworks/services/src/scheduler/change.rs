@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use sdk::Calls;
 use sdk::server::Action as Audited;
+use types::small_code::Collect;
 
 use super::backoff::Backoff;
 use super::plan::Plan;
@@ -149,7 +150,7 @@ impl ServiceScheduler {
             }
             Some((app.clone(), held))
         });
-        held.collect()
+        held.collect_map()
     }
 
     /// Marks the current version of an app that is about to change, if its instances are still being replaced, or all fail.

@@ -6,6 +6,7 @@ use api::claims::NamedVolume;
 use api::images::ImageFacts;
 use sdk::Calls;
 use sdk::server::Action;
+use types::small_code::Collect;
 
 use super::{Change, Deployed, Preview, Refused, ServiceScheduler};
 use crate::app::App;
@@ -63,7 +64,8 @@ impl ServiceScheduler {
         match request.existing {
             Existing::Updated => {}
             Existing::Recreated => {
-                change.restart = change.apps.values().flatten().map(|it| it.id.clone()).collect();
+                change.restart =
+                    change.apps.values().flatten().map(|it| it.id.clone()).collect_set();
             }
             Existing::Kept => {
                 for app in change.apps.values_mut().flatten() {

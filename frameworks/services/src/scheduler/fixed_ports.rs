@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use api::services::{PortOfMachines, PortUser, ServicePort};
+use types::small_code::Collect;
 
 use super::draft::Draft;
 use super::{Change, Refused, ServiceScheduler};
@@ -125,7 +126,7 @@ impl ServiceScheduler {
         let ending = self.instances.values().filter(|it| {
             it.killing || change.apps.contains_key(&it.app) || self.stored_app(&it.app).is_none()
         });
-        ending.flat_map(|it| it.ports.iter().copied()).collect()
+        ending.flat_map(|it| it.ports.iter().copied()).collect_set()
     }
 
     /// Warns about ports and numbers of instances that will not be as the apps of a draft ask.

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use types::small_code::{Collect, SortIndirect};
+
 use crate::path::PathId;
 
 /// For each app, the apps that must run before it.
@@ -14,7 +16,7 @@ pub(super) type Graph = BTreeMap<PathId, BTreeSet<PathId>>;
 pub(super) fn layers(graph: &Graph) -> Result<Vec<Vec<PathId>>, Vec<PathId>> {
     let apps: Vec<&PathId> = graph.keys().collect();
     let place = |app: &PathId| apps.binary_search(&app).ok();
-    let needs = graph.values().map(|needs| needs.iter().filter_map(place).collect());
+    let needs = graph.values().map(|needs| needs.iter().filter_map(place).collect_set());
     let needs: Vec<BTreeSet<usize>> = needs.collect();
     let named = |places: Vec<usize>| places.into_iter().map(|place| apps[place].clone()).collect();
     let order = sdk::in_order(&needs).map_err(named)?;
@@ -27,7 +29,7 @@ pub(super) fn layers(graph: &Graph) -> Result<Vec<Vec<PathId>>, Vec<PathId>> {
         layers[depths[app]].push(app);
     }
     let sorted = |mut layer: Vec<usize>| {
-        layer.sort_unstable();
+        layer.sort_indirect();
         named(layer)
     };
     Ok(layers.into_iter().map(sorted).collect())

@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use api::claims::{NamedVolume, Refusal, VolumeSource, Wanted};
 use sdk::{Calls, Kept};
+use types::small_code::Collect;
 use types::{AgentId, VolumeMount};
 
 use super::service::variable;
@@ -108,7 +109,7 @@ impl NamedVolumes {
     /// Fails if one cannot be decoded.
     pub(super) fn restore(&mut self, kept: &mut Kept) -> Result<(), state::Error> {
         let stored = kept.take_all::<(String, String)>("volume/")?;
-        self.bound = stored.into_iter().map(|(_, pair)| pair).collect();
+        self.bound = stored.into_iter().map(|(_, pair)| pair).collect_map();
         Ok(())
     }
 
@@ -221,7 +222,7 @@ impl ServiceScheduler {
         let mut all = Vec::new();
         for (app, unused) in apps {
             let first = app.externals().map(|(_, it)| it.name_for(1));
-            for name in first.chain(names_of(app)).collect::<BTreeSet<String>>() {
+            for name in first.chain(names_of(app)).collect_set() {
                 let bound = self.named.bound_to(&name).ok();
                 all.extend(bound.or(by_name.get(name.as_str()).copied()).map(|volume| AppVolume {
                     id: volume.id.clone(),

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use sdk::Calls;
 use sdk::server::Action;
+use types::small_code::Collect;
 
 use super::backoff::Backoff;
 use super::{Change, Deployed, Refused, Service, ServiceScheduler};
@@ -50,7 +51,7 @@ impl ServiceScheduler {
         for path in restarted {
             apps.push(self.wanted(path)?);
         }
-        let restart = restarted.iter().cloned().collect();
+        let restart = restarted.iter().cloned().collect_set();
         self.change(Change { restart, force, ..Change::of(apps) }, calls)
     }
 
@@ -85,7 +86,7 @@ impl ServiceScheduler {
         let services = paths.iter().flat_map(|path| self.services_in(path));
         let wanted = services.filter_map(|it| it.wanted.as_ref());
         let change = Change::of(wanted.map(|wanted| App::clone(&wanted.app)));
-        let change = Change { restart: change.apps.keys().cloned().collect(), force, ..change };
+        let change = Change { restart: change.apps.keys().cloned().collect_set(), force, ..change };
         self.change(change, calls)
     }
 
@@ -196,14 +197,13 @@ impl ServiceScheduler {
         force: bool,
         calls: &mut Calls,
     ) -> Result<Deployed, Refused> {
-        let apps: BTreeMap<_, _> =
-            self.services_in(path).map(|service| (service.path.clone(), None)).collect();
+        let apps = self.services_in(path).map(|service| (service.path.clone(), None)).collect_map();
         let groups = self.groups().keys().filter(|group| group.is_in(path));
-        let groups: BTreeMap<_, _> = groups.map(|group| (group.clone(), None)).collect();
+        let groups = groups.map(|group| (group.clone(), None)).collect_map();
         if apps.is_empty() && groups.is_empty() && !path.is_root() {
             return Err(Refused::NoSuchApp(path.clone()));
         }
-        let force = force || self.changes_only(&apps.keys().collect());
+        let force = force || self.changes_only(&apps.keys().collect_set());
         let change = Change { apps, groups, force, ..Change::default() };
         self.change(change, calls)
     }
@@ -223,7 +223,7 @@ impl ServiceScheduler {
             self.end(*id, calls);
         }
         let apps = ids.iter().filter_map(|id| Some(self.instance(*id)?.app.clone()));
-        for app in apps.collect::<BTreeSet<_>>() {
+        for app in apps.collect_set() {
             self.touch(&app, calls);
         }
     }
@@ -239,7 +239,7 @@ impl ServiceScheduler {
         calls: &mut Calls,
     ) -> Result<Deployed, Refused> {
         let mut apps: BTreeMap<PathId, App> = BTreeMap::new();
-        for id in ids.iter().collect::<BTreeSet<_>>() {
+        for id in ids.iter().collect_set() {
             let instance = self.instance(*id).filter(|instance| !instance.killing);
             let Some(path) = instance.map(|instance| instance.app.clone()) else {
                 continue;
@@ -292,7 +292,7 @@ impl Change {
     /// Creates a change of these apps only.
     pub fn of(apps: impl IntoIterator<Item = App>) -> Change {
         Change {
-            apps: apps.into_iter().map(|app| (app.id.clone(), Some(app))).collect(),
+            apps: apps.into_iter().map(|app| (app.id.clone(), Some(app))).collect_map(),
             ..Change::default()
         }
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use api::images::ImageFacts;
 use sdk::Calls;
+use types::small_code::Collect;
 use types::{AgentId, Role};
 
 use super::draft::Draft;
@@ -248,7 +249,7 @@ impl ServiceScheduler {
         let (mut by_name, mut queries) = (BTreeMap::new(), Vec::new());
         let volumes = self.volumes();
         let homes = volumes.iter().filter_map(|it| Some((&it.app, it.agent_id.as_ref()?)));
-        let homes: BTreeMap<&PathId, &AgentId> = homes.collect();
+        let homes = homes.collect_map();
         for app in draft.change.apps.values().flatten() {
             let Some((name, pull)) = self.policy(app, draft) else { continue };
             // Agents use their credentials only for clients that may run the app.

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use types::small_code::Collect;
+
 use super::change::Change;
 use super::conditions::EarlyStart;
 use super::graph::Graph;
@@ -63,8 +65,7 @@ impl ServiceScheduler {
             all.extend(app.as_ref().map(|app| (path.clone(), app)));
         }
         let there = self.groups.iter();
-        let mut groups: BTreeMap<&str, &Group> =
-            there.map(|(path, group)| (path.as_str(), group)).collect();
+        let mut groups = there.map(|(path, group)| (path.as_str(), group)).collect_map();
         for (path, group) in new_groups {
             groups.remove(path.as_str());
             groups.extend(group.as_ref().map(|group| (path.as_str(), group)));
@@ -81,7 +82,7 @@ impl ServiceScheduler {
             needs
         };
         let graph = all.iter().map(|(path, app)| (path.clone(), needs(path, app)));
-        graph.collect()
+        graph.collect_map()
     }
 
     pub(super) fn plan(
@@ -153,13 +154,13 @@ impl ServiceScheduler {
             let deployment = self.deployments.get(id);
             deployment.is_some_and(|it| !it.before.keys().any(is_other))
         };
-        let mut stopped: BTreeSet<DeploymentId> = changed.keys().filter_map(lock).collect();
-        let locks: BTreeSet<DeploymentId> = change.apps.keys().filter_map(lock).collect();
+        let mut stopped = changed.keys().filter_map(lock).collect_set();
+        let locks = change.apps.keys().filter_map(lock).collect_set();
         stopped.extend(locks.into_iter().filter(is_repeated));
         let is_stopped = |app: &PathId| lock(app).is_some_and(|id| stopped.contains(&id));
         let repeated = change.apps.iter().filter(|(_, new)| new.is_some());
         let repeated = repeated.map(|(app, _)| app);
-        let mut taken: BTreeSet<&PathId> = repeated.filter(|app| is_stopped(app)).collect();
+        let mut taken = repeated.filter(|app| is_stopped(app)).collect_set();
         taken.retain(|app| !changed.contains_key(*app));
         let waiting = changed.iter().filter(|(app, new)| self.waits_still(app, new));
         let mut open: Vec<&PathId> = waiting.map(|(app, _)| app).collect();
@@ -176,7 +177,7 @@ impl ServiceScheduler {
             let kind = self.deployments.get(&id)?.unfinished(app)?;
             Some((app.clone(), kind))
         });
-        unfinished.collect()
+        unfinished.collect_map()
     }
 
     /// Returns whether a changed app still waits for the dependencies that an earlier deployment has not finished: it has
@@ -242,7 +243,7 @@ impl ServiceScheduler {
         let service = self.services.get(path)?;
         let members = service.members.iter().filter_map(|id| self.instances.get(id));
         let configs = members.filter(|it| !it.killing).map(|it| it.config);
-        let configs: BTreeSet<Version> = configs.collect();
+        let configs = configs.collect_set();
         let is_it = |config: &Version| {
             let former = service.history.get(config);
             former.is_some_and(|former| former.runs_like(app))

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
+use types::small_code::Collect;
+
 use super::ServiceScheduler;
 use crate::app::App;
 use crate::path::PathId;
@@ -23,10 +25,10 @@ impl ServiceScheduler {
     /// Returns the service ports that neither existing apps nor the change use.
     pub(super) fn free_ports(&self, apps: &BTreeMap<PathId, Option<App>>) -> FreePorts {
         let ports = |app: &App| app.needed_ports().into_iter().map(|port| port.service);
-        let named: BTreeSet<u16> = apps.values().flatten().flat_map(ports).collect();
+        let named = apps.values().flatten().flat_map(ports).collect_set();
         let there = self.services.values().filter_map(|it| it.wanted.as_ref());
         let taken = there.flat_map(|definition| ports(&definition.app));
-        FreePorts { taken: taken.chain(named.iter().copied()).collect(), named, rest: CHOSEN }
+        FreePorts { taken: taken.chain(named.iter().copied()).collect_set(), named, rest: CHOSEN }
     }
 
     /// Assigns the service ports that an app leaves open: its previous ones, or else the lowest

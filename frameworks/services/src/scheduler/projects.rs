@@ -3,6 +3,7 @@
 use sdk::server::Action;
 use sdk::{Calls, Kept};
 use serde::{Deserialize, Serialize};
+use types::small_code::Collect;
 
 use super::draft::Draft;
 use super::service::variable;
@@ -82,7 +83,7 @@ impl ServiceScheduler {
 
     pub(super) fn restore_projects(&mut self, kept: &mut Kept) -> Result<(), state::Error> {
         let all = kept.take_all_up_to::<Stored, 1>("project/")?.into_iter();
-        self.projects = all.map(|(_, it)| (it.group, it.project)).collect();
+        self.projects = all.map(|(_, it)| (it.group, it.project)).collect_map();
         Ok(())
     }
 }

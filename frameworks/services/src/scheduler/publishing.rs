@@ -1,6 +1,6 @@
 //! Apps with names and published ports: tells the master about them, and refuses a port that is in use.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use api::services::{
@@ -8,6 +8,7 @@ use api::services::{
     ServiceSummary, TakenPorts,
 };
 use sdk::NotPublished;
+use types::small_code::Collect;
 
 use super::{Refused, ServiceScheduler};
 use crate::app::{App, Flaw, Flaws};
@@ -75,7 +76,7 @@ impl PublishedApps {
     /// Records the reports of the master.
     pub(super) fn reported(&mut self, services: Vec<ServiceSummary>) {
         let services = services.into_iter();
-        self.summaries = services.map(|it| (it.service.info.id.clone(), it)).collect();
+        self.summaries = services.map(|it| (it.service.info.id.clone(), it)).collect_map();
     }
 
     /// Returns the published ports of an app, and which machines listen on them, as far as the master has reported it.
@@ -107,7 +108,7 @@ impl ServiceScheduler {
     /// Returns the ports that these definitions publish, and no stored one does.
     pub(super) fn new_ports<'a>(&self, apps: impl Iterator<Item = &'a App>) -> Vec<PortOfMachines> {
         let ports = apps.filter_map(App::service).flat_map(|it| it.ports);
-        let mut new: BTreeSet<_> = ports.filter_map(|it| it.on_machines()).collect();
+        let mut new = ports.filter_map(|it| it.on_machines()).collect_set();
         let stored = self.published.apps.values().flat_map(|it| &it.ports);
         for port in stored.filter_map(ServicePort::on_machines) {
             new.remove(&port);

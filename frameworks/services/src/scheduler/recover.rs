@@ -1,9 +1,10 @@
 //! Recovery of the scheduler from its stored state.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use sdk::{Calls, Kept};
+use types::small_code::{Collect, SortIndirect};
 
 use super::ServiceScheduler;
 use super::service::{Failure, Service, variable};
@@ -36,7 +37,7 @@ impl ServiceScheduler {
             }
         }
         let removed = kept.take_all::<(PathId, Version)>("removed/")?;
-        let removed: BTreeMap<PathId, Version> = removed.into_iter().map(|(_, it)| it).collect();
+        let removed = removed.into_iter().map(|(_, it)| it).collect_map();
         for (name, app) in kept.take_all::<Arc<App>>("version/")? {
             let version = last_number(&name).map(Version);
             let removed_at = removed.get(&app.id).filter(|_| self.service(&app.id).is_none());
@@ -73,7 +74,7 @@ impl ServiceScheduler {
         self.named.restore(&mut kept)?;
         for (_, mut deployment) in kept.take_all::<Deployment>("deployment/")? {
             for step in &mut deployment.steps {
-                step.sort_by(|a, b| a.app.cmp(&b.app));
+                step.sort_indirect_by(|a, b| a.app.cmp(&b.app));
             }
             for app in deployment.before.keys() {
                 self.service_mut(app);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use sdk::Calls;
+use types::small_code::Collect;
 
 use super::service::variable;
 use super::{Change, Deployed, Refused, ServiceScheduler};
@@ -144,7 +145,7 @@ impl ServiceScheduler {
         let groups = self.removed.groups.iter();
         let groups = groups
             .filter(|(path, (at, _))| *at >= since && apps.clone().any(|app| app.is_in(path)));
-        groups.map(|(path, (_, group))| (path.clone(), Some(group.clone()))).collect()
+        groups.map(|(path, (_, group))| (path.clone(), Some(group.clone()))).collect_map()
     }
 
     /// Returns the apps of a group that existed at a version and were removed later. Apps that changed in between are left
@@ -185,7 +186,7 @@ impl ServiceScheduler {
         let change = Change {
             groups: self.removed_groups(apps.iter().map(|(_, app)| &app.id), at),
             // They may be ending.
-            force: force || self.changes_only(&apps.iter().map(|(_, app)| &app.id).collect()),
+            force: force || self.changes_only(&apps.iter().map(|(_, app)| &app.id).collect_set()),
             ..Change::of(apps.into_iter().map(|(_, app)| self.keep_volume_sizes(app)))
         };
         self.change(change, calls)

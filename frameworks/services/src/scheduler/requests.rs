@@ -3,6 +3,7 @@
 use std::num::NonZero;
 
 use sdk::placement::{Constraint, Survey};
+use types::small_code::SortIndirect;
 use types::{MAX_REQUESTS, TaskRequest};
 
 use super::ServiceScheduler;
@@ -20,7 +21,7 @@ impl ServiceScheduler {
     pub(super) fn requests(&self) -> Vec<TaskRequest> {
         let due = self.pending.iter().filter_map(|path| self.services.get(path));
         let mut due: Vec<_> = due.filter(|service| service.due > 0).collect();
-        due.sort_by_key(|service| service.due_since_ms);
+        due.sort_indirect_by_key(|service| service.due_since_ms);
         let requests = due.into_iter().take(MAX_REQUESTS).filter_map(|service| {
             let (aim, definition) = self.aim(&service.path)?;
             let app = &definition.app;

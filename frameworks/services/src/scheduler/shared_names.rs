@@ -2,13 +2,19 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use types::small_code::Collect;
+
 use super::{Refused, ServiceScheduler};
 use crate::app::App;
 use crate::compose::PROJECT;
 use crate::path::PathId;
 
 fn names_of(app: &App) -> BTreeSet<String> {
-    app.service().into_iter().flat_map(|it| it.names).map(|it| it.to_ascii_lowercase()).collect()
+    app.service()
+        .into_iter()
+        .flat_map(|it| it.names)
+        .map(|it| it.to_ascii_lowercase())
+        .collect_set()
 }
 
 impl ServiceScheduler {
@@ -31,8 +37,8 @@ impl ServiceScheduler {
             let had = stored(&app.id).filter(|_| !checks_all).map(names_of).unwrap_or_default();
             checked.extend(names_of(app).difference(&had).map(|name| (&app.id, name.clone())));
         }
-        let groups = BTreeSet::from_iter(checked.iter().map(|(id, _)| id.parent()));
-        let ids = BTreeSet::from_iter(changed.iter().map(|it| it.0));
+        let groups = checked.iter().map(|(id, _)| id.parent()).collect_set();
+        let ids = changed.iter().map(|it| it.0).collect_set();
         let others = groups.iter().flat_map(|group| self.services_in(group));
         let others = others.filter(|it| !ids.contains(&it.path)).filter_map(|it| stored(&it.path));
         let mut holders: HashMap<(PathId, String), Vec<&PathId>> = HashMap::new();

@@ -4,6 +4,7 @@ use api::problems::Instances;
 use api::programs::{DATABASE_LABEL, HOSTS, LABEL, REPLICAS_LABEL};
 use api::work::{Store, WorkStatus, state};
 use sdk::Calls;
+use types::small_code::SortIndirect;
 
 use super::{AbsentSlot, ServiceScheduler, Unused};
 use crate::path::PathId;
@@ -29,7 +30,9 @@ impl ServiceScheduler {
             WorkStatus::of_volume(&it.id, it.app.as_str(), &it.hostname, is_orphaned)
         });
         let mut all: Vec<WorkStatus> = undecided.chain(apps).collect();
-        all.sort_by_key(|it| (it.ready > 0, it.ready >= it.wanted, it.state == state::DEPLOYING));
+        all.sort_indirect_by_key(|it| {
+            (it.ready > 0, it.ready >= it.wanted, it.state == state::DEPLOYING)
+        });
         all
     }
 

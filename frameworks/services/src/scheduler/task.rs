@@ -9,6 +9,7 @@ use mesos_api::{
     HealthCheckType, HttpCheck, HttpHealthCheck, TcpHealthCheck, TtyInfo,
 };
 use sdk::{Command, Task};
+use types::small_code::Collect;
 use types::{DiscoveryInfo, Labels, Port, Priority, Resources, Role, Visibility};
 
 use super::container;
@@ -90,7 +91,7 @@ pub(super) fn describe(app: &App, id: InstanceId, instance: &Instance, used: &Re
         }
     };
     given.extend(instance.slot.map(|slot| ("TEPUI_INSTANCE".to_owned(), slot.to_string())));
-    let own = std::mem::replace(&mut spec.env, given.into_iter().collect());
+    let own = std::mem::replace(&mut spec.env, given.into_iter().collect_map());
     spec.env.extend(own);
     let mut task = match is_in_project {
         true => spec.task_without_port_variables(&command, &app.files(), used),

@@ -7,6 +7,7 @@ use api::work::Wait;
 use sdk::Calls;
 use sdk::placement::Need;
 use types::AgentId;
+use types::small_code::Collect;
 
 use super::service::{Service, variable};
 use super::{ServiceScheduler, why};
@@ -41,12 +42,12 @@ impl Missing {
         self.unconfirmed.retain(|id| !connected.contains(id));
         let away = used.difference(connected).copied();
         let since = |id: &AgentId| (id.clone(), *self.since_ms.get(id).unwrap_or(&now_ms));
-        self.since_ms = away.map(since).collect();
+        self.since_ms = away.map(since).collect_map();
         let is_long = |since_ms: &u64| now_ms >= since_ms.saturating_add(MISSING_MS);
         let missing = self.since_ms.iter().filter(|(_, since_ms)| is_long(since_ms));
-        let missing = missing.map(|(id, _)| id.clone()).collect();
+        let missing = missing.map(|(id, _)| id.clone()).collect_set();
         let before = std::mem::replace(&mut self.missing, missing);
-        before.symmetric_difference(&self.missing).cloned().collect()
+        before.symmetric_difference(&self.missing).cloned().collect_set()
     }
 
     /// Returns whether an agent has not been connected for too long.
@@ -84,7 +85,7 @@ impl ServiceScheduler {
         let running = self.instances.values().filter(|it| !it.complete);
         let used = running.map(|it| &it.place.agent_id);
         let now_ms = calls.steady_ms();
-        let changed = self.missing.update(&used.collect(), &connected, now_ms);
+        let changed = self.missing.update(&used.collect_set(), &connected, now_ms);
         let mut apps = BTreeSet::new();
         for (id, instance) in self.instances.iter_mut().filter(|(_, it)| !it.complete) {
             let agent = &instance.place.agent_id;
@@ -128,7 +129,7 @@ impl ServiceScheduler {
     pub(crate) fn vacating_reasons(&self, agent_id: &AgentId) -> Vec<(PathId, Vec<Wait>)> {
         let here = self.instances.values();
         let here = here.filter(|it| it.place.agent_id == *agent_id && !it.complete);
-        let apps: BTreeSet<&PathId> = here.map(|instance| &instance.app).collect();
+        let apps = here.map(|instance| &instance.app).collect_set();
         let waits = |app: &PathId| {
             let service = self.services.get(app)?;
             let is_ending = |id: &InstanceId| {
@@ -160,7 +161,7 @@ impl ServiceScheduler {
     pub fn stranded(&self, agent_id: &AgentId) -> Vec<(PathId, u32)> {
         let here = self.instances.values();
         let here = here.filter(|it| it.place.agent_id == *agent_id && !it.killing && !it.complete);
-        let apps: BTreeSet<&PathId> = here.map(|instance| &instance.app).collect();
+        let apps = here.map(|instance| &instance.app).collect_set();
         let stops = |app: &PathId| {
             let app = &self.service(app)?.wanted.as_ref()?.app;
             if app.keeps_data() {

@@ -1,6 +1,5 @@
 //! `tepui admin access`: who may do what.
 
-use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use anyhow::{Context as _, Result, anyhow, bail};
@@ -11,6 +10,7 @@ use api::master::{ChangeAccess, CheckAccess, GetAccess};
 use clap::builder::PossibleValuesParser;
 use serde_json::json;
 use types::Role;
+use types::small_code::Collect;
 
 use crate::client::Client;
 use crate::{exit, flags, output, table};
@@ -118,7 +118,7 @@ pub(super) async fn run(args: Args, client: &Client) -> Result<ExitCode> {
                 who,
                 role: role.unwrap_or_default(),
                 level: may,
-                users: users.into_iter().collect::<BTreeSet<_>>(),
+                users: users.into_iter().collect_set(),
             };
             grant.validate()?;
             let said = grant.to_string();

@@ -9,6 +9,7 @@ use client::Operator;
 use libproc::env::unix_ms;
 use serde::Serialize;
 use serde_json::{Value, json};
+use types::small_code::Collect;
 use types::{ResourceLimits, ResourceName, ResourceQuantities, Role, Scalar};
 
 use crate::client::{Client, MasterFlag};
@@ -307,7 +308,7 @@ fn quotas(answer: &Value) -> Vec<QuotaView> {
     let quantities = |quantities: &Value| {
         let all = quantities.as_object().into_iter().flatten();
         let amount = |amount: &Value| views::number(amount["value"].as_f64().unwrap_or_default());
-        all.map(|(name, it)| (name.clone(), amount(it))).collect()
+        all.map(|(name, it)| (name.clone(), amount(it))).collect_map()
     };
     let configs = answer["status"]["configs"].as_array();
     let view = |config: &Value| QuotaView {

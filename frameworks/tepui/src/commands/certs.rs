@@ -10,6 +10,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use archives::Access;
 use libproc::security::{Authority, Names, from_now};
+use types::small_code::Collect;
 
 use crate::output::{self, Existing};
 use crate::security::AUTHORITY_KEY;
@@ -110,22 +111,17 @@ impl Machine {
                 let found = found.with_context(|| {
                     format!("could not look up `{address}`: use {name}=ADDRESS")
                 })?;
-                found.map(|address| address.ip()).collect()
+                found.map(|address| address.ip()).collect_set()
             }
         };
         let loopback = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
         let hosts = [name, "localhost"].into_iter().filter(|name| name.parse::<IpAddr>().is_err());
-        let hosts: BTreeSet<String> = hosts.map(str::to_owned).collect();
+        let hosts = hosts.map(str::to_owned).collect_set();
         Ok(Machine {
             file: file_of(name)?,
             names: Names {
                 common_name: name.to_owned(),
-                addresses: found
-                    .into_iter()
-                    .chain(loopback)
-                    .collect::<BTreeSet<_>>()
-                    .into_iter()
-                    .collect(),
+                addresses: found.into_iter().chain(loopback).collect_set().into_iter().collect(),
                 hosts: hosts.into_iter().collect(),
                 roaming: false,
             },

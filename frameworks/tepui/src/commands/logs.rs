@@ -11,6 +11,7 @@ use api::master::TaskSummary;
 use client::{Follower, Part, STDERR, STDOUT, Sandbox};
 use libproc::env::Instant;
 use tokio::task::JoinSet;
+use types::small_code::SortIndirect;
 
 use crate::client::{Client, MASTER_LOST, MasterFlag};
 use crate::commands::kill::{began, find_all, is_called};
@@ -133,7 +134,7 @@ pub(crate) async fn of_all(
 ) -> Result<ExitCode> {
     let mut tasks = find_all(client, framework, true).await?;
     tasks.retain(&is_meant);
-    tasks.sort_by_key(began);
+    tasks.sort_indirect_by_key(began);
     if tasks.is_empty() {
         bail!(
             "no task of {called} has started yet, or all have ended too long ago: see `tepui ps --all`"

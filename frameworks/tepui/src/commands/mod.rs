@@ -55,11 +55,17 @@ pub(crate) mod uploads;
 pub(crate) mod volumes;
 
 use std::future::Future;
+use std::pin::{Pin, pin};
 
 use anyhow::Result;
 
 /// Runs a client command on the current thread.
 pub(crate) fn alone<T>(command: impl Future<Output = Result<T>>) -> Result<T> {
+    alone_dyn(pin!(command))
+}
+
+/// Takes a trait object, so that the runtime's code is not compiled for each command.
+fn alone_dyn<T>(command: Pin<&mut dyn Future<Output = Result<T>>>) -> Result<T> {
     libproc::run_alone(async { Ok(command.await) })?
 }
 

@@ -9,6 +9,7 @@ use libproc::env::unix_ms;
 use mesos_api::convert::{ResourceFormat, resources_for};
 use serde::Serialize;
 use serde_json::{Value, json};
+use types::small_code::Collect;
 use types::{Holding, Role};
 
 use crate::client::Client;
@@ -112,7 +113,7 @@ impl ReservationView {
             away_since_ms: agent.away_since_ms,
             resources: views::resources(&holding.resources),
             principal: reservation.and_then(|it| it.principal.clone()),
-            labels: labels.map(|it| (it.key.clone(), it.value.clone())).collect(),
+            labels: labels.map(|it| (it.key.clone(), it.value.clone())).collect_map(),
             framework: held.framework.clone(),
             framework_id: holding.framework_id.as_ref().map(ToString::to_string),
             framework_ended: held.framework_ended,

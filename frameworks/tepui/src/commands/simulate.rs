@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use simulation::swf::{AGENTS_MAX, Log};
 use simulation::{AgentRecord, Outcome, Record, RoleRecord, Waits};
 use types::Role;
+use types::small_code::Collect;
 
 use crate::client::{Client, MasterFlag};
 use crate::{flags, output, table};
@@ -302,7 +303,7 @@ impl Args {
             bail!("--remove-agents={}: there are only {} agents", self.remove_agents, names.len());
         }
         let removed = names.split_off(names.len() - self.remove_agents);
-        let removed: BTreeSet<&str> = removed.into_iter().collect();
+        let removed = removed.into_iter().collect_set();
         let weights = self.weights.iter().map(|(role, weight)| RoleRecord {
             role: role.clone(),
             weight: Some(*weight),

@@ -10,6 +10,7 @@ use libproc::env::unix_ms;
 use sdk::uploads::{Content, UploadInfo, UploadList, UploadSummary, Uploads};
 use serde_json::json;
 use types::Role;
+use types::small_code::SortIndirect;
 
 use crate::client::{Client, MasterFlag};
 use crate::rights::{self, ClientRights};
@@ -130,7 +131,7 @@ fn as_json(summary: &UploadSummary) -> serde_json::Value {
 fn listed(list: &UploadList, now_ms: u64) -> String {
     let mut table = table::new(&["UPLOAD", "NAME", "ROLE", "SIZE", "COPIES", "USED", "NEEDED BY"]);
     let mut all: Vec<&UploadSummary> = list.uploads.iter().collect();
-    all.sort_by_key(|summary| std::cmp::Reverse(summary.used_ms));
+    all.sort_indirect_by_key(|summary| std::cmp::Reverse(summary.used_ms));
     for summary in &all {
         let upload = &summary.upload;
         table.add_row(vec![

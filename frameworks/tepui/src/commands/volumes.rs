@@ -15,6 +15,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use services::protocol::Volumes;
 use services::scheduler::{AppVolume, Unused};
+use types::small_code::Collect;
 use types::{AgentId, Holding, Resource, Role, Scalar, VolumeFiles};
 
 use super::drain::ask_services;
@@ -214,7 +215,7 @@ fn key_of(volume: &NamedVolume) -> Key {
 
 /// Removes the holdings of named volumes, and returns each with its agent.
 fn take_named(agents: &mut [AgentHoldings], named: &[NamedVolume]) -> BTreeMap<Key, AgentHoldings> {
-    let keys: BTreeSet<Key> = named.iter().map(key_of).collect();
+    let keys = named.iter().map(key_of).collect_set();
     let mut taken = BTreeMap::new();
     for agent in agents {
         let mut others = Vec::new();
@@ -326,7 +327,7 @@ fn left_behind(agents: &[AgentHoldings], apps: &Apps) -> BTreeSet<String> {
             ),
         })
     });
-    unused.collect()
+    unused.collect_set()
 }
 
 /// Returns the app or framework that a volume belongs to.

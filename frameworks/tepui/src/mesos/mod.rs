@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 
 use anyhow::{Result, anyhow, bail};
+use types::small_code::Collect;
 
 use crate::{early_options, settings};
 
@@ -150,7 +151,7 @@ pub(crate) fn translate(
 pub(crate) fn variables() -> BTreeSet<String> {
     let tables = [master::FLAGS, agent::FLAGS, LOGS];
     let names = tables.into_iter().flatten().flat_map(Flag::names);
-    names.map(variable).collect()
+    names.map(variable).collect_set()
 }
 
 /// Returns the variable of an option of Apache Mesos.

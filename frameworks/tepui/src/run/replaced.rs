@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use libproc::env;
 use sdk::TaskUpdate;
+use types::small_code::Collect;
 use types::{AgentId, Reason, Source, TaskId, TaskState, TaskStatus};
 
 use crate::client::Client;
@@ -18,7 +19,7 @@ pub(crate) async fn lost_tasks(
     tasks: Vec<(TaskId, AgentId)>,
 ) -> client::Result<Vec<TaskUpdate>> {
     let agents = client.agents().await?;
-    let known = agents.into_iter().map(|agent| agent.agent_id).collect();
+    let known = agents.into_iter().map(|agent| agent.agent_id).collect_set();
     Ok(lost(client.name(), tasks, &known))
 }
 

@@ -8,6 +8,7 @@ use api::access::{Grant, Level};
 use api::master::{FrameworkState, FrameworkSummary};
 use api::work::SUPERVISED_LABEL;
 use types::Role;
+use types::small_code::{Collect, SortIndirect};
 
 /// The kinds of schedulers, by the names of their commands. Those of the role `*` get their ports in this order.
 const KINDS: [&str; 3] = ["services", "jobs", "cron"];
@@ -85,12 +86,12 @@ impl Cluster {
             |framework: &FrameworkSummary| framework.info.labels.get(SUPERVISED_LABEL).is_some();
         let (own, foreign): (Vec<_>, Vec<_>) = self.schedulers().partition(|(_, it)| is_own(it));
         let grants = self.grants.iter().filter(|it| it.level >= Level::Run && !it.role.is_any());
-        let granted: BTreeSet<&Role> = grants.map(|it| &it.role).collect();
+        let granted = grants.map(|it| &it.role).collect_set();
         // Managers can grant any number of roles below theirs. These must not displace other teams.
-        let running: BTreeSet<&Role> = own.iter().map(|(it, _)| &it.role).collect();
+        let running = own.iter().map(|(it, _)| &it.role).collect_set();
         let mut roles: Vec<Role> = granted.into_iter().cloned().collect();
-        roles.sort_by_key(|role| (!running.contains(role), role.components().count()));
-        let left_out = roles.split_off(roles_max.min(roles.len())).into_iter().collect();
+        roles.sort_indirect_by_key(|role| (!running.contains(role), role.components().count()));
+        let left_out = roles.split_off(roles_max.min(roles.len())).into_iter().collect_set();
         roles.push(Role::any());
 
         let all = roles
@@ -98,7 +99,7 @@ impl Cluster {
             .flat_map(|role| (0..KINDS.len()).map(|kind| Scheduler { role: role.clone(), kind }));
         let (all, teams): (Vec<_>, Vec<_>) =
             all.partition(|it| it.kind != QUEUE || it.role.is_any());
-        let mut schedulers: BTreeSet<Scheduler> = all.into_iter().collect();
+        let mut schedulers = all.into_iter().collect_set();
         for (scheduler, _) in &foreign {
             schedulers.remove(scheduler);
         }
@@ -112,13 +113,15 @@ impl Cluster {
         }
         let teams = teams.into_iter().filter(|queue| foreign.iter().all(|(it, _)| it != queue));
         // The option of the queue cannot express these characters.
-        let teams: BTreeSet<Role> =
-            teams.map(|it| it.role).filter(|it| !it.as_str().contains([',', ';', '='])).collect();
+        let teams = teams
+            .map(|it| it.role)
+            .filter(|it| !it.as_str().contains([',', ';', '=']))
+            .collect_set();
         let with_roles = |it: Scheduler| {
             let roles = if it.kind == QUEUE { teams.clone() } else { BTreeSet::new() };
             (it, roles)
         };
-        Wanted { schedulers: schedulers.into_iter().map(with_roles).collect(), left_out }
+        Wanted { schedulers: schedulers.into_iter().map(with_roles).collect_map(), left_out }
     }
 
     /// Returns the port for a scheduler: the one that it had, or else the next one from `first` that no other scheduler has.
@@ -133,7 +136,7 @@ impl Cluster {
             self.schedulers().partition(|(it, _)| it == scheduler);
         let port =
             |(_, framework): &(Scheduler, &FrameworkSummary)| Some(address(framework)?.port());
-        let taken: BTreeSet<u16> = others.iter().filter_map(port).collect();
+        let taken = others.iter().filter_map(port).collect_set();
         let after = |count: usize| first.saturating_add(count as u16);
         let usual = scheduler.role.is_any().then(|| after(scheduler.kind));
         let further = (after(KINDS.len())..=u16::MAX).filter(|port| !taken.contains(port));

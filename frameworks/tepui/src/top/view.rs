@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use clap::ValueEnum;
 use serde::Serialize;
+use types::small_code::SortIndirect;
 
 use super::feed::{NodeState, Process};
 
@@ -91,7 +92,7 @@ pub(crate) fn measured(before: &NodeState, now: &NodeState, sort: Sort) -> View 
         Sort::Mailbox => (process.mailbox as f64, handled(process)),
         Sort::Handled => (handled(process), process.handled as f64),
     };
-    processes.sort_by(|one, other| {
+    processes.sort_indirect_by(|one, other| {
         let (one_first, one_second) = key(one);
         let (other_first, other_second) = key(other);
         let by_key = other_first.total_cmp(&one_first);

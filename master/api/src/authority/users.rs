@@ -6,6 +6,7 @@ use std::str::FromStr;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use types::Role;
+use types::small_code::Collect;
 
 use crate::access::{Grant, GrantChanges, Level, Object, Permission, Refusal, Rules, check_grants};
 
@@ -75,7 +76,7 @@ impl FromStr for Grants {
         let parts = text.split([';', '\n']).map(str::trim);
         for part in parts.filter(|part| !part.is_empty()) {
             let (who, users) = part.split_once('=').ok_or_else(|| invalid(part))?;
-            let users: BTreeSet<String> = users.split(',').map(|user| user.trim().into()).collect();
+            let users = users.split(',').map(|user| user.trim().into()).collect_set();
             if who.trim().is_empty() || users.contains("") {
                 return Err(invalid(part));
             }

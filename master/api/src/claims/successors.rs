@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use types::small_code::Collect;
 use types::{VolumeService, VolumeWriter};
 
 use super::{NamedVolume, Refusal, Wanted, WantedVolume};
@@ -45,7 +46,7 @@ impl Wanted {
         fn group(writer: &VolumeWriter) -> &str {
             writer.app.rsplit_once('/').map_or("", |(group, _)| group)
         }
-        let groups = BTreeSet::from_iter(self.volumes.iter().flat_map(|it| &it.writers).map(group));
+        let groups = self.volumes.iter().flat_map(|it| &it.writers).map(group).collect_set();
         self.check_successors(new, existing, |NamedVolume { label, .. }| match &label.project {
             _ if self.project.is_none() => false,
             Some(_) => label.project == self.project,
@@ -65,7 +66,7 @@ impl Wanted {
         may_be_left: impl Fn(&NamedVolume) -> bool,
     ) -> Result<(), Refusal> {
         let kept = self.volumes.iter().map(|one| &one.name).chain(&self.retained);
-        let kept: BTreeSet<&str> = kept.map(String::as_str).collect();
+        let kept = kept.map(String::as_str).collect_set();
         let mut left =
             Vec::from_iter(existing.filter(|it| it.has_data() && !it.label.is_abandoned));
         let mut renamed: BTreeMap<&String, Volumes> = BTreeMap::new();
@@ -123,7 +124,7 @@ impl fmt::Display for LeftData {
                 "make this change with `tepui compose up` or `run`, and add --new-volumes",
             );
         }
-        let names = BTreeSet::from_iter(self.replacements.iter().flat_map(|it| it.new.keys()));
+        let names = self.replacements.iter().flat_map(|it| it.new.keys()).collect_set();
         let commands = names.into_iter().map(|name| format!("`tepui volumes {name} --create`"));
         let commands = Vec::from_iter(commands).join(" and ");
         write!(

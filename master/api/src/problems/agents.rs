@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
+use types::small_code::SortIndirect;
+
 use super::{Facts, Problem, SYNC, Subject, clock, group};
 use crate::clock::elapsed;
 use crate::master::{AgentState, AgentSummary};
@@ -94,7 +96,7 @@ impl Facts {
                 found.push((4, sick("clock", text)));
             }
         }
-        found.sort_by_key(|(rank, _)| *rank);
+        found.sort_indirect_by_key(|(rank, _)| *rank);
         found.into_iter().map(|(_, problem)| problem).collect()
     }
 }

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use types::small_code::SortIndirect;
 use types::{FrameworkId, Role};
 
 use super::{Facts, Problem, SchedulerReport, Severity, StoreState};
@@ -135,7 +136,9 @@ impl Reported<'_> {
         let hosts = self.hosts.map(instances).or_else(|| self.store.store.as_ref()?.hosts);
         let store = self.scheduler.stores.get(&self.store.id).copied();
         let mut own: Vec<&Problem> = problems.iter().filter(|it| self.is_subject_of(it)).collect();
-        own.sort_by_key(|it| (it.severity == Severity::Notice, it.code != "store-not-serving"));
+        own.sort_indirect_by_key(|it| {
+            (it.severity == Severity::Notice, it.code != "store-not-serving")
+        });
         let is_deploying = |work: &WorkStatus| work.state == state::DEPLOYING;
         let is_failure = |it: &&Problem| {
             it.severity == Severity::Problem
@@ -180,7 +183,7 @@ impl Facts {
     pub fn programs(&self) -> Vec<ProgramSummary> {
         let problems = [self.of_work(), self.of_programs()].concat();
         let mut all: Vec<_> = self.reported_programs().map(|it| it.summary(&problems)).collect();
-        all.sort_by(|a, b| (&a.name, &a.role).cmp(&(&b.name, &b.role)));
+        all.sort_indirect_by(|a, b| (&a.name, &a.role).cmp(&(&b.name, &b.role)));
         all
     }
 

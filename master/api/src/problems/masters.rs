@@ -1,5 +1,7 @@
 //! Problems of masters.
 
+use types::small_code::SortIndirect;
+
 use super::{Facts, Problem, SYNC, Subject, clock, group};
 use crate::certificates::expires_soon;
 use crate::ensemble::{MasterRole, MasterState};
@@ -136,7 +138,7 @@ impl Facts {
             "master-disk-slow" => 4,
             _ => 5,
         };
-        found.sort_by_key(rank);
+        found.sort_indirect_by_key(rank);
         found
     }
 

@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
+use types::small_code::SortIndirect;
 use types::{FrameworkId, Role, TaskRequest};
 
 use crate::clock::elapsed;
@@ -224,7 +225,7 @@ impl Facts {
                 None => kinds.push(vec![problem]),
             }
         }
-        kinds.sort_by_key(|same| same[0].severity == Severity::Notice);
+        kinds.sort_indirect_by_key(|same| same[0].severity == Severity::Notice);
         kinds.concat()
     }
 

@@ -1,5 +1,7 @@
 //! Problems of the services, jobs and volumes that schedulers report.
 
+use types::small_code::SortIndirect;
+
 use super::{Facts, Problem, Subject, group};
 use crate::clock::elapsed;
 use crate::services::{PortState, PublishedSummary};
@@ -11,7 +13,9 @@ const STUCK_MS: u64 = 60_000;
 impl Facts {
     pub(super) fn of_work(&self) -> Vec<Problem> {
         let mut all: Vec<_> = self.work().collect();
-        all.sort_by_key(|(_, work)| (work.kind != kind::SERVICE, work.ready > 0, &work.id));
+        all.sort_indirect_by_key(|(_, work)| {
+            (work.kind != kind::SERVICE, work.ready > 0, &work.id)
+        });
         let (mut found, mut ports) = (Vec::new(), Vec::new());
         for (scheduler, work) in all {
             let it = Subject {

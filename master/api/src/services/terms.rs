@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+use types::small_code::Collect;
 use types::{FrameworkId, Role};
 
 use super::{Backend, Routes, Service, ServicePort, digest};
@@ -79,14 +80,14 @@ impl Routes {
             let ports = service.info.ports.iter();
             ports.filter_map(ServicePort::on_machines).collect()
         };
-        let published: BTreeSet<_> = self.services.values().flat_map(ports).collect();
+        let published = self.services.values().flat_map(ports).collect_set();
         let is_kept = |service: &&Service| {
             terms.kept_frameworks.contains(&service.framework_id)
                 && !self.services.contains_key(&service.number)
                 && !ports(service).iter().any(|port| published.contains(port))
         };
         let services: Vec<Service> = held.services.values().filter(is_kept).cloned().collect();
-        let kept: BTreeSet<u16> = services.iter().map(|service| service.number).collect();
+        let kept = services.iter().map(|service| service.number).collect_set();
         // The master may have given the number to another service.
         let is_same = |number: &u16| match (self.services.get(number), held.services.get(number)) {
             (Some(new), Some(old)) => {

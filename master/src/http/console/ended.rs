@@ -7,6 +7,7 @@ use api::authentication::Realm;
 use libproc::http::{Request, Response};
 use libproc::prelude::Context;
 use mesos_api::target::parameter;
+use types::small_code::SortIndirect;
 use types::{Task, TaskState};
 
 use super::overview::write_tasks;
@@ -61,7 +62,7 @@ fn select<'s, T>(ended: impl Iterator<Item = Ended<'s, T>>, now_ms: u64) -> Vec<
     }
     let mut selected = Vec::new();
     for mut some in alike.into_values() {
-        some.sort_by_key(|task| Reverse(task.at_ms));
+        some.sort_indirect_by_key(|task| Reverse(task.at_ms));
         let has_failures = some.iter().any(|task| task.has_failed);
         let success = some.iter().position(|task| !task.has_failed);
         let needed = some.into_iter().enumerate().filter(|(at, task)| {
@@ -71,7 +72,7 @@ fn select<'s, T>(ended: impl Iterator<Item = Ended<'s, T>>, now_ms: u64) -> Vec<
         });
         selected.extend(needed.map(|(_, task)| task).take(ALIKE_MAX));
     }
-    selected.sort_by_key(|task| Reverse(task.at_ms));
+    selected.sort_indirect_by_key(|task| Reverse(task.at_ms));
     selected.truncate(ALL_MAX);
     selected.into_iter().rev().map(|task| task.task).collect()
 }

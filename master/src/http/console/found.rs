@@ -2,13 +2,13 @@
 //! shows.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
 
 use api::authentication::Realm;
 use libproc::env::unix_ms;
 use libproc::http::{Request, Response};
 use libproc::prelude::Context;
 use mesos_api::target::parameter;
+use types::small_code::{Collect, SortIndirect};
 use types::{AgentId, Task};
 
 use super::overview::{needs_attention, write_agents, write_tasks};
@@ -135,7 +135,7 @@ async fn write_machines(
     page.work(LOOK * cluster.agents().count()).await;
     let mut agents: Vec<&Agent> = cluster.agents().filter(|it| is_named(it, &text)).collect();
     let found = agents.len();
-    agents.sort_by(|a, b| a.info.hostname.cmp(&b.info.hostname));
+    agents.sort_indirect_by(|a, b| a.info.hostname.cmp(&b.info.hostname));
     if by_use {
         agents.sort_by_cached_key(|agent| Reverse(used_ppm(agent)));
     }
@@ -164,13 +164,13 @@ fn agents_of<'s>(
     tasks: &[&TaskEntry],
     filter: &Filter,
 ) -> Vec<&'s Agent> {
-    let used: BTreeSet<&AgentId> = tasks.iter().map(|entry| &entry.task.agent_id).collect();
+    let used = tasks.iter().map(|entry| &entry.task.agent_id).collect_set();
     let named = cluster.agents().filter(|agent| match filter {
         Filter { agent: Some(id), .. } => agent.id.as_str() == id,
         Filter { framework: None, text: Some(text), .. } => is_named(agent, text),
         Filter { .. } => false,
     });
-    let named: BTreeSet<&AgentId> = named.take(MACHINES_MAX).map(|agent| &agent.id).collect();
+    let named = named.take(MACHINES_MAX).map(|agent| &agent.id).collect_set();
     let all = used.union(&named);
     all.filter_map(|id| cluster.agent(id)).collect()
 }

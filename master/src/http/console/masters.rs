@@ -9,6 +9,7 @@ use libproc::http::{Answer, Request, Response};
 use libproc::prelude::*;
 use replog::ReplicaStatus;
 use serde::Serialize;
+use types::small_code::SortIndirect;
 
 use crate::http::v0;
 use crate::process::MasterProcess;
@@ -123,7 +124,7 @@ async fn all(node: Node, names: BTreeMap<SocketAddr, String>) -> Vec<One> {
         }
     });
     let mut masters = futures_util::future::join_all(asked).await;
-    masters.sort_by_key(|master| master.address);
+    masters.sort_indirect_by_key(|master| master.address);
     masters
 }
 

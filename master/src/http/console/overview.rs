@@ -14,6 +14,7 @@ use mesos_api::Message as _;
 use mesos_api::convert::told;
 use mesos_api::target::parameter;
 use serde::Serialize;
+use types::small_code::{Collect, SortIndirect};
 use types::{AgentId, FrameworkId, Task, TaskState};
 
 use super::ended::chosen;
@@ -185,7 +186,7 @@ impl<'s> Selection<'s> {
         let sizes = cluster.frameworks().map(|it| (&it.id, it.tasks().len()));
         let whole = smallest(sizes, tasks_max);
         let unsettled = unsettled_agents(cluster);
-        let failed: BTreeSet<_> = ended.iter().map(|entry| name_of(&entry.task)).collect();
+        let failed = ended.iter().map(|entry| name_of(&entry.task)).collect_set();
         // The latest task with the name of one that has ended: it may have replaced that one.
         let mut latest: BTreeMap<_, &TaskEntry> = BTreeMap::new();
         let (mut tasks, mut noticed, now_ms) = (Vec::new(), 0, unix_ms());
@@ -238,7 +239,7 @@ impl<'s> Totals<'s> {
         }
         let states = sums.states.iter();
         let states = states.map(|(state, count)| (state.to_string(), *count));
-        let totals = FrameworkTotals { whole, states: states.collect(), used };
+        let totals = FrameworkTotals { whole, states: states.collect_map(), used };
         self.frameworks.insert(framework.id.as_str(), totals);
     }
 }
@@ -254,12 +255,12 @@ fn unsettled_agents(cluster: &ClusterState) -> BTreeSet<&AgentId> {
         let deactivation = cluster.deactivation(&agent.id);
         !agent.connected || deactivation.is_some_and(Deactivation::is_draining)
     });
-    unsettled.map(|agent| &agent.id).collect()
+    unsettled.map(|agent| &agent.id).collect_set()
 }
 
 /// Returns the agents of some tasks, and those that are deactivated or have problems.
 fn shown_agents<'s>(cluster: &'s ClusterState, tasks: &[&TaskEntry]) -> Vec<&'s Agent> {
-    let used: BTreeSet<&AgentId> = tasks.iter().map(|entry| &entry.task.agent_id).collect();
+    let used = tasks.iter().map(|entry| &entry.task.agent_id).collect_set();
     let shown = cluster.agents().filter(|agent| {
         let is_deactivated = cluster.deactivation(&agent.id).is_some();
         used.contains(&agent.id) || is_deactivated || !agent.problems.is_empty()
@@ -275,13 +276,13 @@ fn unreachable(cluster: &ClusterState) -> impl Iterator<Item = &TaskEntry> {
 /// Returns the frameworks with the fewest tasks that have no more than `max` together.
 fn smallest<F: Ord>(frameworks: impl Iterator<Item = (F, usize)>, max: usize) -> BTreeSet<F> {
     let mut frameworks: Vec<(F, usize)> = frameworks.collect();
-    frameworks.sort_by_key(|(_, tasks)| *tasks);
+    frameworks.sort_indirect_by_key(|(_, tasks)| *tasks);
     let mut sum: usize = 0;
     let fitting = frameworks.into_iter().take_while(|(_, tasks)| {
         sum += tasks;
         sum <= max
     });
-    fitting.map(|(framework, _)| framework).collect()
+    fitting.map(|(framework, _)| framework).collect_set()
 }
 
 /// Returns whether a task has failed, is unhealthy, or takes long to start or to end.

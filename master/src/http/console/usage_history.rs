@@ -10,6 +10,7 @@ use libproc::env::unix_ms;
 use libproc::http::{Answer, Request, Response};
 use libproc::prelude::{Context, Later};
 use serde::Serialize;
+use types::small_code::{Collect, SortIndirect};
 use types::{Resources, Role};
 
 use crate::cluster::ClusterState;
@@ -182,9 +183,9 @@ fn add(to: &mut BTreeMap<String, Amounts>, name: &str, more: Amounts) {
 /// Returns the largest users by name, and the sum of the others.
 fn largest(all: BTreeMap<String, Amounts>, total: &Amounts) -> BTreeMap<String, Amounts> {
     let mut all: Vec<_> = all.into_iter().collect();
-    all.sort_by(|(_, a), (_, b)| b.weight(total).total_cmp(&a.weight(total)));
+    all.sort_indirect_by(|(_, a), (_, b)| b.weight(total).total_cmp(&a.weight(total)));
     let others = all.split_off(all.len().min(NAMED));
-    let mut named: BTreeMap<_, _> = all.into_iter().collect();
+    let mut named = all.into_iter().collect_map();
     for (_, more) in others {
         add(&mut named, OTHERS, more);
     }

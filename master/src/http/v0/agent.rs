@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use mesos_api as v1;
 use mesos_api::convert::{ResourceFormat, resources_for};
 use serde::Serialize;
+use types::small_code::Collect;
 use types::{Resources, Role};
 
 use super::flat::{AttributesByName, Flat, seconds};
@@ -127,7 +128,7 @@ impl<'a> AgentDetails<'a> {
         Self {
             reserved_resources_full: reserved
                 .map(|(role, resources)| (role.to_string(), detailed(resources)))
-                .collect(),
+                .collect_map(),
             unreserved_resources_full: detailed(&view.unreserved_resources),
             used_resources_full: used_resources(agent, cluster),
             offered_resources_full: offered_resources(agent, cluster),

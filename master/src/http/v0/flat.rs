@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::ser::SerializeMap as _;
 use serde::{Serialize, Serializer};
+use types::small_code::Collect;
 use types::{AttributeValue, Attributes, ResourceName, Resources, Scalar, Value};
 
 /// Resources that are listed even if there are none.
@@ -56,8 +57,11 @@ pub(super) struct AttributesByName<'a>(pub(super) &'a Attributes);
 
 impl Serialize for AttributesByName<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let by_name: BTreeMap<&str, &AttributeValue> =
-            self.0.iter().map(|attribute| (attribute.name.as_str(), &attribute.value)).collect();
+        let by_name = self
+            .0
+            .iter()
+            .map(|attribute| (attribute.name.as_str(), &attribute.value))
+            .collect_map();
         let mut map = serializer.serialize_map(Some(by_name.len()))?;
         for (name, value) in by_name {
             match value {

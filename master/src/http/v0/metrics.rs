@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use libproc::{Node, Pid, Upid};
 use mesos_api as v1;
+use types::small_code::Collect;
 use types::{ResourceName, Resources, Scalar, Source, TaskState};
 
 use super::task;
@@ -143,7 +144,7 @@ impl Metering {
         let Wanted { prefix, patience } = &self.wanted;
         let numbers = self.node.daemon().numbers(prefix, *patience).await.into_iter();
         let numbers = numbers.filter_map(|(name, number)| Some((name, number.as_f64()?)));
-        let mut values: BTreeMap<String, f64> = numbers.collect();
+        let mut values = numbers.collect_map();
         self.rename_log(&mut values).await;
         complete_times(&mut values);
         self.count_letters(&mut values);

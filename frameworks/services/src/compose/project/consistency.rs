@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
+use types::small_code::Collect;
 
 use super::super::findings::ignored;
 use super::super::values::{Fields, mebibytes, number};
@@ -53,7 +54,7 @@ pub(super) fn without_effect(name: &str, service: &Value) -> Vec<Flaw> {
 /// # Errors
 /// Names the services of the first cycle.
 pub(super) fn check_order(services: &Fields) -> Result<(), Flaw> {
-    let mut waiting: BTreeSet<&String> = services.keys().collect();
+    let mut waiting = services.keys().collect_set();
     let awaited = |name: &str, waiting: &BTreeSet<&String>| {
         let mut needs = services[name]["depends_on"].as_object()?.keys();
         needs.find(|need| waiting.contains(need))

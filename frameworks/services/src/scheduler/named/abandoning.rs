@@ -1,12 +1,13 @@
 //! Users let services continue without their named volumes, and return to them later.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use api::claims::{NamedVolume, Refusal, VolumeChange};
 use api::master::ChangeVolume;
 use sdk::Calls;
 use sdk::server::{Action, FrameworkHandle};
+use types::small_code::Collect;
 
 use super::{names_of, refresh_volumes};
 use crate::app::External;
@@ -76,7 +77,7 @@ pub(crate) async fn abandon(handle: &Handle, app: PathId, slot: u32) -> Result<(
     for volume in names.iter().filter_map(|(_, volume)| volume.as_ref()) {
         abandoned.push(change(handle, volume, VolumeChange::Abandon(time.clone())).await?);
     }
-    let names: BTreeSet<String> = names.into_iter().map(|(name, _)| name).collect();
+    let names = names.into_iter().map(|(name, _)| name).collect_set();
     let done = handle.ask(move |it, calls| {
         match it.abandon_slot(&app, slot, calls) {
             Err(Refused::NoSuchSlot { .. }) if !names.is_empty() => {} // it has never started
@@ -194,7 +195,7 @@ impl ServiceScheduler {
         &self,
         volumes: impl Iterator<Item = &'a NamedVolume>,
     ) -> Result<(), Refused> {
-        let ids = BTreeSet::from_iter(volumes.map(|it| &it.id));
+        let ids = volumes.map(|it| &it.id).collect_set();
         for app in self.definitions() {
             for name in names_of(app) {
                 if let Some(volume) = self.named.renamed(&name).filter(|it| ids.contains(&it.id)) {
@@ -262,8 +263,8 @@ impl ServiceScheduler {
         let together = own().filter(|it| {
             it.label.is_abandoned && it.agent_id == found.agent_id && ending.contains('T')
         });
-        let together: BTreeMap<&str, &NamedVolume> =
-            together.filter_map(|it| Some((it.name().strip_suffix(ending)?, it))).collect();
+        let together =
+            together.filter_map(|it| Some((it.name().strip_suffix(ending)?, it))).collect_map();
         let mut open = Vec::from_iter(together.keys().chain([&name]).map(ToString::to_string));
         while let Some(next) = open.pop() {
             if !seen.insert(next.clone()) {

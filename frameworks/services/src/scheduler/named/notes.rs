@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use api::claims::NamedVolume;
+use types::small_code::Collect;
 
 use super::names_of;
 use crate::app::App;
@@ -70,7 +71,7 @@ impl ServiceScheduler {
     fn moved_mounts(&self, last: &App, app: &App, draft: &Draft) -> Vec<String> {
         let is_stored = self.wanted(&app.id).is_ok();
         let mounts = last.externals().chain(app.externals());
-        let paths = BTreeSet::from_iter(mounts.map(|(it, _)| Path::new(&it.container_path)));
+        let paths = mounts.map(|(it, _)| Path::new(&it.container_path)).collect_set();
         let describe = |path: &Path| {
             let (mut before, after) = (Place::of(last, path)?, Place::of(app, path)?);
             if let Some(renamed) = self.named.renamed(&before.volume).filter(|_| is_stored) {

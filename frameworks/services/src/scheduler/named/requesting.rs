@@ -9,6 +9,7 @@ use api::master::GetVolumes;
 use libproc::env::Instant;
 use sdk::Calls;
 use sdk::server::FrameworkHandle;
+use types::small_code::{Collect, SortIndirect};
 
 use super::{VolumeOptions, names_of};
 use crate::app::{App, External};
@@ -261,7 +262,7 @@ impl ServiceScheduler {
             }
             let mut machines: Vec<&str> =
                 names_of(app).filter_map(|name| hosts.get(name.as_str()).copied()).collect();
-            machines.sort_unstable();
+            machines.sort_indirect();
             machines.dedup();
             let machines = machines.join(", ");
             let own = app.externals().filter(|(_, it)| it.is_per_instance() && is_new(it));
@@ -291,7 +292,7 @@ impl ServiceScheduler {
         let is_replaced =
             |it: &NamedVolume| self.named.bound.get(it.name()).is_some_and(|id| *id != it.id);
         let replaced = draft.volumes.iter().filter(|it| is_replaced(it));
-        self.check_mounters(&replaced.map(|it| it.name().to_owned()).collect(), calls)?;
+        self.check_mounters(&replaced.map(|it| it.name().to_owned()).collect_set(), calls)?;
         if draft.volumes.iter().any(|it| self.named.bound.get(it.name()) != Some(&it.id)) {
             let plan = self.prepare(&draft.change, calls)?;
             self.check_locks(plan.all(), draft.change.force)?;
@@ -305,7 +306,7 @@ impl ServiceScheduler {
 fn shared_names(app: &App) -> String {
     let shared = app.externals().filter(|(_, it)| !it.is_per_instance());
     let mut names: Vec<&str> = shared.map(|(_, it)| it.name.as_str()).collect();
-    names.sort_unstable();
+    names.sort_indirect();
     names.dedup();
     let noun = if names.len() == 1 { "volume" } else { "volumes" };
     format!("its {noun} {}", names.join(", "))

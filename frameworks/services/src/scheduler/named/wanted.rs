@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use api::claims::{Mounter, NamedVolume, Refusal, VolumeSource, Wanted, WantedVolume};
 use sdk::Calls;
+use types::small_code::Collect;
 use types::{Constraint, Role, Scalar, VolumeService};
 
 use super::{names_of, service_of};
@@ -39,7 +40,7 @@ impl VolumeOptions {
     /// Returns whether it creates a volume of theirs.
     pub fn complete(&self, wanted: &mut Wanted) -> bool {
         wanted.retained.extend_from_slice(&self.retained);
-        let missing = BTreeMap::from_iter(self.missing.iter().map(|it| (&it.name, it)));
+        let missing = self.missing.iter().map(|it| (&it.name, it)).collect_map();
         let mut is_shared = false;
         for volume in &mut wanted.volumes {
             if let Some(other) = missing.get(&volume.name) {

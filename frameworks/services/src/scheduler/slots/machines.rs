@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use api::master::{AgentState, AgentSummary};
 use sdk::Calls;
+use types::small_code::Collect;
 use types::{AgentId, Offer, Resource, Resources};
 
 use super::Home;
@@ -95,7 +96,7 @@ impl ServiceScheduler {
             };
             Some((agent.agent_id.clone(), machine))
         };
-        self.slots.machines = agents.iter().filter_map(machine).collect();
+        self.slots.machines = agents.iter().filter_map(machine).collect_map();
         self.forget_dropped_volumes(calls);
         // Instances that had to keep their version may be replaced now.
         for app in self.deployed_with_data().cloned().collect::<Vec<_>>() {

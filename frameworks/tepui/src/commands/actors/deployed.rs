@@ -19,6 +19,7 @@ use services::scheduler::{AppVolume, Unused};
 use services::view::{AppView, TaskView};
 use state_postgres::PostgresStorage;
 use types::Role;
+use types::small_code::Collect;
 
 use crate::client::{Client as Master, ip_towards};
 use crate::commands::compose;
@@ -171,7 +172,7 @@ impl Apps {
             hosts: find(&hosts),
             group,
             volumes,
-            abandoned: abandoned.into_iter().map(|it| it.id).collect(),
+            abandoned: abandoned.into_iter().map(|it| it.id).collect_set(),
         })
     }
 

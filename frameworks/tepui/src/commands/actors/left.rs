@@ -7,6 +7,7 @@ use anyhow::{Result, bail};
 use api::master::{AgentHoldings, AgentSummary};
 use entities::ReplicaOptions;
 use services::scheduler::AppVolume;
+use types::small_code::{Collect, SortIndirect};
 use types::{AgentId, Role};
 
 use super::deployed::Apps;
@@ -84,7 +85,7 @@ impl Apps {
         let undecided = self.volumes.iter().filter(|it| it.undecided);
         let mut commands: Vec<String> =
             undecided.map(|it| format!("tepui services reattach {}", it.id)).collect();
-        commands.sort();
+        commands.sort_indirect();
         commands.dedup();
         commands.push(format!(
             "tepui actors deploy {path} --name={name} --replicas={replicas} --role={role} --run-as={user}"
@@ -113,8 +114,8 @@ impl EarlierVolumes {
         let held = holdings.iter().flat_map(|agent| &agent.holdings);
         let ids = held.filter_map(|it| it.holding.volume()?.persistence_id());
         EarlierVolumes {
-            agents: connected.map(|it| it.agent_id.clone()).collect(),
-            ids: ids.map(str::to_owned).collect(),
+            agents: connected.map(|it| it.agent_id.clone()).collect_set(),
+            ids: ids.map(str::to_owned).collect_set(),
         }
     }
 

@@ -1,9 +1,8 @@
 //! Compares the needs of hosts and replicas with the agents. Pure.
 
-use std::collections::BTreeSet;
-
 use api::master::{AgentState, AgentSummary};
 use services::app::App;
+use types::small_code::Collect;
 use types::{AgentProperties, ResourceName, Role, Scalar, Siblings};
 
 /// The two kinds of instances of a program.
@@ -32,7 +31,7 @@ fn suitable<'a>(
 
 /// Returns the number of machines that meet the constraints of an app.
 pub(super) fn machines(app: &App, agents: &[AgentSummary]) -> usize {
-    let names: BTreeSet<&str> = suitable(app, agents).map(|it| it.hostname.as_str()).collect();
+    let names = suitable(app, agents).map(|it| it.hostname.as_str()).collect_set();
     names.len()
 }
 

@@ -13,6 +13,7 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::CommandFactory as _;
+use types::small_code::SortIndirect;
 
 use self::report::{Finding, Level, Report, SourceLine};
 use self::unit::Unit;
@@ -68,7 +69,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
     let mut files: Vec<PathBuf> = args.files.clone();
     if files.is_empty() {
         files = units.iter().flat_map(|unit| unit.files().to_vec()).collect();
-        files.sort();
+        files.sort_indirect();
         files.dedup();
         files.retain(|file| file.exists()); // units start without it
         if files.is_empty() && args.command.is_empty() {

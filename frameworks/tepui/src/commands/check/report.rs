@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use serde::Serialize;
+use types::small_code::SortIndirect;
 
 use crate::table;
 
@@ -70,7 +71,7 @@ impl Report {
 
     /// Puts errors first, and findings about the same file in the order of its lines.
     pub(super) fn sort(&mut self) {
-        self.0.sort_by(|a, b| (a.level, &a.place).cmp(&(b.level, &b.place)));
+        self.0.sort_indirect_by(|a, b| (a.level, &a.place).cmp(&(b.level, &b.place)));
     }
 
     /// Returns a line for each finding, and a last line with their count.

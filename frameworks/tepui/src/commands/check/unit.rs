@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use clap::error::{ContextKind, ContextValue};
 use clap::{ArgMatches, CommandFactory as _};
+use types::small_code::{Collect, SortIndirect};
 
 use super::report::{Finding, Level, SourceLine};
 use crate::cli::{Cli, command_path, without_variables};
@@ -96,7 +97,7 @@ impl Unit {
             let found = fs::read_dir(drop_ins).into_iter().flatten().flatten();
             let mut found: Vec<PathBuf> = found.map(|entry| entry.path()).collect();
             found.retain(|path| path.extension().is_some_and(|it| it == "conf"));
-            found.sort();
+            found.sort_indirect();
             texts.extend(found.iter().filter_map(|path| fs::read_to_string(path).ok()));
         }
         Some(Unit::parse(&long, &texts.join("\n")))
@@ -150,7 +151,7 @@ impl Unit {
                 .flatten()
                 .map(|user| user.name),
             words: words.to_vec(),
-            variables: variables.map(variable).collect(),
+            variables: variables.map(variable).collect_map(),
             ..Unit::default()
         }
     }

@@ -9,6 +9,7 @@ use images::manifest::architecture_of;
 use services::app::Flaws;
 use services::compose::{Build, Buildable, Project};
 use types::Platform;
+use types::small_code::Collect;
 
 use super::builder::Builder;
 use super::project::ProjectFlags;
@@ -104,7 +105,7 @@ pub(super) fn planned(project: &Project, images: &[Buildable]) -> Result<Vec<Bui
 pub(super) async fn processors(master: &Master) -> Result<BTreeSet<String>> {
     let agents = master.agents().await?;
     let platforms = agents.iter().filter_map(|it| Platform::in_attributes(&it.attributes));
-    Ok(platforms.map(|platform| platform.arch).collect())
+    Ok(platforms.map(|platform| platform.arch).collect_set())
 }
 
 /// Builds images for one of these processors: that of this machine if possible, since others need an emulator.

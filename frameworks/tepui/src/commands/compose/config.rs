@@ -7,6 +7,7 @@ use anyhow::{Result, anyhow};
 use serde_json::{Value, json};
 use services::app::{Flaw, Flaws};
 use services::compose::{Converted, Target};
+use types::small_code::Collect;
 
 use super::project::{Disk, ProjectFlags, warn};
 use crate::output;
@@ -56,7 +57,7 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
     if args.profiles {
         let project = flags.load()?;
         let profiles = project.services().flat_map(|(_, service)| texts(&service["profiles"]));
-        return lines(profiles.collect());
+        return lines(profiles.collect_set());
     }
     if args.quiet || args.apps || args.strict {
         let converted = convert(flags, args)?;
@@ -82,14 +83,14 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
     warn(&read, false)?;
     let services = project.services();
     if args.names {
-        return lines(services.map(|(name, _)| name.clone()).collect());
+        return lines(services.map(|(name, _)| name.clone()).collect_set());
     }
     if args.images {
-        return lines(services.flat_map(|(_, service)| texts(&service["image"])).collect());
+        return lines(services.flat_map(|(_, service)| texts(&service["image"])).collect_set());
     }
     if args.volumes {
         let volumes = project.content.get("volumes").and_then(Value::as_object);
-        return lines(volumes.into_iter().flat_map(|it| it.keys().cloned()).collect());
+        return lines(volumes.into_iter().flat_map(|it| it.keys().cloned()).collect_set());
     }
     let mut resolved = Converted::default();
     let content = project.resolved(&Disk, &mut resolved.warnings).map_err(failed)?;

@@ -13,6 +13,7 @@ use sdk::uploads::{Content, MAX_UPLOAD_BYTES};
 use services::app::App;
 use services::compose::{Converted, Copied, WrittenDirectory, filling_of};
 use types::UploadDigest;
+use types::small_code::SortIndirect;
 
 use super::uploads::{Outgoing, temporary_failed};
 use crate::uploading::exceeds_upload;
@@ -93,7 +94,7 @@ pub(super) async fn complete(
         let volume = volumes.iter().find(|it| it.name() == name);
         if volume.is_none() && !directory.is_mounted {
             let mut others: Vec<_> = volumes.iter().filter(|it| it.has_data()).collect();
-            others.sort_by_key(|it| !it.tasks.is_empty());
+            others.sort_indirect_by_key(|it| !it.tasks.is_empty());
             let warnings = others.iter().filter_map(|it| left_behind(name, it.name()));
             warnings.take(LEFT_BEHIND_MAX).for_each(|it| output::note(&it));
         }

@@ -11,6 +11,7 @@ use services::path::PathId;
 use services::protocol::Remove;
 use services::scheduler::{AppVolume, LeftVolumes, Unused};
 use types::Role;
+use types::small_code::Collect;
 
 use super::deployed::State;
 use super::project::target;
@@ -64,7 +65,7 @@ impl Plan {
         // Without a file, only the services tell which volumes are external.
         let mounted = state.views.iter().flat_map(|it| it.app.externals());
         let external = mounted.filter(|(_, it)| it.must_exist && !deletion.declares(&it.name));
-        let external = BTreeSet::from_iter(external.map(|(_, it)| it.name.as_str()));
+        let external = external.map(|(_, it)| it.name.as_str()).collect_set();
         let mut plan = Plan::default();
         for volume in volumes::named(master, role).await? {
             if volume.label.project.as_ref() != Some(&project.name) {
@@ -121,7 +122,7 @@ impl Plan {
     /// Returns the apps whose volumes are deleted.
     fn apps(&self) -> BTreeSet<PathId> {
         let deleted = self.deleted.iter().filter(follows_app);
-        deleted.map(|it| it.app.clone()).collect()
+        deleted.map(|it| it.app.clone()).collect_set()
     }
 
     /// Returns whether the removal of the group can delete all of its volumes.

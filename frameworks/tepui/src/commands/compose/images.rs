@@ -12,6 +12,7 @@ use services::compose::Project;
 use services::request::{Pull, Request};
 use services::view::{AppView, TaskView};
 use types::TaskId;
+use types::small_code::Collect;
 
 use super::deployed::State;
 use super::stop::name;
@@ -37,7 +38,7 @@ pub(super) enum When {
 pub(super) fn set_policy(request: &mut Request, project: &Project, named: &[String], when: When) {
     let others = project.services().filter(|(name, _)| !named.is_empty() && !named.contains(name));
     request.dependencies =
-        others.filter_map(|(name, _)| project.app_of(name).parse().ok()).collect();
+        others.filter_map(|(name, _)| project.app_of(name).parse().ok()).collect_set();
     request.pull = Some(match when {
         When::Always => Pull::Always,
         When::Missing => Pull::Missing,
@@ -48,7 +49,7 @@ pub(super) fn set_policy(request: &mut Request, project: &Project, named: &[Stri
         service.get("pull_policy").and_then(|it| it.as_str()).is_some_and(is_kept)
     });
     request.pull_if_missing =
-        kept.filter_map(|(name, _)| project.app_of(name).parse().ok()).collect();
+        kept.filter_map(|(name, _)| project.app_of(name).parse().ok()).collect_set();
 }
 
 /// Gives the apps of single commands the images of their services.
@@ -100,7 +101,7 @@ fn uncovered(app: &App, images: &[ImageSummary]) -> BTreeSet<PathBuf> {
     let targets: Vec<&str> = mounted.chain(temporary).collect();
     let declared = images.iter().flat_map(|it| &it.volumes);
     let declared = declared.map(|path| Path::new("/").join(path));
-    declared.filter(|path| !targets.iter().any(|target| path.starts_with(target))).collect()
+    declared.filter(|path| !targets.iter().any(|target| path.starts_with(target))).collect_set()
 }
 
 /// Returns the paths of the volumes of a service that have no name.
@@ -136,7 +137,7 @@ pub(super) async fn warn_about_instances(
                 listed(&paths)
             ));
         }
-        let files: BTreeSet<&String> = images.iter().flat_map(|it| &it.files).collect();
+        let files = images.iter().flat_map(|it| &it.files).collect_set();
         if files.len() > 1 {
             output::note(&format!(
                 "warning: {service}: its instances run {} different images, because the tag has changed: `tepui compose up \

@@ -12,6 +12,7 @@ use anyhow::{Context as _, Result, anyhow, bail};
 use services::compose::{Converted, Files, Project, Request, Target};
 use services::path::PathId;
 use tokio::net::TcpStream;
+use types::small_code::Collect;
 
 use crate::client::Client;
 use crate::output;
@@ -174,7 +175,7 @@ pub(super) fn variables() -> BTreeMap<String, String> {
     let variables = std::env::vars_os();
     variables
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
-        .collect()
+        .collect_map()
 }
 
 /// Returns whether all agents run on this machine, so that containers can use its files.

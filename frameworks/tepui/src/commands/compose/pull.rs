@@ -9,6 +9,7 @@ use services::compose::{Buildable, Project};
 use services::protocol::{Deploy, Rehearse};
 use services::request::{Inspected, Pull, Request};
 use services::scheduler::Impossibles;
+use types::small_code::Collect;
 
 use super::deployed;
 use super::project::ProjectFlags;
@@ -69,7 +70,7 @@ pub(super) async fn absent(
     let answers = client.ask(Rehearse { request }).await.unwrap_or_default().images;
     let is_absent =
         |it: &Inspected| it.as_ref().is_err_and(|it| it.is_final && it.pulled.is_none());
-    answers.into_iter().filter(|(_, it)| is_absent(it)).map(|(tag, _)| tag).collect()
+    answers.into_iter().filter(|(_, it)| is_absent(it)).map(|(tag, _)| tag).collect_set()
 }
 
 pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use anyhow::{Result, bail};
 use services::path::PathId;
 use services::protocol::{Restart, RestartAll, Resume};
+use types::small_code::Collect;
 
 use super::project::ProjectFlags;
 use super::stop::TimeoutFlag;
@@ -65,7 +66,7 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
         let is_started = |id: &PathId| views.iter().any(|it| it.app.id == *id);
         super::waiting::warn_about_absent_needs(&client, &project.group().parse()?, is_started)
             .await?;
-        let all = views.into_iter().map(|it| it.app.id).collect();
+        let all = views.into_iter().map(|it| it.app.id).collect_set();
         match last {
             Some(last) => finish_apps(&client, last, all, &flags).await,
             None => {

@@ -8,6 +8,7 @@ use api::secrets::{SecretName, SecretValue};
 use services::app::App;
 use services::compose::{StoredFile, is_stored_by, is_stored_in};
 use types::Role;
+use types::small_code::Collect;
 
 use crate::client::Client;
 use crate::commands::secrets;
@@ -38,7 +39,7 @@ pub(super) async fn warn_about_missing(
     files: &[StoredFile],
 ) -> bool {
     let secrets = apps.iter().flat_map(|app| app.secrets.values());
-    let mut wanted: BTreeSet<&str> = secrets.map(|it| it.source.as_str()).collect();
+    let mut wanted = secrets.map(|it| it.source.as_str()).collect_set();
     files.iter().for_each(|file| _ = wanted.remove(file.name.as_str()));
     if wanted.is_empty() {
         return false;
@@ -87,5 +88,5 @@ pub(super) async fn remove(client: &Client, role: &Role, project: &str) -> Resul
 
 async fn names(client: &Client) -> Result<BTreeSet<String>> {
     let secrets = client.ask(GetSecrets {}).await?.map_err(|why| anyhow!(why))?;
-    Ok(secrets.into_iter().map(|secret| secret.name).collect())
+    Ok(secrets.into_iter().map(|secret| secret.name).collect_set())
 }

@@ -1,6 +1,5 @@
 //! `tepui compose stop` and `start`: end the instances of services for a while.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -9,6 +8,7 @@ use services::compose::SERVICE;
 use services::path::PathId;
 use services::protocol::{Resume, Scale, SetStopTimeout};
 use services::view::AppView;
+use types::small_code::Collect;
 
 use super::down::wait_for;
 use super::project::ProjectFlags;
@@ -121,7 +121,7 @@ pub(super) async fn end(
 /// Separates the services on which no other one depends from the rest.
 fn not_needed(views: Vec<AppView>) -> (Vec<AppView>, Vec<AppView>) {
     let needs = views.iter().flat_map(|view| &view.app.dependencies);
-    let needs: BTreeSet<PathId> = needs.cloned().collect();
+    let needs = needs.cloned().collect_set();
     let is_needed = |view: &AppView| needs.contains(&view.app.id);
     let (needed, others): (Vec<_>, Vec<_>) = views.into_iter().partition(is_needed);
     match others.is_empty() {
@@ -149,7 +149,7 @@ pub(super) fn start(flags: &ProjectFlags, args: &StartArgs) -> Result<ExitCode> 
             );
             return Ok(ExitCode::SUCCESS);
         }
-        let apps = stopped.iter().map(PathId::to_string).collect();
+        let apps = stopped.iter().map(PathId::to_string).collect_set();
         let last = client.ask(Resume { apps: stopped, restarted: Vec::new(), force: true }).await?;
         wait(
             (&client, &args.scheduler),
@@ -163,7 +163,7 @@ pub(super) fn start(flags: &ProjectFlags, args: &StartArgs) -> Result<ExitCode> 
 
 /// Returns the services without instances among the `chosen` ones and those that they depend on. None chosen means all.
 pub(super) fn stopped_with_needs(views: &[AppView], chosen: &[PathId]) -> Vec<PathId> {
-    let mut left: BTreeMap<_, _> = views.iter().map(|it| (&it.app.id, &it.app)).collect();
+    let mut left = views.iter().map(|it| (&it.app.id, &it.app)).collect_map();
     let mut open: Vec<&PathId> = match chosen {
         [] => left.keys().copied().collect(),
         _ => chosen.iter().collect(),

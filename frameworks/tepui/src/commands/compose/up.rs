@@ -1,6 +1,5 @@
 //! `tepui compose up`: starts or updates the services of a project, and waits until they are ready.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -13,6 +12,7 @@ use services::protocol::{Deploy, Rehearse};
 use services::request::{Existing, Request};
 use services::scheduler::Impossibles;
 use services::view::AppView;
+use types::small_code::Collect;
 
 use super::built::{self, Building};
 use super::images::{self, When};
@@ -137,7 +137,7 @@ pub(in crate::commands) fn apply(
         match start(&client, &flags, &args, &[]).await? {
             Started::Preview(code) => Ok(code),
             Started::Deployment(started, _) => {
-                let apps = started.apps.iter().filter_map(|id| id.parse().ok()).collect();
+                let apps = started.apps.iter().filter_map(|id| id.parse().ok()).collect_set();
                 finish_apps(&client, started.last, apps, change).await
             }
         }
@@ -265,7 +265,7 @@ async fn start(
         let app = app.with_context(|| format!("--scale={name}: there is no such service"))?;
         app.instances = *instances;
     }
-    let mut ids: BTreeSet<String> = apps.iter().map(|app| app.id.to_string()).collect();
+    let mut ids = apps.iter().map(|app| app.id.to_string()).collect_set();
     let group: PathId = project.group().parse()?;
     let mut changed = apps.clone();
     changed.retain(|app| !args.no_recreate || state.views.iter().all(|it| it.app.id != app.id));
@@ -336,7 +336,7 @@ async fn start(
     // Other services with the same images can change too.
     ids.extend(preview.apps.iter().filter(|it| it.after.is_some()).map(|it| it.app.to_string()));
     let ended = preview.apps.iter().filter(|it| it.ended > 0);
-    let ended: BTreeSet<PathId> = ended.map(|it| it.app.clone()).collect();
+    let ended = ended.map(|it| it.app.clone()).collect_set();
     let is_replaced = |view: &&AppView| ended.contains(&view.app.id);
     let replaced: Vec<AppView> = state.views.iter().filter(is_replaced).cloned().collect();
     images::warn_about_losses(client, &master, &project, &replaced).await?;
@@ -368,7 +368,7 @@ async fn start(
 
 /// Checks that the services that exist, and stay as they are, report the states for which new ones wait.
 fn check_kept_dependencies(apps: &[App], views: &[AppView]) -> Result<()> {
-    let kept = BTreeMap::from_iter(views.iter().map(|view| (&view.app.id, &view.app)));
+    let kept = views.iter().map(|view| (&view.app.id, &view.app)).collect_map();
     for app in apps.iter().filter(|app| !kept.contains_key(&app.id)) {
         for (need, condition) in &app.start_conditions {
             if kept.get(need).is_some_and(|it| !it.can_be_awaited(condition.state)) {

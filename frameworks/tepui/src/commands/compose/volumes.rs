@@ -1,6 +1,5 @@
 //! The named volumes of a project: compares them with those that exist, and waits for their deletion.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -18,6 +17,7 @@ use services::scheduler::{AppVolume, VolumeOptions};
 use services::view::AppView;
 use services::written::Written;
 use types::Role;
+use types::small_code::Collect;
 
 use super::deployed::State;
 use super::project::{Disk, variables};
@@ -88,7 +88,7 @@ pub(super) async fn find_data(
     (state, target): (&mut State, Target),
 ) -> Result<()> {
     let volumes = named(master, role).await?;
-    let names: BTreeSet<String> = volumes.iter().map(|it| it.name().to_owned()).collect();
+    let names = volumes.iter().map(|it| it.name().to_owned()).collect_set();
     if names.iter().any(|it| project.is_volume_of_path(it)) {
         *converted = project.convert_for_volumes(target, &Disk, &names)?;
     }
@@ -116,7 +116,7 @@ pub(super) async fn check(
     allowed: Allowed,
 ) -> Result<VolumeOptions> {
     let existing = named(master, role).await?;
-    let names: BTreeSet<String> = existing.iter().map(|it| it.name().to_owned()).collect();
+    let names = existing.iter().map(|it| it.name().to_owned()).collect_set();
     let present: Vec<&App> = state.views.iter().map(|view| &view.app).collect();
     if !allowed.new_volumes {
         let own = project.volumes_directory().filter(|_| target.is_local);
@@ -162,7 +162,7 @@ pub(super) async fn warn_if_temporary(
     apps: impl Iterator<Item = &App>,
 ) -> Result<()> {
     let volumes = apps.flat_map(App::externals);
-    let names: BTreeSet<String> = volumes.map(|(_, it)| it.name_for(1)).collect();
+    let names = volumes.map(|(_, it)| it.name_for(1)).collect_set();
     if names.is_empty() {
         return Ok(());
     }

@@ -17,6 +17,7 @@ use services::protocol::{Deployments, List};
 use services::scheduler::Deployed;
 use services::version::Version;
 use services::view::AppView;
+use types::small_code::Collect;
 
 use crate::client::Client as Master;
 use crate::commands::services::{Client, ServicesFlag, closed, url};
@@ -68,7 +69,7 @@ async fn away_agents(flag: &ServicesFlag) -> BTreeSet<String> {
     let agents = tokio::time::timeout(LIST, listed).await.ok().flatten().into_iter().flatten();
     let away =
         agents.filter(|it| matches!(it.state, AgentState::Disconnected | AgentState::Unreachable));
-    away.map(|it| it.agent_id.to_string()).collect()
+    away.map(|it| it.agent_id.to_string()).collect_set()
 }
 
 /// Waits until all services work, and prints each one when it does.
@@ -187,7 +188,7 @@ pub(super) async fn wait(
 /// Returns one of the `apps` that has been removed, or stopped after the version `own`.
 fn ended<'a>(apps: &'a BTreeSet<String>, views: &[AppView], own: Version) -> Option<&'a String> {
     let intact = views.iter().filter(|it| it.app.instances > 0 || it.version <= own);
-    let intact = BTreeSet::from_iter(intact.map(|it| it.app.id.as_str()));
+    let intact = intact.map(|it| it.app.id.as_str()).collect_set();
     apps.iter().find(|id| !intact.contains(id.as_str()))
 }
 
@@ -214,7 +215,7 @@ pub(super) async fn warn_about_absent_needs(
 /// Returns pairs of a running app and a dependency that has to be healthy or complete, but has no instances.
 fn absent_needs<'a>(apps: &[&'a App]) -> Vec<(&'a PathId, &'a PathId)> {
     let running = || apps.iter().filter(|app| app.instances > 0);
-    let ids = BTreeSet::from_iter(running().map(|app| &app.id));
+    let ids = running().map(|app| &app.id).collect_set();
     let needs = running().flat_map(|app| app.start_conditions.iter().map(|it| (&app.id, it)));
     let absent = needs.filter(|(_, (need, it))| {
         it.state != AwaitedState::Started && !it.optional && !ids.contains(need)

@@ -10,6 +10,7 @@ use api::master::{FrameworkState, TaskSummary};
 use cron::protocol::{Outputs, Show};
 use cron::view::{Output, RunView};
 use libproc::env::Instant;
+use types::small_code::{Collect, SortIndirect};
 use types::{FrameworkId, TaskId};
 
 use super::client::{self, CronFlag};
@@ -188,7 +189,7 @@ async fn runs(client: &Client, args: &Args) -> Result<Vec<Run>> {
         // What the master knows is enough.
         Err(_) => {}
     }
-    runs.sort_by_key(|(task_id, _)| cron::ids::order_of(task_id));
+    runs.sort_indirect_by_key(|(task_id, _)| cron::ids::order_of(task_id));
     Ok(runs)
 }
 
@@ -206,7 +207,7 @@ async fn foreign_frameworks(
             one.state == FrameworkState::Completed && one.info.roles == own.info.roles;
         one.info.id != id && !is_predecessor
     });
-    Ok(foreign.filter_map(|one| one.info.id.clone()).collect())
+    Ok(foreign.filter_map(|one| one.info.id.clone()).collect_set())
 }
 
 fn place(client: &Client, output: Output) -> Result<Follower> {

@@ -14,6 +14,7 @@ use api::master::FrameworkState;
 use clap::CommandFactory as _;
 use client::{NodePages, TOKEN_FILE};
 use libproc::env::unix_ms;
+use types::small_code::SortIndirect;
 
 use self::bundle::Bundle;
 use self::collect::Output;
@@ -145,7 +146,7 @@ fn settings(bundle: &mut Bundle, args: &Args) -> Result<(Vec<String>, Redactor)>
     let names = unit::enabled();
     let units: Vec<Unit> = names.iter().filter_map(|name| Unit::find(name)).collect();
     let mut files: Vec<PathBuf> = units.iter().flat_map(|unit| unit.files().to_vec()).collect();
-    files.sort();
+    files.sort_indirect();
     files.dedup();
     let read = |file: PathBuf| Some((settings::read(&file).ok()?, file));
     let files: Vec<_> = files.into_iter().filter_map(read).collect();

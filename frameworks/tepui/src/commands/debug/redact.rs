@@ -10,6 +10,7 @@ use std::path::Path;
 use libproc::security::Keys;
 use serde_json::Value as Json;
 use text_file::settings::Setting;
+use types::small_code::SortIndirect;
 
 use crate::setting_names::Names;
 
@@ -53,7 +54,7 @@ impl Redactor {
             }
         }
         self.secrets.retain(|secret| secret.len() >= SECRET_MIN);
-        self.secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
+        self.secrets.sort_indirect_by_key(|secret| std::cmp::Reverse(secret.len()));
         self.secrets.dedup();
     }
 

@@ -8,6 +8,7 @@ use jobs::spec::{After, Indices, Spec};
 use sdk::retry::Retries;
 use serde_json::{Map, Value, json};
 use text_file::definition;
+use types::small_code::SortIndirect;
 use types::{Resource, ResourceName, Resources, Scalar};
 
 use super::user::default_user;
@@ -77,7 +78,7 @@ fn job(given: Value) -> Result<Spec> {
         let mut fields: Vec<&str> = fields
             .chain(["chdir", "held", "nodes", "options", "output", "role", "secrets", "urgency"])
             .collect();
-        fields.sort_unstable();
+        fields.sort_indirect();
         fields.dedup();
         bail!("unknown field {field:?}; the fields of a job are {}", fields.join(", "));
     }

@@ -7,6 +7,7 @@ use anyhow::Result;
 use jobs::spec::{Array, Spec};
 use mpi::Plan;
 use sdk::TaskSpec;
+use types::small_code::Collect;
 
 use super::client::JobsFlag;
 use super::run::{self, Mode};
@@ -27,7 +28,7 @@ pub(crate) fn run_mpi(plan: Plan, master: &MasterFlag) -> Result<ExitCode> {
 fn spec_of(plan: Plan, machines: NonZero<u32>) -> Result<Spec> {
     let mut task = TaskSpec {
         need: plan.need,
-        env: plan.environment.into_iter().collect(),
+        env: plan.environment.into_iter().collect_map(),
         run_as: plan.user,
         timeout: plan.time_limit,
         ..TaskSpec::default()

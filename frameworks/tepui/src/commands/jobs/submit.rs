@@ -1,6 +1,5 @@
 //! `tepui jobs submit`: submits jobs to the queue.
 
-use std::collections::BTreeSet;
 use std::num::NonZero;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -14,6 +13,7 @@ use jobs::spec::{ARRAY_MAX, After, Array, Command, Indices, Spec};
 use mpi::{Plan, Program, RANKS_MAX};
 use sdk::uploads::Content;
 use types::Role;
+use types::small_code::Collect;
 
 use super::client::{Client, JobsFlag};
 use super::user::default_user;
@@ -255,7 +255,7 @@ async fn settle_roles(client: &Client, jobs: &mut [Spec]) -> Result<()> {
     }
     let own = default_user();
     let named = jobs.iter().filter(|job| job.role.is_some() || job.user != own);
-    for (role, user) in named.map(|job| (&job.role, &job.user)).collect::<BTreeSet<_>>() {
+    for (role, user) in named.map(|job| (&job.role, &job.user)).collect_set() {
         let terms = match client.ask(GetTerms { role: role.clone() }).await {
             Ok(terms) => terms,
             Err(error) if role.is_some() => return Err(error).context("could not use --role"),

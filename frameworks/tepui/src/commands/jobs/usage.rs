@@ -11,6 +11,7 @@ use jobs::queue::{Queue, USAGE_DAYS, Usage, Used};
 use libproc::env::unix_ms;
 use sdk::server::{LABEL, Served as _};
 use serde_json::json;
+use types::small_code::SortIndirect;
 
 use super::client::{Client, JobsFlag};
 use crate::schedulers::SchedulerFlag as _;
@@ -117,7 +118,7 @@ fn summed(usage: Vec<Usage>, by: By) -> Vec<(String, Used)> {
         *sums.entry(name).or_default() += one.used;
     }
     let mut sums: Vec<_> = sums.into_iter().collect();
-    sums.sort_by(|(_, a), (_, b)| b.cpu_hours.total_cmp(&a.cpu_hours));
+    sums.sort_indirect_by(|(_, a), (_, b)| b.cpu_hours.total_cmp(&a.cpu_hours));
     sums
 }
 

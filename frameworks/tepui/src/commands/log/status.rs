@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::Result;
 use replog::{NodeId, ReplicaStatus, Status};
 use serde_json::{Value as Json, json};
+use types::small_code::SortIndirect;
 
 use super::client::{Client, LogFlag};
 use crate::output;
@@ -77,7 +78,7 @@ async fn ask_all(client: &Client) -> Vec<Line> {
     let mut nodes: Vec<NodeId> = seen.members.iter().map(|member| member.node).collect();
     nodes.extend(seen.book.keys());
     nodes.push(seen.member.node);
-    nodes.sort();
+    nodes.sort_indirect();
     nodes.dedup();
     let mut lines = Vec::new();
     for node in nodes {

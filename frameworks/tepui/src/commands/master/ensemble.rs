@@ -13,6 +13,7 @@ use libproc::{Node, Upid};
 use master::Stand;
 use replog::LogError;
 use replog::store::StoreError;
+use types::small_code::Collect;
 
 use super::{Args, REGISTRY, Registry};
 use crate::commands::daemon::Listen;
@@ -91,7 +92,7 @@ pub(super) async fn find(list: &List, listen: Listen, args: &Args) -> Result<Mem
     }
     Ok(Members {
         ensemble: Ensemble::new(&masters, &here)?,
-        names: masters.iter().map(|(place, address)| (*address, place.to_string())).collect(),
+        names: masters.iter().map(|(place, address)| (*address, place.to_string())).collect_map(),
         listen: Listen {
             advertise_ip: Some(address.ip()),
             advertise_port: Some(address.port()),

@@ -9,6 +9,7 @@ use services::app::{App, HealthCheck};
 use services::path::PathId;
 use services::request::Pull;
 use services::scheduler::Impossibles;
+use types::small_code::SortIndirect;
 
 use super::apply::{Removal, apply};
 use super::change::ChangeFlags;
@@ -131,7 +132,7 @@ fn app_with_upload(args: &Args) -> Result<(App, Option<sdk::uploads::Content>)> 
     task.data_volumes().for_each(|volume| app.add_data(volume));
     if let Some(container) = &mut app.container {
         // Earlier schedulers replace the instances if secrets do not come last, as they did.
-        container.volumes.sort_by_key(|it| it.secret.is_some());
+        container.volumes.sort_indirect_by_key(|it| it.secret.is_some());
     }
     (app.uris, app.dependencies) = (files.uris, args.dependencies.clone());
     if app.default_port && !task.ports.is_empty() && !app.is_bridged() {

@@ -1,11 +1,12 @@
 //! What a snapshot contains, in the terms of users. Pure.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use state::{Encoded, Entry, Variable};
 use types::FrameworkId;
+use types::small_code::Collect;
 
 use super::homes::FOUND;
 
@@ -149,7 +150,7 @@ impl Content {
         let schedulers = schedulers.into_iter();
         let describe =
             |(name, variables): (&str, _)| (name.to_owned(), SchedulerContent::of(variables));
-        content.schedulers = schedulers.map(describe).collect();
+        content.schedulers = schedulers.map(describe).collect_map();
         content
     }
 
@@ -200,7 +201,7 @@ impl SchedulerContent {
     fn of<'a>(variables: impl IntoIterator<Item = (&'a str, usize)>) -> SchedulerContent {
         let variables: Vec<(&str, usize)> = variables.into_iter().collect();
         let values = variables.iter().filter_map(|(name, _)| name.strip_prefix(VALUES));
-        let values: BTreeSet<&str> = values.collect();
+        let values = values.collect_set();
         let count = |prefix: &str| values.iter().filter(|name| name.starts_with(prefix)).count();
         // Both have records named `job/…` and `app/…`, but only one of them has each of these.
         let is_cron = values.contains("floor") || count("progress/") > 0;

@@ -10,6 +10,7 @@ use services::instance::Instance;
 use services::path::PathId;
 use services::scheduler::{Fate, Home, RESTORED};
 use state::{Entry, MemoryStorage, State, Variable};
+use types::small_code::Collect;
 
 use super::content::{decoded, is_of_scheduler, scheduler_value};
 
@@ -43,14 +44,14 @@ fn slot_of<'a>(scheduler: &'a str, home: &Home) -> Slot<'a> {
 /// Returns the homes that slots use.
 fn used<'a, 'h>(homes: &'h [(&'a str, &Entry, Home)]) -> BTreeMap<Slot<'a>, &'h Home> {
     let kept = homes.iter().filter(|(.., home)| home.fate == Fate::Kept);
-    kept.map(|(of, _, home)| (slot_of(of, home), home)).collect()
+    kept.map(|(of, _, home)| (slot_of(of, home), home)).collect_map()
 }
 
 /// Returns whether a restored app may use a present home: it has the same user, and volumes with the same names.
 fn fits(definition: &Definition, home: &Home) -> bool {
     let wanted = definition.app.data_volumes();
-    let wanted: BTreeSet<&str> = wanted.iter().map(|it| it.name.as_str()).collect();
-    let present: BTreeSet<&str> = home.volumes.iter().map(|it| it.name.as_str()).collect();
+    let wanted = wanted.iter().map(|it| it.name.as_str()).collect_set();
+    let present = home.volumes.iter().map(|it| it.name.as_str()).collect_set();
     definition.app.user == home.user && wanted == present
 }
 
@@ -71,7 +72,7 @@ pub(super) async fn keep_present(
     restored: &[Entry],
 ) -> Result<(Vec<Entry>, String)> {
     let schedulers = restored.iter().filter_map(|it| it.name.strip_suffix("life"));
-    let schedulers: BTreeSet<String> = schedulers.map(|it| format!("{it}kept/")).collect();
+    let schedulers = schedulers.map(|it| format!("{it}kept/")).collect_set();
     let of_present = |prefix| {
         let mut homes = records::<Home>(present, prefix);
         homes.retain(|(of, ..)| schedulers.contains(*of));
@@ -89,9 +90,9 @@ pub(super) async fn keep_present(
         !is_of_other && app.is_none_or(|(.., app)| fits(app, home))
     };
     let slots = now.iter().map(|(of, _, home)| slot_of(of, home));
-    let current: BTreeSet<Slot<'_>> = slots.filter(|slot| is_current(slot)).collect();
+    let current = slots.filter(|slot| is_current(slot)).collect_set();
 
-    let mut entries: BTreeMap<&str, &Entry> = restored.iter().map(|it| (&*it.name, it)).collect();
+    let mut entries = restored.iter().map(|it| (&*it.name, it)).collect_map();
     let changed = State::new(MemoryStorage::default());
     let failed = "could not change the records of volumes";
     let mut outdated = BTreeSet::new();

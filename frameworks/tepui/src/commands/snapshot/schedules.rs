@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::{Context as _, Result};
 use cron::job::Progress;
 use state::{Entry, MemoryStorage, State, Variable};
+use types::small_code::Collect;
 
 use super::content::{decoded, is_of_scheduler, scheduler_value};
 
@@ -30,7 +31,7 @@ pub(super) async fn disable(mut entries: Vec<Entry>) -> Result<Vec<Entry>> {
     let schedulers = entries.iter().filter(|entry| has_progress(entry));
     let schedulers =
         schedulers.filter_map(|entry| Some(split(&entry.name, of_scheduler)?.0.to_owned()));
-    let schedulers: BTreeSet<String> = schedulers.collect();
+    let schedulers = schedulers.collect_set();
     entries.retain(|entry| {
         let name = split(&entry.name, of_scheduler);
         !name.is_some_and(|(of, value)| value.starts_with(RUN) && schedulers.contains(of))

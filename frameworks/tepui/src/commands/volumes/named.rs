@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::{Result, bail};
 use api::claims::{Mounter, NamedVolume, Refusal, VolumeChange, VolumeState, Wanted, WantedVolume};
 use api::master::{ChangeVolume, Claim};
+use types::small_code::Collect;
 use types::{Constraint, Role, Scalar};
 
 use super::{Args, MIB, size};
@@ -73,7 +74,7 @@ pub(super) async fn change(
     (selected, change): (&[NamedVolume], VolumeChange),
     client: &Client,
 ) -> Result<()> {
-    let roles: BTreeSet<&Role> = selected.iter().map(|volume| &volume.role).collect();
+    let roles = selected.iter().map(|volume| &volume.role).collect_set();
     let own = args.own_role(client).await.ok().map(|role| role.for_volumes());
     let is_meant = |it: &&NamedVolume| roles.len() == 1 || Some(&it.role) == own.as_ref();
     let Some(volume) = selected.iter().find(is_meant) else {
@@ -191,5 +192,5 @@ pub(super) fn notes(volumes: &[NamedVolume]) -> BTreeSet<String> {
             _ => volume.check_ready().err().map(|why| why.to_string()),
         }
     };
-    volumes.iter().filter_map(note).collect()
+    volumes.iter().filter_map(note).collect_set()
 }

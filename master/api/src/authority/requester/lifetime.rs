@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use types::Role;
+use types::small_code::Collect;
 
 use super::{NotAllowed, Requester};
 use crate::access::{EVERYONE, Grant, Level, Object, Permission, Rules};
@@ -56,7 +57,7 @@ impl Requester {
             let names = self.known_as(rules);
             let names = names.filter(|_| self.is_subject_to(rules))?;
             let roles = rules.grants_of(&names).map(|grant| grant.role.clone());
-            (!rules.shows_all(&names)).then(|| roles.collect())
+            (!rules.shows_all(&names)).then(|| roles.collect_set())
         };
         rules.acls.is_some() || seen(before) == seen(&rules)
     }

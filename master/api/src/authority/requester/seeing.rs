@@ -1,6 +1,7 @@
 //! What a client may see, and its rights for display.
 
 use serde::{Deserialize, Serialize};
+use types::small_code::{Collect, SortIndirect};
 use types::{ExecutorInfo, FrameworkInfo, Resource, Resources, Role, Task};
 
 use super::Requester;
@@ -30,7 +31,7 @@ impl Rights {
         let runs = || self.grants.iter().filter(|it| it.level >= Level::Run);
         let is_top = |role: &Role| !runs().any(|it| it.role != *role && it.covers(Some(role)));
         let mut roles: Vec<Role> = runs().map(|it| it.role.clone()).filter(is_top).collect();
-        roles.sort();
+        roles.sort_indirect();
         roles.dedup();
         roles
     }
@@ -95,7 +96,7 @@ impl Requester {
         };
         let is_unrestricted =
             if applies { names.is_none() } else { self.is_free() || self.check_user(ROOT).is_ok() };
-        let users = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
+        let users = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect_set();
         let grants = match (&names, &self.origin) {
             _ if is_unrestricted => Vec::new(),
             (Some(names), _) => {
@@ -111,7 +112,7 @@ impl Requester {
                 who: self.name().unwrap_or(ANY).to_owned(),
                 role: Role::any(),
                 level: Level::Run,
-                users: self.default_user().into_iter().collect(),
+                users: self.default_user().into_iter().collect_set(),
             }],
         };
         Rights {
