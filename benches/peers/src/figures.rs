@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use message_benches::measure::reading::median;
+use message_benches::measure::spread::Spread;
 use serde::Serialize;
 
 use crate::runs::Figure;
@@ -62,14 +63,24 @@ impl Figures {
     /// Returns the median over all rounds.
     #[must_use]
     pub fn of(&self, key: &Key, part: Part) -> Option<f64> {
+        self.rounds(key, part).map(median)
+    }
+
+    /// Returns the ratios between the results of `key` and those of `peer` in the same rounds.
+    #[must_use]
+    pub fn ratio(&self, key: &Key, part: Part, peer: &str) -> Option<Spread> {
+        let theirs = Key { peer: peer.to_owned(), ..key.clone() };
+        Spread::of_ratios(&self.rounds(key, part)?, &self.rounds(&theirs, part)?)
+    }
+
+    fn rounds(&self, key: &Key, part: Part) -> Option<Vec<f64>> {
         let rounds = self.0.get(key)?;
-        let place = match part {
-            Part::Value => return Some(median(rounds.values.clone())),
-            Part::P50 => 0,
-            Part::P99 => 1,
+        let values = match part {
+            Part::Value => rounds.values.clone(),
+            Part::P50 => rounds.percentiles.iter().map(|all| all[0]).collect(),
+            Part::P99 => rounds.percentiles.iter().map(|all| all[1]).collect(),
         };
-        let values: Vec<f64> = rounds.percentiles.iter().map(|all| all[place]).collect();
-        (!values.is_empty()).then(|| median(values))
+        (!values.is_empty()).then_some(values)
     }
 
     /// Returns the best of `peers` in the measurement `key`, with its result.

@@ -28,7 +28,7 @@ use runs::Ending;
 /// Measure libproc compared with tokio, actix, ractor, kameo, coerce, zenoh, Erlang and CAF.
 ///
 /// Each round runs every peer once for each pattern, in OS processes of their own. The table
-/// contains medians over all rounds, and ratios between them.
+/// contains medians over all rounds. Ratios are taken within each round, and printed with their range.
 #[derive(Parser)]
 struct Args {
     /// Number of rounds
@@ -231,6 +231,8 @@ fn show(
     let cases = if args.between_machines { MACHINE_CASES } else { CASES };
     print!("{}", table::medians(figures, true, &names(figures, true, cases), &[1]));
     println!();
+    print!("{}", table::ratios(figures, false, &names(figures, false, &PATTERNS)));
+    print!("{}", table::ratios(figures, true, &names(figures, true, cases)));
     if !args.between_machines {
         print!("{}", table::limits(&verdicts));
     }

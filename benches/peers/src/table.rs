@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 
 use message_benches::measure::page::time;
+use message_benches::measure::spread::Spread;
 
 use crate::figures::{Figures, Key, Part};
 use crate::limits::Verdict;
@@ -37,6 +38,37 @@ pub fn medians(figures: &Figures, remote: bool, names: &[String], threads: &[usi
         }
     }
     text
+}
+
+/// Returns a table of libproc's results divided by those of each peer: the median of the rounds, and their range.
+#[must_use]
+pub fn ratios(figures: &Figures, remote: bool, names: &[String]) -> String {
+    let ours = |name: &String| {
+        let is_ours = |key: &&Key| key.remote == remote && key.peer == LIBPROC && key.name == *name;
+        figures.iter().map(|(key, _)| key).filter(is_ours).collect::<Vec<_>>()
+    };
+    let keys: Vec<&Key> = names.iter().flat_map(ours).collect();
+    let is_compared = |peer: &&str| {
+        *peer != LIBPROC && keys.iter().any(|key| figures.ratio(key, Part::Value, peer).is_some())
+    };
+    let peers: Vec<&str> = PEERS.iter().map(|peer| peer.name).filter(is_compared).collect();
+    if peers.is_empty() {
+        return String::new();
+    }
+    let mut text = format!("| libproc divided by | threads | {} |\n", peers.join(" | "));
+    let _ = writeln!(text, "|---|---|{}", "---|".repeat(peers.len()));
+    for key in keys {
+        for (part, suffix) in [(Part::Value, ""), (Part::P50, ", p50"), (Part::P99, ", p99")] {
+            let ratios: Vec<_> = peers.iter().map(|peer| figures.ratio(key, part, peer)).collect();
+            if ratios.iter().any(Option::is_some) {
+                let cell =
+                    |ratio: &Option<Spread>| ratio.map_or("-".to_owned(), |it| it.to_string());
+                let cells = ratios.iter().map(cell).collect::<Vec<_>>().join(" | ");
+                let _ = writeln!(text, "| {}{suffix} | {} | {cells} |", key.name, key.threads);
+            }
+        }
+    }
+    text + "\n"
 }
 
 /// Returns one row without its first columns, or `None` if there are no results.

@@ -25,6 +25,7 @@ use crate::measure::latency::Latency;
 use crate::measure::machine::Machine;
 use crate::measure::output;
 use crate::measure::reading::median;
+use crate::measure::spread::Spread;
 
 pub use bank::{host, is_host};
 
@@ -34,8 +35,8 @@ const WARM_UP: u32 = 64;
 /// Options of the benchmark.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Args {
-    /// Number of rounds. The report contains the medians
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
+    /// Number of rounds. The report contains the medians, and the range of each ratio
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
     /// Duration of each measurement, in seconds. 0 measures only the deployment
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(..=3600))]
@@ -125,12 +126,15 @@ pub fn run(tepui: &Path, args: &Args) -> Result<()> {
     )];
     let mut requests = Vec::new();
     for (case @ (workload, connections), rounds) in &ours.0 {
-        let (rate, text, tepui) = summary(rounds);
+        let (text, tepui) = summary(rounds);
         let mut figures = json!({"workload": workload, "connections": connections, "tepui": tepui});
         let name = format!("{workload:?}").to_lowercase();
         lines.push(format!("{name}, {connections} at once: {text}"));
-        if let Some((other, text, restate)) = theirs.0.get(case).map(summary) {
-            lines.push(format!("  Restate: {text}; ratio {:.1}", rate / other));
+        if let Some(other) = theirs.0.get(case)
+            && let Some(ratio) = Spread::of_ratios(&rounds.0, &other.0)
+        {
+            let (text, restate) = summary(other);
+            lines.push(format!("  Restate: {text}; ratio {ratio:.1}"));
             figures["restate"] = restate;
         }
         requests.push(figures);
@@ -145,12 +149,11 @@ pub fn run(tepui: &Path, args: &Args) -> Result<()> {
     Ok(output::line(lines.join("\n"))?)
 }
 
-/// Returns the median rate of some rounds, and their figures as text and as JSON.
-fn summary((rates, latency): &(Vec<f64>, Latency)) -> (f64, String, Json) {
+/// Returns the figures of some rounds as text and as JSON.
+fn summary((rates, latency): &(Vec<f64>, Latency)) -> (String, Json) {
     let rate = median(rates.clone());
     let [p50, p99] = [0.5, 0.99].map(|quantile| latency.at(quantile) as f64 / 1e6);
     (
-        rate,
         format!("{rate:.0} requests per second, p50 {p50:.2} ms, p99 {p99:.2} ms"),
         json!({"per_second": rate, "rounds": rates, "p50_ms": p50, "p99_ms": p99}),
     )

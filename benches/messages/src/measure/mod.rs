@@ -10,3 +10,4 @@ pub mod plot;
 pub mod progress;
 pub mod ratio;
 pub mod reading;
+pub mod spread;
