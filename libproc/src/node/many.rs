@@ -1,5 +1,6 @@
 //! Sends one message to many processes. It crosses the network once per node.
 
+use std::borrow::Cow;
 use std::cell::Cell;
 use std::future::Future;
 use std::time::Duration;
@@ -118,9 +119,14 @@ impl Node {
         reply: &mut dyn FnMut(&Upid) -> Option<ReplyTo>,
         numbers: &[Cell<u64>],
     ) -> usize {
-        let current = |to: &Pid<P>| self.successor(to).unwrap_or_else(|| to.clone());
-        let to: Vec<Pid<P>> = to.iter().map(current).collect();
-        let (mut queued, mut elsewhere) = (0, Vec::new());
+        // Addresses are rarely redirected. Copying them would cost as much as queueing the message.
+        let mut to = Cow::Borrowed(to);
+        for index in 0..to.len() {
+            if let Some(successor) = self.successor(&to[index]) {
+                to.to_mut()[index] = successor;
+            }
+        }
+        let (mut queued, mut elsewhere) = (0, Vec::with_capacity(to.len()));
         for (index, to) in to.iter().enumerate() {
             let reply = reply(to.upid());
             if self.is_elsewhere(to.upid()) {

@@ -3,7 +3,6 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use types::small_code::Collect;
 use types::{FrameworkId, ResourceQuantities, Role, TaskId};
 
 /// Selects what a master explains. Without a field, that is everything that waits.
@@ -205,7 +204,7 @@ mod amounts {
         }
         let amounts = BTreeMap::<ResourceName, f64>::deserialize(deserializer)?.into_iter();
         let amounts = amounts.map(|(name, amount)| (name, Scalar::from_f64_clamped(amount)));
-        Ok(amounts.collect_map().into())
+        Ok(amounts.collect::<BTreeMap<_, _>>().into())
     }
 }
 

@@ -9,6 +9,9 @@ use crate::node::Node;
 use crate::pid::Upid;
 use crate::transport::{batch, many};
 
+/// Initial capacity for an encoded message, in bytes. Saves growing the buffer for each field of a small one.
+const BODY_CAPACITY: usize = 512;
+
 /// A receiver of a message.
 pub(crate) struct Recipient<'a> {
     to: &'a Upid,
@@ -48,7 +51,7 @@ pub(crate) fn send_many(
     let Some(asks) = recipients.first().map(|first| first.reply.is_some()) else {
         return 0;
     };
-    let mut body = Vec::new();
+    let mut body = Vec::with_capacity(BODY_CAPACITY);
     let is_encoded = catch_unwind(AssertUnwindSafe(|| (message.write)(&mut body))).unwrap_or(false);
     let write = |bytes: &mut Vec<u8>| {
         bytes.extend_from_slice(&body);
