@@ -53,23 +53,30 @@ async fn appends(count: usize) -> Result<f64> {
     Ok(rate)
 }
 
-/// Makes `count` calls of one kind, and returns their rate per second. A post counts when its receiver has handled it.
-pub(crate) async fn calls(client: &Client, kind: &str, count: usize) -> Result<f64> {
+/// Makes `count` calls of one kind from this number of `callers`, and returns their rate per second. A post counts
+/// when its receiver has handled it.
+pub(crate) async fn calls(
+    client: &Client,
+    kind: &str,
+    count: usize,
+    callers: usize,
+) -> Result<f64> {
     let entity = |key: usize| client.get::<WithMethods>(key.to_string());
     match kind {
         "entity!" => {
             let send =
                 |key: usize, _| client.send::<WithEvents, _>(key.to_string(), Add { amount: 1 });
-            rate(count, CALLERS, send).await
+            rate(count, callers, send).await
         }
-        "#[entity]" => rate(count, CALLERS, |key, _| entity(key).add(1)).await,
+        "#[entity]" => rate(count, callers, |key, _| entity(key).add(1)).await,
         "posts" => {
             let received = async || {
-                let totals = (CALLERS..2 * CALLERS).map(|key| entity(key).total().into_future());
+                let totals =
+                    (CALLERS..CALLERS + callers).map(|key| entity(key).total().into_future());
                 Ok::<u64, Failure>(try_join_all(totals).await?.iter().sum())
             };
             let (before, began) = (received().await?, Instant::now());
-            rate(count, CALLERS, |key, _| entity(key).pass_on((CALLERS + key).to_string())).await?;
+            rate(count, callers, |key, _| entity(key).pass_on((CALLERS + key).to_string())).await?;
             while received().await? < before + count as u64 {}
             Ok(count as f64 / began.elapsed().as_secs_f64())
         }
@@ -80,7 +87,7 @@ pub(crate) async fn calls(client: &Client, kind: &str, count: usize) -> Result<f
 /// Makes calls of one kind, for a profiler.
 pub(crate) async fn only(kind: &str, count: usize) -> Result {
     let (client, _nodes, _directory) = start().await?;
-    println!("{:.0} per second", calls(&client, kind, count).await?);
+    println!("{:.0} per second", calls(&client, kind, count, CALLERS).await?);
     Ok(())
 }
 
@@ -112,21 +119,28 @@ pub(crate) fn summary(mut values: Vec<f64>, decimals: usize) -> String {
 }
 
 pub(crate) async fn compare() -> Result {
-    const KINDS: [(&str, usize); 3] =
-        [("entity!", 32_768), ("#[entity]", 32_768), ("posts", 10_240)];
+    // Each with its number of calls and of callers.
+    const KINDS: [(&str, usize, usize); 6] = [
+        ("entity!", 32_768, CALLERS),
+        ("#[entity]", 32_768, CALLERS),
+        ("posts", 10_240, CALLERS),
+        ("entity!", 400, 1),
+        ("#[entity]", 400, 1),
+        ("posts", 400, 1),
+    ];
     let (client, _nodes, _directory) = start().await?;
     let (mut of_log, mut of_kinds) = (Vec::new(), KINDS.map(|_| Vec::new()));
     for _ in 0..ROUNDS {
         of_log.push(appends(50_000).await?);
-        for ((kind, count), rates) in KINDS.iter().zip(&mut of_kinds) {
-            rates.push(calls(&client, kind, *count).await?);
+        for ((kind, count, callers), rates) in KINDS.iter().zip(&mut of_kinds) {
+            rates.push(calls(&client, kind, *count, *callers).await?);
         }
     }
-    println!("work\tper second\tratio to the log");
-    println!("appends to the log\t{}\t1", summary(of_log.clone(), 0));
-    for ((kind, _), rates) in KINDS.iter().zip(of_kinds) {
+    println!("work\tat a time\tper second\tratio to the log");
+    println!("appends to the log\t{APPENDS}\t{}\t1", summary(of_log.clone(), 0));
+    for ((kind, _, callers), rates) in KINDS.iter().zip(of_kinds) {
         let ratios = rates.iter().zip(&of_log).map(|(rate, log)| rate / log).collect();
-        println!("{kind}\t{}\t{}", summary(rates, 0), summary(ratios, 2));
+        println!("{kind}\t{callers}\t{}\t{}", summary(rates, 0), summary(ratios, 2));
     }
     Ok(())
 }
