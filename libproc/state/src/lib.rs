@@ -65,7 +65,8 @@ pub use encoded::Encoded;
 pub use entry::{Entry, NAME_MAX, Version};
 pub use file::FileStorage;
 pub use log::{
-    COMMIT_MAX, LogStorage, LogStorageOptions, Writing, is_of_variables, variables_of_stopped_log,
+    COMMIT_MAX, Cached, LogStorage, LogStorageOptions, Writing, is_of_variables,
+    variables_of_stopped_log,
 };
 pub use memory::MemoryStorage;
 pub use reading::{Extent, Page, Scan};

@@ -8,7 +8,7 @@ use futures_util::future::{BoxFuture, FutureExt as _, ready};
 use parking_lot::Mutex;
 
 use crate::storage::first_name;
-use crate::{Change, Entry, Storage, StorageError};
+use crate::{Change, Entry, Page, Storage, StorageError};
 
 /// Keeps variables in memory. Clones share the same variables, like processes that share a disk.
 #[derive(Debug, Clone, Default)]
@@ -33,11 +33,16 @@ impl Storage for MemoryStorage {
         after: &str,
         most: usize,
     ) -> BoxFuture<'static, Result<Vec<String>, StorageError>> {
-        let entries = self.entries.lock();
-        let from = entries.range::<str, _>((first_name(prefix, after), Bound::Unbounded));
-        let names = from.map(|(name, _)| name);
-        let names = names.take_while(|name| name.starts_with(prefix));
-        ready(Ok(names.take(most).cloned().collect())).boxed()
+        ready(Ok(self.after(prefix, after, most, |entry| entry.name.clone()))).boxed()
+    }
+
+    fn page<'a>(
+        &'a self,
+        prefix: &'a str,
+        after: &'a str,
+        most: usize,
+    ) -> BoxFuture<'a, Result<Page, StorageError>> {
+        ready(Ok(Page::new(self.after(prefix, after, most, Entry::clone), most))).boxed()
     }
 
     fn entries(&self) -> BoxFuture<'_, Result<Vec<Entry>, StorageError>> {
@@ -46,23 +51,49 @@ impl Storage for MemoryStorage {
     }
 
     fn commit(&self, changes: Vec<Change>) -> BoxFuture<'static, Result<bool, StorageError>> {
+        ready(Ok(self.apply(&changes))).boxed()
+    }
+
+    fn commit_shared<'a>(
+        &'a self,
+        changes: &'a Arc<[Change]>,
+    ) -> BoxFuture<'a, Result<bool, StorageError>> {
+        ready(Ok(self.apply(changes))).boxed()
+    }
+}
+
+impl MemoryStorage {
+    /// Applies changes if all variables are at their expected versions.
+    fn apply(&self, changes: &[Change]) -> bool {
         let mut entries = self.entries.lock();
         let holds = |change: &Change| {
             entries.get(change.name()).map(|entry| entry.version) == change.expected()
         };
-        let hold = changes.iter().all(holds);
-        if hold {
-            changes.into_iter().for_each(|change| apply(&mut entries, change));
+        if !changes.iter().all(holds) {
+            return false;
         }
-        ready(Ok(hold)).boxed()
+        for change in changes {
+            match change {
+                Change::Set { entry, expected } => {
+                    match expected.and_then(|_| entries.get_mut(&entry.name)) {
+                        Some(stored) => {
+                            (stored.version, stored.value) = (entry.version, entry.value.clone());
+                        }
+                        None => drop(entries.insert(entry.name.clone(), entry.clone())),
+                    }
+                }
+                Change::Expunge { name, .. } => drop(entries.remove(name)),
+                Change::Check { .. } => {}
+            }
+        }
+        true
     }
-}
 
-/// Applies a change whose expected version has been checked.
-fn apply(entries: &mut BTreeMap<String, Entry>, change: Change) {
-    match change {
-        Change::Set { entry, .. } => drop(entries.insert(entry.name.clone(), entry)),
-        Change::Expunge { name, .. } => drop(entries.remove(&name)),
-        Change::Check { .. } => {}
+    /// Passes the entries that [`Storage::names_after`] lists to `read`.
+    fn after<T>(&self, prefix: &str, after: &str, most: usize, read: fn(&Entry) -> T) -> Vec<T> {
+        let entries = self.entries.lock();
+        let from = entries.range::<str, _>((first_name(prefix, after), Bound::Unbounded));
+        let found = from.take_while(|(name, _)| name.starts_with(prefix));
+        found.take(most).map(|(_, entry)| read(entry)).collect()
     }
 }

@@ -158,6 +158,14 @@ pub trait Storage: Send + Sync + 'static {
     /// If the returned future is dropped, the changes may or may not be applied.
     fn commit(&self, changes: Vec<Change>) -> BoxFuture<'static, Result<bool, StorageError>>;
 
+    /// Like [`commit`](Storage::commit), for a caller that keeps the changes to repeat them. By default, copies them.
+    fn commit_shared<'a>(
+        &'a self,
+        changes: &'a Arc<[Change]>,
+    ) -> BoxFuture<'a, Result<bool, StorageError>> {
+        self.commit(changes.to_vec())
+    }
+
     /// Returns whether the size of a commit is limited to a few megabytes. Callers with larger ones then keep
     /// a copy of the changes, to commit them in parts.
     fn limits_commits(&self) -> bool {
@@ -243,6 +251,13 @@ impl<S: Storage + ?Sized> Storage for Arc<S> {
 
     fn commit(&self, changes: Vec<Change>) -> BoxFuture<'static, Result<bool, StorageError>> {
         (**self).commit(changes)
+    }
+
+    fn commit_shared<'a>(
+        &'a self,
+        changes: &'a Arc<[Change]>,
+    ) -> BoxFuture<'a, Result<bool, StorageError>> {
+        (**self).commit_shared(changes)
     }
 
     fn limits_commits(&self) -> bool {

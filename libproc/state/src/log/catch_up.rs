@@ -81,7 +81,7 @@ impl Shared {
     fn take(&self, entries: Entries) -> Result<(), StorageError> {
         let mut inner = self.inner.lock();
         for appended in entries.appended {
-            let applied = inner.apply(appended.position, &appended.data);
+            let applied = inner.apply(appended.position, &appended.data, None);
             applied.map_err(|damage| StorageError::Damaged(damage.to_string()))?;
         }
         inner.view.advance(entries.next.previous());

@@ -110,7 +110,7 @@ impl Shared {
 
     /// Writes a message that contains no commit.
     async fn note(&self, id: SessionId, message: Message) -> Option<()> {
-        match self.write(id, message.encode()).await {
+        match self.write(id, message.encode(), message).await {
             Ok(Outcome::Noted) => Some(()),
             _ => None,
         }

@@ -28,6 +28,9 @@ const LONG: usize = 256 << 10;
 /// was written.
 const AGAIN: Duration = Duration::from_millis(20);
 
+/// Commits that are written as one.
+pub(super) type Group = Arc<[Arc<[Change]>]>;
+
 /// Reason why a message has no known outcome.
 pub(super) enum Unwritten {
     /// The log rejected it, and the session continues.
@@ -40,29 +43,27 @@ pub(super) enum Unwritten {
 
 impl Shared {
     /// Applies all changes, or none of them.
-    pub(super) async fn commit(
-        self: &Arc<Self>,
-        changes: Vec<Change>,
-    ) -> Result<bool, StorageError> {
-        let bytes: usize = changes.iter().map(Change::size).sum();
+    pub(super) async fn commit(self: &Arc<Self>, group: Group) -> Result<bool, StorageError> {
+        let bytes: usize = changes(&group).map(Change::size).sum();
         if bytes > COMMIT_MAX {
             let limit = COMMIT_MAX;
             return Err(StorageError::TooLarge { bytes, limit });
         }
         let deadline = Instant::now() + self.options.patience;
-        let changes: Arc<[Change]> = changes.into();
         for turn in 1.. {
             let session = self.writing().await?;
             let mut entries = self.inner.lock().view.entries().clone();
-            if !hold(&entries, &changes) {
+            // The versions are compared when the entry is applied. This only keeps a failing commit out of the log,
+            // which is too rare in a group to pay for a second search of all its variables.
+            if group.len() == 1 && !hold(&entries, &group) {
                 self.catch_up().await?;
                 entries = self.inner.lock().view.entries().clone();
-                if !hold(&entries, &changes) {
+                if !hold(&entries, &group) {
                     return Ok(false);
                 }
             }
-            let body = encode(entries, changes.clone(), bytes).await;
-            match self.write(session, body).await {
+            let (body, message) = encode(entries, group.clone(), bytes).await;
+            match self.write(session, body, message).await {
                 Ok(Outcome::Changed(changed)) => {
                     self.save_if_grown(session);
                     return Ok(changed);
@@ -130,17 +131,19 @@ impl Shared {
         }
     }
 
-    /// Writes a message and waits for its outcome.
+    /// Writes a message, which is encoded in `body`, and waits for its outcome.
     pub(super) async fn write(
         &self,
         session: SessionId,
         body: Bytes,
+        message: Message,
     ) -> Result<Outcome, Unwritten> {
+        let mut known = Some(message);
         let deadline = Instant::now() + self.options.patience;
         loop {
             let message = self.inner.lock().number(session);
             let id = (session, message.ok_or(Unwritten::Over)?);
-            match self.write_pieces(id, &body).await {
+            match self.write_pieces(id, &body, known.take()).await {
                 Ok(()) => {}
                 Err(Unsent::Unknown(error)) => return Err(Unwritten::Open(id, Some(error))),
                 Err(Unsent::Over(_)) => {
@@ -179,7 +182,12 @@ impl Shared {
     }
 
     /// Writes all pieces of a message. The last one is sent when the others are written.
-    async fn write_pieces(&self, id: (SessionId, u64), body: &Bytes) -> Result<(), Unsent> {
+    async fn write_pieces(
+        &self,
+        id: (SessionId, u64),
+        body: &Bytes,
+        known: Option<Message>,
+    ) -> Result<(), Unsent> {
         let most = self.piece_bytes.load(Ordering::Relaxed).max(HEADER + 1) - HEADER;
         let count = body.len().div_ceil(most).max(1);
         let piece = |index: usize| Piece {
@@ -206,7 +214,7 @@ impl Shared {
             if problem.is_some() {
                 break;
             }
-            match self.send(piece(index)) {
+            match self.send(piece(index), None) {
                 Ok(sending) => under_way.push_back(sending),
                 Err(gone) => problem = Some(over(gone)),
             }
@@ -220,19 +228,27 @@ impl Shared {
             Some(Unsent::Unknown(error)) => return Err(Unsent::Over(error)),
             Some(unsent) => return Err(unsent),
         }
-        self.send(piece(count - 1)).map_err(over)?.await.map(drop)
+        self.send(piece(count - 1), known).map_err(over)?.await.map(drop)
     }
 }
 
+fn changes(group: &Group) -> impl Iterator<Item = &Change> {
+    group.iter().flat_map(|commit| commit.iter())
+}
+
 /// Returns true if all changes find the version they expect.
-fn hold(entries: &Entries, changes: &[Change]) -> bool {
-    changes
-        .iter()
+fn hold(entries: &Entries, group: &Group) -> bool {
+    changes(group)
         .all(|change| entries.get(change.name()).map(|entry| entry.version) == change.expected())
 }
 
-async fn encode(entries: Entries, changes: Arc<[Change]>, bytes: usize) -> Bytes {
-    let encode = move || Message::Changes(logged(&entries, &changes)).encode();
+async fn encode(entries: Entries, group: Group, bytes: usize) -> (Bytes, Message) {
+    let encode = move || {
+        let logged = logged(&entries, &group);
+        let capacity = logged.iter().map(Logged::size).sum();
+        let message = Message::Changes(logged);
+        (message.encode_with(capacity), message)
+    };
     match bytes > LONG {
         true => libproc::blocking(encode).await,
         false => encode(),
@@ -240,8 +256,8 @@ async fn encode(entries: Entries, changes: Arc<[Change]>, bytes: usize) -> Bytes
 }
 
 /// Returns the changes as they are logged: with differences for large values.
-fn logged(entries: &Entries, changes: &[Change]) -> Vec<Logged> {
-    let logged = changes.iter().map(|change| match change {
+fn logged(entries: &Entries, group: &Group) -> Vec<Logged> {
+    let logged = changes(group).map(|change| match change {
         Change::Set { entry, expected } => Logged::Set {
             name: entry.name.clone(),
             expected: *expected,
@@ -261,11 +277,13 @@ fn logged(entries: &Entries, changes: &[Change]) -> Vec<Logged> {
 /// Returns a value as the difference to the previous one, if that is known and the difference is
 /// small.
 fn value_of(entries: &Entries, entry: &Entry, expected: Option<Version>) -> Value {
-    let before = entries.get(&entry.name);
+    let is_large = entry.value.len() >= delta::VALUE_MIN;
+    let before = is_large.then(|| entries.get(&entry.name)).flatten();
     let before = before.filter(|before| Some(before.version) == expected);
     let edits = before.and_then(|before| delta::diff(&before.value, &entry.value));
     match edits {
         Some(edits) => Value::Delta { edits, crc: crc32fast::hash(&entry.value) },
-        None => Value::Whole(entry.value.clone()),
+        // The variable keeps this copy. The original may be part of a much larger buffer.
+        None => Value::Whole(Bytes::copy_from_slice(&entry.value)),
     }
 }

@@ -10,8 +10,9 @@ use std::hash::{BuildHasherDefault, Hasher};
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 
-/// Minimum size in bytes of values that are compared. Smaller ones are logged whole.
-const VALUE_MIN: usize = 1 << 10;
+/// Minimum size in bytes of values that are compared. Smaller ones are logged whole, which takes less time
+/// than the search for their differences.
+pub(super) const VALUE_MIN: usize = 2 << 10;
 
 /// Size in bytes of the blocks that are searched in the new value.
 const BLOCK: usize = 64;

@@ -109,6 +109,25 @@ impl std::fmt::Debug for LogStorage {
     }
 }
 
+/// The variables of a [`LogStorage`] in memory. See [`LogStorage::with_cached`].
+#[derive(Clone, Copy)]
+#[non_exhaustive]
+pub struct Cached<'a>(&'a view::View);
+
+impl<'a> Cached<'a> {
+    /// Returns the variable with this name.
+    #[must_use]
+    pub fn get(self, name: &str) -> Option<&'a Entry> {
+        self.0.get(name)
+    }
+
+    /// Returns the size of all variables in bytes.
+    #[must_use]
+    pub fn weight(self) -> u64 {
+        self.0.weight()
+    }
+}
+
 /// State shared by all clones.
 struct Shared {
     log: Log,
@@ -206,6 +225,22 @@ impl LogStorage {
         from.take_while(|entry| entry.name.starts_with(prefix)).take(most).map(read).collect()
     }
 
+    /// Calls `read` with all variables as of the last entry read. It must not use this storage, which is locked
+    /// meanwhile.
+    pub fn with_cached<T>(&self, read: impl FnOnce(Cached<'_>) -> T) -> T {
+        read(Cached(&self.shared.inner.lock().view))
+    }
+
+    /// Like [`Storage::commit`] with the changes of all these commits: applies all of them, or none.
+    pub fn commit_group(
+        &self,
+        group: Arc<[Arc<[Change]>]>,
+    ) -> BoxFuture<'static, Result<bool, StorageError>> {
+        let shared = self.shared.clone();
+        let background = shared.background.clone();
+        async move { background.finish(async move { shared.commit(group).await }).await }.boxed()
+    }
+
     /// Returns the size of the variables in bytes, as of the last entry read.
     #[must_use]
     pub fn weight(&self) -> u64 {
@@ -284,8 +319,6 @@ impl Storage for LogStorage {
     }
 
     fn commit(&self, changes: Vec<Change>) -> BoxFuture<'static, Result<bool, StorageError>> {
-        let shared = self.shared.clone();
-        let background = shared.background.clone();
-        async move { background.finish(async move { shared.commit(changes).await }).await }.boxed()
+        self.commit_group(Arc::new([Arc::<[Change]>::from(changes)]))
     }
 }

@@ -17,6 +17,9 @@ const FORMAT: u8 = 1;
 /// Length of a piece in bytes, without its data.
 pub(super) const HEADER: usize = 3 + 8 + 16 + 8 + 4;
 
+/// Maximum size of an encoded change without its name and value, in bytes.
+const CHANGE_BYTES: usize = 80;
+
 /// Identifies a session: a period in which one writer writes. Later sessions compare greater.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct SessionId {
@@ -135,6 +138,17 @@ pub(super) enum Logged {
 }
 
 impl Logged {
+    /// Returns an upper bound of the encoded size, in bytes.
+    pub(super) fn size(&self) -> usize {
+        let value = match self {
+            Logged::Set {
+                value: Value::Whole(bytes) | Value::Delta { edits: bytes, .. }, ..
+            } => bytes.len(),
+            Logged::Expunge { .. } | Logged::Check { .. } => 0,
+        };
+        CHANGE_BYTES + self.expects().0.len() + value
+    }
+
     /// Returns the name of the variable and its expected version.
     pub(super) fn expects(&self) -> (&str, Option<Version>) {
         match self {
@@ -168,8 +182,14 @@ pub(super) struct Saved {
 
 impl Message {
     pub(super) fn encode(&self) -> Bytes {
-        let encoded = rmp_serde::to_vec(self);
-        encoded.expect("plain data can be written to memory").into()
+        self.encode_with(0)
+    }
+
+    /// Like [`encode`](Message::encode), into a buffer that begins with this capacity in bytes.
+    pub(super) fn encode_with(&self, capacity: usize) -> Bytes {
+        let mut bytes = Vec::with_capacity(capacity);
+        rmp_serde::encode::write(&mut bytes, self).expect("plain data can be written to memory");
+        bytes.into()
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Result<Message, String> {

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::Shared;
-use super::record::{Kind, Piece, SessionId};
+use super::record::{Kind, Message, Piece, SessionId};
 use super::view::{Completed, Damage, Outcome, View};
 use crate::StorageError;
 
@@ -51,6 +51,8 @@ pub(super) struct WriterSession {
 
 struct Sent {
     data: Bytes,
+    /// The message that this entry completes. `None`: there is none, or it must be decoded.
+    message: Option<Message>,
     fate: Fate,
 }
 
@@ -134,15 +136,20 @@ impl Inner {
         }
     }
 
-    /// Applies the next entry.
+    /// Applies the next entry. `known`: see [`View::apply_known`].
     ///
     /// # Errors
     /// When no writer can have written this entry. The variables are unusable from then on.
-    pub(super) fn apply(&mut self, position: Position, data: &Bytes) -> Result<(), Damage> {
+    pub(super) fn apply(
+        &mut self,
+        position: Position,
+        data: &Bytes,
+        known: Option<Message>,
+    ) -> Result<(), Damage> {
         if position <= self.view.applied() {
             return Ok(());
         }
-        let completed = self.view.apply(position, data).inspect_err(|damage| {
+        let completed = self.view.apply_known(position, data, known).inspect_err(|damage| {
             tracing::error!(%damage, "the replicated log of variables is damaged");
             self.damage = Some(damage.clone());
         })?;
@@ -177,17 +184,14 @@ impl Inner {
             sent.fate = fate;
         }
         let mut ready = Vec::new();
-        while let Some(sent) = session.sent.front() {
-            match sent.fate {
-                Fate::Open => break,
-                Fate::At(position) => ready.push((position, sent.data.clone())),
-                Fate::Refused => {}
+        while let Some(sent) = session.sent.pop_front_if(|sent| !matches!(sent.fate, Fate::Open)) {
+            if let Fate::At(position) = sent.fate {
+                ready.push((position, sent));
             }
-            session.sent.pop_front();
             session.settled += 1;
         }
-        for (position, data) in ready {
-            if self.apply(position, &data).is_err() {
+        for (position, sent) in ready {
+            if self.apply(position, &sent.data, sent.message).is_err() {
                 self.end(id);
                 return;
             }
@@ -280,7 +284,7 @@ impl Shared {
             index: 0,
             data: Bytes::new(),
         };
-        let Ok(sending) = self.send(begin) else {
+        let Ok(sending) = self.send(begin, None) else {
             return Err(StorageError::Superseded);
         };
         match sending.await {
@@ -323,13 +327,14 @@ impl Shared {
         }
     }
 
-    /// Sends an entry. The entries are written in the order of the calls.
+    /// Sends an entry, with the `message` that it completes. The entries are written in the order of the calls.
     ///
     /// # Errors
     /// When the session is over.
     pub(super) fn send(
         &self,
         piece: Piece,
+        message: Option<Message>,
     ) -> Result<impl Future<Output = Result<Position, Unsent>> + Send + '_, SessionOver> {
         let id = piece.session;
         let data = piece.encode();
@@ -338,7 +343,7 @@ impl Shared {
         let appending = session.writer.append(data.clone());
         let number = session.settled + session.sent.len() as u64;
         let fate = Fate::Open;
-        session.sent.push_back(Sent { data, fate });
+        session.sent.push_back(Sent { data, message, fate });
         drop(inner);
         Ok(async move {
             let appended = tokio::time::timeout(self.options.patience, appending).await;

@@ -148,6 +148,17 @@ impl View {
         position: Position,
         data: &Bytes,
     ) -> Result<Vec<Completed>, Damage> {
+        self.apply_known(position, data, None)
+    }
+
+    /// Like [`apply`](View::apply), for a writer that still has the message which this entry completes. `None`: it is
+    /// decoded.
+    pub(super) fn apply_known(
+        &mut self,
+        position: Position,
+        data: &Bytes,
+        known: Option<Message>,
+    ) -> Result<Vec<Completed>, Damage> {
         let damage = |why| Damage { position, why };
         let piece = Piece::decode(data).map_err(damage)?;
         self.applied = position;
@@ -167,7 +178,7 @@ impl View {
             });
         };
         let size = bytes.len() + HEADER;
-        match Message::decode(&bytes).map_err(damage)? {
+        match known.map_or_else(|| Message::decode(&bytes), Ok).map_err(damage)? {
             Message::Changes(changes) => {
                 self.grown += size as u64;
                 let commit = Commit { position, session, message, changes };
@@ -218,28 +229,41 @@ impl View {
         let mut made = Vec::with_capacity(changes.len());
         for change in changes {
             match change {
-                Logged::Set { name, version, value, .. } => {
+                Logged::Set { name, version, value, expected } => {
                     let value = self.value(&name, value);
                     let value = value.ok_or_else(|| Damage {
                         position,
                         why: format!("the logged difference does not fit the value of {name:?}"),
                     })?;
-                    let entry = Entry { name: name.clone(), version, value };
-                    made.push((name, Some(entry)));
+                    made.push((name, Some((version, value, expected))));
                 }
                 Logged::Expunge { name, .. } => made.push((name, None)),
                 Logged::Check { .. } => {}
             }
         }
-        for (name, entry) in made {
-            self.weight += entry.as_ref().map_or(0, Entry::weight);
-            let before = match entry {
-                Some(entry) => self.entries.insert(name, entry),
-                None => self.entries.remove(&name),
-            };
-            self.weight -= before.as_ref().map_or(0, Entry::weight);
+        for (name, new) in made {
+            match new {
+                Some((version, value, expected)) => {
+                    self.set(Entry { name, version, value }, expected.is_some());
+                }
+                None => self.weight -= self.entries.remove(&name).as_ref().map_or(0, Entry::weight),
+            }
         }
         Ok((id, Outcome::Changed(true)))
+    }
+
+    fn set(&mut self, entry: Entry, exists: bool) {
+        self.weight += entry.weight();
+        match exists.then(|| self.entries.get_mut(&entry.name)).flatten() {
+            Some(stored) => {
+                self.weight -= stored.weight();
+                (stored.version, stored.value) = (entry.version, entry.value);
+            }
+            None => {
+                let before = self.entries.insert(entry.name.clone(), entry);
+                self.weight -= before.as_ref().map_or(0, Entry::weight);
+            }
+        }
     }
 
     /// Returns the new value of a variable. `None` if the logged difference does not fit the

@@ -121,7 +121,7 @@ fn difference_to_another_value_is_rejected() {
         name: "x".to_owned(),
         expected: Some(a),
         version: b,
-        value: Value::Delta { edits: delta::diff(&[1; 2000], &[1; 2001]).unwrap(), crc: 7 },
+        value: Value::Delta { edits: delta::diff(&[1; 5000], &[1; 5001]).unwrap(), crc: 7 },
     };
     let mut view = View::new(Position::FIRST);
     let first = piece(Kind::Last, session, 0, 0, set("x", None, a));
