@@ -1,15 +1,14 @@
 //! Client access to the entities of one kind, by key.
 
 use std::marker::PhantomData;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use delivery::RequestId;
-use libproc::__private::{Request, Tags};
 use libproc::{Accepts, AskError, Node, Pid, Upid, Wire};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
+use crate::asking::{Asked, Sending, is_panic, is_unhandled};
 use crate::entity::Entity;
 use crate::error::EntityError;
 use crate::key::{escape, unescape};
@@ -17,50 +16,6 @@ use crate::router::Router;
 
 /// Default timeout of an ask.
 const WITHIN: Duration = Duration::from_secs(30);
-/// Longest time limit. Longer ones, such as `Duration::MAX`, would overflow the clock.
-const LONGEST: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
-/// Total time for which a message is retried.
-const AT_LEAST_ONCE: Duration = Duration::from_secs(60);
-/// Pause before a message that may have been handled is sent again.
-const AGAIN: Duration = Duration::from_millis(50);
-/// Number of hosts that may fail during the call of a method before it is no longer repeated. The method may be the cause, for
-/// example with a stack overflow, and would end one host after the other.
-const LOST_HOSTS_MAX: usize = 2;
-
-/// How a message is sent.
-#[derive(Clone, Copy)]
-struct Sending<'a> {
-    /// The sender that the entity sees.
-    from: Option<&'a Upid>,
-    until: Instant,
-    /// `None`: the entity handles the message each time it arrives.
-    request: Option<RequestId>,
-    /// True if the message is sent again after a loss.
-    is_repeated: bool,
-}
-
-impl<'a> Sending<'a> {
-    fn within(within: Duration) -> Sending<'a> {
-        Sending {
-            from: None,
-            until: Instant::now() + within.min(LONGEST),
-            request: None,
-            is_repeated: false,
-        }
-    }
-
-    /// Returns the terms of the next attempt.
-    fn attempt(&self, router: &Router, to: &Upid) -> Request<'a> {
-        Request {
-            from: self.from,
-            within: self.until.saturating_duration_since(Instant::now()),
-            tags: Tags {
-                request: self.request.map(RequestId::to_bits),
-                continues: router.continues(to),
-            },
-        }
-    }
-}
 
 /// The entities of one kind, addressed by key. Works on any node of the cluster, and is cheap to
 /// clone.
@@ -116,7 +71,7 @@ impl<A: Entity> Entities<A> {
     where
         A::Protocol: Accepts<M>,
     {
-        self.send(key, message, Sending::within(within), &mut Vec::new()).await
+        self.send(key, message, Sending::within(within)).await
     }
 
     /// Like [`ask`](Entities::ask), with a sender.
@@ -129,56 +84,21 @@ impl<A: Entity> Entities<A> {
     where
         A::Protocol: Accepts<M>,
     {
-        let sending = Sending { from: Some(from), ..Sending::within(WITHIN) };
-        self.send(key, message, sending, &mut Vec::new()).await
+        self.send(key, message, Sending::within(WITHIN).sent_by(from)).await
     }
 
-    /// Sends an ask, again if it was not handled.
     async fn send<M: Wire + Clone>(
         &self,
         key: &str,
         message: M,
         sending: Sending<'_>,
-        lost_hosts: &mut Vec<SocketAddr>,
     ) -> Result<M::Result, EntityError>
     where
         A::Protocol: Accepts<M>,
     {
-        let (key, node) = (escape(key), self.router.node());
-        let mut misses = 0;
-        loop {
-            let located = self.router.locate_after(misses, &key, sending.until).await?;
-            misses += 1;
-            let to = Pid::<A::Protocol>::assume(located.upid.clone());
-            let asked = node.request(&to, message.clone(), sending.attempt(&self.router, &to));
-            drop(located);
-            let answer = match sending.is_repeated {
-                false => asked.await,
-                true => tokio::select! {
-                    biased; // the same order in each run of a simulation
-                    answer = asked => answer,
-                    () = self.router.taken_over(&key, &to) => {
-                        add_lost_host(lost_hosts, to.upid());
-                        return Err(EntityError::Ask(AskError::Lost)); // the router has the new address
-                    }
-                },
-            };
-            let error = match answer {
-                Ok(answer) => return Ok(answer),
-                Err(error) => error,
-            };
-            self.router.forget(&key);
-            if error == AskError::Unreachable {
-                add_lost_host(lost_hosts, to.upid());
-            }
-            // With an id, `Interrupted` can also refer to an earlier attempt.
-            if is_panic(&error) && (sending.request.is_none() || error == AskError::Panicked) {
-                node.keep_panicked(&to, &message);
-            }
-            if !is_unhandled(&error) || Instant::now() >= sending.until {
-                return Err(EntityError::Ask(error));
-            }
-        }
+        let mut asked = Asked::<A::Protocol, M>::new(message);
+        sending.send(&self.router, key, &mut asked).await?;
+        asked.into_reply()
     }
 
     /// Like [`ask_within`](Entities::ask_within), but blocks the thread until there is a reply. For
@@ -218,7 +138,7 @@ impl<A: Entity> Entities<A> {
     where
         A::Protocol: Accepts<M>,
     {
-        self.repeat(key, None, message).await
+        self.send(key, message, Sending::repeated(None, A::METHODS.is_some())).await
     }
 
     /// Like [`ask_at_least_once`](Entities::ask_at_least_once), but the entity handles the message once, however
@@ -246,51 +166,8 @@ impl<A: Entity> Entities<A> {
     where
         A::Protocol: Accepts<M>,
     {
-        let mut request: RequestId = request.into();
-        if request.is_named() {
-            request = RequestId::named(&format!("{}/{}", M::NAME, request.to_bits()));
-        }
-        self.repeat(key, Some(request), message).await
-    }
-
-    async fn repeat<M: Wire + Clone>(
-        &self,
-        key: &str,
-        request: Option<RequestId>,
-        message: M,
-    ) -> Result<M::Result, EntityError>
-    where
-        A::Protocol: Accepts<M>,
-    {
-        let sending = Sending { request, is_repeated: true, ..Sending::within(AT_LEAST_ONCE) };
-        let (mut last, mut lost_hosts) = (None::<EntityError>, Vec::new());
-        loop {
-            let error = match self.send(key, message.clone(), sending, &mut lost_hosts).await {
-                Ok(answer) => return Ok(answer),
-                Err(error) => error,
-            };
-            // Released programs rely on repeats for a whole minute, and have no methods.
-            let ends_hosts = A::METHODS.is_some() && lost_hosts.len() >= LOST_HOSTS_MAX;
-            if ends_hosts {
-                tracing::warn!(
-                    kind = A::KIND,
-                    key,
-                    method = M::NAME,
-                    ?lost_hosts,
-                    "hosts have failed during a call: it is not repeated"
-                );
-            }
-            let is_final =
-                ends_hosts || !may_ask_again(&error) || Instant::now() + AGAIN >= sending.until;
-            // The result must not claim that the message was not handled if an earlier attempt may have been.
-            let earlier = last.filter(|last| error.is_unhandled() && !last.is_unhandled());
-            let error = earlier.unwrap_or(error);
-            if is_final {
-                return Err(error);
-            }
-            last = Some(error);
-            sleep(AGAIN).await;
-        }
+        let request = of_message(request.into(), M::NAME);
+        self.send(key, message, Sending::repeated(Some(request), A::METHODS.is_some())).await
     }
 
     /// Sends a message without waiting for a reply. Starts the entity if it is not running. Returns
@@ -361,42 +238,10 @@ impl<A: Entity> Entities<A> {
     }
 }
 
-fn add_lost_host(lost_hosts: &mut Vec<SocketAddr>, entity: &Upid) {
-    if !lost_hosts.contains(&entity.address()) {
-        lost_hosts.push(entity.address());
-    }
-}
-
-/// Returns true if the message was certainly not handled.
-fn is_unhandled(error: &AskError) -> bool {
-    matches!(error, AskError::NoProcess | AskError::Refused)
-}
-
-/// Returns true if the handler of the message has panicked.
-fn is_panic(error: &AskError) -> bool {
-    matches!(error, AskError::Panicked | AskError::Interrupted)
-}
-
-/// Returns true if sending the same message again may succeed.
-fn may_ask_again(error: &EntityError) -> bool {
-    match error {
-        EntityError::InvalidKey(_) => false,
-        EntityError::NoHost(_) | EntityError::NotStarted(_) => true,
-        EntityError::Ask(error) => !matches!(
-            error,
-            AskError::NotAccepted
-                | AskError::Undecodable
-                | AskError::TooLarge
-                | AskError::Panicked
-                | AskError::Interrupted
-                | AskError::Expired
-                | AskError::IdReused
-                | AskError::InvalidReceiver
-                | AskError::StateTooLarge
-                | AskError::Erased
-                | AskError::StoreFull
-                | AskError::Deadlock
-                | AskError::Denied(_)
-        ),
+/// Gives each type of message its own names.
+fn of_message(request: RequestId, message: &str) -> RequestId {
+    match request.is_named() {
+        true => RequestId::named(&format!("{message}/{}", request.to_bits())),
+        false => request,
     }
 }

@@ -89,6 +89,13 @@ pub(crate) struct Located<'a> {
     _turn: Option<SearchTurn<'a>>,
 }
 
+impl Located<'_> {
+    /// Lets the next caller continue.
+    pub(crate) fn into_upid(self) -> Upid {
+        self.upid
+    }
+}
+
 /// A caller's part in a [`Search`].
 struct SearchTurn<'a> {
     router: &'a Router,
@@ -132,6 +139,10 @@ impl Router {
 
     pub(crate) fn node(&self) -> &Node {
         &self.node
+    }
+
+    pub(crate) fn kind(&self) -> &'static str {
+        self.kind
     }
 
     fn is_closing(&self) -> bool {
@@ -235,7 +246,8 @@ impl Router {
             let turn = SearchTurn { router: self, key, permit: None };
             (turn, search.turns.clone())
         };
-        match timeout_at(until, turns.acquire_owned()).await {
+        // The waits are boxed, because each request moves this future, and few get here.
+        match Box::pin(timeout_at(until, turns.acquire_owned())).await {
             Ok(permit) => turn.permit = permit.ok(),
             Err(_) => return Err(EntityError::NotStarted(NotStarted::Ask(AskError::Timeout))),
         }
@@ -244,9 +256,8 @@ impl Router {
             Some(upid) => upid,
             None => {
                 if misses > 1 {
-                    sleep(AGAIN).await; // within the turn, so that messages keep their order
+                    Box::pin(sleep(AGAIN)).await; // within the turn, so that messages keep their order
                 }
-                // Boxed, because each request moves this future several times, and few get here.
                 Box::pin(self.find(key, until)).await?
             }
         };
