@@ -4,7 +4,7 @@
 use futures_util::future::try_join_all;
 use state::{Storage, StorageError, Version};
 
-use crate::record::{Names, Replied, decode, encode, set};
+use crate::record::{Names, Replied, decode, encode_replies, set};
 
 /// Stored in place of a value. MessagePack never uses this byte, so earlier releases fail to decode it.
 pub(crate) const ERASED: &[u8] = &[0xc1];
@@ -47,8 +47,12 @@ impl Erase {
                 let mut replies: Vec<Replied> = decode(&entry.value).map_err(damaged)?;
                 if self.apply(replies.iter_mut()) {
                     // Fails only if the batch has expired and was removed.
-                    let change =
-                        set(&entry.name, Version::fresh(), encode(&replies), Some(entry.version));
+                    let change = set(
+                        &entry.name,
+                        Version::fresh(),
+                        encode_replies(&replies),
+                        Some(entry.version),
+                    );
                     erased.push(storage.commit(vec![change]));
                 }
             }

@@ -27,7 +27,7 @@ pub(crate) struct Fingerprint(ByteBuf);
 
 impl Fingerprint {
     pub(crate) fn of<M: Wire>(message: &M) -> Fingerprint {
-        let mut fingerprint = Fingerprint::default();
+        let mut fingerprint = Fingerprint(ByteBuf::with_capacity(3 * ENTRY));
         fingerprint.push("", of_bytes(M::NAME.as_bytes()));
         match message.serialize(Digester(Some(&mut fingerprint))) {
             // Not empty if the message is not encoded as a struct, as with `#[serde(flatten)]`.
@@ -36,6 +36,10 @@ impl Fingerprint {
             Err(_) => fingerprint.0.truncate(ENTRY),
         }
         fingerprint
+    }
+
+    pub(crate) fn as_bytes(&self) -> &[u8] {
+        &self.0
     }
 
     pub(crate) fn is_unknown(&self) -> bool {

@@ -1,6 +1,8 @@
 //! The stored form of an entity: a record with its owner and the latest events, archives with
 //! earlier ones, and the snapshot before them.
 
+mod encoding;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 
@@ -13,6 +15,8 @@ use state::{Change, Entry, Version};
 
 use crate::fingerprint::Fingerprint;
 use crate::scheduled::Scheduled;
+
+pub(crate) use encoding::encode_replies;
 
 /// Format of records, and of the replies and letters that belong to them. Nodes do not use later formats. Releases
 /// that do not know this number can use format 1, and ignore its batches of replies and its letters.
@@ -80,7 +84,8 @@ impl Names {
 
 /// The record of an entity. Every write expects the version that was read, so a node that writes
 /// after another one has taken over the entity fails and changes nothing.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(Serialize))]
 pub(crate) struct Record {
     pub(crate) owner: Option<Owner>,
     /// Number of times the entity was started. Used as its fencing token.
@@ -128,7 +133,8 @@ pub(crate) struct Record {
 }
 
 /// The reply to a request that must be handled once.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(Serialize))]
 pub(crate) struct Replied {
     pub(crate) request: RequestId,
     /// Empty: the request was begun, and has no reply yet.
@@ -145,7 +151,8 @@ pub(crate) struct Replied {
 }
 
 /// A record that releases without archives, versions and reminders must not use. They cannot decode it.
-#[derive(Serialize, Deserialize)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(Serialize))]
 struct Later<R> {
     later: R,
 }
@@ -171,16 +178,6 @@ impl Record {
         let is_plain =
             self.reminders.is_empty() && self.scheduled.is_empty() && self.json_at.is_none();
         self.format = if is_plain { FIRST_FORMAT } else { FORMAT };
-    }
-
-    pub(crate) fn to_bytes(&self) -> Vec<u8> {
-        // Usually enough, so that the buffer need not grow.
-        let events: usize = self.events.iter().map(|event| event.len() + 2).sum();
-        let capacity = 256 + self.schema.len() + events + 96 * self.replies.len();
-        match self.version > 0 || self.archives > 0 || !self.reminders.is_empty() {
-            true => encode_with(capacity, &Later { later: self }),
-            false => encode_with(capacity, self),
-        }
     }
 
     pub(crate) fn from_bytes(bytes: &[u8]) -> Result<Record, rmp_serde::decode::Error> {
@@ -219,9 +216,9 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, rmp_serde::
 pub(crate) fn set(
     name: &str,
     version: Version,
-    value: Vec<u8>,
+    value: impl Into<Bytes>,
     expected: Option<Version>,
 ) -> Change {
-    let entry = Entry { name: name.to_owned(), version, value: Bytes::from(value) };
+    let entry = Entry { name: name.to_owned(), version, value: value.into() };
     Change::Set { entry, expected }
 }

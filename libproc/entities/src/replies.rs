@@ -15,7 +15,7 @@ use state::{Change, Storage, StorageError, Version};
 
 use crate::erasing::ERASED;
 use crate::fingerprint::Fingerprint;
-use crate::record::{Names, Record, Replied, decode, encode_with, set};
+use crate::record::{Names, Record, Replied, decode, encode_replies, set};
 
 /// Time for which a reply is kept after its id has become too old, in milliseconds. Allows for the different
 /// clocks of two hosts.
@@ -68,6 +68,8 @@ pub(crate) struct Replies {
     named_ms: u64,
     /// Each reply with the end of its batch, and its message.
     moved: HashMap<RequestId, (u64, ByteBuf, Fingerprint)>,
+    /// The highest id that was ever among them, as a number. Most new requests have a higher one, and need no search.
+    highest: u128,
     /// End, size and requests of each batch, sorted by their ends.
     batches: VecDeque<(u64, usize, Vec<RequestId>)>,
     bytes: usize,
@@ -83,6 +85,7 @@ impl Replies {
             valid_ms,
             named_ms: valid_ms,
             moved: HashMap::new(),
+            highest: 0,
             batches: VecDeque::new(),
             bytes: 0,
         };
@@ -107,6 +110,7 @@ impl Replies {
         let position = self.batches.partition_point(|batch| batch.0 <= until_ms);
         self.batches.insert(position, (until_ms, bytes, requests));
         for Replied { request, reply, message, .. } in replies {
+            self.highest = self.highest.max(request.to_bits());
             if !reply.is_empty() || !self.moved.contains_key(&request) {
                 self.moved.insert(request, (until_ms, reply, message));
             }
@@ -132,7 +136,10 @@ impl Replies {
         request: RequestId,
     ) -> Option<(&'a ByteBuf, &'a Fingerprint)> {
         let recent = record.replies.iter().rfind(|it| it.request == request);
-        let moved = || self.moved.get(&request).map(|(_, reply, message)| (reply, message));
+        let moved = || {
+            let moved = (request.to_bits() <= self.highest).then_some(&self.moved)?;
+            moved.get(&request).map(|(_, reply, message)| (reply, message))
+        };
         recent.map(|it| (&it.reply, &it.message)).or_else(moved)
     }
 
@@ -247,7 +254,7 @@ impl Replies {
         record.batches_until_ms = record.batches_until_ms.max(until_ms);
         let version = Version::fresh();
         let name = format!("{}{until_ms:020}-{version:?}", names.batches);
-        let change = set(&name, version, encode_with(96 * replies.len(), &replies), None);
+        let change = set(&name, version, encode_replies(&replies), None);
         self.add(Batch { until_ms, replies });
         Some(change)
     }
