@@ -42,7 +42,7 @@ protocol! {
 
 /// Returns the name of the group of processes that follow a kind.
 pub(crate) fn followers(kind: &str) -> String {
-    format!("{kind}.followers")
+    [kind, ".followers"].concat()
 }
 
 /// Reports that an entity has stored events.

@@ -25,7 +25,7 @@ const ANSWER: Duration = Duration::from_secs(5);
 /// [`Full`](StorageError::Full) and a [refusal](is_refusal).
 pub(crate) async fn commit(
     storage: &dyn Storage,
-    changes: &[Change],
+    changes: &Arc<[Change]>,
     name: &str,
     (was, becomes): (Option<Version>, Option<Version>),
     patience: Duration,
@@ -33,7 +33,7 @@ pub(crate) async fn commit(
     let until = Instant::now() + patience;
     let mut is_first = true;
     loop {
-        let committed = timeout_at(until, storage.commit(changes.to_vec())).await;
+        let committed = timeout_at(until, storage.commit_shared(changes)).await;
         let committed = match committed.unwrap_or_else(|_| Err(timed_out())) {
             Ok(true) => return Ok(true),
             Err(StorageError::Full) if is_first => return Err(StorageError::Full),

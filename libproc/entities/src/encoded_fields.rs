@@ -31,6 +31,10 @@ impl EncodedFields {
         EncodedFields { count: entries.len() as u32, bytes: bytes.copied().collect() }
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.count == 0
+    }
+
     /// Returns a struct with these fields after its own. A value that is not a struct is returned unchanged.
     pub(crate) fn added_to(&self, encoded: &[u8]) -> Vec<u8> {
         let Some((count, entries)) = split(encoded).filter(|_| self.count > 0) else {

@@ -53,7 +53,7 @@ pub(crate) fn unescape(escaped: &str) -> String {
 pub(crate) fn entity_id(kind: &str, key: &str) -> String {
     match key.contains('@') {
         true => format!("{kind}%:{}", key.replace('@', "%")),
-        false => format!("{kind}:{key}"),
+        false => [kind, ":", key].concat(),
     }
 }
 

@@ -112,7 +112,7 @@ pub(crate) async fn keep(
         loop {
             let (sent, next) = (Instant::now(), Version::fresh());
             let change = set(&lease.id, next, terms.clone(), version);
-            if !renew(&*storage, &[change], &lease.id, (version, next)).await {
+            if !renew(&*storage, &[change].into(), &lease.id, (version, next)).await {
                 break;
             }
             // The entities may have states that the store has lost.
@@ -152,7 +152,7 @@ pub(crate) async fn keep(
 /// that of another node.
 async fn renew(
     storage: &dyn Storage,
-    changes: &[Change],
+    changes: &Arc<[Change]>,
     lease: &str,
     versions: (Option<Version>, Version),
 ) -> bool {

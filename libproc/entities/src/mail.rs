@@ -17,7 +17,7 @@ use state::{Change, Entry, Version};
 
 use crate::encoded_fields::EncodedFields;
 use crate::error::{Kind, decode_kind};
-use crate::record::{FIRST_FORMAT, FORMAT, decode, encode, encode_with, set};
+use crate::record::{FIRST_FORMAT, FORMAT, encode, encode_with, set};
 use crate::stuck::shortened;
 
 pub(crate) const WORK: &str = "work/";
@@ -103,7 +103,7 @@ pub(crate) fn unfinished(kind: &str, key: &str) -> String {
 
 /// Returns the beginning of the names of the letters to an entity.
 pub(crate) fn letters_to(kind: &str, key: &str) -> String {
-    format!("{WORK}{kind}/{key}/mail/")
+    [WORK, kind, "/", key, "/mail/"].concat()
 }
 
 /// Returns the part of a letter's name that all letters with the same sender and receiver have in common.
@@ -146,11 +146,16 @@ pub(crate) fn keys_with_work(names: &[String]) -> BTreeMap<&str, bool> {
 }
 
 impl Letter {
-    pub(crate) fn new(from: String, message: &str, body: Vec<u8>, posted_ms: u64) -> Letter {
+    pub(crate) fn new(
+        from: String,
+        message: impl Into<String>,
+        body: Vec<u8>,
+        posted_ms: u64,
+    ) -> Letter {
         Letter {
             format: FIRST_FORMAT,
             from,
-            message: message.to_owned(),
+            message: message.into(),
             body: body.into(),
             error: None,
             is_begun: false,
@@ -167,8 +172,16 @@ impl Letter {
 
     /// Returns the change that posts this letter. It has this `number` in this `epoch` of its sender.
     pub(crate) fn post(&self, (kind, key): (&str, &str), epoch: u64, number: u64) -> Change {
-        let (letters, sender) = (letters_to(kind, key), fnv1a(&self.from));
-        let name = format!("{letters}{sender:016x}/{epoch:016x}/{number:016x}");
+        let mut name = letters_to(kind, key);
+        name.reserve_exact(3 * 17);
+        // Like `{:016x}`, which takes several times as long.
+        for part in [fnv1a(&self.from), epoch, number] {
+            for shift in (0..16).rev() {
+                name.push(b"0123456789abcdef"[(part >> (4 * shift)) as usize % 16].into());
+            }
+            name.push('/');
+        }
+        name.pop();
         set(&name, Version::fresh(), encode_with(160 + self.body.len(), self), None)
     }
 }
@@ -176,7 +189,7 @@ impl Letter {
 impl Posted {
     /// Returns `None` if the letter is damaged, or has the format of a later release.
     pub(crate) fn of(entry: &Entry) -> Option<Posted> {
-        let letter: Letter = decode(&entry.value).ok()?;
+        let letter: Letter = libproc::decode(&entry.value).ok()?;
         (letter.format <= FORMAT).then(|| Posted {
             name: entry.name.clone(),
             version: entry.version,
@@ -242,6 +255,8 @@ mod tests {
         let posted = [(1, 9), (1, 10), (1, 256), (2, 0), (16, 0)];
         let names = posted.map(|(epoch, number)| name("cart/b", "a", epoch, number));
         assert!(names.is_sorted() && names[4] < after_sender(&names[0]));
+        let sender = fnv1a("cart/b");
+        assert_eq!(names[1], format!("work/cart/a/mail/{sender:016x}/{:016x}/{:016x}", 1, 10));
         let other = name("cart/c", "a", 1, 0);
         assert!(other < names[0] || other > after_sender(&names[0]));
         assert!(unfinished("cart", "a") < after_key("cart", "a"));

@@ -205,7 +205,7 @@ impl EntityStore {
             let becomes = Version::fresh();
             changes.push(set(&names.record, becomes, record.to_bytes(), was));
             let versions = (was, Some(becomes));
-            if commit(&*self.storage, &changes, &names.record, versions, PATIENCE).await? {
+            if commit(&*self.storage, &changes.into(), &names.record, versions, PATIENCE).await? {
                 break (record, becomes, is_taken_over, was.is_none());
             }
             self.removed.lock().remove(&names.removed());
@@ -356,7 +356,8 @@ impl EntityStore {
                     let becomes = Version::fresh();
                     let change = set(&names.record, becomes, record.to_bytes(), Some(was));
                     let versions = (Some(was), Some(becomes));
-                    commit(&*self.storage, &[change], &names.record, versions, PATIENCE).await?
+                    commit(&*self.storage, &[change].into(), &names.record, versions, PATIENCE)
+                        .await?
                 }
             };
             if released {
@@ -396,7 +397,7 @@ impl EntityStore {
                 changes.push(set(&names.removed(), version, value, removed.version));
             }
             let versions = (Some(was), None);
-            if commit(&*self.storage, &changes, &names.record, versions, PATIENCE).await? {
+            if commit(&*self.storage, &changes.into(), &names.record, versions, PATIENCE).await? {
                 if is_raised {
                     self.removed.lock().insert(names.removed(), raised);
                 }
@@ -491,7 +492,7 @@ mod tests {
                 .journal;
         first.append(vec![1]);
         let kept = first.write(Vec::new).unwrap();
-        assert!(storage.commit(kept.changes.clone()).await.unwrap());
+        assert!(storage.commit_shared(&kept.changes).await.unwrap());
         first.written(&kept);
         first.append(vec![2]);
 
@@ -500,7 +501,7 @@ mod tests {
         assert_eq!((second.past.events.len(), second.journal.epoch()), (1, 2));
         let late = first.write(Vec::new).unwrap();
         let versions = (Some(late.was), Some(late.becomes));
-        let written = commit(&*storage, &late.changes, &late.record, versions, PATIENCE).await;
+        let written = commit(&*storage, &late.changes, late.record(), versions, PATIENCE).await;
         assert!(!written.unwrap());
         // It cannot release an entity owned by another node either.
         entity_store.release(&names, 1, 1000).await.unwrap();
@@ -536,7 +537,7 @@ mod tests {
         assert_eq!((first.past.events.len(), first.journal.epoch()), (1, 4));
         first.journal.append(vec![8]);
         let write = first.journal.write(Vec::new).unwrap();
-        assert!(storage.commit(write.changes).await.unwrap());
+        assert!(storage.commit_shared(&write.changes).await.unwrap());
         let stored = storage.get(&names.record).await.unwrap().unwrap();
         let seen: EarlierRecord = decode(&stored.value).expect("earlier releases can read it");
         assert_eq!(seen.events.len(), 2);
@@ -544,7 +545,7 @@ mod tests {
         let mut second = opened(open("2", 2).await);
         second.journal.append(vec![0xc3]); // `true`, which is not a number
         let write = second.journal.write(Vec::new).unwrap();
-        assert!(storage.commit(write.changes).await.unwrap());
+        assert!(storage.commit_shared(&write.changes).await.unwrap());
         let stored = storage.get(&names.record).await.unwrap().unwrap();
         assert!(decode::<EarlierRecord>(&stored.value).is_err());
         for version in [1, 2] {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use libproc::__private::refuse;
 use libproc::{Accepts, AskError, ID_MAX, Wire};
 use serde_bytes::ByteBuf;
@@ -85,8 +86,8 @@ impl<A: Entity> Inner<A> {
         body: ByteBuf,
         then: Option<Continuation>,
     ) {
-        let from = format!("{}/{}", A::KIND, self.key);
-        let letter = Letter::new(from, &message, body.into_vec(), self.entity_store.now_ms());
+        let from = [A::KIND, "/", &self.key].concat();
+        let letter = Letter::new(from, message, body.into_vec(), self.entity_store.now_ms());
         self.journal.post(kind, key, &letter.followed_by(then));
     }
 
@@ -112,10 +113,12 @@ impl<A: Entity> AsyncScope<'_, A> {
 }
 
 /// Notifies an entity that it has mail.
-pub(crate) async fn wake(router: Arc<Router>, key: String) {
-    if let Err(error) = router.wake(&key, Instant::now() + WAKE).await {
-        tracing::debug!(key, %error, "cannot notify an entity of its mail, trying again later");
-    }
+pub(crate) fn wake(router: Arc<Router>, key: String) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        if let Err(error) = router.wake(&key, Instant::now() + WAKE).await {
+            tracing::debug!(key, %error, "cannot notify an entity of its mail, trying again later");
+        }
+    })
 }
 
 /// A posted message whose handler has panicked, was cut off, or keeps ending its host. Returned by [`Store::failed_posts`].

@@ -204,13 +204,14 @@ impl<A: Entity> Scope<'_, A> {
     }
 
     fn send(&mut self, outgoing: Outgoing) {
-        let is_scheduled = outgoing.is_scheduled();
+        let inner = &mut *self.inner;
+        if !outgoing.is_scheduled() {
+            let (then, Message { kind, key, name, body }) =
+                (continuation(&outgoing), outgoing.message);
+            return inner.send((kind, &escape(&key)), name.to_owned(), body.into(), then);
+        }
         let (scheduled, Outgoing { delay, name, is_step, .. }) =
             (to_scheduled(&outgoing), outgoing);
-        let inner = &mut *self.inner;
-        if let (Task::Post { kind, key }, false) = (&scheduled.task, is_scheduled) {
-            return inner.send((kind, key), scheduled.message, scheduled.body, scheduled.then);
-        }
         let journal = &mut inner.journal;
         let name = match name {
             Some(name) => stored_name(&name),
@@ -233,22 +234,26 @@ fn restore<A: Entity>(state: &mut A, before: Option<&[u8]>) {
     }
 }
 
-fn to_scheduled(Outgoing { message, is_step, then, .. }: &Outgoing) -> Scheduled {
-    let task = match is_step {
+fn to_scheduled(outgoing: &Outgoing) -> Scheduled {
+    let (message, then) = (&outgoing.message, continuation(outgoing));
+    let task = match outgoing.is_step {
         true => {
             let idempotency_key = format!("{:032x}", RequestId::new().to_bits());
             Task::Step { idempotency_key }
         }
         false => Task::Post { kind: message.kind, key: escape(&message.key).into_owned() },
     };
-    let then = then.as_ref().map(|(message, field)| Continuation {
+    Scheduled { task, message: message.name.to_owned(), body: message.body.clone().into(), then }
+}
+
+fn continuation(outgoing: &Outgoing) -> Option<Continuation> {
+    outgoing.then.as_ref().map(|(message, field)| Continuation {
         kind: message.kind,
         key: escape(&message.key).into_owned(),
         message: message.name.to_owned(),
         body: message.body.clone().into(),
         field: (*field).to_owned(),
-    });
-    Scheduled { task, message: message.name.to_owned(), body: message.body.clone().into(), then }
+    })
 }
 
 /// Returns the size in bytes of the delayed posts and steps among some effects, and the names that they replace or remove.

@@ -4,6 +4,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use libproc::__private::refuse;
 use libproc::prelude::*;
 use libproc::text::Chain;
@@ -11,6 +12,7 @@ use state::StorageError;
 
 use crate::commit::{commit, is_refusal};
 use crate::entity::Entity;
+use crate::host::Host;
 use crate::journal::Write;
 use crate::opening::EntityStore;
 use crate::record::encode;
@@ -61,7 +63,7 @@ impl<A: Entity> Inner<A> {
     }
 
     /// Returns a future that stores a write.
-    pub(crate) fn store(&self, write: Write) -> impl Future<Output = Written> + Send + use<A> {
+    pub(crate) fn store(&self, write: Write) -> BoxFuture<'static, Written> {
         store(self.entity_store.clone(), A::KIND, A::VERSION, write)
     }
 
@@ -84,6 +86,10 @@ impl<A: Entity> Inner<A> {
         self.journal.written(&write);
         changes::report(ctx.node(), A::KIND, &self.key);
         for (kind, key) in write.receivers {
+            if kind == A::KIND {
+                Host::notify(&self.host, key);
+                continue;
+            }
             let router = self.entity_store.router(ctx.node(), kind);
             ctx.defer(posting::wake(router, key), |_, (), _| {});
         }
@@ -134,31 +140,33 @@ impl<A: Entity> Shell<A> {
 }
 
 /// Stores a write of an entity of this kind and version.
-async fn store(
+fn store(
     entity_store: Arc<EntityStore>,
     kind: &'static str,
     version: u32,
     write: Write,
-) -> Written {
-    let storage = &*entity_store.storage;
-    // Rare steps are boxed, because each write moves this future several times.
-    let stored = match write.removes.as_deref() {
-        Some((names, record, erase)) => {
-            Box::pin(async {
-                if record.batches_until_ms > 0 {
-                    erase.in_batches(storage, names).await?;
-                }
-                entity_store.remove(names, record, write.was, &write.changes).await
-            })
-            .await
+) -> BoxFuture<'static, Written> {
+    Box::pin(async move {
+        let storage = &*entity_store.storage;
+        // Rare steps are boxed, so that this future stays small.
+        let stored = match write.removes.as_deref() {
+            Some((names, record, erase)) => {
+                Box::pin(async {
+                    if record.batches_until_ms > 0 {
+                        erase.in_batches(storage, names).await?;
+                    }
+                    entity_store.remove(names, record, write.was, &write.changes).await
+                })
+                .await
+            }
+            None => {
+                let versions = (Some(write.was), Some(write.becomes));
+                commit(storage, &write.changes, write.record(), versions, PATIENCE).await
+            }
+        };
+        if version > 0 && matches!(stored, Ok(true)) && write.removes.is_none() {
+            Box::pin(entity_store.note_version(kind, version, mail::key_of(write.record()))).await;
         }
-        None => {
-            let versions = (Some(write.was), Some(write.becomes));
-            commit(storage, &write.changes, &write.record, versions, PATIENCE).await
-        }
-    };
-    if version > 0 && matches!(stored, Ok(true)) && write.removes.is_none() {
-        Box::pin(entity_store.note_version(kind, version, mail::key_of(&write.record))).await;
-    }
-    (stored, write)
+        (stored, write)
+    })
 }

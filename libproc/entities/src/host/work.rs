@@ -65,6 +65,26 @@ impl Host {
         }
     }
 
+    /// Notifies an entity of this host's kind that it has mail, wherever it runs. One that runs here needs no ask.
+    pub(crate) fn notify(host: &Local<Host>, key: String) {
+        host.run(move |host, ctx| {
+            if !host.wake(&key) {
+                let router = host.entity_store.router(ctx.node(), host.kind.name);
+                ctx.defer(posting::wake(router, key), |_, (), _| {});
+            }
+        });
+    }
+
+    /// Notifies an entity that it has mail. Returns false if this host does not run it.
+    fn wake(&mut self, key: &str) -> bool {
+        let Some(Entity::Running(running)) = self.entities.get_mut(key) else {
+            return false;
+        };
+        running.was_woken = true;
+        (running.controls.wake)();
+        true
+    }
+
     /// Starts an entity again that has ended, if it has left letters behind.
     pub(super) fn wake_for_remaining_mail(&self, key: String, ctx: &mut Context<Self>) {
         if self.closing.has_begun() {
@@ -164,11 +184,6 @@ impl Host {
 impl Handler<Wake> for Host {
     type Result = bool;
     fn handle(&mut self, Wake { key }: Wake, _: &mut Context<Self>) -> bool {
-        let Some(Entity::Running(running)) = self.entities.get_mut(&key) else {
-            return false;
-        };
-        running.was_woken = true;
-        (running.controls.wake)();
-        true
+        self.wake(&key)
     }
 }

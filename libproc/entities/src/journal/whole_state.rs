@@ -61,7 +61,10 @@ impl Journal {
         };
         let later = self.record.events.split_off(events);
         let schema = self.schema.clone().or_else(|| self.whole.shared_schema.clone());
-        let state = self.whole.unknown.added_to(&encoded);
+        let state = match self.whole.unknown.is_empty() {
+            true => encoded,
+            false => self.whole.unknown.added_to(&encoded).into(),
+        };
         self.replace_events(schema.unwrap_or_default(), state, stored, changes);
         self.record.before += 1; // readers notice a new snapshot by this number
         self.bytes = later.iter().map(|event| event.len()).sum();

@@ -7,10 +7,12 @@ mod batching;
 mod gathering;
 mod quota;
 mod remote;
+mod rows;
 mod scans;
 mod server;
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use delivery::Parcel;
@@ -70,7 +72,7 @@ protocol! {
 /// A request in a [`Batch`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Request {
-    Commit(Vec<Step>),
+    Commit(#[serde(with = "rows")] Arc<[Change]>),
     Get(String),
     /// The prefix, the position and the maximum length of `state::Storage::page`.
     Page(String, String, u32),
@@ -106,7 +108,7 @@ pub(crate) struct LargeValue {
     value: Parcel,
 }
 
-/// A [`Change`] as it is sent over the network.
+/// A [`Change`] in the messages that all releases know.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Step {
     Set { name: String, to: Value, expected: Option<Version> },

@@ -11,6 +11,8 @@
 //!
 //! The same percentages apply to the part of the store that mail may take.
 
+use std::borrow::Borrow;
+
 use state::{Change, Entry};
 
 use crate::admin::Usage;
@@ -56,16 +58,21 @@ impl Quota {
 
     /// Reserves room for a commit, or returns `None` if it does not fit. `bytes` is the size of the store, and `stored`
     /// returns its variables. Pass the result to [`settle`](Quota::settle).
-    pub(super) fn admit(
+    pub(super) fn admit<E: Borrow<Entry>>(
         &mut self,
         bytes: u64,
         changes: &[Change],
-        stored: impl Fn(&str) -> Option<Entry>,
+        stored: impl Fn(&str) -> Option<E>,
     ) -> Option<Growth> {
         let (mut growth, mut is_current) = (Growth::default(), true);
         for change in changes {
-            let before = stored(change.name());
-            let is_expected = before.as_ref().map(|entry| entry.version) == change.expected();
+            let is_mail = MAIL.iter().any(|prefix| change.name().starts_with(prefix));
+            if self.limit.is_none() && !is_mail {
+                continue;
+            }
+            let found = stored(change.name());
+            let before: Option<&Entry> = found.as_ref().map(Borrow::borrow);
+            let is_expected = before.map(|entry| entry.version) == change.expected();
             let before = before.filter(|_| is_expected).map_or(0, |entry| entry.weight() as i64);
             let more = match change {
                 Change::Set { entry, .. } => entry.weight() as i64 - before,
@@ -74,7 +81,7 @@ impl Quota {
             };
             is_current &= is_expected;
             growth.all += more;
-            if MAIL.iter().any(|prefix| change.name().starts_with(prefix)) {
+            if is_mail {
                 growth.mail += more;
             }
         }
@@ -124,13 +131,13 @@ impl Quota {
 }
 
 /// Returns the percentage of the limit up to which a commit may fill the store.
-fn percent_for(changes: &[Change], stored: impl Fn(&str) -> Option<Entry>) -> u64 {
+fn percent_for<E: Borrow<Entry>>(changes: &[Change], stored: impl Fn(&str) -> Option<E>) -> u64 {
     let epoch = |entry: &Entry| Record::from_bytes(&entry.value).ok().map(|record| record.epoch);
     let percent = |change: &Change| match change {
         Change::Expunge { name, .. } if name.starts_with(RECORDS) => SHRINKING,
         Change::Set { entry, .. } if entry.name.starts_with(RECORDS) => match stored(&entry.name) {
             None => CONTINUING,
-            Some(before) if epoch(&before) != epoch(entry) => SHRINKING,
+            Some(before) if epoch(before.borrow()) != epoch(entry) => SHRINKING,
             Some(_) => 100,
         },
         Change::Check { .. } => 100,
@@ -198,15 +205,15 @@ mod tests {
     #[test]
     fn commits_in_progress_count_and_mail_has_a_quarter() {
         let new = |name| [set(name, Version::fresh(), vec![0; 10_000], None)];
-        let mut quota = Quota::new(Some(LIMIT), 0);
-        let [first, second] = [(); 2].map(|()| quota.admit(0, &new(LETTER), |_| None).unwrap());
-        assert_eq!(quota.admit(0, &new(LETTER), |_| None), None);
-        assert_eq!(quota.admit(75_000, &new("snapshots/cart/a"), |_| None), None);
+        let (mut quota, none) = (Quota::new(Some(LIMIT), 0), |_: &str| None::<Entry>);
+        let [first, second] = [(); 2].map(|()| quota.admit(0, &new(LETTER), none).unwrap());
+        assert_eq!(quota.admit(0, &new(LETTER), none), None);
+        assert_eq!(quota.admit(75_000, &new("snapshots/cart/a"), none), None);
         quota.settle(first, true);
         quota.settle(second, false);
         assert!(quota.is_idle());
         assert_eq!(quota.usage(0).mail_bytes, 10_000 + 64 + LETTER.len() as u64);
-        assert!(quota.admit(0, &new(LETTER), |_| None).is_some());
-        assert!(quota.admit(0, &new("snapshots/cart/a"), |_| None).is_some());
+        assert!(quota.admit(0, &new(LETTER), none).is_some());
+        assert!(quota.admit(0, &new("snapshots/cart/a"), none).is_some());
     }
 }

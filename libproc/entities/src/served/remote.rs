@@ -293,10 +293,17 @@ impl Storage for Remote {
     }
 
     fn commit(&self, changes: Vec<Change>) -> BoxFuture<'static, Result<bool, StorageError>> {
-        let (bytes, remote) = (changes.iter().map(Change::size).sum(), self.clone());
-        let changes: Vec<Step> = changes.into_iter().map(Into::into).collect();
+        let (remote, changes): (_, Arc<[Change]>) = (self.clone(), changes.into());
+        async move { remote.commit_shared(&changes).await }.boxed()
+    }
+
+    fn commit_shared<'a>(
+        &'a self,
+        changes: &'a Arc<[Change]>,
+    ) -> BoxFuture<'a, Result<bool, StorageError>> {
+        let bytes = changes.iter().map(Change::size).sum();
         async move {
-            if let Some(queues) = remote.queues.as_ref().filter(|_| bytes <= BATCHED_MAX) {
+            if let Some(queues) = self.queues.as_ref().filter(|_| bytes <= BATCHED_MAX) {
                 match queues.commits.send(Request::Commit(changes.clone()), bytes).await {
                     Ok(Response::Committed(Ok(is_applied))) => return Ok(is_applied),
                     Ok(Response::Committed(Err(RejectReason::Full))) => {
@@ -309,7 +316,8 @@ impl Storage for Remote {
                     Ok(Response::Committed(Err(_)) | Response::Found(_) | Response::Skipped) => {}
                 }
             }
-            Box::pin(remote.commit_alone(changes, bytes)).await
+            let steps = changes.iter().cloned().map(Step::from).collect();
+            Box::pin(self.clone().commit_alone(steps, bytes)).await
         }
         .boxed()
     }

@@ -1,6 +1,7 @@
 //! The store on a node that has a replica. It serves requests while that replica leads the log.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use delivery::Parcel;
@@ -80,7 +81,7 @@ struct Server {
 
 /// A commit that the quota allows.
 struct Admitted {
-    changes: Vec<Change>,
+    changes: Arc<[Change]>,
     growth: Growth,
     answer: Responder,
 }
@@ -230,14 +231,15 @@ impl Server {
     }
 
     /// Commits changes if this replica leads the log, and the quota allows them.
-    fn commit(&mut self, changes: Vec<Step>, answer: Responder, ctx: &mut Context<Self>) {
+    fn commit(&mut self, changes: Arc<[Change]>, answer: Responder, ctx: &mut Context<Self>) {
         if let Err(reason) = self.check_phase(ctx) {
             return answer.send(Err(reason));
         }
-        let changes: Vec<Change> = changes.into_iter().map(Into::into).collect();
-        let storage = &self.storage;
-        let stored = |name: &str| storage.cached(name);
-        let Some(growth) = self.quota.admit(storage.weight(), &changes, stored) else {
+        let quota = &mut self.quota;
+        let admitted = self
+            .storage
+            .with_cached(|cached| quota.admit(cached.weight(), &changes, |name| cached.get(name)));
+        let Some(growth) = admitted else {
             return answer.send(Err(RejectReason::Full));
         };
         if self.waiting.is_empty() {
@@ -256,13 +258,10 @@ impl Server {
 
     /// Writes commits as one, so that they are replicated and flushed once, and answers them. If a variable has an unexpected
     /// version, the whole group fails, and its commits are written one by one.
-    fn write(&mut self, mut group: Vec<Admitted>, ctx: &mut Context<Self>) {
-        let changes = match &mut group[..] {
-            [only] => std::mem::take(&mut only.changes),
-            group => group.iter().flat_map(|it| &it.changes).cloned().collect(),
-        };
+    fn write(&mut self, group: Vec<Admitted>, ctx: &mut Context<Self>) {
+        let commits = group.iter().map(|it| it.changes.clone()).collect();
         let turn = self.turn;
-        ctx.defer(self.storage.commit(changes), move |server, done, ctx| {
+        ctx.defer(self.storage.commit_group(commits), move |server, done, ctx| {
             let done = done.map_err(|error| server.failed(error, turn, ctx));
             let is_undecided = done == Ok(false) && group.len() > 1;
             for member in group {
@@ -329,7 +328,7 @@ impl Handler<Commit> for Server {
     type Result = Later<Result<bool, RejectReason>>;
     fn handle(&mut self, Commit { changes }: Commit, ctx: &mut Context<Self>) -> Self::Result {
         let (answer, later) = Later::new();
-        self.commit(changes, Responder::Alone(answer), ctx);
+        self.commit(changes_of(changes), Responder::Alone(answer), ctx);
         later
     }
 }
@@ -416,7 +415,7 @@ impl Handler<CommitLarge> for Server {
         ctx.defer(changes, |server, changes, ctx| {
             let changes = changes.map_err(|error| error.to_string());
             match changes.and_then(|changes| decode(&changes).map_err(|error| error.to_string())) {
-                Ok(changes) => server.commit(changes, Responder::Alone(answer), ctx),
+                Ok(changes) => server.commit(changes_of(changes), Responder::Alone(answer), ctx),
                 Err(error) => answer.send(Err(RejectReason::Failed(format!(
                     "cannot receive the changes: {error}"
                 )))),
@@ -501,6 +500,10 @@ impl Handler<Load> for Server {
         });
         later
     }
+}
+
+fn changes_of(steps: Vec<Step>) -> Arc<[Change]> {
+    steps.into_iter().map(Change::from).collect()
 }
 
 async fn receive(node: &Node, snapshot: Parcel) -> Result<Vec<Entry>, StorageError> {
