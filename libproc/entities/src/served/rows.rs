@@ -1,5 +1,5 @@
-//! The changes of a commit in a [`Batch`](super::Batch): tuples, because the names of fields and variants would take most of
-//! the time to encode and decode.
+//! The changes of a commit in a [`Batch`](super::Batch): tuples, because the names of fields and variants
+//! would take most of the time to encode and decode.
 
 use std::sync::Arc;
 
