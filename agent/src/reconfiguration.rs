@@ -6,7 +6,7 @@
 use std::net::SocketAddr;
 
 use types::small_code::Collect;
-use types::{AgentInfo, Holding, Resource, ResourceQuantities, Resources, Role, Scalar};
+use types::{AgentInfo, Holding, Resource, ResourceQuantities, Resources, Scalar};
 
 /// An option must not change while tasks are running.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

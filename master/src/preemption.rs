@@ -9,7 +9,7 @@ use api::agent::TaskOf;
 use libproc::env::unix_ms;
 use libproc::prelude::*;
 use types::small_code::Collect;
-use types::{ACCOUNT_LABEL, FrameworkId, GANG_LABEL, OfferId, Priority, Reason, Task, TaskId};
+use types::{ACCOUNT_LABEL, FrameworkId, GANG_LABEL, Priority, Reason, Task, TaskId};
 use types::{AgentId, TaskState, TaskStatus};
 
 use crate::allocator_process::Stopping;

@@ -9,7 +9,7 @@ use libproc::env::unix_ms;
 use libproc::prelude::*;
 use mesos_api::convert::min_allocatable;
 use types::small_code::Collect;
-use types::{AgentId, FrameworkId, FrameworkInfo, InvalidInfo, Role};
+use types::{FrameworkId, FrameworkInfo, InvalidInfo, Role};
 
 use crate::audit;
 use crate::cluster::{Framework, OfferTerms};

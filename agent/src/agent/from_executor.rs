@@ -6,7 +6,7 @@ use libproc::prelude::*;
 use libproc::security::Shown;
 use types::small_code::Collect;
 use types::{ContainerId, TaskStatus};
-use types::{ExecutorId, ExecutorKind, FrameworkId, Reason, Role, Source, TaskId, TaskState};
+use types::{ExecutorId, ExecutorKind, FrameworkId, Reason, Source, TaskId, TaskState};
 
 use crate::agent::Agent;
 use crate::agent_state::{Batch, Executor, Phase};

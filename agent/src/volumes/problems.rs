@@ -1,7 +1,5 @@
 //! Problems of persistent volumes, for operators.
 
-use std::path::PathBuf;
-
 use api::master::AgentProblem;
 use types::small_code::Collect;
 use types::{Holding, Resource, Resources, VolumeFiles};

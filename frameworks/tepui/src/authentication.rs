@@ -1,6 +1,5 @@
 //! Options for the authentication of HTTP clients, named as those of Mesos.
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};

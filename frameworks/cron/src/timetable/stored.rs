@@ -10,7 +10,7 @@ use types::small_code::{Collect, SortIndirect};
 use super::Timetable;
 use crate::due::Record;
 use crate::ids::Name;
-use crate::job::{Job, Past, Progress};
+use crate::job::{Job, Past};
 use crate::spec::Spec;
 
 /// Names of the variables that store a job, its counters and its ended runs. Its other runs are

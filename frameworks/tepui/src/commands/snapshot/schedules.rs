@@ -1,7 +1,5 @@
 //! Cron jobs in a snapshot. They run by their schedules wherever it is restored.
 
-use std::collections::BTreeSet;
-
 use anyhow::{Context as _, Result};
 use cron::job::Progress;
 use state::{Entry, MemoryStorage, State, Variable};
