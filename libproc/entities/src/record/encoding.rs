@@ -84,7 +84,8 @@ impl Encoder {
     fn marked<const N: usize>(&mut self, marker: u8, bytes: [u8; N]) {
         let place = self.next(1 + N);
         place[0] = marker;
-        place[1..].copy_from_slice(&bytes);
+        // Unlike `copy_from_slice`, an assignment is inlined when other crates are optimized for size.
+        *place.last_chunk_mut().expect("it has room for N bytes") = bytes;
     }
 
     /// Begins a field whose name has at most 31 bytes.

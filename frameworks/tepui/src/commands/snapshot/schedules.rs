@@ -60,6 +60,8 @@ fn split(name: &str, of_scheduler: bool) -> Option<(&str, &str)> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
     #[tokio::test]
