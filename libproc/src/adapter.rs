@@ -66,6 +66,8 @@ impl Node {
     /// `do_send`. After the actor has stopped, the process exits with the next message or within
     /// half a second. The actor itself can hold any [`Pid`] and use this node's `tell` and `ask`.
     ///
+    /// `do_send` ignores the capacity of the actor's mailbox, so a slow actor does not slow down its senders.
+    ///
     /// # Errors
     /// As for [`try_spawn`](Node::try_spawn).
     pub fn adopt<P: Bridge<A>, A: Actor>(

@@ -95,6 +95,10 @@ impl<A: Process> AsyncContext<A> {
     ///
     /// A process that gives the future to a task does not wait itself, and cannot cause a deadlock.
     ///
+    /// A deadlock is not detected if it includes an answer promised with `as answer`, `Node::ask`, `Context::wait`, or
+    /// another future such as a lock. In `select!`, use `ctx.node().ask(…)`: this method can fail with `Deadlock`
+    /// although another branch would complete.
+    ///
     /// # Errors
     /// [`AskError`] if there is no answer. [`Deadlock`](AskError::Deadlock) if the receiver waits in an
     /// `async` handler for this process, directly or through others.

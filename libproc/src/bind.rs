@@ -143,6 +143,9 @@ impl NodeBuilder {
     }
 
     /// Address that peers use to reach this node, if it differs from the bound one.
+    ///
+    /// A peer that has dialed another address of this node treats both as one node, with one connection. Process
+    /// addresses with the two lead to the same process, but are not equal.
     #[must_use]
     pub fn advertise(mut self, address: SocketAddr) -> NodeBuilder {
         self.advertise = Some(address);

@@ -22,6 +22,10 @@ pub enum Overflow {
     /// there are many. An awaited [`send`](crate::Node::send) then waits there, and a `tell` becomes
     /// a dead letter. Other processes are not delayed. Messages from local processes, which must not
     /// block, are rejected as under `Reject`.
+    ///
+    /// A peer pauses when 24 MiB of its messages are held back, and continues below 1 MiB. Beyond 48 MiB, all messages,
+    /// answers and exits of the connection wait. If the connection breaks, messages that do not fit into the mailbox
+    /// become dead letters.
     #[default]
     Block,
     /// Accepts the message. The mailbox has no limit.

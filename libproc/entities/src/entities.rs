@@ -228,6 +228,10 @@ impl<A: Entity> Entities<A> {
     /// The id is a [`RequestId`], or a name such as `"invoice-17"`. A name is recognized for
     /// [`Entity::NAMED_REPLIES`], and may count as new afterwards. Each type of message has its own names.
     ///
+    /// Repeats also fail with `Interrupted` if a handler with `as answer` drops its answer, deletes or stops the entity
+    /// before it answers, or answers from a timer or `run_async` while the entity moves. The clocks of hosts may differ
+    /// by a minute.
+    ///
     /// # Errors
     /// Like `ask_at_least_once`, and these errors in [`EntityError::Ask`]:
     /// - [`IdReused`](AskError::IdReused): the entity has handled a different message with this id. The order of maps and

@@ -81,6 +81,10 @@ pub trait Entity: Default + Serialize + DeserializeOwned + Send + Unpin + 'stati
     ///
     /// If this panics, it stores nothing, and the reminder is postponed: by five seconds at first, and twice as
     /// long each time, up to an hour.
+    ///
+    /// A reminder that crashes its node is postponed in the same way. If this stores nothing and waits in `run_async`,
+    /// `defer` or an ask, the reminder runs again if that work is interrupted before it has stored something.
+    /// Afterwards it does not run again: continue in `started`.
     fn reminded(&mut self, _name: &str, _scope: &mut Scope<'_, Self>) {}
 
     /// Decodes the arguments of the step with this name.

@@ -38,6 +38,14 @@ impl<A: Entity> Scope<'_, A> {
     /// If the key is [too long](crate::EntityError::InvalidKey), the handler ends here and stores nothing, and its ask fails
     /// with [`InvalidReceiver`](AskError::InvalidReceiver).
     ///
+    /// The message is handled after the reply of this handler, and after a fault within five seconds of the time at
+    /// which the receiver can start. Neither entity can be without stored state.
+    ///
+    /// The message stays in the store while its handler waits in an ask, `defer` or `run_async`, until that handler
+    /// stores something. A handler that is interrupted earlier runs again, possibly after later messages, and repeats
+    /// its asks. An `async` handler that is interrupted later is listed as failed. Later messages wait for `run_async`,
+    /// for a reply with `as answer`, and behind 32 waiting messages, so the wait must not depend on them.
+    ///
     /// # Panics
     /// If the message exceeds 64 KiB, or the handler posts more than 1,000. It then stores nothing.
     pub fn post<B: Entity, M: Wire>(&mut self, key: &str, message: M)

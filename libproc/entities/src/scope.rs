@@ -31,6 +31,9 @@ impl<A: Entity> Inner<A> {
 
 impl<A: Entity> Scope<'_, A> {
     /// Applies an event to the state and stores it.
+    ///
+    /// Answers and messages are held back until the event is stored. The entity stops if the store does not respond for
+    /// ten seconds, if the lease of its host expires, or if 65,536 answers and messages are held back.
     pub fn keep(&mut self, state: &mut A, event: A::Event) {
         self.inner.keep(state, event);
     }

@@ -171,6 +171,10 @@ impl Store {
 
     /// Uses the store whose [replicas](crate::Replica) are members of this node's cluster, at whichever addresses.
     /// Sends nothing yet. The store serves requests once it was [created](Store::create).
+    ///
+    /// A full store has a reserve of 10 % for deleting and moving entities, and for handling posts. Handlers that post
+    /// fail with `StoreFull` while waiting and failed posts take a quarter of the store. A handler that has already
+    /// stored something or sent an ask, or that replies with `as answer`, fails with `Interrupted` or `Lost` instead.
     #[must_use]
     pub fn of_members(node: &Node) -> Store {
         Store::with_remote(node, Remote::of_members(node))
@@ -257,6 +261,9 @@ impl Store {
     /// Hosts entities of the kind `A` on this node. Entities are distributed over all nodes of the
     /// [cluster](Node::cluster) that host this kind.
     ///
+    /// When a host joins or leaves, only the entities that now belong elsewhere move. An entity that waits for an
+    /// answer or a timer moves later, except for timers that `Entity::started` has set.
+    ///
     /// # Errors
     /// [`StoreError`] when the node already hosts this kind, or its name is invalid.
     pub fn host<A: Entity>(&self) -> Result<Entities<A>, StoreError> {
@@ -325,6 +332,9 @@ impl Store {
 
     /// Like [`close`](Store::close), with another limit for requests in progress. Those that are not
     /// answered `within` this time fail with [`Lost`](AskError::Lost).
+    ///
+    /// Queued requests with `async` handlers begin only in the first three quarters of this time. The others wait for
+    /// another host.
     pub async fn close_within(self, within: Duration) {
         let LocalStore { hosts, lease } = std::mem::take(&mut *self.local.lock());
         let is_closing = &self.entity_store.is_closing;

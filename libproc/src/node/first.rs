@@ -140,6 +140,9 @@ impl Node {
     ///
     /// `within` limits the time for this. Messages that arrive from other nodes meanwhile are handled
     /// too, so a node that is always busy uses all of it.
+    ///
+    /// Does not wait for timers and deferred futures on which no request depends, nor for processes that do not start
+    /// traces. From its call on, `try_spawn` of a named process fails with `Draining`, and `spawn` panics.
     pub fn drain(&self, within: Duration) -> impl Future<Output = ()> + Send {
         let node = self.clone();
         boxed(self.with_timers(async move { node.finish(within).await }))

@@ -191,6 +191,10 @@ impl Supervisor {
 
     /// Maximum number of restarts `within` a period (default: 10 per minute). Beyond it, the
     /// supervisor gives up.
+    ///
+    /// Each child that is lost with its node counts, so set the limit above the number of children on one node.
+    /// Children that are restarted together with another one do not count. With the default backoff, a single failing
+    /// child may stay below the default limit for ever.
     #[must_use]
     pub fn limit(mut self, restarts: u32, within: Duration) -> Supervisor {
         self.tree.set_limit(Limit { restarts, within });

@@ -118,6 +118,8 @@ impl ChildSpec {
 
     /// A child on the supervisor's node, created by `make` for each start. It counts as started
     /// when its [`started`](actix::Actor::started) method has returned.
+    ///
+    /// `make` runs in the supervisor, so a panic in it ends the supervisor: do what can fail in `started`.
     #[must_use]
     pub fn local<A: Process + Send>(id: &str, make: impl Fn() -> A + Send + 'static) -> ChildSpec {
         let make = move |node: &Node, id: &str, watcher, ready: Ready| {
@@ -144,6 +146,13 @@ impl ChildSpec {
 
     /// A child on a node that [offers](Node::offer) its kind. The placement selects the node for
     /// each start. The child stops when its node loses contact with the supervisor's node.
+    ///
+    /// A replacement starts after twice the `silence` timeout, or earlier if the exit of the child is confirmed. Two
+    /// instances never run at once, provided that:
+    ///
+    /// - all nodes have the same timeout, and the child's node is neither suspended nor blocked by a handler;
+    /// - only a node that is not running refuses connections, not a firewall or a proxy;
+    /// - a restarted supervisor has the id of its predecessor, and its node was not restarted meanwhile.
     ///
     /// # Errors
     /// [`SpawnOnError::BadArgs`] if the arguments cannot be encoded.
