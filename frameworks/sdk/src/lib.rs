@@ -90,7 +90,29 @@
 //! # Entry points
 //! [`run`] is for a whole program. [`run_with`] and [`run_async`] take [`Options`]. [`start`] starts a framework
 //! on an existing node, for example in a simulation. For full control, implement `libproc::Process` with
-//! `api::scheduler::Scheduling`, as [`SchedulerProcess`] does.
+//! `api::scheduler::Scheduling`, as [`SchedulerProcess`] does. A framework with messages and HTTP uses `server::run`,
+//! or `server::serve` inside an async program.
+//!
+//! # More
+//! | item | use |
+//! | --- | --- |
+//! | `placement` | applies constraints, spreads or packs tasks, and explains why no agent fits |
+//! | `TaskSpec` | the options that users can set for a task, such as image, ports and secrets; converts to a `Task` |
+//! | `attempt::Attempts` | decides whether a task that has exited is retried |
+//! | `retry::Retries`, `Budget` | retries and their backoff for one item; their limit for the whole framework |
+//! | `Calls::steady_ms` | a clock for timeouts. `Calls::now_ms` jumps when the system's clock is set |
+//! | `Framework::after_turn` | runs after each other method, for decisions that depend on the state |
+//! | `Framework::on_failed` | receives the reason of a failure, and the last 4 KiB of the task's standard error |
+//! | `reason` | describes in one line why a task is in its state |
+//! | `Sandbox` | reads the files of a task, also after it has exited |
+//! | `Remote::ask` | calls the framework from another thread or process; returns once earlier writes are persistent |
+//!
+//! # Programs of earlier releases
+//! - From `d9303896`: change a path dependency on `master/api` to `master/released-api`. Add `..` to patterns, and
+//!   `..Default::default()` or the constructor to literals, of `TaskSpec`, `TaskRequest`, `Explanation`, `TaskStatus`,
+//!   `AgentInfo`, `Task`, `Holding` and `truth::Running`.
+//! - From `a50ecade`: expect `TASK_LOST` when an agent stops, and keep results below 1 MiB. Match `Operation::Resize`,
+//!   `Operator::With` and `Operator::Without`, and add `request: None` to literals of `Offer`.
 
 #![cfg_attr(test, allow(clippy::unwrap_used, reason = "a test may panic"))]
 #![warn(clippy::match_bool)]
