@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Counts the words of the hand-written manual and of libproc's guide as `wc -w` does, and fails if one exceeds its budget."""
+"""Counts the words of the manual and of libproc's guide as `wc -w` does, and fails if one exceeds its budget."""
 import sys
 from pathlib import Path
 

@@ -1,0 +1,214 @@
+#!/usr/bin/env python3
+"""Follows the tutorials of docs/ as a reader does, and fails if a command does not print the output of its page.
+
+    .ci/tutorials.py TEPUI     TEPUI is `tepui` in the target directory of the workspace
+
+Uses the last commit, and the ports 5050 to 5060 and 8000 of loopback. Reads the code blocks of a page in order:
+
+- `console`: commands after `$ `, each with lines that its output must contain in this order. `…` matches any text.
+  A command with the comment `# keeps running` runs until the line `^C`, or until the end of the page.
+- `rust`: replaces src/main.rs, or is appended to it if it is a test.
+- `diff`: changes src/main.rs.
+"""
+import os
+import re
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[1]
+BLOCK = re.compile(r"^```(\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+# Maximum time for a command, in seconds. The first one that compiles takes minutes on a busy machine.
+PATIENCE = 1200
+# Words in commands that a reader replaces, and where they are in earlier output.
+PLACEHOLDERS = {"PID": r"^agent-3 +\S+ +(\d+)", "AGENT": r"^(\S+) .* disconnected "}
+# Replaces `cargo run` and `cargo test` for the scheduler. Linking the SDK that the workspace has built saves minutes.
+PREBUILT_CARGO = """#!/bin/sh
+compile() {{
+    rustc --edition=2024 -Dwarnings --extern=sdk='{sdk}' -L dependency='{sdk.parent}' -o program src/main.rs "$@"
+}}
+case "$*" in
+    run) compile && exec ./program ;;
+    test) compile --test && exec ./program ;;
+    *) exec '{cargo}' "$@" ;;
+esac
+"""
+
+
+def steps(block: str) -> list[tuple[str, list[str]]]:
+    r"""Returns the commands of a console block, each with the lines of its output.
+
+    >>> steps("$ a\n1\n\n2\n^C\n$ b\n")
+    [('a', ['1', '2']), ('^C', []), ('b', [])]
+    """
+    found: list[tuple[str, list[str]]] = []
+    for line in filter(None, block.splitlines()):
+        if line.startswith(("$ ", "^C")):
+            found.append((line.removeprefix("$ "), []))
+        else:
+            found[-1][1].append(line)
+    return found
+
+
+def first_missing(expected: list[str], output: str) -> str | None:
+    r"""Returns the first expected line that the output lacks. Ignores the width of columns.
+
+    >>> first_missing(["a  … c", "d"], "x\na b c\ny\nd")
+    >>> first_missing(["100"], "1000"), first_missing(["a", "b"], "b\na")
+    ('100', 'b')
+    """
+    lines = (" ".join(line.split()) for line in output.splitlines())
+    for wanted in expected:
+        pattern = ".*".join(map(re.escape, " ".join(wanted.split()).split("…")))
+        if not any(re.fullmatch(pattern, line) for line in lines):
+            return wanted
+    return None
+
+
+def patched(source: str, diff: str) -> str:
+    r"""Applies a diff without line numbers.
+
+    >>> patched("a\nb\n", " a\n+c\n-b\n")
+    'a\nc\n'
+    """
+    lines = diff.splitlines()
+    old, new = ("".join(line[1:] + "\n" for line in lines if not line.startswith(mark)) for mark in "+-")
+    if source.count(old) != 1:
+        sys.exit(f"src/main.rs does not contain these lines exactly once:\n{old}")
+    return source.replace(old, new)
+
+
+def without_figures(text: str) -> str:
+    """Replaces measured figures and their units by `…`.
+
+    >>> without_figures("one-way-100  1  117 ns  8.5 M/s  0.40")
+    'one-way-100  …  …  …  …'
+    """
+    return re.sub(r"(?<![\w.-])\d[\d.,]*( ?([num]?s|[kKMG]?i?B|[kKMG])(/s)?\b|/s)?", "…", text)
+
+
+class Reader:
+    """The terminals and the editor of a reader."""
+
+    def __init__(self, work: Path) -> None:
+        self.work = self.directory = work
+        self.running: list[subprocess.Popen[bytes]] = []
+        self.transcript = self.program = self.test = ""
+
+    def follow(self, page: str, adapt: Callable[[str], str] = str, loosen: Callable[[str], str] = str) -> None:
+        """Follows a page. `adapt` changes each command, and `loosen` each line of its expected and actual output."""
+        for language, block in BLOCK.findall((ROOT / "docs" / page).read_text()):
+            if language == "console":
+                for command, expected in steps(block):
+                    self.type(adapt(command), expected, loosen)
+                continue
+            if language == "diff":
+                self.program = patched(self.program, block)
+            elif language == "rust" and block.startswith("#[test]"):
+                self.test = "\n" + block
+            elif language == "rust":
+                self.program = block
+            else:
+                sys.exit(f"{page} has a block of `{language}`: use console, rust or diff")
+            (self.directory / "src/main.rs").write_text(self.program + self.test)
+
+    def type(self, command: str, expected: list[str], loosen: Callable[[str], str] = str) -> None:
+        """Runs a command, and exits unless it prints the expected lines."""
+        if command == "^C":
+            self.interrupt()
+            return
+        command = command.replace("URL", ROOT.as_uri())
+        for name, pattern in PLACEHOLDERS.items():
+            if found := re.search(pattern, self.transcript, re.MULTILINE):
+                command = command.replace(name, found[1])
+        print(f"$ {command}", flush=True)
+        begun, stays = time.monotonic(), "# keeps running" in command
+        line = f"exec {command}" if stays else f"{command}\ncode=$?; pwd >'{self.work}/directory'; exit $code"
+        with tempfile.NamedTemporaryFile() as log:
+            process = subprocess.Popen(
+                ["bash", "-c", line], cwd=self.directory, process_group=0,
+                stdin=subprocess.DEVNULL, stdout=log, stderr=log,
+            )
+            self.running.append(process)
+            while True:
+                code, output = process.poll(), Path(log.name).read_text()
+                missing = first_missing([*map(loosen, expected)], loosen(output))
+                if code is not None or (stays and missing is None) or time.monotonic() > begun + PATIENCE:
+                    break
+                time.sleep(0.1)
+        self.transcript += output
+        if missing is not None:
+            sys.exit(f"{output}\nthis output lacks the line `{missing}`")
+        print(*output.splitlines()[-10:], f"[{time.monotonic() - begun:.0f} s]", sep="\n", flush=True)
+        # 101: a test has failed, which the page shows.
+        if code != (None if stays else 101 if any("FAILED" in line for line in expected) else 0):
+            sys.exit("the command has not ended in time" if code is None else f"the command has exited with {code}")
+        if not stays:
+            self.running.pop()
+            self.directory = Path((self.work / "directory").read_text().strip())
+
+    def interrupt(self) -> None:
+        """Presses Ctrl-C for the last command that was started, and waits for its end."""
+        process = self.running.pop()
+        if process.poll() is None:
+            os.killpg(process.pid, signal.SIGINT)
+        process.wait(PATIENCE)
+
+
+@contextmanager
+def new_reader() -> Iterator[Reader]:
+    """Provides a reader in an empty directory, and ends its commands afterwards."""
+    with tempfile.TemporaryDirectory() as work:
+        reader = Reader(Path(work))
+        try:
+            yield reader
+        finally:
+            while reader.running:
+                reader.interrupt()
+
+
+def prepend_path(directory: Path) -> None:
+    os.environ["PATH"] = f"{directory}:{os.environ['PATH']}"
+
+
+def main() -> None:
+    if len(sys.argv) != 2:
+        sys.exit(__doc__)
+    built = Path(sys.argv[1]).resolve().parent
+    prepend_path(built)
+    # A reader has none of the settings of CI.
+    for name in ["RUSTC_WORKSPACE_WRAPPER", "CLIPPY_ARGS", "CARGO_TARGET_DIR"]:
+        os.environ.pop(name, None)
+
+    with new_reader() as reader:
+        # As in a terminal.
+        (reader.work / ".curlrc").write_text("no-progress-meter\n")
+        os.environ["CURL_HOME"] = str(reader.work)
+        reader.follow("TUTORIAL-ACTORS.md")
+        reader.type("cargo fmt --check", [])
+        for page in ["README.md", "libproc/durable/README.md"]:
+            if reader.program not in (ROOT / page).read_text():
+                sys.exit(f"the bank of {page} differs from the final one of the tutorial: change both")
+
+    with new_reader() as reader:
+        sdk = max(built.glob("deps/libsdk-*.rlib"), key=os.path.getmtime)
+        (reader.work / "cargo").write_text(PREBUILT_CARGO.format(sdk=sdk, cargo=shutil.which("cargo")))
+        (reader.work / "cargo").chmod(0o755)
+        prepend_path(reader.work)
+        reader.follow("TUTORIAL-SCHEDULER.md")
+
+    with new_reader() as reader:
+        # An unoptimized build would take minutes for the full number of messages.
+        shorten = partial(re.sub, "bench (actors|remote)", r"\g<0> --rounds=1 --scale=0.01")
+        reader.follow("TUTORIAL-MESSAGES.md", shorten, without_figures)
+
+
+if __name__ == "__main__":
+    main()
