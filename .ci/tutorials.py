@@ -28,7 +28,7 @@ BLOCK = re.compile(r"^```(\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 # Maximum time for a command, in seconds. The first one that compiles takes minutes on a busy machine.
 PATIENCE = 1200
 # Words in commands that a reader replaces, and where they are in earlier output.
-PLACEHOLDERS = {"PID": r"^agent-3 +\S+ +(\d+)", "AGENT": r"^(\S+) .* disconnected "}
+PLACEHOLDERS = {"PID": r"^agent-3 +\S+ +(\d+)", "AGENT": r"^(\S+-S\d+) .* disconnected "}
 # Replaces `cargo run` and `cargo test` for the scheduler. Linking the SDK that the workspace has built saves minutes.
 PREBUILT_CARGO = """#!/bin/sh
 compile() {{
