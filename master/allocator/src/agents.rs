@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use types::{AgentId, AgentProperties, FrameworkId, Resource, ResourceName, Resources, Role};
 
 use crate::constraints::Traits;
-use crate::line::{Amounts, Task, TaskEntry, is_plain};
+use crate::line::{Amounts, TaskEntry, TaskList, is_plain};
 use crate::roles::ClientIndex;
 use crate::schedule::Maintenance;
 use crate::slab::{Index, Slab};
@@ -72,8 +72,7 @@ pub(crate) struct Agent {
     pub(crate) amounts: Amounts,
     /// True if any task can use any of its resources.
     pub(crate) is_plain: bool,
-    /// Tasks and open offers, sorted by their ends.
-    pub(crate) tasks: Vec<Task>,
+    pub(crate) tasks: TaskList,
     /// `None`: no framework without requests has declined it since its tasks last changed.
     pub(crate) decliners: Option<crate::line::Decliners>,
     /// When planned maintenance begins and ends, in milliseconds.
@@ -99,7 +98,7 @@ impl Agent {
             total_amounts: Amounts::of(&entry.total),
             amounts: Amounts::of(&entry.total),
             is_plain: is_plain(&entry.total),
-            tasks: Vec::new(),
+            tasks: TaskList::default(),
             decliners: None,
             maintenance: None,
             active: true,

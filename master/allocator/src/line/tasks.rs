@@ -161,15 +161,14 @@ impl Allocator {
             return;
         }
         let is_low = entry.priority == Priority::Low;
-        let own = || agent.tasks.iter().enumerate().filter(|(_, it)| it.client == client);
-        let known = own().find(|(_, it)| it.id() == Some(&entry.id));
+        let known = agent.tasks.task(client, &entry.id);
         if known.is_some_and(|(_, it)| it.is_stopping) {
             return;
         }
-        let offers = own().filter(|(_, it)| it.id().is_none());
-        let offers = offers.filter(|(_, it)| it.detail.resources.contains(&entry.resources));
-        let offer = offers.min_by_key(|(_, it)| (it.is_low != is_low, it.amounts));
-        let is_launch = known.is_none() && own().any(|(_, it)| it.detail.kind == Kind::Silent);
+        let offers = || agent.tasks.offers(client);
+        let large = offers().filter(|(_, it)| it.detail.resources.contains(&entry.resources));
+        let offer = large.min_by_key(|(_, it)| (it.is_low != is_low, it.amounts));
+        let is_launch = known.is_none() && offers().any(|(_, it)| it.detail.kind == Kind::Silent);
         let before = known.or(offer).map(|(place, _)| place);
         let before = before.map(|place| self.remove_entry(index, place));
         let lender = before.as_ref().and_then(|it| it.detail.lender);
@@ -203,14 +202,13 @@ impl Allocator {
     /// Frees the resources of a task that has ended.
     pub fn end_task(&mut self, freed: &Allocation, id: &TaskId, now_ms: u64) {
         let Allocation { framework, role, agent, resources, .. } = freed;
-        if let Some((index, client)) = self.find(framework, agent, role) {
-            let is_it = |it: &Task| it.client == client && it.id() == Some(id);
-            if let Some(place) = self.agents.get(index).tasks.iter().position(is_it) {
-                let task = self.remove_entry(index, place);
-                self.advance(now_ms);
-                self.note_duration(client, task.detail.started_ms);
-                self.agents.get_mut(index).decliners = None;
-            }
+        if let Some((index, client)) = self.find(framework, agent, role)
+            && let Some((place, _)) = self.agents.get(index).tasks.task(client, id)
+        {
+            let task = self.remove_entry(index, place);
+            self.advance(now_ms);
+            self.note_duration(client, task.detail.started_ms);
+            self.agents.get_mut(index).decliners = None;
         }
         self.recover(framework, agent, role, resources, None, now_ms);
     }
@@ -221,23 +219,23 @@ impl Allocator {
             return;
         };
         let Some(OfferedTasks { request, count, .. }) = &offer.request else {
-            let is_offer = |it: &Task| it.client == client && it.detail.kind == Kind::Silent;
+            let is_offer = |it: &Task| it.detail.kind == Kind::Silent;
             let is_same = |it: &Task| is_offer(it) && it.detail.resources == offer.resources;
             // Several offers can be answered together.
-            if !self.remove_first(index, is_same) && is_answered {
-                while self.remove_first(index, is_offer) {}
+            if !self.remove_offer(index, client, is_same) && is_answered {
+                while self.remove_offer(index, client, is_offer) {}
             }
             return;
         };
         let count_of = |it: &Task| match &it.detail.kind {
-            Kind::Offer(name, count) if it.client == client && name == request => *count,
+            Kind::Offer(name, count) if name == request => *count,
             _ => 0,
         };
         let mut left = *count;
         while left > 0 {
             // Records from which tasks were launched have become smaller.
-            let tasks = self.agents.get(index).tasks.iter().enumerate();
-            let own = tasks.filter(|(_, it)| count_of(it) > 0);
+            let offers = self.agents.get(index).tasks.offers(client);
+            let own = offers.filter(|(_, it)| count_of(it) > 0);
             let best = own.min_by_key(|(_, it)| (count_of(it) > left, it.amounts));
             let Some((place, _)) = best else { break };
             let mut record = self.remove_entry(index, place);
@@ -250,11 +248,11 @@ impl Allocator {
         }
     }
 
-    /// Adds a task or an offer to an agent, whose list is sorted by their ends.
+    /// Adds a task or an offer to an agent.
     pub(crate) fn add_entry(&mut self, index: AgentIndex, task: Task) {
         self.line.stoppable += usize::from(task.is_stoppable);
         self.count(&task, AddAssign::add_assign);
-        insert(&mut self.agents.get_mut(index).tasks, task);
+        self.agents.get_mut(index).tasks.insert(task);
     }
 
     fn remove_entry(&mut self, index: AgentIndex, place: usize) -> Task {
@@ -274,6 +272,18 @@ impl Allocator {
         }
     }
 
+    /// Removes the first offer of a client that a condition selects. Returns false if there is none.
+    fn remove_offer(
+        &mut self,
+        on: AgentIndex,
+        to: ClientIndex,
+        is: impl Fn(&Task) -> bool,
+    ) -> bool {
+        let offer = self.agents.get(on).tasks.offers(to).find(|(_, it)| is(it));
+        let place = offer.map(|(place, _)| place);
+        place.map(|place| self.remove_entry(on, place)).is_some()
+    }
+
     /// Removes the first task or offer of an agent that a condition selects. Returns false if there is none.
     pub(crate) fn remove_first(&mut self, on: AgentIndex, is: impl Fn(&Task) -> bool) -> bool {
         let place = self.agents.get(on).tasks.iter().position(is);
@@ -281,7 +291,9 @@ impl Allocator {
     }
 }
 
-/// Adds a task to a list that is sorted by ends.
-pub(crate) fn insert(tasks: &mut Vec<Task>, task: Task) {
-    tasks.insert(tasks.partition_point(|it| it.ends_ms <= task.ends_ms), task);
+/// Adds a task to a list that is sorted by ends. Returns its position.
+pub(crate) fn insert(tasks: &mut Vec<Task>, task: Task) -> usize {
+    let place = tasks.partition_point(|it| it.ends_ms <= task.ends_ms);
+    tasks.insert(place, task);
+    place
 }

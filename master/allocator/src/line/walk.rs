@@ -687,13 +687,13 @@ impl<'a> Walk<'a> {
     pub(super) fn view(&self, index: AgentIndex) -> (Amounts, &Resources, &[Task]) {
         let agent = self.agent(index);
         let view = self.changes.views.get(&index);
-        view.map_or((agent.amounts, &agent.free, &agent.tasks), |it| (it.0, &it.1, &it.2))
+        view.map_or((agent.amounts, &agent.free, &agent.tasks[..]), |it| (it.0, &it.1, &it.2))
     }
 
     pub(super) fn view_mut(&mut self, index: AgentIndex) -> &mut (Amounts, Resources, Vec<Task>) {
         let agent = self.agent(index);
         let view = self.changes.views.entry(index);
-        view.or_insert_with(|| (agent.amounts, agent.free.clone(), agent.tasks.clone()))
+        view.or_insert_with(|| (agent.amounts, agent.free.clone(), agent.tasks.to_vec()))
     }
 
     pub(super) fn tasks_on(&self, index: AgentIndex) -> &[Task] {
