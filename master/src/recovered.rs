@@ -44,6 +44,9 @@ impl MasterProcess {
                 Presence::Gone { .. } => self.cluster.remember_gone(id),
             }
         }
+        let recovered = self.recovered.iter();
+        let recovered = recovered.map(|(id, record)| (record.upid.clone(), id.clone()));
+        self.awaited = AwaitedAgents::new(recovered);
         for (id, record) in self.registrar.registry().frameworks() {
             let state = match record.ended_ms {
                 None => FrameworkState::Recovered,
@@ -101,9 +104,6 @@ impl MasterProcess {
             self.await_framework(&id, within, ctx);
         }
         tracing::info!(agents = self.recovered.len(), "waiting for agents to reregister");
-        let recovered = self.recovered.iter();
-        let recovered = recovered.map(|(id, record)| (record.upid.clone(), id.clone()));
-        self.awaited = AwaitedAgents::new(recovered);
         self.look_for_missing(ctx);
         self.forget_later(ctx);
         if !self.quotas.is_empty() && !self.recovered.is_empty() {

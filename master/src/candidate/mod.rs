@@ -203,8 +203,14 @@ impl Candidate {
         };
         let recovered = recovered
             .inspect_err(|error| complain(error, "elected, but could not recover the registry"))?;
-        let options = self.options.clone();
-        let mut master = MasterProcess::following(&self.node, options, ids, recovered);
+        let (node, options) = (self.node.clone(), self.options.clone());
+        // With 100,000 agents this takes longer than the replica on this thread may be silent.
+        let following = move || MasterProcess::following(&node, options, ids, recovered);
+        let mut master = tokio::select! {
+            biased;
+            () = candidacy.lost() => return Ok(()),
+            master = libproc::blocking(following) => master,
+        };
         let masters = match self.options.masters.len() {
             0 => Masters::Running,
             count => Masters::Listed(count),

@@ -116,7 +116,7 @@ pub(crate) async fn recover(
         let limits = RegistryLimits::from(options);
         return Ok(Recovered {
             is_new: number == 1 && records.is_empty(),
-            registry: Registry::restore(limits, records),
+            registry: libproc::blocking(move || Registry::restore(limits, records)).await,
             writer: Writer::new(
                 state.clone(),
                 fence,
