@@ -47,7 +47,7 @@ pub use names::Names;
 pub use nft::{is_installed, load_rules, nft_path, remove};
 pub use ports::{Protocol, PublishedPort};
 pub use routes::free_subnet;
-pub use rules::{ServiceRanges, rules};
+pub use rules::{PortMaps, ServiceRanges, rules};
 pub use services::ServiceRange;
 pub use sockets::{Reach, ServerLink, SocketKind, SocketServer};
 pub use subnet::{InvalidSubnet, Subnet};

@@ -1,5 +1,6 @@
 //! Firewall rules for the bridge of an agent.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use crate::{Names, Network, PublishedPort, ServiceRange, Subnet};
@@ -11,6 +12,55 @@ pub struct ServiceRanges {
     pub bridge: ServiceRange,
     /// Addresses for programs in the network of the machine.
     pub machine: ServiceRange,
+}
+
+/// The published ports in the firewall table of an agent, as elements of its two maps.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PortMaps {
+    everywhere: BTreeSet<String>,
+    on_one_address: BTreeSet<String>,
+}
+
+impl PortMaps {
+    /// Returns the ports of the containers with these networks.
+    pub fn of<'a>(networks: impl IntoIterator<Item = &'a Network>) -> PortMaps {
+        let published = networks.into_iter().flat_map(|network| {
+            let to = network.bridge.as_ref().map(|bridge| bridge.address);
+            let ports = network.ports.iter();
+            ports.filter_map(move |port| Some((port, to?)))
+        });
+        let mut maps = PortMaps::default();
+        for (port, to) in published {
+            let PublishedPort { host_ip, host_port, container_port, protocol } = port;
+            let element = format!("{protocol} . {host_port} : {to} . {container_port}");
+            match host_ip {
+                Some(ip) => maps.on_one_address.insert(format!("{ip} . {element}")),
+                None => maps.everywhere.insert(element),
+            };
+        }
+        maps
+    }
+
+    /// Returns the commands that add the new ports to a table with the ports `before`. `None`: no port is new, or some
+    /// have to be removed.
+    ///
+    /// They are several times faster than [`rules`]: after a transaction that deletes anything, `nft` waits for a grace
+    /// period of the kernel (RCU).
+    pub fn additions(&self, before: &PortMaps, names: &Names) -> Option<String> {
+        let mut text = String::new();
+        for (map, now, before) in [
+            ("ports", &self.everywhere, &before.everywhere),
+            ("ports_of_address", &self.on_one_address, &before.on_one_address),
+        ] {
+            if !now.is_superset(before) {
+                return None;
+            }
+            for element in now.difference(before) {
+                let _ = writeln!(text, "add element ip {} {map} {{ {element} }}", names.table());
+            }
+        }
+        (!text.is_empty()).then_some(text)
+    }
 }
 
 /// Returns the commands that replace the firewall table of an agent, for `nft -f`. They depend only
@@ -30,20 +80,7 @@ pub fn rules<'a>(
     services: Option<&ServiceRanges>,
     networks: impl IntoIterator<Item = &'a Network>,
 ) -> String {
-    let published = networks.into_iter().flat_map(|network| {
-        let to = network.bridge.as_ref().map(|bridge| bridge.address);
-        let ports = network.ports.iter();
-        ports.filter_map(move |port| Some((port, to?)))
-    });
-    let (mut everywhere, mut on_one_address) = (Vec::new(), Vec::new());
-    for (port, to) in published {
-        let PublishedPort { host_ip, host_port, container_port, protocol } = port;
-        let element = format!("{protocol} . {host_port} : {to} . {container_port}");
-        match host_ip {
-            Some(ip) => on_one_address.push(format!("{ip} . {element}")),
-            None => everywhere.push(element),
-        }
-    }
+    let PortMaps { everywhere, on_one_address } = PortMaps::of(networks);
     let (table, bridge) = (names.table(), names.bridge());
     let mut text = format!("table ip {table}\ndelete table ip {table}\ntable ip {table} {{\n");
     let port = "inet_proto . inet_service";
@@ -102,11 +139,10 @@ pub fn rules<'a>(
 }
 
 /// Writes a map from ports of the machine to addresses and ports of containers.
-fn map(text: &mut String, name: &str, key: &str, mut elements: Vec<String>) {
-    elements.sort_unstable();
+fn map(text: &mut String, name: &str, key: &str, elements: BTreeSet<String>) {
     let _ = write!(text, "  map {name} {{\n    type {key} : ipv4_addr . inet_service\n");
     if !elements.is_empty() {
-        let _ = writeln!(text, "    elements = {{ {} }}", elements.join(", "));
+        let _ = writeln!(text, "    elements = {{ {} }}", Vec::from_iter(elements).join(", "));
     }
     text.push_str("  }\n");
 }
@@ -136,6 +172,24 @@ mod tests {
                 .collect(),
             ..Network::default()
         }
+    }
+
+    #[test]
+    fn new_ports_are_added_without_replacing_the_table() {
+        let names = Names::new(7);
+        let one = network(2, &[(None, 8080, 80)]);
+        let other = network(3, &[(None, 443, 443), (Some(Ipv4Addr::LOCALHOST), 22, 22)]);
+        let (first, both) = (PortMaps::of([&one]), PortMaps::of([&one, &other]));
+        let add = format!("add element ip {}", names.table());
+        let expected = format!(
+            "{add} ports {{ tcp . 443 : 10.88.0.3 . 443 }}\n\
+             {add} ports_of_address {{ 127.0.0.1 . tcp . 22 : 10.88.0.3 . 22 }}\n"
+        );
+        assert_eq!(both.additions(&first, &names), Some(expected));
+        assert_eq!(both.additions(&both, &names), None);
+        assert_eq!(first.additions(&both, &names), None);
+        let successor = PortMaps::of([&network(4, &[(None, 8080, 80)])]);
+        assert_eq!(successor.additions(&first, &names), None);
     }
 
     #[test]

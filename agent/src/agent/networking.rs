@@ -129,6 +129,7 @@ impl Agent {
         ctx.defer(checking, |agent, finding, ctx| {
             if finding.is_changed {
                 tracing::warn!("another program has changed the firewall rules or kernel settings of containers: restoring them");
+                agent.networks.forget_table();
                 agent.load_rules(ctx);
             }
             agent.networks.firewall.record(finding);

@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use networks::cni::{self, NetworkConfig, PluginNetwork};
-use networks::{Bridge, BridgePort, Network, PublishedPort};
+use networks::{Bridge, BridgePort, Network, PortMaps, PublishedPort, ServiceRanges};
 use tokio::sync::oneshot;
 use types::ContainerId;
 
@@ -49,6 +49,8 @@ pub(crate) struct ContainerNetworks {
     is_inherited: bool,
     pub(crate) firewall: FirewallWatch,
     rules: RuleState,
+    /// Content of the rules that are loaded, or being loaded. `None`: the table has to be replaced.
+    table: Option<(Option<ServiceRanges>, PortMaps)>,
     /// True if the rules have changed while they were being loaded.
     outdated: bool,
     /// Containers that wait until the rules with their ports are loaded.
@@ -264,6 +266,11 @@ impl ContainerNetworks {
         !was_loading
     }
 
+    /// Records that another program has changed the rules, so that the next load replaces all of them.
+    pub(crate) fn forget_table(&mut self) {
+        self.table = None;
+    }
+
     /// Returns a future that loads the rules, and tests the bridge if that was not done yet. `None`: there is no bridge.
     pub(crate) fn load_rules(
         &mut self,
@@ -275,15 +282,23 @@ impl ContainerNetworks {
             self.rules = RuleState::Missing;
             return None;
         };
-        let networks = state.living().filter_map(Executor::publishing);
-        let rules = networks::rules(&bridge.names, bridge.subnet, services.as_ref(), networks);
+        let networks = || state.living().filter_map(Executor::publishing);
+        let rules = networks::rules(&bridge.names, bridge.subnet, services.as_ref(), networks());
+        let ports = PortMaps::of(networks());
+        let before = self.table.take().filter(|(ranges, _)| *ranges == services);
+        let additions = before.and_then(|(_, before)| ports.additions(&before, &bridge.names));
+        self.table = Some((services, ports));
         self.outdated = false;
         self.loading = std::mem::take(&mut self.waiting);
         let (bridge, is_untested) = (bridge.clone(), !self.firewall.is_tested());
         let may_route = self.options.as_ref().is_some_and(|it| it.cni_config.is_some());
         let (refuses, has_earlier) = (!self.is_inherited, has_earlier_containers(state));
         Some(libproc::blocking(move || {
-            bridge.activate(&rules, may_route)?;
+            // Additions fail if another program has deleted the table.
+            let additions = additions.filter(|_| bridge.disabled_setting().is_none());
+            if additions.is_none_or(|it| networks::load_rules(&it).is_err()) {
+                bridge.activate(&rules, may_route)?;
+            }
             is_untested.then(|| Tested::first(&bridge, refuses, has_earlier)).transpose()
         }))
     }
@@ -293,7 +308,7 @@ impl ContainerNetworks {
         self.rules = RuleState::Loaded;
         if let Err(error) = loaded {
             tracing::error!(error, "could not publish ports of containers");
-            self.rules = RuleState::Missing;
+            (self.rules, self.table) = (RuleState::Missing, None);
         }
         for container in self.loading.drain(..) {
             let _ = container.send(loaded.clone()); // it may have ended
