@@ -9,7 +9,9 @@ use std::fmt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use anyhow::Context as _;
 use hdrhistogram::Histogram;
+use nix::sched::{CloneFlags, unshare};
 use serde::Serialize;
 
 use crate::measure::output;
@@ -71,11 +73,15 @@ pub fn run(tepui: &Path, args: &Args) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Runs all measurements with `tepui`.
+/// Runs all measurements with `tepui`. Moves the calling thread to a new network namespace, so that bridges and
+/// firewall rules do not change the machine.
 ///
 /// # Errors
 /// See [`run`].
 pub fn measure(tepui: &Path, size: &Args) -> anyhow::Result<Report> {
+    unshare(CloneFlags::CLONE_NEWNET)
+        .context("could not create a network namespace: run the benchmark as root")?;
+    networks::prepare_namespace().context("could not enable the loopback interface")?;
     let cluster = Cluster::start_in_containers(tepui)?;
     let mut bundle = Bundle::new()?;
     let (mut ours, mut theirs) = (Histogram::<u64>::new(3)?, Histogram::<u64>::new(3)?);
