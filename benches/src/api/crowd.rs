@@ -129,6 +129,8 @@ impl Crowd {
                 eprintln!("the simulated agents ended: {error}");
             }
         });
+        // Encoding millions of tasks takes long, and does not count towards the time limit.
+        let (addresses, began) = beginning.recv().context("the simulated agents did not start")?;
         for _ in 0..size.agents {
             let came = coming.recv_timeout(PATIENCE);
             came.context(
@@ -137,8 +139,6 @@ impl Crowd {
             )?;
             registered();
         }
-        let (addresses, began) =
-            beginning.recv().context("the simulated agents did not register")?;
         Ok(Crowd {
             addresses,
             took: began.elapsed(),
