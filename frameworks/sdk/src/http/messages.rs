@@ -124,10 +124,10 @@ pub(super) struct Answered {
 /// Returns the request that carries a message. `root`: see [`HttpMaster::ask`].
 pub(super) fn request_of<M: Wire>(root: &str, message: &M) -> Result<Request, HttpError> {
     let mut body = Vec::new();
-    match message.to_wire(&mut body) {
-        true => request_with(root, M::NAME, body),
-        false => Err(HttpError::Undecodable),
+    if !message.to_wire(&mut body) {
+        return Err(HttpError::Undecodable);
     }
+    request_with(root, M::NAME, body)
 }
 
 fn request_with(root: &str, name: &str, body: Vec<u8>) -> Result<Request, HttpError> {
