@@ -129,7 +129,7 @@ impl Node {
     /// can be sixteen subscribers; a further one replaces the oldest.
     ///
     /// When a connection breaks, all lost messages are counted, and the first 1,000 per direction are reported.
-    /// Messages in transit are neither, because they may have arrived.
+    /// Messages in transit are neither counted nor reported, because they may have arrived.
     pub fn report_dead_letters(&self, office: &Pid<DeadLetterOffice>) {
         let dead = self.dead_office();
         let mut subscribers = dead.subscribers.lock();

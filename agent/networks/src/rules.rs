@@ -16,6 +16,7 @@ pub struct ServiceRanges {
 
 /// The published ports in the firewall table of an agent, as elements of its two maps.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct PortMaps {
     everywhere: BTreeSet<String>,
     on_one_address: BTreeSet<String>,

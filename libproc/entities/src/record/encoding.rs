@@ -71,7 +71,8 @@ impl Encoder {
         self.length(length, 0x90, 0xdc);
     }
 
-    /// Writes the length of a map or a list, which has the marker `short` below 16, and `long` for 16 bits.
+    /// Writes the length of a map or a list, with MessagePack's marker `short` below 16 elements, and otherwise
+    /// `long` (16 bits) or the next one (32 bits).
     fn length(&mut self, length: usize, short: u8, long: u8) {
         match length {
             0..16 => self.marked(short | length as u8, []),

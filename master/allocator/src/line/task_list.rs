@@ -1,4 +1,4 @@
-//! The tasks and open offers of an agent, with an index. A launch or an end reads only the records that it changes.
+//! The tasks and open offers of an agent, with an index, so that a task is found without reading all records.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Deref;
