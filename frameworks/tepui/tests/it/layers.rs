@@ -128,10 +128,10 @@ fn libraries_of_the_program_keep_their_constraints() {
         ("master/simulation", "clap libproc tokio"),
         ("master/oidc", "clap agent images"),
         ("frameworks/client", "clap anyhow master agent jobs cron services"),
-        ("frameworks/local", "clap indicatif"),
-        ("frameworks/os", "clap api types"),
-        ("frameworks/text-file", "clap api types"),
-        ("frameworks/test-rig", "libproc api types"),
+        ("frameworks/internal/local", "clap indicatif"),
+        ("frameworks/internal/os", "clap api types"),
+        ("frameworks/internal/text-file", "clap api types"),
+        ("frameworks/internal/test-rig", "libproc api types"),
     ] {
         let manifest = fs::read_to_string(root.join(library).join("Cargo.toml")).unwrap();
         let product = manifest.split("[dev-dependencies]").next().unwrap();
