@@ -196,15 +196,6 @@ pub(crate) fn split(bytes: &[u8]) -> Result<Option<Frame<'_>>, BadFrame> {
     Ok(Some(Frame { kind, body }))
 }
 
-/// Returns the number of bytes that the frame at the start of `bytes` still lacks. 0 if its length is unknown or invalid.
-pub(super) fn missing(bytes: &[u8]) -> usize {
-    let Some((length, rest)) = bytes.split_first_chunk::<LENGTH>() else {
-        return 0;
-    };
-    let length = u32::from_le_bytes(*length) as usize;
-    if length > FRAME_MAX { 0 } else { length.saturating_sub(rest.len()) }
-}
-
 /// Returns the complete frames at the start of `bytes`.
 pub(super) fn all(mut bytes: &[u8]) -> impl Iterator<Item = Frame<'_>> {
     std::iter::from_fn(move || {
@@ -257,9 +248,7 @@ mod tests {
         let whole = framed(&[8, b'a']);
         for end in 0..whole.len() {
             assert_eq!(split(&whole[..end]), Ok(None));
-            assert_eq!(missing(&whole[..end]), if end < LENGTH { 0 } else { whole.len() - end });
         }
-        assert_eq!(missing(&whole), 0);
         let link = Frame { kind: Kind::Link, body: b"a" };
         assert_eq!(split(&whole), Ok(Some(link)));
         assert_eq!(link.length(), whole.len());
@@ -269,7 +258,6 @@ mod tests {
     fn invalid_frame_is_rejected() {
         let longest = [255, 255, 255, 255];
         assert_eq!(split(&longest), Err(BadFrame::TooLong(u32::MAX as usize)));
-        assert_eq!(missing(&longest), 0, "no memory is reserved for it");
         assert_eq!(split(&framed(&[])), Err(BadFrame::Short));
         assert_eq!(split(&framed(&[0])), Err(BadFrame::Kind(0)));
         assert_eq!(split(&framed(&[99])), Err(BadFrame::Kind(99)));
