@@ -33,13 +33,21 @@ pub(super) struct Bad {
     pub(super) kind: Option<Kind>,
 }
 
+fn without_final_zeros(mut bytes: &[u8]) -> &[u8] {
+    // Whole blocks first: a segment can end with megabytes of zeros.
+    while let Some(rest) = bytes.strip_suffix(&[0; 512]) {
+        bytes = rest;
+    }
+    let last = bytes.iter().rposition(|byte| *byte != 0);
+    &bytes[..last.map_or(0, |last| last + 1)]
+}
+
 /// Scans `bytes` from the offset `start`. `base`: position of the first byte.
 pub(super) fn scan(bytes: &[u8], start: usize, base: u64, salt: u64) -> Scan {
     let header = |at: usize| frame::read_header(bytes.get(at..)?, base + at as u64, salt);
     let mut scan = Scan { end: start, ..Scan::default() };
     // The rest of a segment is zero until it is written.
-    let last = bytes.iter().rposition(|byte| *byte != 0);
-    let written = last.map_or(0, |last| last + 1);
+    let written = without_final_zeros(bytes).len();
     let mut at = start;
     while at < written {
         let Some(found) = header(at) else {
