@@ -176,8 +176,8 @@ impl Bench<'_> {
         let mut rates = [const { Vec::new() }; 4];
         for round in 0..ROUNDS {
             rates[0].push(self.pgbench()?);
-            rates[1].push(calls(&client, "entity!", 16_384).await?);
-            rates[2].push(calls(&client, "posts", 5120).await?);
+            rates[1].push(calls(&client, "entity!", 16_384, 512).await?);
+            rates[2].push(calls(&client, "posts", 5120, 512).await?);
             // A prime number of keys apart, so that each request starts another entity.
             let key = |number: usize| format!("{:09}", (round + ROUNDS * number) * 7919 % many);
             rates[3].push(
