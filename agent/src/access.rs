@@ -9,7 +9,7 @@ use api::agent::SetAccess;
 use api::audit::Action;
 use api::authentication::Realm;
 use api::authority::{AGENT, NotAllowed, Requester, Right};
-use libproc::http::{Answer, Request, Response, StatusCode, handle_message};
+use libproc::http::{Answer, Request, Response, StatusCode, handle_message_from};
 use libproc::prelude::*;
 use types::small_code::Collect;
 use types::{AgentInfo, ContainerId, Role};
@@ -45,12 +45,7 @@ impl Agent {
 
     /// Returns the sender of the current message.
     pub(crate) fn requester(&self, ctx: &Context<Self>) -> Requester {
-        if let Some(client) = &self.http_client {
-            return client.clone();
-        }
-        let ip = ctx.sender().map(|sender| sender.address().ip());
-        let requester = Requester::new(ctx.caller(), None, &self.options.grants).at(ip);
-        requester.trusting(ctx.caller(), self.master_user)
+        Requester::of_message(ctx, &self.options.grants).trusting(ctx.caller(), self.master_user)
     }
 
     /// Checks whether a client may run programs as `user`, or use its files. `None`: the agent's own user, which runs
@@ -194,8 +189,5 @@ pub(crate) fn serve(agent: &mut Agent, request: Request, ctx: &mut Context<Agent
     if let Err(refused) = agent.admit_client(&request, realm) {
         return Response::from(refused).into();
     }
-    agent.http_client = Some(agent.client(&request));
-    let later = handle_message(agent, (name, request.body()), ctx);
-    agent.http_client = None;
-    later.into()
+    handle_message_from(agent.client(&request), agent, (name, request.body()), ctx).into()
 }

@@ -37,7 +37,6 @@ use std::time::Duration;
 
 use api::agent::TaskOf;
 use api::audit::Unreported;
-use api::authority::Requester;
 use api::master::{Register, Reregister, UpdateStatus};
 use images::Store;
 use libproc::env::{self, Instant};
@@ -134,8 +133,6 @@ pub(crate) struct Agent {
     pub(crate) master_name: String,
     /// Local user that runs the leading master, which forwards requests of its clients.
     pub(crate) master_user: Option<LocalUser>,
-    /// Client of the message that is being handled, if it was sent over HTTP.
-    pub(crate) http_client: Option<Requester>,
     /// Creates the tokens of executors.
     pub(crate) token_key: TokenKey,
     /// True if HTTP executors must present their token.
@@ -246,7 +243,6 @@ impl Agent {
             leader: None,
             master_name: String::new(),
             master_user: None,
-            http_client: None,
             token_key: TokenKey::new(&keys.token),
             requires_token,
             keys,

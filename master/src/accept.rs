@@ -118,7 +118,7 @@ fn convert(
     let conversion = conversion::check(operation, requested, &context.agent.info, total)?;
     for need in of_operation(operation) {
         let requester = &context.framework.requester;
-        requester.check_permission(need.permission, &need.object(), |_| Ok(()))?;
+        requester.may(need.permission, &need.object())?;
     }
     if let Some(name) = context.volumes.destroyed_by(&context.agent.id, operation) {
         return Err(ConversionError::Named(Box::new(Refusal::HasName { name: name.to_owned() })));

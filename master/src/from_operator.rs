@@ -1,6 +1,6 @@
 //! Requests of operators to kill tasks or end frameworks.
 
-use api::authority::{NotAllowed, Requester, owner_of};
+use api::authority::Requester;
 use api::master::{KillTask, TeardownFramework};
 use libproc::prelude::*;
 use types::{FrameworkId, TaskId};
@@ -54,36 +54,6 @@ impl Handler<TeardownFramework> for MasterProcess {
 }
 
 impl MasterProcess {
-    /// Checks that a client may end a framework.
-    pub(crate) fn check_framework(
-        &self,
-        id: &FrameworkId,
-        client: &Requester,
-    ) -> Result<(), NotAllowed> {
-        let framework = self.cluster.framework(id);
-        framework.map_or(Ok(()), |it| client.check_owner(Some(owner_of(&it.info))))
-    }
-
-    /// Checks that a client may end a task. Its user may, and that of its framework.
-    pub(crate) fn check_task(
-        &self,
-        id: &FrameworkId,
-        task_id: &TaskId,
-        client: &Requester,
-    ) -> Result<(), NotAllowed> {
-        let framework = self.cluster.framework(id);
-        let task = framework.and_then(|framework| {
-            let unreachable = framework.unreachable_task(task_id);
-            framework.task(task_id).or(unreachable.map(|entry| &entry.task))
-        });
-        match task.and_then(|task| task.user.as_deref()) {
-            None => self.check_framework(id, client),
-            user => client
-                .check_owner(user)
-                .or_else(|refused| self.check_framework(id, client).map_err(|_| refused)),
-        }
-    }
-
     /// Finds the framework of a task that a client may see. If several frameworks have a task with this id, the caller
     /// has to name one.
     pub(crate) fn find_task(

@@ -107,7 +107,7 @@ impl MasterProcess {
         }
         if self.shared_survey.waiting.is_empty() {
             let began = Instant::now();
-            let survey = self.ask_others(&unlimited_viewer(), ctx);
+            let survey = self.ask_others(&Requester::own(), ctx);
             ctx.defer(survey, move |master, survey, _| {
                 master.shared_survey = SharedSurvey {
                     last: Some((survey, Instant::now(), began.elapsed())),
@@ -236,11 +236,6 @@ impl Snapshot {
         };
         cluster.agents().filter(is_ordinary).map(|it| &it.id).collect()
     }
-}
-
-/// Returns a client that sees everything.
-pub(crate) fn unlimited_viewer() -> Requester {
-    Requester::new(None, None, &Default::default())
 }
 
 /// Asks a scheduler for its work, and the stores among it for their condition.

@@ -139,8 +139,6 @@ pub(crate) struct MasterProcess {
     pub(crate) sessions: u64,
     /// Number of reports of returning agents.
     pub(crate) reports: u64,
-    /// Client of the message that is being handled, if it was sent over HTTP.
-    pub(crate) http_client: Option<Requester>,
     /// Changes since the last consistency check (debug builds).
     unchecked: usize,
 }
@@ -212,7 +210,6 @@ impl MasterProcess {
             snapshot_downloads: http::SnapshotDownloads::default(),
             sessions: 0,
             reports: 0,
-            http_client: None,
             unchecked: 0,
             options,
         }
@@ -225,11 +222,7 @@ impl MasterProcess {
 
     /// Returns the sender of the current message.
     pub(crate) fn requester(&self, ctx: &Context<Self>) -> Requester {
-        if let Some(client) = &self.http_client {
-            return client.clone();
-        }
-        let ip = ctx.sender().map(|sender| sender.address().ip());
-        Requester::new(ctx.caller(), None, &self.options.grants).at(ip)
+        Requester::of_message(ctx, &self.options.grants)
     }
 
     /// Stores an operation in the registry, lets `apply` change the state of the master when that has succeeded, and reports

@@ -27,7 +27,7 @@ const ROOT: &str = "root";
 fn check_roles(client: &Requester, info: &FrameworkInfo) -> Result<(), NotAllowed> {
     info.roles.iter().try_for_each(|role| {
         let object = Object::of(role);
-        client.check_permission(Permission::RegisterFrameworks, &object, |_| Ok(()))
+        client.may(Permission::RegisterFrameworks, &object)
     })
 }
 

@@ -85,7 +85,7 @@ pub(super) fn flags(agent: &mut Agent, request: Request, _: &mut Context<Agent>)
 
 /// Checks that a client may see the options of the agent.
 pub(super) fn check_flags(client: &Requester) -> Result<(), NotAllowed> {
-    client.check_permission(Permission::ViewFlags, &Object::default(), |_| Ok(()))
+    client.may(Permission::ViewFlags, &Object::default())
 }
 
 /// Returns the log level, or changes it for some time.

@@ -6,10 +6,10 @@
 use std::sync::Arc;
 
 use api::access::{Object, Permission};
-use api::audit::{Action, IDENTITY};
+use api::audit::Action;
 use api::authentication::{Authentication, Principal, Realm};
-use api::authority::{CLIENT, Requester};
-use libproc::http::{Admission, ClientIp, Guard, Method, Request, Response, Target, credentials};
+use api::authority::{Requester, UserRule};
+use libproc::http::{Admission, Guard, Method, Request, Response, Target, credentials};
 
 use super::ApiError;
 use crate::agent::Agent;
@@ -55,19 +55,10 @@ pub(crate) fn guard(authentication: &Authentication, key: Option<&TokenKey>) -> 
 impl Agent {
     /// Returns the user that sent a request, and the users as which it may run programs.
     pub(crate) fn client(&self, request: &Request) -> Requester {
-        let extensions = request.extensions();
-        let ip = extensions.get().map(|ClientIp(ip)| *ip);
-        let requester = Requester::new(extensions.get(), extensions.get(), &self.options.grants);
-        let requester = requester.at(ip).trusting(extensions.get(), self.master_user);
-        let identity = request.headers().get(IDENTITY);
-        let requester = match identity.and_then(|identity| identity.to_str().ok()) {
-            Some(identity) => requester.identified_by(identity),
-            None => requester,
-        };
-        match request.headers().get(CLIENT) {
-            Some(client) => requester.on_behalf_of(client.to_str().unwrap_or_default()),
-            None => requester,
-        }
+        let requester = Requester::of_request(request.extensions(), &self.options.grants);
+        requester
+            .trusting(request.extensions().get(), self.master_user)
+            .behind_proxy(request.headers())
     }
 
     /// Checks that the sender of a request may change the agent.
@@ -77,9 +68,7 @@ impl Agent {
         (permission, action): (Permission, Action),
     ) -> Result<Permit, ApiError> {
         let client = self.client(request);
-        let checked = client.check_permission(permission, &Object::default(), |client| {
-            client.check_operator_user()
-        });
+        let checked = client.authorize(permission, &Object::default(), UserRule::Operator);
         permit(&client, action, checked)
     }
 

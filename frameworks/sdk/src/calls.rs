@@ -108,7 +108,7 @@ impl Calls {
             launched: 0,
             now_ms: 0,
             steady_ms: 0,
-            requester: Requester::default(),
+            requester: Requester::own(),
             checked: Cell::new(false),
             refused: RefCell::default(),
             actions: None,

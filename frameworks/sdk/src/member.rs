@@ -4,7 +4,6 @@ use std::env;
 use std::time::Duration;
 
 use api::access::AccessSummary;
-use api::authority::Rights;
 use api::master::GetAccess;
 use election::{Detector, Masters};
 use libproc::security::{Authorities, Authority, Identity, Keys, Names, from_now};
@@ -66,7 +65,10 @@ impl Options {
         let (access, master) = reached?;
         if let Some(rights) = access.client {
             if !has_role && !access.has_acls {
-                info = info.role(only_role(&rights)?);
+                let role = rights.default_role(&rights.roles());
+                let role =
+                    role.map_err(|why| Error::Failed(format!("{why}: choose one with {ROLE}")))?;
+                info = info.role(role.unwrap_or_else(Role::any));
             }
             info.principal = info.principal.or(rights.who);
         }
@@ -126,21 +128,6 @@ async fn access(master: &HttpMaster) -> Result<AccessSummary> {
                      `tepui admin token` issues a new one"
                 )));
             }
-        }
-    }
-}
-
-/// Returns the only role in which a client may run tasks. Without any it is `*`, and the master explains what is missing.
-fn only_role(rights: &Rights) -> Result<Role> {
-    match &rights.roles()[..] {
-        [] => Ok(Role::any()),
-        [role] => Ok(role.clone()),
-        several => {
-            let names: Vec<&str> = several.iter().map(Role::as_str).collect();
-            let names = names.join(", ");
-            Err(Error::Failed(format!(
-                "you have grants in the roles {names}: choose one with {ROLE}"
-            )))
         }
     }
 }

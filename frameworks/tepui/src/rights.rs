@@ -33,19 +33,12 @@ impl ClientRights {
     /// # Errors
     /// Fails if the user has to choose between several roles.
     pub(crate) fn role(&self, chosen: Option<&Role>) -> Result<Role> {
-        let roles = self.0.as_ref().map(Rights::roles).unwrap_or_default();
-        match (chosen, &roles[..]) {
-            (Some(role), _) | (None, [role]) => Ok(role.clone()),
-            (None, []) => Ok(Role::any()),
-            (None, several) => {
-                let names: Vec<&str> = several.iter().map(Role::as_str).collect();
-                let names = names.join(", ");
-                let text = format!(
-                    "you have grants in the roles {names}: choose one with --role or {ROLE}"
-                );
-                Err(exit::error(exit::USAGE, text))
-            }
-        }
+        let (None, Some(rights)) = (chosen, &self.0) else {
+            return Ok(chosen.cloned().unwrap_or_else(Role::any));
+        };
+        let choose =
+            |why| exit::error(exit::USAGE, format!("{why}: choose one with --role or {ROLE}"));
+        Ok(rights.default_role(&rights.roles()).map_err(choose)?.unwrap_or_else(Role::any))
     }
 
     /// Returns whether a grant in a role lets the client run tasks as root, and as no other user.

@@ -56,6 +56,16 @@ pub fn handle_message<A: Process>(
     later
 }
 
+/// Like [`handle_message`], and the handler gets `client` from [`Context::client`].
+pub fn handle_message_from<A: Process>(
+    client: impl Send + 'static,
+    actor: &mut A,
+    message: (&str, &[u8]),
+    ctx: &mut Context<A>,
+) -> Later<Response> {
+    ctx.with_client(Box::new(client), |ctx| handle_message(actor, message, ctx))
+}
+
 fn response_of(mut outcome: Outcome) -> Response {
     match unbox::<Vec<u8>>(&mut outcome) {
         Ok(body) => Response::with(StatusCode::OK, MESSAGE, body),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use api::access::{
-    AccessChange, AccessQuestion, AccessSummary, EVERYONE, GROUP, Grant, Level, Permission,
+    AccessChange, AccessQuestion, AccessSummary, EVERYONE, GROUP, Grant, Level, Object, Permission,
     check_client,
 };
 use api::authority::{CHECKS_CLIENTS, Requester};
@@ -12,7 +12,7 @@ use libproc::env::unix_ms;
 use libproc::prelude::*;
 use types::Role;
 
-use super::needs::of_roles;
+use super::needs::{of_framework, of_roles, of_task};
 use crate::audit::{Action, Change};
 use crate::need::Need;
 use crate::process::MasterProcess;
@@ -139,8 +139,7 @@ impl MasterProcess {
             });
         };
         let granting = client.granting(grant);
-        let needs = self.needs(&action);
-        let outlives = granting != *client && self.check(client, &action, &needs).is_ok();
+        let outlives = granting != *client && self.needs(&action).check(client).is_ok();
         let permitted = self.permit(&granting, action);
         permitted.map_err(|refused| {
             if outlives { format!("{refused}. {OUTLIVES}") } else { refused.to_string() }
@@ -154,11 +153,7 @@ impl MasterProcess {
         is_wanted: impl Fn(&Grant) -> bool,
     ) -> AccessSummary {
         let rules = self.options.grants.rules();
-        let may_see = |role: &Role| {
-            let need = Need::within(Permission::GrantAccess, Some(role.clone()));
-            let checked = client.check_permission(need.permission, &need.object(), |_| Ok(()));
-            checked.is_ok()
-        };
+        let may_see = |role: &Role| client.may(Permission::GrantAccess, &Object::of(role)).is_ok();
         // Each check reads all grants, so only the roles of the client are checked.
         let rights = client.rights();
         let own = rights.grants.iter().map(|grant| grant.role.clone());
@@ -281,13 +276,9 @@ impl MasterProcess {
         for need in &mut needs {
             if !is_own {
                 let granting = Need::within(Permission::GrantAccess, need.role.clone());
-                asker
-                    .check_permission(granting.permission, &granting.object(), |_| Ok(()))
-                    .map_err(|_| {
-                        format!(
-                            "only clients that may change the grants of {who} can ask about them"
-                        )
-                    })?;
+                asker.may(granting.permission, &granting.object()).map_err(|_| {
+                    format!("only clients that may change the grants of {who} can ask about them")
+                })?;
             }
             need.user = user.clone().or(need.user.take());
             match grants.decide(&grants.rules(), &names, need.permission, &need.object()) {
@@ -321,12 +312,12 @@ impl MasterProcess {
             {
                 return Ok(of_roles(Permission::RegisterFrameworks, &framework.info.roles));
             }
-            return Ok(self.of_framework(permission, &framework.id));
+            return Ok(of_framework(&self.cluster, permission, &framework.id));
         }
         let task = name.parse().ok().and_then(|id| {
             let mut frameworks = self.cluster.frameworks();
             let framework = frameworks.find(|framework| framework.may_run(&id))?;
-            Some(self.of_task(&[permission], &framework.id, &id))
+            Some(of_task(&self.cluster, &[permission], &framework.id, &id))
         });
         if let Some(task) = task {
             return Ok(task);

@@ -169,7 +169,7 @@ impl MasterProcess {
         if viewer.sees_all() {
             return true;
         }
-        let needs = self.of_framework(Permission::ViewFrameworks, id);
+        let needs = needs::of_framework(&self.cluster, Permission::ViewFrameworks, id);
         let sees = |need: &Need| viewer.sees(need.permission, &need.object());
         needs.iter().any(sees)
     }
@@ -181,7 +181,7 @@ impl MasterProcess {
         framework: &FrameworkId,
         task: &TaskId,
     ) -> bool {
-        let needs = self.of_task(&[Permission::ViewTasks], framework, task);
+        let needs = needs::of_task(&self.cluster, &[Permission::ViewTasks], framework, task);
         let sees = |need: &Need| viewer.sees(need.permission, &need.object());
         needs.iter().all(sees)
     }

@@ -4,22 +4,17 @@ use std::time::Duration;
 
 use api::access::AccessChange;
 use api::audit;
-use api::authority::{NotAllowed, Requester, owner_of};
 use api::claims::VolumeChange;
 use api::role_rules::RoleRules;
 use types::{AgentId, FrameworkId, Operation, Quota, Resources, Role, TaskId};
 
 use crate::claims::{ChangedVolume, Claimed};
-use crate::need::Need;
 use crate::process::MasterProcess;
 use crate::programs::Program;
 use crate::quota::{Quotas, Weights};
 use crate::registry::Maintenance;
 
-/// User that an operator must be allowed to act as, to change secrets.
-const ROOT: &str = "root";
-
-/// An action of a client. The permission for each is decided by [`MasterProcess::check`].
+/// An action of a client. The module `access::needs` has the permissions for each.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Action {
     /// Gives no new tasks to an agent.
@@ -98,70 +93,6 @@ pub(crate) enum Action {
 }
 
 impl MasterProcess {
-    /// Checks that a client may carry out an action.
-    pub(crate) fn check(
-        &self,
-        client: &Requester,
-        action: &Action,
-        needs: &[Need],
-    ) -> Result<(), NotAllowed> {
-        if needs.is_empty() {
-            return client.check_operator();
-        }
-        needs.iter().try_for_each(|need| {
-            client.check_permission(need.permission, &need.object(), |client| {
-                self.check_user(client, action)
-            })
-        })
-    }
-
-    /// Checks that a client may carry out an action, for clusters without rules.
-    fn check_user(&self, client: &Requester, action: &Action) -> Result<(), NotAllowed> {
-        match action {
-            Action::DeactivateAgent(_)
-            | Action::ActivateAgent(_)
-            | Action::DrainAgent(_)
-            | Action::MarkAgentGone(_)
-            | Action::ChangeHoldings(..)
-            | Action::SetQuotas(_)
-            | Action::RemoveQuota(_)
-            | Action::SetRoleRules(..)
-            | Action::SetTimeLimit(..)
-            | Action::SetWeights(_)
-            | Action::Maintain(_)
-            | Action::SetLogLevel(_)
-            | Action::ReadLog
-            | Action::RemoveUpload(..)
-            | Action::ReadUpload(_)
-            | Action::SaveSnapshot
-            | Action::MuteAlert { .. }
-            | Action::ChangeAccess(_)
-            | Action::IssueToken(_) => client.check_operator_user(),
-            Action::SetSecret(_) | Action::RemoveSecret(_) | Action::ReencryptSecrets => {
-                client.check(Some(ROOT))
-            }
-            Action::CreateProgram(program)
-            | Action::OpenProgram(program)
-            | Action::UseProgram(program, _)
-            | Action::RemoveProgram(program) => client.check_user(&program.user),
-            // The user of an unnamed volume is unknown.
-            Action::Claim(claimed) if !claimed.adopted.is_empty() => client.check_operator_user(),
-            Action::Claim(claimed) => match &claimed.user {
-                Some(user) if !claimed.volumes.is_empty() => client.check_owner(Some(user)),
-                Some(_) | None => Ok(()),
-            },
-            Action::ChangeVolume(changed) => match &changed.owner {
-                Some((user, _)) => client.check_owner(user.as_deref()),
-                None => Ok(()),
-            },
-            Action::Upload(..) => Ok(()), // every client may start a framework
-            Action::EndFramework(id) => self.check_framework(id, client),
-            Action::KillTask(framework, task) => self.check_task(framework, task, client),
-            Action::OpenTerminal(framework, task) => client.check(self.user_of(framework, task)),
-            Action::UseScheduler(id) => client.check(self.owner_of(id)),
-        }
-    }
-
     /// Describes an action for the audit log.
     pub(super) fn describe(&self, action: &Action) -> audit::Action {
         match action {
@@ -248,18 +179,6 @@ impl MasterProcess {
             Action::ChangeAccess(change) => access_action(change),
             Action::IssueToken(who) => audit::Action::change("issue_token", who),
         }
-    }
-
-    /// Returns the user that runs a task.
-    fn user_of(&self, framework: &FrameworkId, task: &TaskId) -> Option<&str> {
-        let framework = self.cluster.framework(framework)?;
-        let user = framework.task(task).and_then(|task| task.user.as_deref());
-        user.or(framework.info.user.as_deref())
-    }
-
-    fn owner_of(&self, id: &FrameworkId) -> Option<&str> {
-        let framework = self.cluster.framework(id)?;
-        Some(owner_of(&framework.info))
     }
 
     pub(super) fn on_agent(&self, name: &'static str, id: &AgentId) -> audit::Action {

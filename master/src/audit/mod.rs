@@ -48,11 +48,10 @@ impl MasterProcess {
     /// The client lacks the permission. The refusal is recorded in the audit log.
     pub(crate) fn permit(&self, client: &Requester, action: Action) -> Result<Change, NotAllowed> {
         let needs = self.needs(&action);
-        let role = needs.first().and_then(|need| need.role.clone());
-        let checked = self.check(client, &action, &needs);
+        let checked = needs.check(client);
         let change = Change {
             by: client.identity(),
-            action: self.describe(&action).in_role(role),
+            action: self.describe(&action).in_role(needs.role()),
             history: self.history.clone(),
             objection: client.objection(),
         };

@@ -185,7 +185,7 @@ impl MasterProcess {
             adopted: adopted.collect(),
         });
         let permitted = if wanted.dry_run {
-            self.check(client, &action, &self.needs(&action)).map(|()| None)
+            self.needs(&action).check(client).map(|()| None)
         } else {
             self.permit(client, action).map(Some)
         };

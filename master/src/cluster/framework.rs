@@ -176,7 +176,7 @@ impl Framework {
             info: FrameworkInfo { id: Some(id.clone()), ..info },
             id,
             pid: None,
-            requester: Default::default(),
+            requester: api::authority::Requester::own(),
             terms: OfferTerms::default(),
             stream_id: None,
             state,

@@ -14,7 +14,7 @@ use types::{AgentId, Reason, ResourceName, ResourceQuantities, Role, Scalar, Tas
 
 use crate::cluster::Agent;
 use crate::metrics::{Metrics, add_leadership};
-use crate::problems::{Survey, unlimited_viewer};
+use crate::problems::Survey;
 use crate::process::MasterProcess;
 use crate::roles::KnownRole;
 use crate::snapshot::Snapshot;
@@ -95,7 +95,7 @@ impl MasterProcess {
             };
             let unknown = Survey::default();
             let survey = master.shared_survey.last().unwrap_or(&unknown);
-            let examination = master.examine(&unlimited_viewer(), survey, ctx);
+            let examination = master.examine(&api::authority::Requester::own(), survey, ctx);
             // Not in this turn: adding up a large cluster takes milliseconds.
             let answer = move || request.answer(metrics.families(&examination.problems().problems));
             ctx.defer(libproc::blocking(answer), |_, (), _| {});

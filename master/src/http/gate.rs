@@ -10,8 +10,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use libproc::env::unix_ms;
 use libproc::http::{
-    Admission, ClientIp, Extensions, Guard, HeaderMap, Method, Parts, Request, Respond as _,
-    Response, StatusCode, Target, credentials, header,
+    Admission, ClientIp, Guard, HeaderMap, Method, Parts, Request, Respond as _, Response,
+    StatusCode, Target, credentials, header,
 };
 
 use super::api_error::ApiError;
@@ -45,7 +45,7 @@ pub(crate) fn guard(options: &Options) -> Guard {
         }
         if target == Target::Page
             && let Err(refused) =
-                check_page(&client_of(&parts.extensions, &grants), parts.uri.path())
+                check_page(&Requester::of_request(&parts.extensions, &grants), parts.uri.path())
         {
             return Admission::Refused(Response::from(refused));
         }
@@ -176,18 +176,10 @@ fn invalid_token(why: &str) -> ApiError {
     ApiError::new(StatusCode::UNAUTHORIZED, text).with_code(api::error_code::INVALID_TOKEN)
 }
 
-/// Returns the client of a request with its permissions.
-fn client_of(extensions: &Extensions, grants: &Arc<Grants>) -> Requester {
-    let ip = extensions.get().map(|ClientIp(ip)| *ip);
-    let client = Requester::new(extensions.get(), extensions.get(), grants);
-    client.with_token(extensions.get()).at(ip)
-}
-
 /// Checks that a client may read a page about the whole cluster, such as `/metrics/snapshot`.
 pub(super) fn check_page(client: &Requester, path: &str) -> Result<(), ApiError> {
     let object = Object { path: Some(path), ..Object::default() };
-    let checked = client.check_permission(Permission::GetEndpoints, &object, |_| Ok(()));
-    Ok(checked?)
+    Ok(client.may(Permission::GetEndpoints, &object)?)
 }
 
 /// Returns whether a web page sends a request that changes something. Browsers add the header
@@ -200,7 +192,7 @@ fn would_change(method: &Method, headers: &HeaderMap) -> bool {
 impl MasterProcess {
     /// Returns the user who sends a request, and the users that it may run tasks as.
     pub(crate) fn client(&self, request: &Request) -> Requester {
-        client_of(request.extensions(), &self.options.grants)
+        Requester::of_request(request.extensions(), &self.options.grants)
     }
 
     /// Checks that the client of a request may carry out an action.

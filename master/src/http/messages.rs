@@ -3,7 +3,7 @@
 
 use api::authentication::Realm;
 use api::authority::{MASTER, Right};
-use libproc::http::{Answer, Request, Response, StatusCode, handle_message};
+use libproc::http::{Answer, Request, Response, StatusCode, handle_message_from};
 use libproc::prelude::Context;
 
 use super::api_error::ApiError;
@@ -27,9 +27,7 @@ pub(super) fn serve(
     if let Err(refused) = master.admit_client(&request, realm) {
         return Response::from(refused).into();
     }
-    master.http_client = Some(master.client(&request));
-    let later = handle_message(master, (name, request.body()), ctx);
-    master.http_client = None;
+    let later = handle_message_from(master.client(&request), master, (name, request.body()), ctx);
     master.debug_check_invariants();
     later.into()
 }

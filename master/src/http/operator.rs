@@ -336,7 +336,7 @@ fn check_read(body: &CallBody, client: &Requester) -> Result<(), ApiError> {
         CallBody::GetMaintenanceSchedule => Permission::GetMaintenance,
         _ => return Ok(()),
     };
-    Ok(client.check_permission(permission, &Object::default(), |_| Ok(()))?)
+    Ok(client.may(permission, &Object::default())?)
 }
 
 /// Returns the empty response for a call that was applied.

@@ -51,7 +51,7 @@ impl Handler<LendSecret> for MasterProcess {
         let (volumes, adopted) = Default::default();
         let action = Action::Claim(Claimed { role: role.clone(), user: None, volumes, adopted });
         let client = self.requester(ctx);
-        let allowed = self.check(&client, &action, &self.needs(&action));
+        let allowed = self.needs(&action).check(&client);
         let allowed = allowed.map_err(|why| why.to_string());
         let usable = allowed
             .and_then(|()| self.secrets().value(&name, &role).map_err(|error| error.to_string()));

@@ -60,13 +60,13 @@ impl Submitter {
 
     /// Returns the role of a job that names none: the default one, or else the only one that the grants of the client allow.
     fn default_role(&self, settings: &Settings) -> Result<Role, Refused> {
-        let granted = settings.roles.keys().filter(|role| self.has(Level::Run, role));
-        match &granted.cloned().collect::<Vec<Role>>()[..] {
-            _ if self.has(Level::Run, &settings.role) => Ok(settings.role.clone()),
-            [] => Ok(settings.role.clone()),
-            [role] => Ok(role.clone()),
-            several => Err(Refused::ChooseRole(several.to_vec())),
+        if self.has(Level::Run, &settings.role) {
+            return Ok(settings.role.clone());
         }
+        let role = self.rights.default_role(settings.roles.keys());
+        Ok(role
+            .map_err(|several| Refused::ChooseRole(several.0))?
+            .unwrap_or_else(|| settings.role.clone()))
     }
 
     /// Checks that the client may submit urgent jobs in a role. A rule of the role replaces the list of the queue.
@@ -224,6 +224,16 @@ mod tests {
         assert_eq!(default(&[("bio", Level::Run), ("physics", Level::View)]).unwrap(), "bio ann");
         let both = Refused::ChooseRole(vec![role("bio"), role("physics")]);
         assert_eq!(default(&[("bio", Level::Run), ("physics", Level::Run)]), Err(both));
+    }
+
+    #[test]
+    fn roles_below_that_of_the_grant_do_not_change_the_default() {
+        let roles = ["data", "data/test", "data/test/a"].map(|name| (role(name), Vec::new()));
+        let settings = Settings { roles: roles.into(), ..Settings::default() };
+        for granted in ["data", "data/test"] {
+            let dave = client("dave", &[(granted, Level::Run), ("unserved", Level::Run)]);
+            assert_eq!(dave.default_role(&settings), Ok(role(granted)));
+        }
     }
 
     #[test]

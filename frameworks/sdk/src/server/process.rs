@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use api::audit::{Action, IDENTITY};
 use api::authority::{CLIENT, Grants, Requester, Right};
-use libproc::http::{ClientIp, Method, Request, Response, handle_message};
+use libproc::http::{Method, Request, Response, handle_message_from};
 use libproc::prelude::*;
 use libproc::security::Caller;
 
@@ -22,8 +22,6 @@ pub struct ApiServer<F: Served> {
     framework: Remote<F>,
     /// Which clients may run things as which users.
     grants: Arc<Grants>,
-    /// Client of the message that is being handled, if it was sent over HTTP.
-    http_client: Option<Requester>,
 }
 
 /// Answers a message in a turn of the framework.
@@ -40,7 +38,7 @@ impl<F: Served> ApiServer<F> {
             tracing::error!(%error, "{GRANTS} is invalid: clients can only run things as their own user");
             Grants::default()
         });
-        ApiServer { framework, grants: Arc::new(grants), http_client: None }
+        ApiServer { framework, grants: Arc::new(grants) }
     }
 
     /// Answers with the result of a future.
@@ -67,9 +65,7 @@ impl<F: Served> ApiServer<F> {
         T: Send + 'static,
         W: Future<Output = T> + 'static,
     {
-        let ip = ctx.sender().map(|sender| sender.address().ip());
-        let sender = || Requester::new(ctx.caller(), None, &self.grants).at(ip);
-        let requester = self.http_client.clone().unwrap_or_else(sender);
+        let requester = Requester::of_message(ctx, &self.grants);
         let request = Action::change(snake_case(message), F::ID);
         self.later_for((requester, request), ctx, work)
     }
@@ -98,9 +94,7 @@ impl<F: Served> ApiServer<F> {
 
     /// `POST /ID/messages/NAME`: a message of a client that is not a node.
     fn message(&mut self, request: Request, ctx: &mut Context<Self>) -> Later<Response> {
-        let extensions = request.extensions();
-        let ip = extensions.get().map(|ClientIp(ip)| *ip);
-        let requester = Requester::new(extensions.get(), None, &self.grants).at(ip);
+        let requester = Requester::of_request(request.extensions(), &self.grants);
         let framework = self.framework.clone();
         let client = async move {
             let client = represented(requester, &framework, &request).await;
@@ -109,9 +103,7 @@ impl<F: Served> ApiServer<F> {
         let (answer, later) = Later::new();
         ctx.defer(client, |server, (client, request), ctx| {
             let name = request.uri().path().rsplit('/').next().unwrap_or_default();
-            server.http_client = Some(client);
-            let response = handle_message(server, (name, request.body()), ctx);
-            server.http_client = None;
+            let response = handle_message_from(client, server, (name, request.body()), ctx);
             ctx.defer(response, |_, response, _| {
                 if let Some(response) = response {
                     answer.send(response);
@@ -122,9 +114,7 @@ impl<F: Served> ApiServer<F> {
     }
 
     fn page(&mut self, request: Request, ctx: &mut Context<Self>) -> Later<Response> {
-        let extensions = request.extensions();
-        let ip = extensions.get().map(|ClientIp(ip)| *ip);
-        let requester = Requester::new(extensions.get(), None, &self.grants).at(ip);
+        let requester = Requester::of_request(request.extensions(), &self.grants);
         let method = request.method().as_str().to_lowercase();
         let action = Action::change(method, request.uri().path());
         self.later_for((requester, action), ctx, |mut handle| async move {
@@ -155,16 +145,7 @@ async fn represented<F: Served>(
     }
     let master = framework.ask(|_, calls: &mut Calls| calls.master_user());
     let caller = request.extensions().get::<Caller>();
-    let requester = requester.trusting(caller, master.await.flatten());
-    let identity = headers.get(IDENTITY).and_then(|it| it.to_str().ok());
-    let requester = match identity {
-        Some(identity) => requester.identified_by(identity),
-        None => requester,
-    };
-    match request.headers().get(CLIENT) {
-        Some(client) => requester.on_behalf_of(client.to_str().unwrap_or_default()),
-        None => requester,
-    }
+    requester.trusting(caller, master.await.flatten()).behind_proxy(headers)
 }
 
 /// Converts the name of a message, such as `RunNow`, to that of an action, such as `run_now`.

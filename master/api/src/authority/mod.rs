@@ -2,7 +2,7 @@
 //!
 //! This module assigns a [right](Right) to each message of every protocol of the cluster, so that
 //! no message can be added without deciding who may send it. [`Grants`] define as which users of
-//! the operating system a caller may run commands and write files, and a [`Requester`] checks them.
+//! the operating system a caller may run commands and write files. [`Requester::authorize`] decides.
 
 mod requester;
 mod users;
@@ -13,7 +13,7 @@ use crate::master::Mastering;
 use crate::scheduler::Scheduling;
 use crate::session::{Attending, Sessioning};
 
-pub use requester::{NotAllowed, Requester, Rights, owner_of};
+pub use requester::{NotAllowed, Requester, Rights, SeveralRoles, UserRule, owner_of};
 pub use users::{
     APPLIES_GRANT_CHANGES, APPLIES_RULES, CHECKS_CLIENTS, CLIENT, Grants, InvalidGrants,
 };

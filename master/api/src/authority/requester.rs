@@ -1,37 +1,33 @@
 //! The client of a request with its permissions.
 
 mod acting;
+mod checks;
+mod decision;
 mod forwarding;
 mod lifetime;
 mod seeing;
 
 use std::fmt;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use libproc::http::{ClientIp, Extensions};
 use libproc::security::{Caller, LocalUser, Shown};
+use libproc::{Context, Process};
 use types::Role;
 
 use super::users::{Grants, SECRET};
-use crate::access::{Mode, Object, Permission, Refusal, Rules, TokenLifetime};
+use crate::access::{Mode, Permission, Refusal, Rules, TokenLifetime};
 use crate::audit::{Identity, proof};
 use crate::authentication::{Principal, Token};
 
-use acting::own_user;
-pub use seeing::{Rights, owner_of};
+pub use decision::UserRule;
+pub use seeing::{Rights, SeveralRoles, owner_of};
 
-/// A caller with its permissions. There is one for each request.
-///
-/// | method | for |
-/// | --- | --- |
-/// | [`check`](Requester::check) | starting and entering tasks, reading and writing their files |
-/// | [`check_owner`](Requester::check_owner) | ending and changing what runs as a user |
-/// | [`check_operator`](Requester::check_operator) | changing a node, or settings of the cluster |
-///
-/// [`check_permission`](Requester::check_permission) is for everything else. The [rules](Rules) of the cluster decide, if
-/// they are applied, and otherwise the user of the operating system.
+/// An identified caller, with the grants, ACLs and `--allow-users` that apply to it. There is one for each request,
+/// and [`authorize`](Requester::authorize) decides what it may do. The default may do nothing.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Requester {
     origin: Origin,
@@ -48,7 +44,7 @@ pub struct Requester {
     has_principal: bool,
     /// True if an access token proves the first name. The rules of the cluster always apply to such clients.
     has_token: bool,
-    /// Validity period of the token. `None`: there is no token, or a proxy of an earlier version has checked it.
+    /// Validity period of the token. `None`: there is no token.
     lifetime: Option<TokenLifetime>,
     /// Groups of the client.
     groups: Vec<String>,
@@ -76,8 +72,9 @@ impl Eq for Objection {}
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 enum Origin {
-    /// This program, root, or the user running this program.
     #[default]
+    Unidentified,
+    /// This program, root, or the user running this program.
     Own,
     /// Another local user.
     Local(String),
@@ -98,6 +95,14 @@ impl fmt::Display for NotAllowed {
 
 impl std::error::Error for NotAllowed {}
 
+impl NotAllowed {
+    /// Names the refused action with other [words](Permission::words) than those of its permission.
+    #[must_use]
+    pub fn worded(self, permission: Permission, words: &str) -> NotAllowed {
+        NotAllowed(self.0.replacen(permission.words(), words, 1))
+    }
+}
+
 impl From<Refusal> for NotAllowed {
     fn from(refusal: Refusal) -> NotAllowed {
         NotAllowed(refusal.to_string())
@@ -105,6 +110,27 @@ impl From<Refusal> for NotAllowed {
 }
 
 impl Requester {
+    /// Returns the requester for what this program does by itself. It may do everything.
+    pub fn own() -> Requester {
+        Requester { origin: Origin::Own, ..Requester::default() }
+    }
+
+    /// Returns the sender of the current message, or the HTTP client that it was passed with.
+    pub fn of_message<A: Process>(ctx: &Context<A>, grants: &Arc<Grants>) -> Requester {
+        ctx.client().cloned().unwrap_or_else(|| {
+            let ip = ctx.sender().map(|sender| sender.address().ip());
+            Requester::new(ctx.caller(), None, grants).at(ip)
+        })
+    }
+
+    /// Returns the client of an HTTP request, from what the node and its guard have added to the request.
+    pub fn of_request(extensions: &Extensions, grants: &Arc<Grants>) -> Requester {
+        let ip = extensions.get().map(|ClientIp(ip)| *ip);
+        Requester::new(extensions.get(), extensions.get(), grants)
+            .with_token(extensions.get())
+            .at(ip)
+    }
+
     /// Creates the requester for the other end of a connection. `principal`: additional identity
     /// presented in the request.
     pub fn new(
@@ -135,19 +161,13 @@ impl Requester {
                 principal.into_iter().chain(shown).collect()
             },
             grants: grants.clone(),
-            client: None,
             has_principal: principal.is_some(),
-            has_token: false,
-            lifetime: None,
-            groups: Vec::new(),
             is_node: caller.is_none_or(|caller| match caller.shown() {
                 Shown::Secret => true,
                 Shown::Certificate(_) => !caller.is_roaming(),
                 Shown::Nothing | Shown::Delegated(_) => false,
             }),
-            role: None,
-            framework: None,
-            objection: Objection::default(),
+            ..Requester::default()
         }
     }
 
@@ -286,107 +306,6 @@ impl Requester {
         self.has_token || self.has_principal && self.grants.rules().mode == Mode::Enforce
     }
 
-    /// Checks that the caller may act as `user`. `None`: the user running this program.
-    ///
-    /// # Errors
-    /// When the caller is not permitted.
-    pub fn check(&self, user: Option<&str>) -> Result<(), NotAllowed> {
-        self.check_in(self.role.as_ref(), user)
-    }
-
-    /// [`check`](Requester::check) for something in a role.
-    ///
-    /// # Errors
-    /// When the caller is not permitted.
-    pub fn check_in(&self, role: Option<&Role>, user: Option<&str>) -> Result<(), NotAllowed> {
-        self.check_acting(Permission::RunTasks, role, user)
-    }
-
-    /// [`check`](Requester::check) for an action that has an ACL of its own in Apache Mesos.
-    ///
-    /// # Errors
-    /// When the caller is not permitted.
-    pub fn check_for(&self, permission: Permission, user: Option<&str>) -> Result<(), NotAllowed> {
-        self.check_acting(permission, self.role.as_ref(), user)
-    }
-
-    fn check_acting(
-        &self,
-        permission: Permission,
-        role: Option<&Role>,
-        user: Option<&str>,
-    ) -> Result<(), NotAllowed> {
-        if self.is_free() {
-            return Ok(()); // without looking up the name of the user
-        }
-        let user = &*user.map_or_else(own_user, str::to_owned);
-        let object = Object { role, user: Some(user), ..Object::default() };
-        self.check_permission(permission, &object, |it| it.check_user(user))
-    }
-
-    /// Checks an action that only the ACLs of Apache Mesos can forbid.
-    ///
-    /// # Errors
-    /// When the caller is not permitted.
-    pub fn check_acl(&self, permission: Permission, object: &Object<'_>) -> Result<(), NotAllowed> {
-        match self.grants.rules().acls {
-            Some(_) => self.check_permission(permission, object, |_| Ok(())),
-            None => Ok(()),
-        }
-    }
-
-    /// Checks a permission. `before` is the check for clusters without rules.
-    ///
-    /// # Errors
-    /// When the caller is not permitted.
-    pub fn check_permission(
-        &self,
-        permission: Permission,
-        object: &Object<'_>,
-        before: impl FnOnce(&Requester) -> Result<(), NotAllowed>,
-    ) -> Result<(), NotAllowed> {
-        if self.is_free() {
-            return Ok(());
-        }
-        let rules = self.grants.rules();
-        let applies = self.is_subject_to(&rules);
-        if applies && rules.acls.is_none() {
-            return Ok(self.decide(&rules, permission, object)?);
-        }
-        let earlier = self.objection();
-        before(self)?; // may add an objection to a less precise permission
-        if applies {
-            // ACLs only take permissions away.
-            return Ok(self.decide(&rules, permission, object)?);
-        }
-        if rules.mode == Mode::Observe {
-            let refusal = self.decide(&rules, permission, object).err();
-            let objection = refusal.map(|refusal| refusal.to_string()).or(earlier);
-            *self.objection.0.lock().unwrap_or_else(PoisonError::into_inner) = objection;
-        }
-        Ok(())
-    }
-
-    /// Returns why the rules would refuse an action that was allowed since the last call. `None`: they would
-    /// allow it, or the mode is not [`Mode::Observe`].
-    pub fn objection(&self) -> Option<String> {
-        let objection = self.objection.0.lock();
-        objection.unwrap_or_else(PoisonError::into_inner).take()
-    }
-
-    fn decide(
-        &self,
-        rules: &Rules,
-        permission: Permission,
-        object: &Object<'_>,
-    ) -> Result<(), Refusal> {
-        if let Some(names) = self.known_as(rules) {
-            self.grants.decide(rules, &names, permission, object)?;
-        }
-        let client = self.client.as_ref();
-        client.map_or(Ok(()), |client| client.decide(rules, permission, object))
-    }
-
     /// Returns the names by which the rules know the caller. `None`: it may do everything.
     fn known_as(&self, rules: &Rules) -> Option<Vec<&str>> {
         if let (Some(principal), true) = (&self.framework, rules.acls.is_some()) {
@@ -400,7 +319,7 @@ impl Requester {
             Origin::Local(login) => Some([login.as_str()].into_iter().chain(shown).collect()),
             Origin::Elsewhere if self.is_node => None,
             Origin::Elsewhere => Some(shown.collect()),
-            Origin::Gone => Some(Vec::new()),
+            Origin::Gone | Origin::Unidentified => Some(Vec::new()),
         }
     }
 }

@@ -152,7 +152,7 @@ impl MasterProcess {
         record: &ProgramRecord,
     ) -> Result<(), api::authority::NotAllowed> {
         let action = Action::OpenProgram(program_of(record));
-        self.check(client, &action, &self.needs(&action))
+        self.needs(&action).check(client)
     }
 
     /// Returns the nodes that can answer a path, the preferred one first, and the endpoint in it. `None`: the path is unknown.

@@ -25,11 +25,7 @@ pub(super) fn routes(routes: &mut Routes<MasterProcess>) {
         answered(master, &request, |master| {
             only(&request, &[Method::GET])?;
             let client = master.client(&request);
-            client.check_permission(
-                Permission::GetMaintenanceStatus,
-                &Object::default(),
-                |_| Ok(()),
-            )?;
+            client.may(Permission::GetMaintenanceStatus, &Object::default())?;
             let status = master.whole_snapshot().cluster_status();
             Ok(json(&request, &status)?.into())
         })
@@ -79,7 +75,7 @@ fn schedule(
     only(request, &[Method::GET, Method::POST])?;
     if request.method() != Method::POST {
         let client = master.client(request);
-        client.check_permission(Permission::GetMaintenance, &Object::default(), |_| Ok(()))?;
+        client.may(Permission::GetMaintenance, &Object::default())?;
         return Ok(json(request, &master.whole_snapshot().schedule())?.into());
     }
     let schedule: Schedule = body(request, "schedule")?;

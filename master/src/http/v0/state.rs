@@ -347,7 +347,7 @@ struct Flags {
 
 fn client_sees_flags(master: &MasterProcess, request: &Request) -> Result<(), ApiError> {
     let client = master.client(request);
-    Ok(client.check_permission(Permission::ViewFlags, &Object::default(), |_| Ok(()))?)
+    Ok(client.may(Permission::ViewFlags, &Object::default())?)
 }
 
 /// `GET /flags`

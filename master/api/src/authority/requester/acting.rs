@@ -25,37 +25,12 @@ impl Requester {
         }
     }
 
-    /// Checks that the caller may end or change something that runs as `user`. `None`: the user
-    /// running this program. Callers without a name from other machines always may.
-    ///
-    /// # Errors
-    /// When the caller is not permitted.
-    pub fn check_owner(&self, user: Option<&str>) -> Result<(), NotAllowed> {
-        if self.is_free() {
-            return Ok(());
-        }
-        let user = &*user.map_or_else(own_user, str::to_owned);
-        let object = Object { role: self.role.as_ref(), user: Some(user), ..Object::default() };
-        self.check_permission(Permission::ChangeWork, &object, |it| it.check_owning_user(user))
-    }
-
-    fn check_owning_user(&self, user: &str) -> Result<(), NotAllowed> {
+    pub(super) fn check_owning_user(&self, user: &str) -> Result<(), NotAllowed> {
         if !self.is_nameless() {
             return self.check_user(user);
         }
         let client = self.client.as_ref();
         client.map_or(Ok(()), |client| client.check_owning_user(user))
-    }
-
-    /// Checks that the caller may change this node or the cluster: as the user running this program
-    /// or as root.
-    ///
-    /// # Errors
-    /// When the caller is not permitted.
-    pub fn check_operator(&self) -> Result<(), NotAllowed> {
-        self.check_permission(Permission::Operate, &Object::default(), |it| {
-            it.check_operator_user()
-        })
     }
 
     /// [`check_operator`](Requester::check_operator) for clusters without rules.
@@ -77,7 +52,7 @@ impl Requester {
             Origin::Local(login) => {
                 login == user || self.grants.allow(names.chain([login.as_str()]), user)
             }
-            Origin::Gone => false,
+            Origin::Gone | Origin::Unidentified => false,
             // Without grants, remote callers are not restricted.
             Origin::Elsewhere if self.grants.is_empty() => true,
             Origin::Elsewhere => {
@@ -109,7 +84,7 @@ impl Requester {
         match &self.origin {
             Origin::Local(login) => Some(login),
             Origin::Own => self.client.as_ref()?.login(),
-            Origin::Gone | Origin::Elsewhere => None,
+            Origin::Gone | Origin::Elsewhere | Origin::Unidentified => None,
         }
     }
 
@@ -132,7 +107,7 @@ impl Requester {
         });
         let is_allowed = |user: &&str| {
             let object = Object::of(role).run_by(Some(user));
-            self.decide(&rules, Permission::RunTasks, &object).is_ok()
+            self.by_rules(&rules, Permission::RunTasks, &object).is_ok()
         };
         let known = granted.iter().chain(&usual).map(String::as_str);
         let chosen = own.and_then(|own| {
@@ -151,7 +126,7 @@ impl Requester {
     fn default_without_client(&self) -> Option<String> {
         let is_user = |name: &&String| *name != SECRET && LocalUser::named(name).is_some();
         match &self.origin {
-            Origin::Own | Origin::Gone => None,
+            Origin::Own | Origin::Gone | Origin::Unidentified => None,
             Origin::Local(login) => Some(login.clone()),
             Origin::Elsewhere => {
                 let named = self.names.iter().find(is_user).cloned();
@@ -162,12 +137,8 @@ impl Requester {
 
     /// Returns the name of the caller. `None`: it has none.
     pub fn name(&self) -> Option<&str> {
-        let principal = self.names.first().filter(|_| self.has_principal);
-        principal.map(String::as_str).or_else(|| self.local_name())
-    }
-
-    fn local_name(&self) -> Option<&str> {
-        self.login().or(self.names.first().map(String::as_str))
+        let first = self.names.first().map(String::as_str);
+        first.filter(|_| self.has_principal).or(self.login()).or(first)
     }
 }
 

@@ -2,12 +2,15 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use libproc::http::HeaderMap;
 use serde::{Deserialize, Serialize};
 
 use super::{Origin, Requester};
 use crate::access::TokenLifetime;
+use crate::audit::IDENTITY;
+use crate::authority::CLIENT;
 
-/// Content of the header [`CLIENT`](crate::authority::CLIENT).
+/// Content of the header [`CLIENT`].
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Forwarded {
     /// Local user of the proxy's machine. `None`: the client is on another machine.
@@ -15,24 +18,30 @@ struct Forwarded {
     /// Names from the certificate or credentials of the client.
     names: Vec<String>,
     /// Whether the first name is that of a principal.
-    #[serde(default)]
     principal: bool,
     /// Whether a token proves it.
-    #[serde(default)]
     token: bool,
     /// Validity period of the token.
-    #[serde(default)]
     lifetime: Option<TokenLifetime>,
     /// Groups of the client.
-    #[serde(default)]
     groups: Vec<String>,
     /// Whether the client is a node.
-    #[serde(default)]
     node: bool,
 }
 
 impl Requester {
-    /// Returns the requester for a request that a proxy sends with the header [`CLIENT`](crate::authority::CLIENT). The
+    /// Applies the headers [`IDENTITY`] and [`CLIENT`] of a request that a proxy may have forwarded.
+    #[must_use]
+    pub fn behind_proxy(self, headers: &HeaderMap) -> Requester {
+        let text = |name| headers.get(name).map(|value| value.to_str().unwrap_or_default());
+        let requester = self.identified_by(text(IDENTITY).unwrap_or_default());
+        match text(CLIENT) {
+            Some(client) => requester.on_behalf_of(client),
+            None => requester,
+        }
+    }
+
+    /// Returns the requester for a request that a proxy sends with the header [`CLIENT`]. The
     /// header can only take away permissions, so any caller may send it.
     #[must_use]
     pub fn on_behalf_of(self, header: &str) -> Requester {
@@ -67,15 +76,14 @@ impl Requester {
         }
     }
 
-    /// Returns the header [`CLIENT`](crate::authority::CLIENT) for a request that is forwarded for this caller. `None`: the
+    /// Returns the header [`CLIENT`] for a request that is forwarded for this caller. `None`: the
     /// caller may act as anyone.
     pub fn forwarded(&self) -> Option<String> {
         let user = match &self.origin {
             Origin::Own if !self.is_named() => return None,
-            Origin::Own => None,
+            Origin::Own | Origin::Elsewhere => None,
             Origin::Local(login) => Some(login.clone()),
-            Origin::Gone => Some(String::new()), // no user has this name
-            Origin::Elsewhere => None,
+            Origin::Gone | Origin::Unidentified => Some(String::new()), // no user has this name
         };
         let forwarded = Forwarded {
             user,

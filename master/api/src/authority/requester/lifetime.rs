@@ -99,7 +99,7 @@ impl Requester {
         roles.iter().try_for_each(|role| {
             let object = Object::of(role);
             match before.check(&names, permission, &object) {
-                Ok(_) => self.check_permission(permission, &object, |_| Ok(())),
+                Ok(_) => self.may(permission, &object),
                 Err(_) => Ok(()),
             }
         })

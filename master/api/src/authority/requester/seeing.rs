@@ -1,11 +1,12 @@
 //! What a client may see, and its rights for display.
 
 use serde::{Deserialize, Serialize};
-use types::small_code::{Collect, SortIndirect};
+use types::small_code::Collect;
 use types::{ExecutorInfo, FrameworkInfo, Resource, Resources, Role, Task};
 
-use super::Requester;
 use super::acting::{NOBODY, ROOT};
+use super::decision::Basis;
+use super::{Origin, Requester};
 use crate::access::{Grant, Level, Mode, Object, Permission};
 use crate::authority::users::ANY;
 
@@ -22,18 +23,43 @@ pub struct Rights {
     pub grants: Vec<Grant>,
 }
 
+/// Error: a client has to choose one of these roles.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("you have grants in the roles {}", .0.iter().map(Role::as_str).collect::<Vec<_>>().join(", "))]
+#[non_exhaustive]
+pub struct SeveralRoles(pub Vec<Role>);
+
 impl Rights {
     /// Returns the roles in which the client may run tasks, sorted, and without those that are below another one.
     pub fn roles(&self) -> Vec<Role> {
         if self.everything {
             return vec![Role::any()];
         }
-        let runs = || self.grants.iter().filter(|it| it.level >= Level::Run);
-        let is_top = |role: &Role| !runs().any(|it| it.role != *role && it.covers(Some(role)));
-        let mut roles: Vec<Role> = runs().map(|it| it.role.clone()).filter(is_top).collect();
-        roles.sort_indirect();
-        roles.dedup();
-        roles
+        self.highest(self.grants.iter().map(|grant| &grant.role).collect())
+    }
+
+    /// Returns the role for work that names none: the only one of `offered` in which the client may run tasks, not
+    /// counting those below it. Pass [`roles`](Rights::roles) if all roles are possible. `None`: there is no such role.
+    ///
+    /// # Errors
+    /// There are several.
+    pub fn default_role<'a>(
+        &self,
+        offered: impl IntoIterator<Item = &'a Role>,
+    ) -> Result<Option<Role>, SeveralRoles> {
+        match self.highest(offered.into_iter().collect()) {
+            several if several.len() > 1 => Err(SeveralRoles(several)),
+            mut only => Ok(only.pop()),
+        }
+    }
+
+    fn highest(&self, mut roles: Vec<&Role>) -> Vec<Role> {
+        let runs = || self.grants.iter().filter(|grant| grant.level >= Level::Run);
+        roles.retain(|role| self.everything || runs().any(|grant| grant.covers(Some(role))));
+        let is_above =
+            |other: &Role, role: &Role| other != role && (other.is_any() || role.is_within(other));
+        let highest = roles.iter().filter(|role| !roles.iter().any(|other| is_above(other, role)));
+        highest.copied().cloned().collect_set().into_iter().collect()
     }
 
     /// Returns whether the client may run tasks as a user in a role.
@@ -55,10 +81,6 @@ impl Requester {
     /// Returns whether the caller may see everything.
     pub fn sees_all(&self) -> bool {
         let rules = self.grants.rules();
-        let applies = self.is_subject_to(&rules);
-        if !applies || self.is_free() {
-            return true;
-        }
         let sees = |it: &Requester| match it.known_as(&rules) {
             None => true,
             Some(names) => {
@@ -66,14 +88,19 @@ impl Requester {
                 rules.shows_all(&names) || rules.acls.is_none() && has_grants()
             }
         };
-        sees(self) && self.client.as_deref().is_none_or(sees)
+        match self.basis(&rules) {
+            Basis::Grants | Basis::Acls => sees(self) && self.client.as_deref().is_none_or(sees),
+            basis => basis != Basis::Nothing,
+        }
     }
 
     /// Returns whether the caller may see an object.
     pub fn sees(&self, permission: Permission, object: &Object<'_>) -> bool {
         let rules = self.grants.rules();
-        let is_limited = self.is_subject_to(&rules) && !self.is_free();
-        !is_limited || self.decide(&rules, permission, object).is_ok()
+        match self.basis(&rules) {
+            Basis::Grants | Basis::Acls => self.by_rules(&rules, permission, object).is_ok(),
+            basis => basis != Basis::Nothing,
+        }
     }
 
     /// Returns the names that are compared with those in the rules: names of the caller, and its groups. Empty: the caller
@@ -89,17 +116,12 @@ impl Requester {
         let rules = self.grants.rules();
         let applies = rules.mode == Mode::Enforce && rules.acls.is_none() || self.has_token();
         let names = self.known_as(&rules).filter(|_| applies);
-        let may = |permission| {
-            let checked = self
-                .check_permission(permission, &Object::default(), |it| it.check_operator_user());
-            checked.is_ok()
-        };
         let is_unrestricted =
             if applies { names.is_none() } else { self.is_free() || self.check_user(ROOT).is_ok() };
         let users = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect_set();
-        let grants = match (&names, &self.origin) {
-            _ if is_unrestricted => Vec::new(),
-            (Some(names), _) => {
+        let grants = match &names {
+            _ if is_unrestricted || self.origin == Origin::Unidentified => Vec::new(),
+            Some(names) => {
                 let own = rules.grants_of(names).cloned();
                 let mut own: Vec<Grant> = own.chain(self.grants.of(names)).collect();
                 for grant in own.iter_mut().filter(|grant| grant.users.is_empty()) {
@@ -108,7 +130,7 @@ impl Requester {
                 own
             }
             // Without rules, users of this machine act as themselves.
-            (None, _) => vec![Grant {
+            None => vec![Grant {
                 who: self.name().unwrap_or(ANY).to_owned(),
                 role: Role::any(),
                 level: Level::Run,
@@ -118,7 +140,7 @@ impl Requester {
         Rights {
             who: self.identity().name,
             everything: is_unrestricted,
-            operator: is_unrestricted || may(Permission::Operate),
+            operator: is_unrestricted || self.check_operator().is_ok(),
             grants,
         }
     }
@@ -129,8 +151,7 @@ impl Requester {
 
     /// Returns whether the caller may see the tasks in its role that run as this user.
     pub fn sees_tasks_of(&self, user: Option<&str>) -> bool {
-        let object = Object { role: self.role.as_ref(), user, ..Object::default() };
-        self.sees(Permission::ViewTasks, &object)
+        self.sees(Permission::ViewTasks, &self.work_of(user))
     }
 
     /// Returns a framework with the roles that the caller may see. `None`: it may see none.

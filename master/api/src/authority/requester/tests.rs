@@ -106,10 +106,10 @@ fn rules_limit_named_clients() {
     let alice = ruled(alice, rules(Mode::Enforce, Some(acls)));
     assert!(alice.check(Some("alice")).is_ok() && alice.check(Some("root")).is_err());
     let object = Object::default();
-    let ends = alice.check_permission(Permission::TeardownFrameworks, &object, |_| Ok(()));
+    let ends = alice.may(Permission::TeardownFrameworks, &object);
     assert!(ends.is_err() && alice.sees_all());
     let ci = ruled(ci(true), rules(Mode::Enforce, Some(acls)));
-    let issues = ci.check_permission(Permission::IssueTokens, &object, |_| Ok(()));
+    let issues = ci.may(Permission::IssueTokens, &object);
     assert!(issues.is_err() && ci.check_operator().is_ok());
 }
 
@@ -244,7 +244,7 @@ fn members_cannot_grant_the_rights_of_their_group_to_themselves() {
     let may = |who, level| {
         let grant = grant(who, level);
         let (client, object) = (alice.granting(&grant), Object::of(&grant.role));
-        let checked = client.check_permission(Permission::GrantAccess, &object, |_| Ok(()));
+        let checked = client.may(Permission::GrantAccess, &object);
         checked.is_ok()
     };
     alice.grants.set_rules(rules(group));
