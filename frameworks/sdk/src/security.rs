@@ -21,8 +21,8 @@ pub const TLS_KEY: &str = "TEPUI_TLS_KEY";
 pub const TLS_CA: &str = "TEPUI_TLS_CA";
 /// File with an access token.
 pub const TOKEN_FILE: &str = "TEPUI_TOKEN_FILE";
-/// Maximum size of a file with an access token, in bytes.
-const TOKEN_MAX: u64 = 32 << 10;
+/// Maximum number of bytes that are read from a file with an access token. UTF-16 doubles its size.
+const TOKEN_MAX: u64 = 4 * Jws::BYTES_MAX as u64;
 
 /// Returns the value of the `Authorization` header for the access token in a file.
 ///
@@ -35,6 +35,9 @@ pub fn read_authorization(path: &Path) -> crate::Result<String> {
     let text = libproc::text::decode(&bytes).unwrap_or_default();
     match Jws::parse(text.trim()) {
         Some(_) => Ok(format!("Bearer {}", text.trim())),
+        None if text.trim().len() > Jws::BYTES_MAX => {
+            Err(Error::Failed(format!("the token in {shown} is not valid: {}", Jws::TOO_LARGE)))
+        }
         None => Err(Error::Failed(format!(
             "{shown} does not contain an access token: `tepui admin token` issues them"
         ))),

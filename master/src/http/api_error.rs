@@ -40,10 +40,12 @@ impl ApiError {
 
     /// 401: the client is not authenticated for the realm.
     pub(crate) fn challenge(realm: Realm) -> Self {
-        Self {
-            challenge: Some(realm.challenge()),
-            ..Self::new(StatusCode::UNAUTHORIZED, "401 Unauthorized.")
-        }
+        Self::unauthorized(realm.challenge(), "401 Unauthorized.")
+    }
+
+    /// 401, with `challenge` as the header `WWW-Authenticate`.
+    pub(crate) fn unauthorized(challenge: String, text: impl Into<String>) -> Self {
+        Self { challenge: Some(challenge), ..Self::new(StatusCode::UNAUTHORIZED, text) }
     }
 
     /// 400: the request is invalid.

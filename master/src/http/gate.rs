@@ -47,7 +47,9 @@ pub(crate) fn guard(options: &Options) -> Guard {
             && let Err(refused) =
                 check_page(&Requester::of_request(&parts.extensions, &grants), parts.uri.path())
         {
-            return Admission::Refused(Response::from(refused));
+            // The node would ask a client with a token for other credentials.
+            let admission = if has_token { Admission::RefusedOpenly } else { Admission::Refused };
+            return admission(Response::from(refused));
         }
         match has_token {
             true => Admission::Shown,
@@ -66,10 +68,7 @@ fn is_for_browsers(path: &str) -> bool {
 fn sign_in() -> Response {
     let text = "Access denied: send `Authorization: Bearer TOKEN`, with a token of `tepui admin token`, or that of \
         the cluster's secret.\n";
-    let mut response = Response::error(StatusCode::UNAUTHORIZED, text);
-    let bearer = header::HeaderValue::from_static("Bearer");
-    response.headers_mut().insert(header::WWW_AUTHENTICATE, bearer);
-    response
+    ApiError::unauthorized("Bearer".to_owned(), text).into()
 }
 
 /// Adds the name of the client to a request, if it proves one. Returns whether it does so with a token.
@@ -110,6 +109,9 @@ fn by_token(
         invalid_token(&ended.to_string())
     };
     for shown in credentials(&parts.headers) {
+        if shown.strip_prefix("Bearer ").is_some_and(|token| token.len() > Jws::BYTES_MAX) {
+            return Err(invalid_token(Jws::TOO_LARGE));
+        }
         match rules.tokens.client(shown, unix_ms()) {
             Some(Ok((who, lifetime))) => {
                 let groups = Vec::new();
@@ -173,7 +175,8 @@ fn omits_claim(authorization: &str, claim: &str) -> bool {
 
 fn invalid_token(why: &str) -> ApiError {
     let text = format!("The access token is not valid: {why}.\n");
-    ApiError::new(StatusCode::UNAUTHORIZED, text).with_code(api::error_code::INVALID_TOKEN)
+    let error = ApiError::unauthorized(r#"Bearer error="invalid_token""#.to_owned(), text);
+    error.with_code(api::error_code::INVALID_TOKEN)
 }
 
 /// Checks that a client may read a page about the whole cluster, such as `/metrics/snapshot`.

@@ -9,9 +9,6 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-/// Maximum length of a token in bytes. Those of OpenID Connect can contain many groups.
-const MAX_BYTES: usize = 32 << 10;
-
 /// A token whose signature has not been verified.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Jws {
@@ -34,12 +31,20 @@ pub struct JwsKey {
     /// Id of the key, which tokens name. `None`: it has none.
     pub id: Option<String>,
     key: Jwk,
+    /// The only algorithm for an RSA key. `None`: the issuer declares none.
+    algorithm: Option<Algorithm>,
 }
 
 impl Jws {
+    /// Maximum length of a token in bytes. Those of OpenID Connect can contain many groups.
+    pub const BYTES_MAX: usize = 32 << 10;
+    /// The reason why a longer token is refused.
+    pub const TOO_LARGE: &str =
+        "it is larger than 32 KiB. Let the login provider put fewer groups into it";
+
     /// Parses a token. `None`: it is not a signed JSON Web Token.
     pub fn parse(token: &str) -> Option<Jws> {
-        let text = (token.len() <= MAX_BYTES).then(|| token.trim())?;
+        let text = (token.len() <= Self::BYTES_MAX).then(|| token.trim())?;
         let parts = text.split('.').map(|part| URL_SAFE_NO_PAD.decode(part).ok());
         let [header, _, _] = &parts.collect::<Option<Vec<_>>>()?[..] else { return None };
         let header: Header = serde_json::from_slice(header).ok()?;
@@ -78,6 +83,7 @@ impl Jws {
 
     fn verified_claims(&self, key: &JwsKey) -> Option<Value> {
         super::signatures::install();
+        let declared = key.algorithm;
         let key = DecodingKey::from_jwk(&key.key).ok()?;
         if self.header.alg == "Ed25519" {
             let (signed, signature) = self.text.rsplit_once('.')?;
@@ -86,7 +92,8 @@ impl Jws {
             return checked.ok()?.then(|| self.claims())?;
         }
         // The key decides about the algorithm: otherwise a public key could be used as a shared secret.
-        let mut validation = Validation::new_for_family(key.family());
+        let mut validation =
+            declared.map_or_else(|| Validation::new_for_family(key.family()), Validation::new);
         // Callers check the claims, with their own clock.
         validation.required_spec_claims.clear();
         (validation.validate_exp, validation.validate_aud) = (false, false);
@@ -117,7 +124,9 @@ impl JwsKey {
         let fields = fields.filter_map(|name| Some((name, text(name)?.trim_end_matches('='))));
         let key = serde_json::from_value(fields.collect()).ok()?;
         DecodingKey::from_jwk(&key).ok()?;
-        Some(JwsKey { id: text("kid").map(str::to_owned), key })
+        let algorithm =
+            text("alg").filter(|_| text("kty") == Some("RSA")).and_then(|name| name.parse().ok());
+        Some(JwsKey { id: text("kid").map(str::to_owned), key, algorithm })
     }
 }
 
@@ -149,6 +158,16 @@ mod tests {
                 let changed = token.replace(token.split('.').nth(1).unwrap(), &forged);
                 assert_eq!(subject(&changed, &entry["key"]), None, "{algorithm}");
             }
+        }
+    }
+
+    #[test]
+    fn key_verifies_only_its_declared_algorithm() {
+        let mut signed: Value = serde_json::from_str(SIGNED).unwrap();
+        signed[0]["key"]["alg"] = json!("RS256");
+        for (algorithm, token) in signed[0]["tokens"].as_object().unwrap() {
+            let found = subject(token.as_str().unwrap(), &signed[0]["key"]);
+            assert_eq!(found.is_some(), algorithm == "RS256", "{algorithm}");
         }
     }
 

@@ -16,6 +16,9 @@ const CLOCKS_APART_SECS: u64 = 60;
 /// Claims that say whether the address in `email` is verified: that of the standard, and that of Microsoft Entra ID.
 const VERIFIED: [&str; 2] = ["email_verified", "xms_edov"];
 
+/// Member of the claim `events` that marks a token of OpenID Connect Back-Channel Logout.
+const LOGOUT: &str = "http://schemas.openid.net/event/backchannel-logout";
+
 /// Settings for an issuer of OpenID Connect.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -166,8 +169,23 @@ impl OidcIssuer {
         if issued.max(time("nbf").unwrap_or(0)) > now + CLOCKS_APART_SECS {
             return Err("it is not valid yet".to_owned());
         }
-        if !texts(claims.get("aud")).contains(&audience.as_str()) {
+        let audiences = texts(claims.get("aud"));
+        if !audiences.contains(&audience.as_str()) {
             return Err(format!("it is not for the audience {audience}"));
+        }
+        // With one audience, `azp` only names who has requested the token, as for Google's service accounts.
+        if let Some(party) = claims.get("azp").and_then(Value::as_str)
+            && audiences.len() > 1
+            && party != audience
+            && !self.settings.required.contains_key("azp")
+        {
+            return Err(format!(
+                "it was issued to the client {party:.200}. An operator can accept that with `azp` in \
+                 `required` of --oidc"
+            ));
+        }
+        if claims.get("events").is_some_and(|events| events.get(LOGOUT).is_some()) {
+            return Err("it is a logout token".to_owned());
         }
         for (name, accepted) in &self.settings.required {
             let found = values(find(claims, name));
@@ -310,12 +328,21 @@ mod tests {
         assert_eq!(user(json!({"iat": 960})).unwrap().unwrap().issued, 960);
         assert_eq!(user(json!({})), Some(Ok(alice)));
         assert_eq!(user(json!({"iss": "https://other"})), None);
+        for accepted in [
+            json!({"azp": "tepui"}),
+            json!({"azp": "other", "aud": "tepui"}),
+            json!({"sub": "s".repeat(255)}),
+        ] {
+            assert!(user(accepted.clone()).unwrap().is_ok(), "{accepted}");
+        }
         for (changed, why) in [
             (json!({"exp": 900}), "it has expired"),
             (json!({"exp": null}), "it has expired"),
             (json!({"nbf": 961.5}), "it is not valid yet"),
             (json!({"iat": 961}), "it is not valid yet"),
             (json!({"aud": "other"}), "it is not for the audience tepui"),
+            (json!({"azp": "other"}), "it was issued to the client other"),
+            (json!({"events": {LOGOUT: {}}}), "it is a logout token"),
             (json!({"sub": 7}), "it has no claim `sub` with a name"),
             (json!({"sub": "a "}), "`oidc:a ` cannot be the name"),
             (json!({"sub": "group:dev"}), "`group:dev` would be"),
@@ -338,11 +365,11 @@ mod tests {
     fn nested_and_required_claims_are_found() {
         let issuer = issuer(json!({
             "issuer": "i", "audience": "a", "groups": "resource_access.tepui.example.roles",
-            "required": {"repository_owner": ["acme", "other"], "realm.is_staff": true},
+            "required": {"repository_owner": ["acme", "other"], "realm.is_staff": true, "azp": "cli"},
         }));
         let user = |owner: Value, is_staff: bool| {
             let claims = json!({
-                "iss": "i", "aud": "a", "exp": 9, "sub": "repo:a/b:environment:Prod EU",
+                "iss": "i", "aud": ["a", "b"], "azp": "cli", "exp": 9, "sub": "repo:a/b:environment:Prod EU",
                 "resource_access": {"tepui.example": {"roles": ["Platform Team"]}},
                 "repository_owner": owner, "realm": {"is_staff": is_staff},
             });

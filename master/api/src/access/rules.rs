@@ -16,8 +16,8 @@ pub const EVERYONE: &str = "*";
 /// names.
 pub const GROUP: &str = "group:";
 
-/// Maximum length of the name of a client, in bytes.
-const NAME_MAX: usize = 255;
+/// Maximum length of the name of a client, in bytes. OpenID Connect allows 255, and the prefix comes on top.
+const NAME_MAX: usize = 512;
 
 /// What a grant allows within its role. Each level includes those before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
