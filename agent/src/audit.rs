@@ -78,8 +78,8 @@ impl Agent {
         let master = self.options.master.clone();
         let asked = ctx.ask_within(&master, ReportChanges { changes }, PATIENCE);
         ctx.defer(asked, |agent, answer, ctx| match answer {
-            // A master of an earlier version keeps no history.
-            Ok(()) | Err(AskError::NotAccepted | AskError::Undecodable) => {
+            // Repeating entries that the master cannot read would not help.
+            Ok(()) | Err(AskError::Undecodable) => {
                 agent.unreported.stored();
                 agent.report_changes(ctx);
             }

@@ -132,6 +132,7 @@ function signIn({ how, wrong, why }) {
   if (signing) return;
   signing = true;
   const byName = /^basic/i.test(how);
+  const explains = !how || how.includes('invalid_token');
   const field = (/** @type {string} */ name, /** @type {string} */ word, /** @type {string} */ type) =>
     h('label', {}, word, h('input', { name, type, required: true, autocomplete: type === 'password' ? 'current-password' : 'username' }));
   const form = kept(h('form.card.signin', {
@@ -146,9 +147,9 @@ function signIn({ how, wrong, why }) {
       follow();
     },
   }, h('h1', {}, 'Sign in'),
-  wrong ? h('p.problem', { role: 'alert' }, byName ? 'The name or the secret is wrong.' : how ? 'The token is wrong.' : why) : null,
+  wrong ? h('p.problem', { role: 'alert' }, byName ? 'The name or the secret is wrong.' : explains ? why : 'The token is wrong.') : null,
   byName ? [h('p', {}, 'This master requires authentication.'), field('name', 'Name', 'text'), field('secret', 'Secret', 'password')]
-    : [...(how ? [h('p', {}, 'Enter your access token, or the ID token of your login provider. An operator issues access tokens with:'), h('pre.command', {}, 'tepui admin token NAME'),
+    : [...(!explains ? [h('p', {}, 'Enter your access token, or the ID token of your login provider. An operator issues access tokens with:'), h('pre.command', {}, 'tepui admin token NAME'),
       h('p.quiet.small', {}, 'The token of the secret allows everything. Operators print it with ', h('code', {}, 'tepui keygen --http-token cluster.key'), '.')] : []), field('token', 'Token', 'password')],
   h('button.main', { type: 'submit' }, 'Sign in'), h('p.quiet.small', {}, 'You stay signed in until this tab is closed.')));
   signOut();

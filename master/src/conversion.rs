@@ -16,10 +16,10 @@ pub(crate) enum Requested<'a> {
 /// The reason why an operation is rejected. Some texts are those of Apache Mesos.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ConversionError {
-    /// The agent ignores such operations, or would forget them when it restarts.
+    /// The agent would forget such operations when it restarts.
     #[error(
-        "the agent {0} does not support reservations and volumes, because it has an earlier version or no checkpoints: \
-         upgrade it"
+        "the agent {0} does not support reservations and volumes, because it has no checkpoints: \
+         start it with --work-dir"
     )]
     Unsupported(String),
     /// The resources contradict themselves, or the operation does not support them.

@@ -84,12 +84,7 @@ impl MasterProcess {
         let Some(agent) = self.cluster.connected_agent(id) else {
             return;
         };
-        let is_spared = |framework_id: &FrameworkId| spared.contains(framework_id);
-        // Agents of earlier versions would kill the spared tasks, too.
-        if spared.is_empty() || !agent.tasks().all(|of| is_spared(&of.framework_id)) {
-            let spared = spared.into_iter().collect();
-            ctx.tell(&agent.pid, DrainTasks { config, spared });
-        }
+        ctx.tell(&agent.pid, DrainTasks { config, spared: spared.into_iter().collect() });
     }
 
     /// Returns the drain of an agent, until the agent is empty.

@@ -22,6 +22,9 @@ impl Handler<Register> for MasterProcess {
         if ctx.sender() != Some(upid) {
             return self.drop_message("Register", "the sender is not the agent", ctx);
         }
+        if self.too_old.refuse(upid, &message.info) {
+            return self.drop_message("Register", "the release is too old", ctx);
+        }
         if self.admitting.contains(upid) {
             return self.drop_message("Register", "the registration is being stored", ctx);
         }

@@ -34,13 +34,7 @@ impl Found {
         if report.info.id != message.info.id {
             return Found::Nothing;
         }
-        let instances = report.instance.zip(message.claim.map(|claim| claim.instance));
-        let is_itself = match instances {
-            Some((there, here)) => there == here,
-            // Agents of earlier versions. This one is not registered yet.
-            None if message.claim.is_some() => false,
-            None => !report.registered && report.info.hostname == message.info.hostname,
-        };
+        let is_itself = message.claim.is_some_and(|claim| report.instance == Some(claim.instance));
         if is_itself { Found::Itself } else { Found::Original }
     }
 }
@@ -134,8 +128,5 @@ mod tests {
             let claim = claim(same_machine);
             assert_eq!(keeps_id(found, Some(&claim)), keeps, "{found:?} {claim:?}");
         }
-        // An agent of an earlier version.
-        assert!(keeps_id(Found::Nothing, None) && keeps_id(Found::Silence, None));
-        assert!(!keeps_id(Found::Original, None));
     }
 }

@@ -92,6 +92,7 @@ mod subscription;
 mod summaries;
 mod task_list;
 mod time_limits;
+mod too_old;
 mod uploads;
 mod validation;
 

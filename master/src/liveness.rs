@@ -41,14 +41,9 @@ impl MasterProcess {
         let asked = ctx.ask_within(&pid, Ping { registered }, timeout);
         let answered = id.clone();
         ctx.defer(asked, move |this, answer, _| {
-            let is_late =
-                answer == Err(AskError::Timeout) && this.reports - reports >= REPORTS_MANY;
             let agent = this.cluster.agent_mut(&answered);
-            if let Some(agent) = agent.filter(|agent| agent.session == session) {
-                agent.repeats_report &= is_late;
-                if answer.is_ok() {
-                    agent.missed_pings = 0;
-                }
+            if let Some(agent) = agent.filter(|agent| agent.session == session && answer.is_ok()) {
+                agent.missed_pings = 0;
             }
         });
         ctx.after(timeout, move |this, ctx| {

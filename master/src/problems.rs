@@ -187,6 +187,7 @@ impl MasterProcess {
         facts.schedulers = self.visible_reports(viewer, survey);
         facts.masters.clone_from(&survey.masters);
         facts.version = Some(api::VERSION.to_owned());
+        facts.too_old_agents = self.too_old.names();
         facts.listed_masters = self.options.masters.keys().copied().collect();
         facts.certificate_expires = ctx.node().security().certificate_expires();
         facts.uploads = self.uploads_without_copies(viewer);

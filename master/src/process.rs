@@ -135,6 +135,8 @@ pub(crate) struct MasterProcess {
     pub(crate) uploading: Uploading,
     /// Limits the snapshots that clients download at once.
     pub(crate) snapshot_downloads: http::SnapshotDownloads,
+    /// Agents that are refused because of their release.
+    pub(crate) too_old: crate::too_old::TooOldAgents,
     /// Number of agent registrations so far.
     pub(crate) sessions: u64,
     /// Number of reports of returning agents.
@@ -210,6 +212,7 @@ impl MasterProcess {
             snapshot_downloads: http::SnapshotDownloads::default(),
             sessions: 0,
             reports: 0,
+            too_old: Default::default(),
             unchecked: 0,
             options,
         }

@@ -84,8 +84,6 @@ impl MasterProcess {
             return ctx.defer(asked, move |this, ended, ctx| {
                 match ended {
                     Ok(tasks) => this.cluster.recall(&query.agent_id, tasks),
-                    // An agent of an earlier version.
-                    Err(AskError::NotAccepted) => {}
                     Err(error) => Self::query_failed(query, &error, ctx),
                 }
                 this.recall.queries.pop_front();

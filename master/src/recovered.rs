@@ -164,7 +164,9 @@ impl MasterProcess {
         let registry = self.registrar.registry();
         let is_admitted = |id: &&AgentId| {
             let record = registry.agent(id);
-            record.is_some_and(|record| record.presence == Presence::Admitted)
+            record.is_some_and(|record| {
+                record.presence == Presence::Admitted && !self.too_old.contains(&record.upid)
+            })
         };
         let missing = self.recovered.keys().filter(is_admitted);
         let missing = missing.filter(|id| !self.returning.contains(id));

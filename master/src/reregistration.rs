@@ -58,6 +58,9 @@ impl MasterProcess {
         if ctx.sender() != Some(message.agent.upid()) {
             return self.drop_message("Reregister", "the sender is not the agent", ctx);
         }
+        if self.too_old.refuse(message.agent.upid(), &message.info) {
+            return self.drop_message("Reregister", "the release is too old", ctx);
+        }
         let Some(id) = message.info.id.clone() else {
             return self.drop_message("Reregister", "the agent has no id", ctx);
         };
@@ -72,15 +75,7 @@ impl MasterProcess {
         if self.returning.contains(&id) || self.admitting.contains(message.agent.upid()) {
             return self.drop_message("Reregister", "the reregistration is being stored", ctx);
         }
-        // Agents of earlier versions repeat their reports until they are registered. When a whole cluster returns, that
-        // takes a while, and most reports are repetitions.
-        let is_repeated = known.is_some_and(|known| {
-            known.connected && known.repeats_report && known.pid == message.agent
-        });
         let is_leaving = known.is_some_and(|known| known.leaving);
-        if is_repeated {
-            return self.drop_message("Reregister", "the agent repeats its report", ctx);
-        }
         if self.cluster.is_gone(&id) {
             let reason = "Agent has been marked gone".to_owned();
             return ctx.tell(&message.agent, Refused::because(reason));
@@ -248,7 +243,6 @@ impl MasterProcess {
             agent.connected = true;
             agent.disconnected_ms = None;
             agent.reregistered_ms = Some(unix_ms());
-            agent.repeats_report = true;
         }
         tracing::info!(agent = %id, %pid, tasks = report.tasks().len(), "agent reregistered");
         self.metrics.agent_reregistrations += 1;

@@ -8,7 +8,7 @@ use api::claims::{NamedVolume, Refusal, VolumeState};
 use api::role_rules::{BrokenRule, RoleRules, TaskTerms};
 use api::uploads::UploadRefusal;
 use libproc::fits_in_a_message;
-use mesos_api::convert::{TaskMount, UsedSecrets};
+use mesos_api::convert::TaskMount;
 use types::{Ability, AgentId, Operation, Resource, VolumeMount};
 use types::{CommandInfo, Offer, PRIORITY_LABEL, Priority, TaskInfo, UploadDigest};
 use types::{ExecutorId, ExecutorInfo, InvalidInfo, MAX_TASK_DATA_BYTES, Resources, Role, TaskId};
@@ -72,11 +72,6 @@ pub(crate) enum TaskError {
     /// The task is too large to be sent to its agent.
     #[error("the {0} is larger than the 16 MiB that can be sent to an agent")]
     TooLong(&'static str),
-    /// The agent would ignore the secrets of the task.
-    #[error(
-        "the task uses secrets, which the earlier version of this agent does not support: upgrade it"
-    )]
-    NoSecrets,
     /// The agent cannot fetch the uploads of the task.
     #[error(
         "the task uses uploads, which the earlier version of this agent does not support: upgrade it"
@@ -220,7 +215,6 @@ impl ValidationContext<'_> {
         if self.framework.may_run(&task.task_id) || self.launched.contains(&task.task_id) {
             return Err(TaskError::Duplicate(task.task_id.clone()));
         }
-        self.check_secrets(task)?;
         self.check_uploads(task.command.as_ref())?;
         self.check_conditions(task)?;
         if !fits_in_a_message(&(&self.framework.info, task), BESIDE_BYTES) {
@@ -251,7 +245,6 @@ impl ValidationContext<'_> {
             task.validate_in_group(executor, &self.agent.id)
                 .map_err(|error| member(error.into()))?;
             self.check_user(task.command.as_ref()).map_err(member)?;
-            self.check_secrets(task).map_err(member)?;
             self.check_uploads(task.command.as_ref()).map_err(member)?;
             self.check_conditions(task).map_err(member)?;
             let taken = self.framework.may_run(&task.task_id)
@@ -321,15 +314,6 @@ impl ValidationContext<'_> {
         Ok(volume)
     }
 
-    /// Checks that the agent supports the secrets of a task.
-    fn check_secrets(&self, task: &TaskInfo) -> Result<(), TaskError> {
-        if self.agent.info.secrets || UsedSecrets::of_task(&task.opaque).is_empty() {
-            Ok(())
-        } else {
-            Err(TaskError::NoSecrets)
-        }
-    }
-
     /// Checks that the role may use the uploads of a command. Agents rely on this for uploads that they have cached.
     fn check_uploads(&self, command: Option<&CommandInfo>) -> Result<(), TaskError> {
         let uris = command.iter().flat_map(|command| &command.uris);
@@ -368,9 +352,6 @@ impl ValidationContext<'_> {
     fn new_executor(&self, executor: &ExecutorInfo) -> Result<Option<ExecutorInfo>, TaskError> {
         let executor =
             ExecutorInfo { framework_id: Some(self.framework.id.clone()), ..executor.clone() };
-        if !self.agent.info.secrets && !UsedSecrets::of_executor(&executor).is_empty() {
-            return Err(TaskError::NoSecrets);
-        }
         let id = &executor.executor_id;
         let running = self.framework.executor(&self.agent.id, id);
         let running = running.map(|running| &running.info);

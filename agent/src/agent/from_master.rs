@@ -7,6 +7,7 @@ use api::agent::{
     RunTask, ShutdownExecutor, ShutdownFramework, TaskOf, TellAgain, ToExecutor,
 };
 use api::executor::{FromFramework, Kill};
+use api::master::{AgentProblem, ReportHealth};
 use libproc::prelude::*;
 use libproc::security::LocalUser;
 use types::{AgentId, MasterInfo, Reason, Task, TaskState};
@@ -53,7 +54,7 @@ impl Agent {
         self.is_from_master(ctx) && self.registration.is_registered()
     }
 
-    /// Handles a successful registration. Returns false if the master has mistaken the agent for
+    /// Handles a successful registration. Returns false if the master is too old, or has mistaken the agent for
     /// another one.
     fn registered(
         &mut self,
@@ -62,6 +63,23 @@ impl Agent {
         silence: Duration,
         ctx: &mut Context<Self>,
     ) -> bool {
+        if !master.takes_requests {
+            let text = api::problems::too_old(&format!("the master {}", master.address));
+            tracing::error!("{text}");
+            // The agent keeps its tasks, and registers again. The report stops offers, and `tepui status` shows it.
+            let problem =
+                AgentProblem { code: "master-too-old".to_owned(), text, blocks_tasks: true };
+            ctx.tell(
+                &self.options.master,
+                ReportHealth {
+                    agent_id,
+                    clock_ms: libproc::env::unix_ms(),
+                    problems: vec![problem],
+                    unreachable: Vec::new(),
+                },
+            );
+            return false;
+        }
         if self.info.id.as_ref().is_some_and(|id| *id != agent_id) {
             tracing::error!(agent = %agent_id, "the master has registered the agent under another id");
             return false;

@@ -62,10 +62,6 @@ impl Agent {
                 Err(error) => error.to_string(),
             },
             Ok(Err(NoSecrets::Refused(why))) => why,
-            Err(AskError::NotAccepted | AskError::Undecodable) => {
-                "the master has an earlier version, which does not support secrets: upgrade it"
-                    .to_owned()
-            }
             Ok(Err(NoSecrets::NotYet)) | Err(_) => {
                 tracing::debug!(container = %id.container_id, "the master has not sent the secrets yet");
                 ctx.after(RETRY, move |agent, ctx| agent.ask_for_secrets(id, ctx));

@@ -51,6 +51,22 @@ fn unanswered_registration_is_retried_with_backoff() {
 }
 
 #[test]
+fn master_that_is_too_old_is_refused_until_it_is_upgraded() {
+    paused(async {
+        let mut rig = Rig::start_with(repeating).await;
+        rig.master.expect::<Register>().await;
+        let mut old = registered(SILENCE);
+        old.master.takes_requests = false;
+        rig.node.tell(&rig.agent, old);
+        let problem = rig.master.expect::<api::master::ReportHealth>().await.problems.remove(0);
+        assert!(problem.blocks_tasks && problem.text.contains("install 0.1.5"), "{problem:?}");
+        rig.master.expect::<Register>().await;
+        rig.node.tell(&rig.agent, registered(SILENCE));
+        rig.master.expect_nothing(Duration::from_secs(600)).await;
+    });
+}
+
+#[test]
 fn silent_master_makes_the_agent_reregister() {
     paused(async {
         let mut rig = Rig::start_with(repeating).await;

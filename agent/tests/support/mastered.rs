@@ -143,7 +143,7 @@ pub(crate) fn master_info() -> MasterInfo {
         hostname: "host".to_owned(),
         address: "127.0.0.1:5050".to_owned(),
         version: api::VERSION.to_owned(),
-        takes_requests: false,
+        takes_requests: true,
     }
 }
 

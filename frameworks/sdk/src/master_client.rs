@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use api::master::{AGENTS_PAGE, AgentSummary, GetAgentPage, GetAgents, GetMaster, Mastering};
+use api::master::{AGENTS_PAGE, AgentSummary, GetAgentPage, GetMaster, Mastering};
 use libproc::{Accepts, AskError, Node, Pid, Wire};
 use tokio::time::timeout;
 
@@ -98,7 +98,6 @@ impl MasterClient {
                     }
                 }
                 Err(AskError::TooLarge) if limit > 1 => limit = (limit / 4).max(1),
-                Err(AskError::NotAccepted) => return self.ask(GetAgents {}, PAGE).await,
                 Err(error) => return Err(error),
             }
         }

@@ -25,8 +25,8 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
         };
         let asked = ctx.ask_within(&master, ReportChanges { changes }, PATIENCE);
         ctx.defer(asked, |this, answer, ctx| match answer {
-            // A master of an earlier version keeps no history.
-            Ok(()) | Err(AskError::NotAccepted | AskError::Undecodable) => {
+            // Repeating entries that the master cannot read would not help.
+            Ok(()) | Err(AskError::Undecodable) => {
                 this.unreported.stored();
                 this.report_changes(ctx);
             }

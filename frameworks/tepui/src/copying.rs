@@ -52,7 +52,7 @@ pub(crate) async fn download(sandbox: &Sandbox, path: &[u8], to: &Path) -> Resul
         let _ = done.send(received); // the command may have been interrupted
     });
     let copy = FileCopy { path: path.to_vec(), direction: CopyDirection::FromTask };
-    let sent = run(sandbox, copy, Path::new(""), writer, mpsc::channel(1).1).await;
+    let sent = run(sandbox, copy, writer, mpsc::channel(1).1).await;
     match received.await? {
         Ok(()) => sent,
         // The archive has ended early: the agent knows why.
@@ -118,7 +118,7 @@ pub(crate) async fn upload(sandbox: &Sandbox, from: &Path, to: &[u8]) -> Result<
             false => CopyDirection::ToTask,
         },
     };
-    let received = run(sandbox, copy, &name_of(from), io::sink(), pieces).await;
+    let received = run(sandbox, copy, io::sink(), pieces).await;
     match packed.try_recv() {
         Ok(Err(error @ PackError::Read { .. })) => Err(error.into()),
         Ok(Ok(missing)) if !missing.is_empty() => received.and(Err(incomplete(&missing))),
@@ -170,18 +170,17 @@ fn incomplete(messages: &[impl AsRef<str>]) -> anyhow::Error {
     }
 }
 
-/// Runs a copy on the agent: sends `input`, and writes the output. `name` is that of the copied file or directory.
+/// Runs a copy on the agent: sends `input`, and writes the output.
 async fn run(
     sandbox: &Sandbox,
     copy: FileCopy,
-    name: &Path,
     output: impl Write + Send + 'static,
     mut input: mpsc::Receiver<Vec<u8>>,
 ) -> Result<()> {
     let messages = Messages::default();
     let (client, Printed(ended)) = TerminalSession::writing_to(output, messages.clone());
     let client = sandbox.client.node.spawn_anonymous(client);
-    let exited = connect(sandbox, (copy, name), &client, ended, &mut input).await;
+    let exited = connect(sandbox, copy, &client, ended, &mut input).await;
     sandbox.client.node.terminate(client.upid()); // closes the output, also if the agent has not done so
     let exit = exited?;
     let messages = messages.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -208,16 +207,18 @@ fn failed(sandbox: &Sandbox) -> String {
 /// Starts the copy, and sends the input until it ends. Returns `None` if its end is not known.
 async fn connect(
     sandbox: &Sandbox,
-    (copy, name): (FileCopy, &Path),
+    copy: FileCopy,
     client: &Pid<Attending>,
     ended: oneshot::Receiver<io::Result<Exit>>,
     input: &mut mpsc::Receiver<Vec<u8>>,
 ) -> Result<Option<Exit>> {
     let (node, agent) = (&sandbox.client.node, &sandbox.agent);
+    // Only an agent that does not know `copy` runs the command.
+    let refusal = format!("echo '{}' >&2; exit 1", api::problems::too_old("the agent"));
     let exec = Exec {
         framework_id: sandbox.framework_id.clone(),
         task_id: sandbox.task_id.clone(),
-        command: earlier::command(&copy, name),
+        command: CommandInfo::shell(refusal),
         terminal: None,
         client: client.clone(),
         copy: Some(copy),
@@ -278,104 +279,5 @@ impl Write for PieceSender {
         }
         let sent = self.sender.blocking_send(std::mem::take(&mut self.data));
         sent.map_err(|_| io::ErrorKind::BrokenPipe.into())
-    }
-}
-
-/// Commands with which agents of earlier versions copy files. They need `sh` and `tar` in the container.
-mod earlier {
-    use super::*;
-
-    /// Packs the path `$1`, whose name is `$2`. A link is followed.
-    const PACK: &str = r#"cd "${MESOS_SANDBOX:-.}" || exit
-        if [ "$2" = . ]; then exec tar -C "$1" -cf - .; fi
-        [ -d "$1" ] && exec tar -C "$(dirname "$1")" -cf - "$2/"
-        exec tar -C "$(dirname "$1")" -chf - "$2""#;
-
-    /// Unpacks a file or directory with the name `$2` to the path `$1`.
-    const UNPACK: &str = r#"cd "${MESOS_SANDBOX:-.}" && new=$(mktemp -d .tepui-XXXXXX) || exit
-        case $1 in */) mkdir -p "$1" ;; *) mkdir -p "$(dirname "$1")" ;; esac &&
-        tar -C "$new" -xf - && cp -Rp "$new/$2" "$1"
-        status=$?; rm -rf "$new"; exit $status"#;
-
-    pub(super) fn command(copy: &FileCopy, name: &Path) -> CommandInfo {
-        let path = String::from_utf8_lossy(&copy.path);
-        let path = match path.trim_start_matches('/') {
-            "" => "./",
-            path => path,
-        };
-        let own_name = name_of(Path::new(path));
-        let (script, name) = match copy.direction {
-            CopyDirection::FromTask => (PACK, &*own_name),
-            CopyDirection::ToTask => (UNPACK, name),
-            CopyDirection::InputToTask => {
-                ("echo 'standard input requires a newer agent' >&2; exit 1", name)
-            }
-        };
-        let name = name.to_string_lossy();
-        CommandInfo::argv(["sh", "-c", script, "sh", path, &*name])
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::fs;
-    use std::process::{Command, Stdio};
-
-    use super::*;
-
-    /// Runs the command that an agent of an earlier version would run.
-    fn run_earlier(
-        sandbox: &Path,
-        path: &str,
-        direction: CopyDirection,
-        name: &str,
-        input: &[u8],
-    ) -> Vec<u8> {
-        let path = path.as_bytes().to_vec();
-        let command = earlier::command(&FileCopy { path, direction }, Path::new(name));
-        let mut child = Command::new(&command.arguments[0])
-            .args(&command.arguments[1..])
-            .env("MESOS_SANDBOX", sandbox)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
-        child.stdin.take().unwrap().write_all(input).unwrap();
-        let output = child.wait_with_output().unwrap();
-        assert!(output.status.success());
-        output.stdout
-    }
-
-    #[test]
-    fn agents_of_earlier_versions_copy_with_tar() {
-        let (here, there) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        let source = here.path().join("dir");
-        fs::create_dir(&source).unwrap();
-        fs::write(source.join("a b"), "1").unwrap();
-        let to = CopyDirection::ToTask;
-        for (from, path, expected) in [
-            ("dir", "new", "new/a b"),
-            ("dir", "new", "new/dir/a b"),
-            ("dir/.", "new", "new/a b"),
-            ("dir/a b", "in/", "in/a b"),
-            ("dir/a b", "in/file", "in/file"),
-            ("dir", "", "dir/a b"),
-        ] {
-            let (from, mut archive) = (here.path().join(from), Vec::new());
-            pack(&from, &mut archive).unwrap();
-            let name = name_of(&from).display().to_string();
-            run_earlier(there.path(), path, to, &name, &archive);
-            let copied = there.path().join(expected);
-            assert_eq!(fs::read_to_string(&copied).unwrap(), "1", "{expected}");
-            fs::remove_file(copied).unwrap();
-        }
-        fs::write(there.path().join("new/a"), "2").unwrap();
-        for (path, expected) in [("new", "new/a"), ("new/.", "a"), ("/new/a", "a"), ("", "new/a")] {
-            let archive = run_earlier(there.path(), path, CopyDirection::FromTask, "", b"");
-            let to = tempfile::tempdir().unwrap();
-            receive(&archive[..], to.path(), MissingDirectories::Refused).unwrap();
-            let copied = fs::read_to_string(to.path().join(expected));
-            assert_eq!(copied.unwrap(), "2", "{path}");
-        }
     }
 }

@@ -20,10 +20,7 @@ impl ClientRights {
     /// # Errors
     /// Fails if the master does not answer.
     pub(crate) async fn of(client: &Client) -> Result<ClientRights> {
-        let access = match client.access().await {
-            Err(error) if error.is_unsupported() => return Ok(ClientRights(None)),
-            access => access?,
-        };
+        let access = client.access().await?;
         Ok(ClientRights(access.client.filter(|_| !access.has_acls)))
     }
 

@@ -30,6 +30,9 @@ pub struct MasterState {
     /// Version of its software. `None`: unknown.
     #[serde(default)]
     pub version: Option<String>,
+    /// True if its release is [too old](crate::problems::too_old).
+    #[serde(default)]
+    pub is_too_old: bool,
 }
 
 impl MasterState {
@@ -46,6 +49,7 @@ impl MasterState {
             certificate_expires: None,
             damaged: 0,
             version: None,
+            is_too_old: false,
         }
     }
 

@@ -61,6 +61,11 @@ async fn ask_all(node: &Node, leader: SocketAddr) -> Vec<MasterState> {
                 let version = said.version.as_deref();
                 version.unwrap_or(api::UNREPORTED_VERSION).to_owned()
             });
+            // Such a master drops the field when it passes on the description of the leader.
+            state.is_too_old = said.as_ref().is_some_and(|said| {
+                let leader = said.leader.as_ref().filter(|info| info.address == leader.to_string());
+                said.version.is_none() && leader.is_some_and(|info| !info.takes_requests)
+            });
             state.certificate_expires = said.and_then(|said| said.certificate_expires);
             if let Some(replica) = replica {
                 (state.disk_full, state.damaged) = (replica.full, replica.damaged.len() as u64);

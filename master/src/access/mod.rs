@@ -115,7 +115,7 @@ impl MasterProcess {
         ctx.after(TOKENS_EVERY, Self::watch_tokens);
     }
 
-    /// Sends the rules to an agent, if it applies them. `changes`: those since the last message. `None`: it needs all grants.
+    /// Sends the rules to an agent. `changes`: those since the last message. `None`: it needs all grants.
     pub(crate) fn tell_rules(
         &self,
         agent: &Pid<agent::Agenting>,
@@ -125,7 +125,7 @@ impl MasterProcess {
     ) {
         let rules = self.options.grants.rules();
         let has_rules = *rules != Rules::default() || self.registrar.registry().access().is_some();
-        if info.applies_rules && has_rules {
+        if has_rules {
             let changes = changes.filter(|_| info.abilities.has(Ability::GrantChanges));
             let rules = self.rules_beside(changes);
             ctx.tell(agent, agent::SetAccess { rules, changes: changes.cloned() });
@@ -186,17 +186,12 @@ impl MasterProcess {
         needs.iter().all(sees)
     }
 
-    /// Returns the agents and schedulers that would ignore the rules, because they have an earlier version.
+    /// Returns the schedulers that would ignore the rules, because they were built against an earlier release.
     fn without_rules(&self) -> Vec<String> {
-        let here = self.cluster.agents().map(|agent| &agent.info);
-        let awaited = self.recovered.iter().map(|(_, record)| &record.info);
-        let agents = here.chain(awaited).filter(|info| !info.applies_rules);
-        let agents = agents.map(|info| format!("the agent {}", info.hostname));
         let frameworks = self.cluster.frameworks().filter(|framework| {
             let has = |label| framework.info.labels.get(label).is_some();
             framework.is_active() && has(CHECKS_CLIENTS) && !has(APPLIES_RULES)
         });
-        let frameworks = frameworks.map(|it| format!("the scheduler {}", it.info.name));
-        agents.chain(frameworks).collect()
+        frameworks.map(|framework| format!("the scheduler {}", framework.info.name)).collect()
     }
 }

@@ -209,8 +209,8 @@ pub(super) fn of_task(
     needs.collect()
 }
 
-/// Clients can grant what they have, up to "manage", within their roles. Only operators can replace or remove the grants
-/// of operators.
+/// Clients can grant what they have, up to "manage", within their roles. Only operators can replace or remove the
+/// grants of operators.
 fn of_access(rules: &Rules, change: &AccessChange) -> Vec<Need> {
     let within = |role: &Role| Need::within(Permission::GrantAccess, Some(role.clone()));
     let is_operator = |who: &str, role: &Role| {

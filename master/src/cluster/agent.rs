@@ -39,9 +39,6 @@ pub(crate) struct Agent {
     pub(crate) session: u64,
     /// Consecutive pings without an answer in time.
     pub(crate) missed_pings: u32,
-    /// True from a reregistration until the next ping is answered or times out. Reports that arrive meanwhile are repetitions,
-    /// which the agent has sent before it received the answer. Timeouts do not count while a large cluster returns.
-    pub(crate) repeats_report: bool,
     /// Number of the command that added the agent to the allocator. Earlier allocations are
     /// ignored.
     pub(crate) announced: u64,
@@ -83,7 +80,6 @@ impl Agent {
             reregistered_ms: None,
             session: 0,
             missed_pings: 0,
-            repeats_report: false,
             announced: 0,
             holdings: Arc::default(),
             tasks: OrdSet::new(),

@@ -3,8 +3,8 @@
 use api::explain::Closest;
 use types::constraint::Operator;
 use types::{
-    Constraint, NO_BRIDGE, NO_FORWARDER, NO_IMAGES, NO_SECRETS, NO_VOLUMES, ResourceName,
-    ResourceQuantities, Scalar, TITLE_LABEL, Task,
+    Constraint, NO_BRIDGE, NO_FORWARDER, NO_IMAGES, NO_VOLUMES, ResourceName, ResourceQuantities,
+    Scalar, TITLE_LABEL, Task,
 };
 
 /// Units of time with their length in milliseconds.
@@ -149,7 +149,6 @@ pub(super) fn excluded(constraint: &Constraint, agents: u64) -> String {
             let version = value(constraint).unwrap_or_default();
             format!("{do_not} have glibc {version} or later")
         }
-        _ if is(NO_SECRETS) => format!("{do_not} support secrets: upgrade the agent"),
         _ if is(types::NO_UPLOADS) => format!("{do_not} support uploads: upgrade the agent"),
         _ if is(NO_VOLUMES) => {
             format!("{do_not} support persistent volumes: upgrade the agent")
@@ -280,7 +279,6 @@ mod tests {
         for (constraint, reason) in [
             (Constraint::runs_images(), "cannot run images"),
             (Constraint::publishes_ports(), "cannot publish ports"),
-            (Constraint::for_secrets(["A"])[0].clone(), "do not support secrets"),
         ] {
             assert!(excluded(&constraint, 2).starts_with(reason));
         }

@@ -254,11 +254,9 @@ fn holdings_and_frameworks_are_listed_in_pages() {
 }
 
 #[test]
-fn agent_of_an_earlier_release_only_runs_tasks() {
+fn agent_without_checkpoints_only_runs_tasks() {
     world(|world| async move {
-        let mut sent = serde_json::to_value(agent_info()).unwrap();
-        assert!(sent.as_object_mut().unwrap().remove("volumes").is_some());
-        let info = serde_json::from_value(sent).unwrap();
+        let info = types::AgentInfo { volumes: false, ..agent_info() };
         let (mut agent, _) = world.agent_of("agent", info).await;
         let (mut scheduler, id) = world.scheduler_of("framework", of_role("framework")).await;
         let offer = scheduler.expect::<Offers>().await.offers.remove(0);
@@ -268,7 +266,7 @@ fn agent_of_an_earlier_release_only_runs_tasks() {
         world.operate(&scheduler, &id, &offer, operations);
         let (_, state, status) = told(&mut scheduler).await;
         assert_eq!(state, OperationState::Error);
-        assert!(status.message.unwrap().contains("upgrade it"));
+        assert!(status.message.unwrap().contains("--work-dir"));
         agent.expect::<RunTask>().await;
     });
 }

@@ -47,9 +47,6 @@ fn copy_gets_a_new_id_while_the_original_runs() {
         (Some(ORIGINAL), claim(COPY, Some(true))),
         (Some(ORIGINAL), claim(COPY, Some(false))),
         (Some(ORIGINAL), claim(COPY, None)),
-        (None, claim(COPY, Some(true))), // the original is of an earlier version
-        (Some(ORIGINAL), None),          // the copy is of an earlier version
-        (None, None),
     ] {
         world(|world| async move {
             let mut original = original(&world, there).await;

@@ -24,6 +24,55 @@ pub(crate) fn life(seed: u64) -> Options {
 }
 
 #[test]
+fn agent_that_is_too_old_is_refused_and_keeps_its_tasks() {
+    world(|mut world| async move {
+        let state = State::new(MemoryStorage::default());
+        world.master_from(&state, life(10)).await;
+        let running = Running::new(&world).await;
+        let report = running.report(framework_info("framework"), TaskState::Running);
+        let id = running.agent_id;
+        running.agent.end().await;
+        running.scheduler.end().await;
+
+        world.master_from(&state, life(11)).await;
+        let mut agent = AgentStand::start(&world.node, "agent", Mute::No).await;
+        let mut new = AgentStand::start(&world.node, "new", Mute::No).await;
+        let old = types::AgentInfo { applies_rules: false, ..agent_info() };
+        for _ in 0..15 {
+            world.register(&new, old.clone());
+            agent.say(
+                &world.master,
+                api::master::Reregister {
+                    info: types::AgentInfo { id: Some(id.clone()), ..old.clone() },
+                    agent: agent.pid.clone(),
+                    version: "0.1.0".into(),
+                    frameworks: Vec::new(),
+                    executors: Vec::new(),
+                    tasks: Vec::new(),
+                    claim: None,
+                    conversions: Vec::new(),
+                },
+            );
+            agent.expect_nothing(SECOND * 60).await;
+        }
+        assert!(new.take().is_empty());
+        let [awaited] = &world.get_agents().await[..] else { panic!("expected one agent") };
+        assert!(awaited.condition.awaited, "{awaited:?}");
+        let refusals = async || {
+            let list = world.node.ask(&world.master, api::master::GetProblems {}).await.unwrap();
+            list.problems.iter().filter(|problem| problem.code == "agent-too-old").count()
+        };
+        assert_eq!(refusals().await, 2);
+
+        world.reregister(&agent, &id, report);
+        agent.expect::<Reregistered>().await;
+        assert_eq!(world.tasks().await["t"], TaskState::Running);
+        tokio::time::sleep(SECOND * 180).await;
+        assert_eq!(refusals().await, 0);
+    });
+}
+
+#[test]
 fn missing_agent_becomes_unreachable_and_frameworks_are_notified() {
     world(|mut world| async move {
         let state = State::new(MemoryStorage::default());

@@ -327,21 +327,3 @@ fn agent_can_reregister_with_more_resources() {
         assert_eq!(offers[0].resources, greater);
     });
 }
-
-#[test]
-fn repeated_report_is_handled_once() {
-    world(|world| async move {
-        let mut agent = AgentStand::start(&world.node, "agent", Mute::Yes(Vec::new())).await;
-        world.register(&agent, agent_info());
-        let agent_id = agent.expect::<Registered>().await.agent_id;
-        for _ in 0..3 {
-            world.reregister(&agent, &agent_id, Report::default());
-        }
-        agent.expect::<Reregistered>().await;
-        agent.expect_nothing(SECOND).await;
-        // After an unanswered ping, the agent may have missed the answer.
-        tokio::time::sleep(Duration::from_secs(16)).await;
-        world.reregister(&agent, &agent_id, Report::default());
-        agent.expect::<Reregistered>().await;
-    });
-}

@@ -50,7 +50,7 @@ pub struct AgentInfo {
     /// True if it can run tasks with container images. Default: true.
     #[serde(default = "yes")]
     pub images: bool,
-    /// True if it supports tasks that use secrets. Agents of earlier versions ignore secrets.
+    /// False only in records of releases before `a50ecade`.
     #[serde(default)]
     pub secrets: bool,
     /// True if it can publish ports of containers. Default: false, since earlier versions cannot.
@@ -74,8 +74,7 @@ pub struct AgentInfo {
     /// True if it fetches uploads. Default: false, since agents of earlier versions do not.
     #[serde(default)]
     pub uploads: bool,
-    /// True if it applies the rules for what each client may do. Default: false, since agents of earlier versions ignore
-    /// them.
+    /// False for releases before `d9303896`, whose agents a master refuses.
     #[serde(default)]
     pub applies_rules: bool,
     /// Further features that the agent has. Default: none, as in earlier versions.

@@ -13,7 +13,7 @@ pub struct MasterInfo {
     pub address: String,
     /// Version of the program.
     pub version: String,
-    /// True if frameworks can send [requests](crate::TaskRequest). Earlier versions do not support them.
+    /// True if frameworks can send [requests](crate::TaskRequest). False for releases before `d9303896`.
     #[serde(default)]
     pub takes_requests: bool,
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use types::{AgentId, Attributes, FrameworkId, Offer, OfferId, Resource, Resources, Role};
-use types::{Constraint, NO_BRIDGE, NO_FORWARDER, NO_IMAGES, NO_SECRETS, NO_VOLUMES, Siblings};
+use types::{Constraint, NO_BRIDGE, NO_FORWARDER, NO_IMAGES, NO_VOLUMES, Siblings};
 
 /// How to choose among several agents.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -53,9 +53,6 @@ pub(super) fn allows_none(constraint: &Constraint, agents: &str) -> String {
         field if field == NO_IMAGES.0 => format!(
             "none of {agents} runs images or has files with secrets: see the log of an agent for the reason"
         ),
-        field if field == NO_SECRETS.0 => {
-            format!("none of {agents} supports secrets: upgrade them")
-        }
         field if field == types::NO_UPLOADS.0 => {
             format!("none of {agents} supports uploads: upgrade them")
         }

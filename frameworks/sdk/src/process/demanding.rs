@@ -118,10 +118,7 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
                     let limit = (survey.limit / 4).max(1);
                     return this.survey_pages(Survey { limit, ..survey }, agents, ctx);
                 }
-                Err(_) => {
-                    this.has_many_agents = false; // another master may have an earlier version
-                    return this.surveyed(survey, None, ctx);
-                }
+                Err(_) => return this.surveyed(survey, None, ctx),
             };
             let is_last = page.len() < survey.limit;
             agents.extend(page);

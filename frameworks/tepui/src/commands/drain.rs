@@ -116,7 +116,7 @@ async fn stranded(client: &Client, agent_id: &AgentId) -> Result<Vec<String>> {
     Ok(apps.into_iter().flatten().map(line).collect())
 }
 
-/// Asks all schedulers of services. Those of earlier releases cannot answer, and are left out.
+/// Asks all schedulers of services. Those that do not answer are left out.
 ///
 /// # Errors
 /// Fails if the master does not answer.

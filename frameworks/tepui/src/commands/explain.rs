@@ -174,13 +174,7 @@ async fn ask(
         None => None,
     };
     let query = ExplainQuery { name, framework_id, ..ExplainQuery::default() };
-    match client.ask(Explain { query }).await {
-        Ok(found) => Ok(found),
-        Err(error) if error.is_unsupported() => Err(anyhow!(
-            "the master has an earlier version, which cannot explain this: upgrade the masters"
-        )),
-        Err(error) => Err(error.into()),
-    }
+    Ok(client.ask(Explain { query }).await?)
 }
 
 /// Asks the connected schedulers whose jobs or apps can have a name. `None`: they do not know it.

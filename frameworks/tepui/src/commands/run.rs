@@ -215,14 +215,7 @@ fn plan(args: &Args, work: &RunSpec) -> Result<ExitCode> {
         named_volumes::place_for(&client, &mut spec, (&role, client.submitter().as_deref()))
             .await?;
         let request = TaskRequest { role, ..spec.request(format!("run {}", work.name), count) };
-        let plan = match client.ask(PlanTasks { request }).await {
-            Ok(plan) => plan.map_err(|error| anyhow!(error))?,
-            Err(error) if error.is_unsupported() => bail!(
-                "the master has an earlier version, which cannot plan: upgrade it to {}",
-                api::VERSION
-            ),
-            Err(error) => return Err(error.into()),
-        };
+        let plan = client.ask(PlanTasks { request }).await?.map_err(|error| anyhow!(error))?;
         if args.json {
             output::json(&plan)?;
         } else {

@@ -231,10 +231,7 @@ async fn read(client: &mut Option<Client>, master: &MasterFlag) -> Result<Cluste
         Some(client) => client,
         None => client.insert(Client::new(master).await?),
     };
-    let grants = match client.access().await {
-        Err(error) if error.is_unsupported() => Vec::new(), // such a master has no grants
-        access => access?.grants,
-    };
+    let grants = client.access().await?.grants;
     Ok(Cluster { grants, frameworks: client.frameworks().await? })
 }
 

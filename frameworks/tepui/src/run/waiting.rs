@@ -6,8 +6,7 @@ use sdk::{Framework, Remote};
 
 use crate::client::Client;
 
-/// Returns why the tasks of a framework wait. `None`: none does, the master does not know the framework yet, or the master
-/// has an earlier version.
+/// Returns why the tasks of a framework wait. `None`: none does, or the master does not know the framework yet.
 ///
 /// # Errors
 /// Fails if the master does not answer in time.
@@ -19,11 +18,7 @@ pub(crate) async fn why<F: Framework>(
     let framework_id = id.flatten();
     let is_known = framework_id.is_some();
     let query = ExplainQuery { framework_id, ..ExplainQuery::default() };
-    let found = match client.ask(Explain { query }).await {
-        Ok(found) => found.unwrap_or_default(),
-        Err(error) if error.is_unsupported() => Vec::new(),
-        Err(error) => return Err(error),
-    };
+    let found = client.ask(Explain { query }).await?.unwrap_or_default();
     let mut waiting = found.into_iter().filter(|it| is_known && it.waiting > 0);
     Ok(waiting.next())
 }

@@ -29,7 +29,7 @@ use crate::work::{SERVER_LABEL, WorkReport, WorkStatus};
 pub use frameworks::SCHEDULER_UNCHECKED;
 pub use health::{Health, Instances, ProgramSummary};
 pub use programs::{Backlog, StoreReport, StoreState};
-pub use versions::{AgentVersion, other_version};
+pub use versions::{AgentVersion, other_version, too_old};
 pub use work::why_closed;
 
 /// Maximum number of problems of one kind that are listed.
@@ -177,6 +177,8 @@ pub struct Facts {
     pub agents: Vec<AgentSummary>,
     /// The connected agents. Those with the version of the leading master may be left out.
     pub agent_versions: Vec<AgentVersion>,
+    /// Host names of the agents that are refused as [too old](too_old).
+    pub too_old_agents: Vec<String>,
     /// The frameworks.
     pub frameworks: Vec<FrameworkSummary>,
     /// Tasks that connected frameworks have requested.

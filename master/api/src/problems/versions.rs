@@ -1,9 +1,20 @@
-//! Daemons that run different versions. These are notices, because an upgrade waits for `tepui status` after each machine.
+//! Daemons that run different versions. Within the two previous releases these are notices, because an upgrade waits
+//! for `tepui status` after each machine.
 
 use types::{AgentId, MasterInfo};
 
 use super::{Facts, Problem, Subject, Unlisted, group};
 use crate::{UNREPORTED_VERSION, VERSION};
+
+/// Explains why a daemon of a release before the two previous ones is refused.
+///
+/// Those releases print 0.1.0, like `d9303896`. Only they lack `AgentInfo::applies_rules` and
+/// `MasterInfo::takes_requests`.
+pub fn too_old(daemon: &str) -> String {
+    format!(
+        "{daemon} runs a release before d9303896, which cannot work with {VERSION}: install 0.1.5 on it first"
+    )
+}
 
 /// The version that an agent has registered with.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,7 +42,18 @@ impl Facts {
         let Some(leading) = &self.version else {
             return Vec::new();
         };
+        let masters = self.masters.iter().filter(|master| master.is_too_old);
+        let masters = masters.map(|master| ("master", "master", master.name()));
+        let agents = self.too_old_agents.iter().map(|name| ("agent", "machine", name.clone()));
         let mut found = Vec::new();
+        for (daemon, kind, name) in masters.chain(agents) {
+            let text = too_old(&format!("{daemon} {name}"));
+            found.push(Subject::new(kind, &name).problem(
+                &format!("{daemon}-too-old"),
+                group::OTHER,
+                text,
+            ));
+        }
         let mut compare = |daemon: &str, it: Subject<'_>, version: Option<&str>| {
             if let Some(version) = version.filter(|version| version != leading) {
                 let name = it.name;
@@ -41,7 +63,7 @@ impl Facts {
                 found.push(it.notice(&format!("{daemon}-version"), group::NOTE, text));
             }
         };
-        for master in &self.masters {
+        for master in self.masters.iter().filter(|master| !master.is_too_old) {
             let name = master.name();
             compare("master", Subject::new("master", &name), master.version.as_deref());
         }
@@ -124,6 +146,18 @@ mod tests {
         ];
         let line = |it| format!("- {it}, the leading master 0.1.7. Upgrade the earlier one");
         assert_eq!(lines(&problems), expected.map(line));
+    }
+
+    #[test]
+    fn master_that_is_too_old_is_a_problem() {
+        let master = MasterState::new(([10, 0, 0, 1], 1).into(), MasterRole::Follows);
+        let masters =
+            vec![MasterState { is_too_old: true, version: Some("0.1.0".to_owned()), ..master }];
+        let problems =
+            Facts { version: Some(VERSION.to_owned()), masters, ..Facts::default() }.of_versions();
+        assert!(any_failed(&problems));
+        let [line] = &lines(&problems)[..] else { panic!("{problems:?}") };
+        assert!(line.contains("master 10.0.0.1:1 runs a release before d9303896"), "{line}");
     }
 
     #[test]

@@ -237,12 +237,8 @@ impl MasterProcess {
             return Err(ApiError::new(StatusCode::NOT_FOUND, text));
         }
         let agent = self.connected_agent(&id)?;
-        let client = self.client(request);
-        if !agent.info.applies_rules && client.is_ruled() {
-            return Err(too_old("agent"));
-        }
         if OF_NODES.contains(&page) {
-            check_page(&client, &format!("/{page}"))?;
+            check_page(&self.client(request), &format!("/{page}"))?;
         }
         let query = request.uri().query().unwrap_or_default();
         if parameter(query, "jsonp").is_some() {
@@ -313,7 +309,8 @@ impl MasterProcess {
         let has = |label| framework.info.labels.get(label).is_some();
         let checks_clients = has(CHECKS_CLIENTS);
         if checks_clients && !has(APPLIES_RULES) && client.is_ruled() {
-            return Err(too_old("scheduler"));
+            let text = "The scheduler has an earlier version, which does not know the rules for clients.\n";
+            return Err(ApiError::new(StatusCode::FORBIDDEN, text));
         }
         if !checks_clients && (!reads || shows_files(page)) {
             self.change(request, Action::UseScheduler(framework.id.clone()))?.done();
@@ -350,13 +347,6 @@ impl MasterProcess {
 
 fn unknown_agent() -> ApiError {
     ApiError::new(StatusCode::NOT_FOUND, "Unknown agent.\n").with_code(NOT_CONNECTED)
-}
-
-/// Returns the error for a client with limited permissions, which an earlier version would not limit.
-fn too_old(whom: &str) -> ApiError {
-    let text =
-        format!("The {whom} has an earlier version, which does not know the rules for clients.\n");
-    ApiError::new(StatusCode::FORBIDDEN, text)
 }
 
 /// Returns whether a page of a scheduler contains files of a task.

@@ -60,9 +60,6 @@ impl MasterProcess {
         self.admit_client(request, Realm::MasterReadWrite)?;
         let handshake = Handshake::of(request, PROTOCOL)?;
         let agent = self.connected_agent(agent)?;
-        if !agent.info.applies_rules {
-            return Err(super::too_old("agent"));
-        }
         let upstream = self.upstream(request, agent.pid.upid().address(), ctx)?;
         let node = ctx.node().clone();
         let permit = self.connections.open(self.client(request), Purpose::Session);

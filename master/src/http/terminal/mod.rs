@@ -45,8 +45,7 @@ impl MasterProcess {
         handshake.accept(move |connection| session.serve(connection, permit))
     }
 
-    /// Finds the task, and checks that the client may run programs as its user. The master checks this
-    /// itself, because agents of earlier versions trust all its requests.
+    /// Finds the task, and checks that the client may run programs as its user.
     fn session(&self, request: &Request, ctx: &Context<Self>) -> Result<ShellSession, ApiError> {
         let query = request.uri().query().unwrap_or_default();
         let said = |name: &str| parameter(query, name).unwrap_or_default().into_owned();

@@ -176,8 +176,7 @@ impl ServiceScheduler {
             return Vec::new();
         };
         if service.due > 0 && self.slots.lacks_master {
-            let why = "waits for a master that supports persistent volumes: upgrade the masters";
-            return vec![why.to_owned()];
+            return vec![api::problems::too_old("the master")];
         }
         let (app, path) = (&*definition.app, &service.path);
         let choices = (1..=aim.instances).filter_map(|slot| self.slots.choice(path, slot));

@@ -495,7 +495,7 @@ fn volumes_wait_for_a_master_that_supports_them() {
     stage.run(MINUTE);
     assert!(stage.tasks().is_empty());
     let why = stage.visit(|services, calls| services.why(&path("/db"), calls).join("; "));
-    assert!(why.contains("upgrade the masters"), "{why}");
+    assert!(why.contains("install 0.1.5"), "{why}");
     stage.visit(|services, _| services.slots.lacks_master = false);
     run_until(&mut stage, |stage| ready(stage.framework(), "/db") == 1);
 }

@@ -9,6 +9,7 @@ use std::str::FromStr;
 
 use anyhow::{Context as _, Result, bail};
 use election::{BadMasters, Ensemble, HostPort, ImportedRegistry, Masters, OpenError};
+use futures_util::future::join_all;
 use libproc::{Node, Upid};
 use master::Stand;
 use replog::LogError;
@@ -159,12 +160,19 @@ impl Members {
     /// master has to exit when the replica does.
     ///
     /// # Errors
-    /// Fails if the files of the replica cannot be used.
+    /// Fails if the files of the replica cannot be used, or the leader is too old.
     pub(super) async fn stand(
         &self,
         node: &Node,
         options: master::Options,
     ) -> Result<(Stand, Upid)> {
+        let others = self.names.keys().filter(|address| **address != node.address());
+        let answers = join_all(others.map(|address| election::who_leads(node, *address))).await;
+        let mut leaders =
+            answers.into_iter().flatten().filter_map(|said| said.leader.filter(|_| said.is_me));
+        if let Some(leader) = leaders.find(|leader| !leader.takes_requests) {
+            bail!(api::problems::too_old(&format!("the leading master {}", leader.address)));
+        }
         let (masters, quorum) = (self.ensemble.masters(), self.ensemble.quorum());
         let shown = self.directory.display();
         let log = self.ensemble.options(replog::Place::Directory(self.directory.clone()));

@@ -164,7 +164,7 @@ pub(crate) fn to_agent(sender: &Upid) -> Vec<(&'static str, Value)> {
         hostname: "strange-host".to_owned(),
         address: sender.address().to_string(),
         version: api::VERSION.to_owned(),
-        takes_requests: false,
+        takes_requests: true,
     };
     let silence = Duration::from_secs(3);
     let unknown =
