@@ -47,7 +47,7 @@ pub use image::{Image, Layers, Root, Rules};
 pub use mapped_ids::{MappedIds, MappedNamespace};
 pub use mounts::{SANDBOX, is_filled, make_directory_below, mark_unfilled};
 pub use networks::SocketServer;
-pub use output::OutputCopies;
+pub use output::{LOG_START, OUTPUT_TIMES, OutputCopies, OutputLog, OutputPiece, OutputPipes};
 pub use privileges::{Capabilities, Privileges};
 pub use room::Room;
 pub use signals::{signal_group, signal_number, was_sent_to_all};

@@ -8,9 +8,7 @@
 mod adopted;
 
 use std::{
-    fmt,
-    fs::File,
-    io::{self, Write as _},
+    fmt, io,
     os::{
         fd::{AsFd as _, OwnedFd},
         unix::process::{CommandExt, ExitStatusExt},
@@ -23,7 +21,8 @@ use std::{
 use api::executor::Exit;
 use api::session::Window;
 use containers::{
-    Container, Inside, Memory, OutputCopies, ProcessPlacement, Room, TaskUmask, signal_group,
+    Container, Inside, Memory, OutputCopies, OutputLog, OutputPipes, ProcessPlacement, Room,
+    TaskUmask, signal_group,
 };
 use nix::{
     errno::Errno,
@@ -94,6 +93,17 @@ pub struct TaskProcess {
     copies: Option<OutputCopies>,
 }
 
+/// The way in which output reaches the log files.
+#[derive(Clone, Copy, Debug)]
+enum Output {
+    /// Through pipes, with times.
+    Timed,
+    /// Through a terminal of this size, with times.
+    Terminal(Window),
+    /// Directly, or in an image through pipes.
+    Untimed,
+}
+
 /// Terminal of a task, and the job that copies its output to `stdout`.
 #[derive(Debug)]
 struct Terminal {
@@ -108,16 +118,16 @@ impl TaskProcess {
     /// # Errors
     /// The program or directory does not exist, or the system is out of processes.
     pub fn start(command: &TaskCommand) -> io::Result<TaskProcess> {
-        TaskProcess::begin(command, placement::of_tasks(), None)
+        TaskProcess::begin(command, placement::of_tasks(), Output::Untimed)
     }
 
     /// Starts `command`, on a terminal of this size if there is one. All output of a terminal goes
-    /// to `stdout`.
+    /// to `stdout`. The times of the output are recorded.
     ///
     /// # Errors
     /// As for [`TaskProcess::start`].
     pub fn start_on(command: &TaskCommand, terminal: Option<Window>) -> io::Result<TaskProcess> {
-        TaskProcess::begin(command, placement::of_tasks(), terminal)
+        TaskProcess::start_on_in(command, terminal, placement::of_tasks())
     }
 
     /// Starts `command` in `place`, on a terminal of this size if there is one.
@@ -129,7 +139,7 @@ impl TaskProcess {
         terminal: Option<Window>,
         place: &ProcessPlacement,
     ) -> io::Result<TaskProcess> {
-        TaskProcess::begin(command, place, terminal)
+        TaskProcess::begin(command, place, terminal.map_or(Output::Timed, Output::Terminal))
     }
 
     /// Creates the namespaces that several containers share. They exist until the returned value is
@@ -149,13 +159,13 @@ impl TaskProcess {
     /// # Errors
     /// As for [`TaskProcess::start`], or the container could not be created.
     pub fn start_in(command: &TaskCommand, place: &ProcessPlacement) -> io::Result<TaskProcess> {
-        TaskProcess::begin(command, place, None)
+        TaskProcess::begin(command, place, Output::Untimed)
     }
 
     fn begin(
         command: &TaskCommand,
         place: &ProcessPlacement,
-        terminal: Option<Window>,
+        kind: Output,
     ) -> io::Result<TaskProcess> {
         let TaskCommand { directory, output, .. } = command;
         let place = &*place.for_command(command.shell, &command.value);
@@ -165,28 +175,32 @@ impl TaskProcess {
         if let (Some(directory), false) = (directory, is_first) {
             started.current_dir(directory);
         }
-        let terminal = match terminal {
-            Some(window) => Some(open_terminal(&mut started, window, output.as_ref())?),
-            None => {
-                started.stdin(Stdio::null());
-                if !is_first {
-                    started.process_group(0); // otherwise it gets a session of its own
-                }
-                None
+        let (own_stdout, own_stderr) = (io::stdout(), io::stderr());
+        let (stdout, stderr) = match output {
+            Some(TaskOutput { stdout, stderr }) => {
+                started.stdout(stdout.try_clone()?).stderr(stderr.try_clone()?);
+                (stdout.as_fd(), stderr.as_fd())
             }
+            None => (own_stdout.as_fd(), own_stderr.as_fd()),
         };
-        if let (None, Some(TaskOutput { stdout, stderr })) = (&terminal, output) {
-            started.stdout(stdout.try_clone()?).stderr(stderr.try_clone()?);
+        let (mut terminal, mut pipes) = (None, None);
+        match kind {
+            Output::Terminal(window) => {
+                terminal = Some(open_terminal(&mut started, window, OutputLog::timed(stdout, 1)?)?);
+            }
+            Output::Timed => pipes = Some(OutputPipes::of_task(&mut started, stdout, stderr)?),
+            Output::Untimed if place.has_image() => {
+                pipes = Some(OutputPipes::untimed(&mut started, stdout, stderr)?);
+            }
+            Output::Untimed => {}
         }
-        let copies = match (&terminal, place.has_image(), output) {
-            (None, true, Some(TaskOutput { stdout, stderr })) => {
-                Some(OutputCopies::start(&mut started, place, stdout, stderr)?)
+        if terminal.is_none() {
+            started.stdin(Stdio::null());
+            if !is_first {
+                started.process_group(0); // otherwise it gets a session of its own
             }
-            (None, true, None) => {
-                Some(OutputCopies::start(&mut started, place, io::stdout(), io::stderr())?)
-            }
-            _ => None,
-        };
+        }
+        let copies = pipes.map(OutputPipes::in_background).transpose()?;
         let (room, pid) = {
             let mut tasks = adopted::tasks();
             let mut room = Room::open(place).map_err(io::Error::other)?;
@@ -369,7 +383,7 @@ impl Drop for TaskProcess {
 fn open_terminal(
     command: &mut Command,
     window: Window,
-    output: Option<&TaskOutput>,
+    mut log: OutputLog,
 ) -> io::Result<Terminal> {
     let Ends { input, output: mut shown, far } = Ends::open(Some(window))?;
     let ChildEnds::Terminal(far, _) = far else {
@@ -384,14 +398,9 @@ fn open_terminal(
             Ok(())
         });
     }
-    let mut to = match output {
-        Some(output) => output.stdout.try_clone()?,
-        None => File::from(io::stdout().as_fd().try_clone_to_owned()?),
-    };
     let copying = tokio::task::spawn_local(async move {
         while let Some(piece) = shown.next().await {
-            // If the disk is full, output is lost but the task continues.
-            let _ = to.write_all(&piece.data);
+            log.append(&piece.data);
         }
     });
     Ok(Terminal { input, copying })

@@ -22,8 +22,8 @@ use crate::sandbox::{LogLimits, Sandbox, SandboxError};
 const GLANCE: Duration = Duration::from_secs(1);
 /// Number of intervals after which all files are checked.
 const LOOK_EVERY: u32 = 10;
-/// Log files of tasks.
-pub(crate) const PRINTED: [&str; 2] = ["stdout", "stderr"];
+/// Log files of tasks, which are rotated.
+pub(crate) const PRINTED: [&str; 3] = ["stdout", "stderr", containers::OUTPUT_TIMES];
 
 /// Limits the warning about an unsupported file system to one.
 static SAID: Once = Once::new();

@@ -1,13 +1,14 @@
 //! Supervises a program: a process that waits for it and exits with the same status.
 //!
 //! The supervisor is the process that was forked for the program. It reaps orphans of the program,
-//! and stays outside of its container, so that it can report the exit status.
+//! copies its output to the log files, and stays outside of its container, so that it can report the exit status.
 
-use std::{io, os::fd::OwnedFd, thread, time::Duration};
+use std::{io, mem, os::fd::OwnedFd, thread, time::Duration};
 
-use containers::{OutputCopies, ProcessPlacement, Room, TaskUmask};
+use containers::{OutputPipes, ProcessPlacement, Room, TaskUmask};
 use executor::TaskCommand;
 use nix::sys::signal::{SigSet, SigmaskHow, Signal, sigprocmask};
+use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::unistd::getpgrp;
 
 use super::{ExitStatus, deleted_output, raw};
@@ -23,10 +24,11 @@ const REST_EVERY: Duration = Duration::from_millis(50);
 const SIGNALED: i32 = 128;
 
 /// Runs a program in `place`. Returns only on failure, with the reason. On success, closes `answer`
-/// and exits when the program has ended.
+/// and exits when the program has ended. `is_task`: false for executors and for commands beside a task.
 pub(super) fn run(
     place: &ProcessPlacement,
     command: &TaskCommand,
+    is_task: bool,
     answer: &mut Option<OwnedFd>,
 ) -> String {
     let place = &*place.for_command(command.shell, &command.value);
@@ -34,10 +36,19 @@ pub(super) fn run(
         Ok(room) => room,
         Err(error) => return error,
     };
-    let mut copies = None;
+    // The first process of a container is not in the group of this process, which passes signals on to it.
+    let first = room.is_some() && place.program_is_first();
+    let awaited = if first { SigSet::all() } else { Signal::SIGCHLD.into() };
+    let signals = match SignalFd::with_flags(&awaited, SfdFlags::SFD_CLOEXEC) {
+        Ok(signals) => signals,
+        Err(errno) => return format!("wait for signals: {}", io::Error::from(errno)),
+    };
+    let mut pipes = OutputPipes::default();
     let spawned = command.prepare(place).and_then(|mut program| {
-        if place.has_image() {
-            copies = Some(OutputCopies::start(&mut program, place, io::stdout(), io::stderr())?);
+        if is_task {
+            pipes = OutputPipes::of_task(&mut program, io::stdout(), io::stderr())?;
+        } else if place.has_image() {
+            pipes = OutputPipes::untimed(&mut program, io::stdout(), io::stderr())?;
         }
         match &mut room {
             Some(room) => room.spawn(&mut program),
@@ -56,11 +67,10 @@ pub(super) fn run(
     // is sent before `answer` is closed.
     let _ = sigprocmask(SigmaskHow::SIG_BLOCK, Some(&SigSet::all()), None);
     drop(answer.take());
-    let status = match &room {
-        Some(room) if place.program_is_first() => end_of_first(program, room),
-        Some(_) | None => end_of(program),
-    };
+    let status = end_of(program, room.as_ref().filter(|_| first), &signals, &mut pipes);
+    let mut copies = None;
     if raw::is_pending(ASKED) {
+        copies = mem::take(&mut pipes).in_background().ok();
         raw::wait_for_group(); // ends with the grace period at the latest
         while let Some(room) = &room
             && room.adopts()
@@ -70,40 +80,39 @@ pub(super) fn run(
         }
     }
     drop(room); // kills the remaining processes in the container
-    if let Some(copies) = copies {
-        copies.finish();
+    match copies {
+        Some(copies) => copies.finish(),
+        None => pipes.finish(),
     }
     deleted_output::restore();
     end_as(status)
 }
 
-/// Waits for a program, and reaps orphans meanwhile.
-fn end_of(program: u32) -> ExitStatus {
-    loop {
-        match raw::wait_for_next() {
-            Ok((pid, status)) if pid.as_raw() as u32 == program => return status,
-            Ok(_) => {}
-            Err(_) => return ExitStatus::Unknown,
-        }
-    }
-}
-
-/// Waits for the first process of a container, and passes on the signals that this process gets. That process is not in
-/// the same group.
-fn end_of_first(program: u32, room: &Room) -> ExitStatus {
+/// Waits for a program. Meanwhile copies its output and reaps orphans. `first_of`: the container whose first process it
+/// is, and which gets the signals of this process.
+fn end_of(
+    program: u32,
+    first_of: Option<&Room>,
+    signals: &SignalFd,
+    pipes: &mut OutputPipes,
+) -> ExitStatus {
     loop {
         match raw::wait_for_any() {
             Ok(Some((pid, status, _))) if pid.as_raw() as u32 == program => {
-                return match status {
-                    ExitStatus::Signaled(signal) => ExitStatus::Signaled(room.cause_of(signal)),
-                    status => status,
+                return match (status, first_of) {
+                    (ExitStatus::Signaled(signal), Some(room)) => {
+                        ExitStatus::Signaled(room.cause_of(signal))
+                    }
+                    (status, _) => status,
                 };
             }
             Ok(Some(_)) => {}
             Ok(None) => {
-                let signal = raw::next_signal();
-                if ![ASKED, Signal::SIGCHLD].map(|it| it as i32).contains(&signal) {
-                    room.signal(signal);
+                pipes.copy_until(signals);
+                if let (Ok(Some(signal)), Some(room)) = (signals.read_signal(), first_of)
+                    && ![ASKED, Signal::SIGCHLD].map(|own| own as u32).contains(&signal.ssi_signo)
+                {
+                    room.signal(signal.ssi_signo as i32);
                 }
             }
             Err(_) => return ExitStatus::Unknown,

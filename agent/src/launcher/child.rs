@@ -91,6 +91,7 @@ impl Prepared {
         inherited: &[i32],
         mut answer: Option<OwnedFd>,
     ) -> ! {
+        let is_task = matches!(self.request.what, What::Task(_));
         let failure = match self.set_up(inherited) {
             Ok(()) => match self.request.what {
                 What::Builtin { start } => {
@@ -118,7 +119,7 @@ impl Prepared {
                         directory: None,
                         output: None,
                     };
-                    attended::run(&self.request.place, &command, &mut answer)
+                    attended::run(&self.request.place, &command, is_task, &mut answer)
                 }
             },
             Err(failure) => failure,

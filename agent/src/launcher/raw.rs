@@ -33,21 +33,6 @@ pub(super) fn fork() -> io::Result<ForkResult> {
     Ok(unsafe { unistd::fork() }?)
 }
 
-/// Waits for the next child to exit.
-///
-/// # Errors
-/// There are no children.
-pub(super) fn wait_for_next() -> io::Result<(Pid, ExitStatus)> {
-    loop {
-        match wait(0) {
-            Ok(Some((pid, status, _))) => return Ok((pid, status)),
-            Ok(None) => return Err(Errno::ECHILD.into()),
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(error),
-        }
-    }
-}
-
 /// Reaps a child that has exited. `None`: there is none.
 ///
 /// Does not use nix, which reaps the child but only returns an error if a real-time signal has
@@ -55,20 +40,16 @@ pub(super) fn wait_for_next() -> io::Result<(Pid, ExitStatus)> {
 ///
 /// # Errors
 /// The system call fails, which is not expected.
-pub(super) fn wait_for_any() -> io::Result<Option<(Pid, ExitStatus, TaskUsage)>> {
-    wait(libc::WNOHANG)
-}
-
 #[expect(
     unsafe_code,
     reason = "neither nix nor rustix has wait4, which returns the usage of a child"
 )]
-fn wait(options: libc::c_int) -> io::Result<Option<(Pid, ExitStatus, TaskUsage)>> {
+pub(super) fn wait_for_any() -> io::Result<Option<(Pid, ExitStatus, TaskUsage)>> {
     let mut status = 0;
     // SAFETY: `rusage` consists of integers, so zeros are valid. Both pointers are valid during the call.
     let (pid, usage) = unsafe {
         let mut usage: libc::rusage = std::mem::zeroed();
-        (libc::wait4(-1, &raw mut status, options, &raw mut usage), usage)
+        (libc::wait4(-1, &raw mut status, libc::WNOHANG, &raw mut usage), usage)
     };
     let pid = match Errno::result(pid) {
         Ok(0) | Err(Errno::ECHILD) => return Ok(None),
@@ -99,15 +80,6 @@ pub(super) fn is_pending(signal: Signal) -> bool {
         libc::sigpending(pending.as_mut_ptr()) == 0
             && libc::sigismember(pending.as_ptr(), signal as i32) == 1
     }
-}
-
-/// Waits for a signal and returns its number, which may be that of a real-time signal. All signals must be blocked.
-#[expect(unsafe_code, reason = "nix has no numbers of real-time signals")]
-pub(super) fn next_signal() -> i32 {
-    let (all, mut number) = (signal::SigSet::all(), 0);
-    // SAFETY: both pointers are valid until the call returns.
-    let _ = unsafe { libc::sigwait(all.as_ref(), &raw mut number) }; // only fails for an invalid set
-    number
 }
 
 /// Replaces the environment of this process.

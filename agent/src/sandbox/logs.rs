@@ -1,7 +1,7 @@
 //! Log files of tasks: shortened while they are written, and read as one continuous log.
 //!
-//! Most tasks write to their files directly, without a process in between that could block them or cost
-//! resources. So the open file must remain, and only its beginning can be removed: see [`cutting`].
+//! Executors, health checks and the supervisor of a task keep these files open. So the open file must remain, and only
+//! its beginning can be removed: see [`cutting`].
 //!
 //! An extended attribute stores the offset of each file in the whole log, so that readers can
 //! continue after a file was shortened. The removed beginning becomes a hole in the file.
@@ -18,13 +18,12 @@ use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::{PoisonError, RwLock};
 
+use containers::LOG_START as START;
 use nix::fcntl::OFlag;
 use rustix::fs::{SeekFrom, XattrFlags, fgetxattr, fsetxattr, seek};
 
 use super::{Sandbox, SandboxError};
 
-/// Extended attribute with the offset of a file, in decimal.
-const START: &str = "user.tepui.start";
 /// Extended attribute with the number of blanks at the beginning of a file, in decimal. They replace text that is in
 /// the file before it.
 const BLANKS: &str = "user.tepui.blanks";

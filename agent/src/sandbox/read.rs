@@ -119,7 +119,7 @@ impl Sandbox {
     }
 
     /// Lists a directory, sorted by name. The path is relative to the sandbox; an empty path lists
-    /// the sandbox itself. The list is limited to 100,000 entries.
+    /// the sandbox itself. The list is limited to 100,000 entries, and omits the times of the output.
     ///
     /// # Errors
     /// The path is not a directory, leads outside the sandbox, or cannot be read.
@@ -131,6 +131,9 @@ impl Sandbox {
         let mut entries = Vec::new();
         for entry in fs::read_dir(&opened).map_err(failed())?.take(ENTRIES_MAX) {
             let name = entry.map_err(failed())?.file_name();
+            if name.as_encoded_bytes().starts_with(containers::OUTPUT_TIMES.as_bytes()) {
+                continue;
+            }
             let Ok(own) = lstat(&opened.join(&name)) else {
                 continue; // removed meanwhile
             };

@@ -41,6 +41,7 @@ fn main() {
         command_reports_running_and_finished,
         failed_command_reports_its_exit_status,
         command_output_can_be_read,
+        output_has_times_and_survives_being_opened_again,
         killed_command_is_reported_killed,
         command_fails_at_its_time_limit,
         command_fails_at_its_changed_time_limit,
@@ -131,6 +132,28 @@ fn command_output_can_be_read() {
         let files = cluster.node.ask(&cluster.agent, list).await.unwrap().unwrap();
         let names: Vec<_> = files.iter().map(|file| file.name.as_str()).collect();
         assert_eq!(names, ["here", "stderr", "stdout"]);
+        cluster
+    });
+}
+
+fn output_has_times_and_survives_being_opened_again() {
+    with_agent(async |mut cluster: Cluster| {
+        // A time limit makes the task run with an executor.
+        for (id, limit) in [("alone", None), ("executed", Some(Duration::from_secs(1000)))] {
+            let script = "echo note >> stderr; printf one > /dev/stderr; echo two > /dev/stdout";
+            let mut task = task(id, CommandInfo::shell(script));
+            task.max_completion_time = limit;
+            cluster.run(task);
+            assert_eq!(cluster.heard().await.state, TaskState::Running);
+            assert_eq!(cluster.heard().await.state, TaskState::Finished);
+            assert_eq!(cluster.read(id, "stderr").await.unwrap().data, b"note\none");
+            let times = cluster.read(id, containers::OUTPUT_TIMES).await.unwrap().data;
+            let pieces = times.split(|byte| *byte == b'\n');
+            let pieces = pieces.filter_map(containers::OutputPiece::parse);
+            let mut pieces = Vec::from_iter(pieces.map(|it| (it.descriptor, it.offset, it.length)));
+            pieces.sort_unstable();
+            assert_eq!(pieces, [(1, 0, 4), (2, 5, 3)], "{id}");
+        }
         cluster
     });
 }
