@@ -40,6 +40,37 @@ const COMMANDS: &[(&str, &[&str], &str)] = &[
         "`tepui actors deploy PROGRAM` deploys actors, and `tepui services apply FILE` services",
     ),
     ("", &["down"], "Ctrl-C stops `tepui up`, and `tepui compose down` stops a Compose project"),
+    (
+        "",
+        &["ls", "list", "show"],
+        "`tepui ps` lists tasks, and `actors`, `services`, `jobs` and `cron` have `list` and `show`",
+    ),
+    (
+        "",
+        &["undeploy", "destroy"],
+        "use `tepui actors remove NAME`, `tepui services remove APP` or `tepui compose down`",
+    ),
+    ("", &["ask", "backup", "restore"], "programs have these commands: `tepui actors --help`"),
+    (
+        "",
+        &["init"],
+        "`tepui up` starts a cluster on this machine, and `tepui setup` one of several",
+    ),
+    ("", &["shell", "ssh"], "`tepui exec -it TASK` opens a shell beside a task"),
+    ("", &["tail"], "`tepui logs -f TASK` follows the output of a task"),
+    (
+        "actors",
+        &["run", "up", "start", "upgrade", "update", "rollback"],
+        "`tepui actors deploy PATH` starts a program, or replaces its version by that executable",
+    ),
+    ("actors", &["logs"], "`tepui services logs NAME/hosts` prints the output of a program"),
+    ("actors", &["status", "ps"], "use `tepui actors list`, or `tepui actors show NAME`"),
+    (
+        "actors",
+        &["stop", "down"],
+        "`tepui actors scale NAME 0` stops the hosts, and keeps the data",
+    ),
+    ("actors", &["call", "send"], "`tepui actors ask` sends a message to an entity"),
     ("", &["submit", "wait"], "jobs have these commands: `tepui jobs --help`"),
     (
         "",
@@ -260,19 +291,9 @@ const OPTIONS: &[(&[&str], &[&str], &str)] = &[
     ),
     (&["cron run"], &["-f", "--follow", "--wait"], "`tepui cron logs -f JOB` follows the run"),
     (
-        &["logs", "services logs", "cron logs", "compose logs"],
-        &["--since", "--until", "--timestamps", "-t"],
-        "output is stored without times: --tail=100 selects the last lines, and -f --tail=0 prints only new ones",
-    ),
-    (
-        &["compose logs"],
-        &["--no-log-prefix", "--index"],
-        "`tepui logs TASK` prints one instance without a prefix, and `tepui compose ps -q SERVICE` lists the tasks",
-    ),
-    (
-        &["compose exec", "compose cp", "compose port"],
+        &["compose exec", "compose cp", "compose port", "compose logs"],
         &["--index"],
-        "`tepui compose ps -q SERVICE` lists the tasks, for `tepui exec TASK` and `tepui cp`",
+        "`tepui compose ps -q SERVICE` lists the tasks, for `tepui exec TASK`, `cp` and `logs`",
     ),
     (
         &["exec", "compose exec"],
@@ -309,6 +330,10 @@ const OPTIONS: &[(&[&str], &[&str], &str)] = &[
     (&["ps"], &["-q", "--quiet"], "--json prints ids for scripts"),
 ];
 
+/// Advice for `services run` without a name or without a command.
+const SERVICE_FORMS: &str =
+    "write `tepui services run NAME 'COMMAND'`, or `tepui services run NAME --image=IMAGE`";
+
 /// Options of `tepui compose` that stand before its command, and whose value is the next word.
 const COMPOSE_OPTIONS: [&str; 7] =
     ["-f", "--file", "-p", "--project-name", "--profile", "--env-file", "--project-directory"];
@@ -333,11 +358,15 @@ pub(crate) fn advise(error: &mut clap::Error, words: &[String]) {
         ErrorKind::ValueValidation => {
             let value = text(ContextKind::InvalidValue).unwrap_or_default();
             let is_name = text(ContextKind::InvalidArg).is_some_and(|arg| arg == "<APP>");
-            let is_command =
-                is_name && value.contains(' ') && before(words, &value) == "services run";
-            is_command.then_some(
-                "the name of the service is missing: `tepui services run NAME 'COMMAND'`",
-            )
+            (is_name && before(words, &value) == "services run").then(|| match &value {
+                command if command.contains(' ') => {
+                    "the name of the service is missing: `tepui services run NAME 'COMMAND'`"
+                }
+                _ => SERVICE_FORMS,
+            })
+        }
+        ErrorKind::MissingRequiredArgument => {
+            (before(words, "") == "services run").then_some(SERVICE_FORMS)
         }
         _ => None,
     };
@@ -400,6 +429,13 @@ mod tests {
             ("tepui version", "tepui --version"),
             ("tepui down", "tepui compose down"),
             ("tepui deploy", "tepui actors deploy"),
+            ("tepui undeploy bank", "tepui actors remove"),
+            ("tepui actors logs bank", "NAME/hosts"),
+            ("tepui actors call bank", "tepui actors ask"),
+            ("tepui services run ./server", "NAME 'COMMAND'"),
+            ("tepui services run python3 -m http.server", "NAME 'COMMAND'"),
+            ("tepui services run --image=nginx", "NAME --image"),
+            ("tepui services run nginx:1.27", "NAME --image"),
             ("tepui services stop web", "scale APP 0"),
             ("tepui run -d nginx", "tepui services run"),
             ("tepui run --image=nginx --detach", "tepui services run"),

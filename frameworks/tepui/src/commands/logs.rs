@@ -1,27 +1,29 @@
 //! `tepui logs`: prints the output of tasks.
 
-use std::cell::RefCell;
-use std::collections::BTreeSet;
+mod lines;
+mod several;
+mod timed;
+
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow, bail};
+use anyhow::{Result, anyhow};
 use api::agent::READ_MAX;
 use api::master::TaskSummary;
 use client::{Follower, Part, STDERR, STDOUT, Sandbox};
-use libproc::env::Instant;
-use tokio::task::JoinSet;
-use types::small_code::SortIndirect;
+use containers::OutputPiece;
+use libproc::env::unix_ms;
+use types::TaskId;
 
-use crate::client::{Client, MASTER_LOST, MasterFlag};
+pub(crate) use self::several::of_all;
+use self::timed::{NoTimes, Opened};
+use crate::client::{Client, MasterFlag};
 use crate::commands::kill::{began, find_all, is_called};
-use crate::run::printer::{Marked, Stream, emit};
+use crate::run::printer::{Stream, emit};
 use crate::{ids, output};
 
 /// Interval between two reads of a followed file.
 pub(crate) const LOOK: Duration = Duration::from_millis(100);
-/// Interval at which the master is asked for new tasks.
-const NEW_TASKS: Duration = Duration::from_secs(1);
 /// Bytes to read at once while searching for the last lines.
 const BLOCK: u32 = 64 << 10;
 
@@ -34,6 +36,7 @@ Examples:
   tepui logs hello-1f3a6c
   tepui logs -f hello               # until the task ends; its name is enough
   tepui logs -n 20 hello-1f3a6c     # the last 20 lines
+  tepui logs -t --since=10m hello   # both streams in the order of their times
   tepui logs --all -f worker        # all tasks with this name; each line begins with the task
   tepui logs --stderr hello | less  # only standard error
   tepui logs --file=result.csv job-1f3a6c
@@ -67,11 +70,31 @@ pub(crate) struct Reading {
     #[arg(long, conflicts_with = "stdout")]
     stderr: bool,
     /// Print another file of the sandbox
-    #[arg(long, value_name = "PATH", conflicts_with_all = ["stdout", "stderr"])]
+    #[arg(long, value_name = "PATH", conflicts_with_all = ["stdout", "stderr", "timestamps", "since", "until"])]
     file: Option<String>,
-    /// Print only the last lines: this number from each stream
-    #[arg(long, short = 'n', alias = "tail", value_name = "LINES", value_parser = line_count)]
+    /// Print only the last lines of each task. Streams count separately unless they are merged by time
+    #[arg(long = "tail", short = 'n', visible_alias = "lines", value_name = "LINES", value_parser = line_count)]
     lines: Option<u64>,
+    /// Print the time before each line. Like --since and --until, merges both streams by time, and omits the notes of
+    /// the agent and the output of health checks
+    #[arg(long, short)]
+    timestamps: bool,
+    /// Print only lines from this time on, such as 10m or 2026-01-31T12:00:00Z. Also accepts a date, a local time, or
+    /// seconds since 1970
+    #[arg(long, value_name = "TIME", value_parser = lines::time)]
+    since: Option<u64>,
+    /// Print only lines up to this time, in a format of --since
+    #[arg(long, value_name = "TIME", value_parser = lines::time)]
+    until: Option<u64>,
+    /// Omit the names of the tasks
+    #[arg(long)]
+    no_log_prefix: bool,
+    /// Print the names without colours
+    #[arg(long, hide = true)]
+    no_color: bool,
+    /// Returns the name of an instance, for the layout of Docker Compose. `None`: the layout of other commands.
+    #[arg(skip)]
+    compose: Option<fn(&TaskSummary) -> String>,
 }
 
 /// Parses a number of lines, or Docker's `all`.
@@ -85,7 +108,35 @@ fn line_count(text: &str) -> Result<u64, String> {
 impl Reading {
     /// True if output that is written later is printed, too.
     pub(crate) fn follows(&self) -> bool {
-        self.follow
+        // Output reaches its file a moment after it was written.
+        self.follow && self.until.is_none_or(|until_us| unix_ms() < until_us / 1_000 + 1_000)
+    }
+
+    /// Selects the layout of Docker Compose: lines in the order of their times, all on standard output.
+    pub(crate) fn as_compose(&self, name_of: fn(&TaskSummary) -> String) -> Reading {
+        Reading { compose: Some(name_of), ..self.clone() }
+    }
+
+    /// Prints the name of a task before its output.
+    pub(crate) fn print_heading(&self, task_id: &TaskId) -> Result<()> {
+        match self.no_log_prefix {
+            true => Ok(()),
+            false => output::heading(&format!("==> {task_id} <==")),
+        }
+    }
+
+    fn uses_times(&self) -> bool {
+        self.timestamps || self.has_period() || self.compose.is_some() && self.file.is_none()
+    }
+
+    fn has_period(&self) -> bool {
+        self.since.or(self.until).is_some()
+    }
+
+    fn selects(&self, piece: &OutputPiece) -> bool {
+        let period = self.since.unwrap_or(0)..=self.until.unwrap_or(u64::MAX);
+        let file = lines::stream_of(piece).file();
+        period.contains(&piece.time_us) && self.path().is_none_or(|path| path == file)
     }
 
     /// Returns the only file to print. `None`: both streams.
@@ -120,124 +171,13 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
     })
 }
 
-/// Prints the output of all matching tasks, the oldest first. When following, prints new output of
-/// all of them, also of tasks that start later.
-///
-/// # Errors
-/// Fails if no task matches, or the master does not answer.
-pub(crate) async fn of_all(
-    client: &Client,
-    framework: Option<&str>,
-    called: &str,
-    is_meant: impl Fn(&TaskSummary) -> bool,
-    reading: &Reading,
-) -> Result<ExitCode> {
-    let mut tasks = find_all(client, framework, true).await?;
-    tasks.retain(&is_meant);
-    tasks.sort_indirect_by_key(began);
-    if tasks.is_empty() {
-        bail!(
-            "no task of {called} has started yet, or all have ended too long ago: see `tepui ps --all`"
-        );
-    }
-    if reading.follow {
-        return follow_all(client, framework, is_meant, reading).await;
-    }
-    let mut code = ExitCode::SUCCESS;
-    for found in &tasks {
-        output::heading(&format!("==> {} <==", found.task.task_id))?;
-        let printed = print(Follower::new(client, found), reading, emit).await;
-        if printed.as_ref().is_err_and(is_inaccessible) {
-            code = ExitCode::FAILURE;
-        }
-        // One missing file must not hide the others.
-        printed.or_else(output::note_error)?;
-    }
-    Ok(code)
-}
-
 /// Returns whether an output exists but cannot be read. Agents report a refusal like an error of the operating system.
 pub(crate) fn is_inaccessible(error: &anyhow::Error) -> bool {
-    error.downcast_ref::<client::Error>().is_some_and(|it| {
-        it.is_denied()
-            || matches!(it.kind(), client::ErrorKind::File(api::agent::FileError::Failed(_)))
-    })
-}
-
-/// Follows the output of matching tasks until Ctrl-C.
-async fn follow_all(
-    client: &Client,
-    framework: Option<&str>,
-    is_meant: impl Fn(&TaskSummary) -> bool,
-    reading: &Reading,
-) -> Result<ExitCode> {
-    let (mut known, mut followers) = (BTreeSet::new(), JoinSet::new());
-    let mut search = Search::default();
-    loop {
-        let tasks = search.tasks(client, framework).await?;
-        for found in tasks.into_iter().filter(&is_meant) {
-            if !known.insert(found.task.task_id.clone()) {
-                continue;
-            }
-            let (client, reading) = (client.clone(), reading.clone());
-            let marked = || RefCell::new(Marked::new(found.task.task_id.as_str(), known.len()));
-            let (out, err) = (marked(), marked());
-            followers.spawn_local(async move {
-                let write = |stream, bytes: &[u8]| match stream {
-                    Stream::Stdout => emit(stream, &out.borrow_mut().write(bytes)),
-                    Stream::Stderr => emit(stream, &err.borrow_mut().write(bytes)),
-                };
-                let printed = print(Follower::new(&client, &found), &reading, write).await;
-                printed
-                    .and(emit(Stream::Stdout, &out.borrow_mut().finish()))
-                    .and(emit(Stream::Stderr, &err.borrow_mut().finish()))
-            });
-        }
-        tokio::select! {
-            Some(followed) = followers.join_next() => {
-                match followed.context("reading failed")? {
-                    Err(error) if is_inaccessible(&error) && followers.is_empty() => return Err(error),
-                    followed => followed.or_else(output::note_error)?,
-                }
-            }
-            () = tokio::time::sleep(NEW_TASKS) => {}
-        }
-    }
-}
-
-/// Repeated requests for tasks, which tolerate a restart of the master.
-#[derive(Default)]
-struct Search {
-    /// `None` while the master answers.
-    silent_since: Option<Instant>,
-}
-
-impl Search {
-    /// Returns the tasks of a framework or of all. Returns none while the master does not answer.
-    ///
-    /// # Errors
-    /// Fails if the master does not answer for [`MASTER_LOST`].
-    async fn tasks(
-        &mut self,
-        client: &Client,
-        framework: Option<&str>,
-    ) -> Result<Vec<TaskSummary>> {
-        let error = match find_all(client, framework, true).await {
-            Ok(tasks) => {
-                self.silent_since = None;
-                return Ok(tasks);
-            }
-            Err(error) => error,
-        };
-        match self.silent_since {
-            _ if error.downcast_ref().is_some_and(client::Error::is_denied) => return Err(error),
-            None => output::note(&format!("tepui: {error:#}; trying again")),
-            Some(since) if since.elapsed() > MASTER_LOST => return Err(error),
-            Some(_) => {}
-        }
-        self.silent_since.get_or_insert_with(Instant::now);
-        Ok(Vec::new())
-    }
+    error.is::<NoTimes>()
+        || error.downcast_ref::<client::Error>().is_some_and(|it| {
+            it.is_denied()
+                || matches!(it.kind(), client::ErrorKind::File(api::agent::FileError::Failed(_)))
+        })
 }
 
 /// Finds a task by its id, or the beginning of its id. Of several tasks with this name, returns the
@@ -268,6 +208,22 @@ pub(crate) async fn print(
     reading: &Reading,
     write: impl Fn(Stream, &[u8]) -> Result<()>,
 ) -> Result<()> {
+    if reading.uses_times() {
+        match Box::pin(timed::open(file.clone(), reading, reading.follow)).await? {
+            Opened::Timed(timed) => return Box::pin(timed.print(write)).await,
+            Opened::NotStarted if reading.compose.is_some() => return Ok(()),
+            Opened::NotStarted => {
+                let task = file.sandbox()?.task_id;
+                output::note(&format!("tepui: {task} has no output: its program has not started"));
+                return Ok(());
+            }
+            Opened::Untimed(why) if reading.has_period() => {
+                let error = anyhow::Error::new(why);
+                return Err(error.context("--since and --until select nothing, so leave them out"));
+            }
+            Opened::Untimed(why) => output::note(&format!("tepui: {why}")),
+        }
+    }
     let out = |bytes: &[u8]| write(Stream::Stdout, bytes);
     let err = |bytes: &[u8]| write(Stream::Stderr, bytes);
     if let Some(path) = reading.path() {
@@ -350,7 +306,12 @@ async fn start_of_last(sandbox: &Sandbox, path: &str, size: u64, lines: u64) -> 
 
 /// Reads a range of a file, and returns its offset: earlier parts may be deleted. Needs several
 /// requests if the output is in several files.
-async fn block(sandbox: &Sandbox, path: &str, start: u64, end: u64) -> Result<(u64, Vec<u8>)> {
+async fn block(
+    sandbox: &Sandbox,
+    path: &str,
+    start: u64,
+    end: u64,
+) -> client::Result<(u64, Vec<u8>)> {
     let (mut begins, mut block) = (start, Vec::new());
     loop {
         let at = begins + block.len() as u64;

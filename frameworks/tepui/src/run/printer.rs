@@ -199,6 +199,7 @@ impl Printer {
 }
 
 /// Buffers the output of one of several tasks, and puts its name before each line.
+#[derive(Default)]
 pub(crate) struct Marked {
     mark: String,
     /// The last line, if it is incomplete.
@@ -206,10 +207,10 @@ pub(crate) struct Marked {
 }
 
 impl Marked {
-    /// Creates a buffer for the task `name`. `number` selects the colour.
-    pub(crate) fn new(name: &str, number: usize) -> Marked {
+    /// Creates a buffer for the task `name`. `number` selects the colour, if `colours` allows one.
+    pub(crate) fn new(name: &str, number: usize, colours: bool) -> Marked {
         Marked {
-            mark: coloured(&format!("{name}|"), number, output::has_colours()),
+            mark: coloured(&format!("{name}|"), number, colours && output::has_colours()),
             open: Vec::new(),
         }
     }
@@ -295,7 +296,7 @@ mod tests {
 
     #[test]
     fn complete_line_gets_its_prefix() {
-        let mut lines = Marked::new("a-1", 0);
+        let mut lines = Marked::new("a-1", 0, false);
         assert_eq!(lines.write(b"one\ntw"), b"a-1| one\n");
         assert_eq!(lines.finish(), b"a-1| tw\n");
         assert_eq!(lines.finish(), b"");

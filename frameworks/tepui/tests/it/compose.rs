@@ -248,6 +248,54 @@ fn data_is_restored_from_input_and_outlives_the_cluster_and_other_projects() {
     assert!(!folder.path().join(format!("tepui/up/{port}")).exists());
 }
 
+/// Two services that write to both streams, and a health check that writes to them, too.
+const TALKING: &str = r#"
+services:
+  first:
+    image: shop:1
+    command: >-
+      sh -c "echo one >&2; : > /dev/shm/up; until [ -e /dev/shm/go ]; do sleep 0.1; done; echo three; sleep 600"
+    healthcheck: { test: "echo check; echo check >&2; [ -e /dev/shm/up ]" }
+  next:
+    image: shop:1
+    command: ["sh", "-c", "echo two; sleep 600"]
+    depends_on:
+      first: { condition: service_healthy }
+"#;
+
+#[test]
+fn logs_are_lines_in_the_order_of_their_times() {
+    if !Path::new(BUSYBOX).exists() || !nix::unistd::geteuid().is_root() {
+        return test_rig::not_tried(&format!("this needs root and {BUSYBOX}"));
+    }
+    let folder = tempfile::tempdir().unwrap();
+    save_image(folder.path());
+    fs::write(folder.path().join("compose.yaml"), TALKING).unwrap();
+    let registry = [("MESOS_DOCKER_REGISTRY", folder.path().as_os_str())];
+    let cluster = Cluster::typed_by(Identity::Root, &["--agents=1"], &registry);
+    let shell =
+        |words: &str| cluster.shell(folder.path(), &format!("exec tepui compose -p a {words}"));
+    let compose = |words: &str| {
+        let done = finish(shell(words));
+        assert_eq!(done.code, Some(0), "{words}: {}", done.stderr);
+        done.text()
+    };
+    compose("up");
+    let following = Program::start(shell("logs -f"));
+    following.line(|line| line.ends_with("| two"));
+    compose("exec first sh -c ': > /dev/shm/go'");
+    following.line(|line| line.ends_with("| three"));
+    following.end_by(Signal::SIGKILL);
+
+    let all = compose("logs").replace(|letter: char| letter.is_ascii_digit(), "N");
+    assert_eq!(all, "first-N  | one\nnext-N   | two\nfirst-N  | three\n");
+    let timed = compose("logs -t --no-log-prefix next");
+    let time = timed.strip_suffix(" two\n").unwrap();
+    assert_eq!(compose(&format!("logs --no-log-prefix --since={time}")), "two\nthree\n");
+    assert_eq!(compose(&format!("logs --no-log-prefix -f --until={time}")), "one\ntwo\n");
+    assert_eq!(compose("logs --no-log-prefix --tail=1"), "two\nthree\n");
+}
+
 #[test]
 fn up_starts_nothing_while_the_registry_does_not_answer() {
     if !nix::unistd::geteuid().is_root() {

@@ -229,6 +229,8 @@ fn followed_log_is_complete_despite_rotation() {
     let listed = cluster.run(&["logs", "--stderr", "talk"]).text();
     assert!(listed.contains("stdout.1\n") && !listed.contains("stdout.5\n"), "{listed}");
     assert_eq!(cluster.run(&["logs", "-n1", "talk"]).text(), "3 200000\n");
+    let by_time = cluster.run(&["logs", "--since=1h", "--stdout", "-n200000", "talk"]).text();
+    assert!(by_time.lines().eq((1..=200_000).map(|number| format!("3 {number:06}"))));
     program.end();
 }
 

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use api::master::TaskSummary;
-use services::compose::PROJECT;
+use services::compose::{PROJECT, SERVICE};
 use services::instance::InstanceId;
 use services::path::PathId;
 
@@ -15,12 +15,16 @@ use crate::commands;
 use crate::commands::logs::{Reading, of_all};
 
 /// Prints the output of services, including ended instances that the master remembers.
+///
+/// Lines of both streams are printed on standard output, in the order of their times. `tepui logs TASK` also shows the
+/// notes of the agent and the output of health checks.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
   tepui compose logs
   tepui compose logs -f web           # until Ctrl-C
   tepui compose logs --tail=20 db
+  tepui compose logs -t --since=10m
 ")]
 pub(super) struct Args {
     /// Services whose output is printed [default: all]
@@ -28,9 +32,6 @@ pub(super) struct Args {
     services: Vec<String>,
     #[command(flatten)]
     reading: Reading,
-    /// Has no effect: output to a file or pipe has no colors
-    #[arg(long, hide = true)]
-    no_color: bool,
     #[command(flatten)]
     master: MasterFlag,
 }
@@ -50,6 +51,15 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
     commands::alone(async {
         let client = Client::new(&args.master).await?;
         let framework = deployed::framework_of_tasks((&args.master, None), &project).await?;
-        of_all(&client, framework.as_deref(), group.as_str(), is_meant, &args.reading).await
+        let reading = args.reading.as_compose(name_of);
+        of_all(&client, framework.as_deref(), group.as_str(), is_meant, &reading).await
     })
+}
+
+/// Returns the service and the number of an instance: `web-7` for the task `shop_web.7`.
+fn name_of(TaskSummary { task, .. }: &TaskSummary) -> String {
+    let id = task.task_id.as_str();
+    let (app, number) = id.rsplit_once('.').unwrap_or((id, ""));
+    let service = task.labels.get(SERVICE).or(app.rsplit('_').next());
+    format!("{}-{number}", service.unwrap_or(app))
 }

@@ -77,7 +77,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
         }
         for (task_id, file) in runs {
             if args.all {
-                output::heading(&format!("==> {task_id} <=="))?;
+                args.reading.print_heading(&task_id)?;
             }
             let printed = match file {
                 Ok(file) => print(file, &args.reading, emit).await,

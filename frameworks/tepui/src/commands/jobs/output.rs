@@ -371,7 +371,7 @@ pub(super) async fn follow_array(
         for run in job.run.iter().filter(|run| run.task_id.is_some() || run.attempt > 0) {
             let number = runs.len();
             let (followed, marked) = runs.entry(run.id).or_insert_with(|| {
-                let marked = Marked::new(&run.id.to_string(), number);
+                let marked = Marked::new(&run.id.to_string(), number, true);
                 (Followed::new(first.unwrap_or(run.attempt)), marked)
             });
             let lines = |news: News<'_>| match news {
