@@ -17,15 +17,12 @@ const PROGRAM: [&str; 4] = ["sh", "-c", "exec \"$TEPUI\" hadoop \"$@\"", "hadoop
 /// The command line is that of Hadoop, so that mrjob and scripts run unmodified. Hadoop itself is
 /// not needed. A link to this program with the name `hadoop` does the same.
 #[derive(Debug, clap::Args)]
-#[command(
-    disable_help_flag = true,
-    after_help = "\
+#[command(after_help = "\
 Examples:
   tepui hadoop fs -ls hdfs:///logs
   tepui hadoop jar hadoop-streaming.jar -input in -output out -mapper 'cut -f1' -reducer 'uniq -c'
   tepui hadoop help           # what there is
-"
-)]
+")]
 pub(crate) struct Args {
     /// Hadoop command with its arguments
     #[arg(value_name = "ARGUMENT", trailing_var_arg = true, allow_hyphen_values = true)]
@@ -40,6 +37,9 @@ pub(crate) fn run(args: Args) -> Result<ExitCode> {
 /// Runs the command if this program was called as `hadoop`. Logging has not started then: programs
 /// that read its standard error take every line for one of Hadoop's.
 pub(crate) fn called() -> Option<ExitCode> {
+    if env::args_os().skip(1).eq(["hadoop", "-h"]) {
+        return None; // the summary, as for other commands
+    }
     let mut words = env::args_os();
     let name = words.next()?;
     let is_named =
