@@ -308,13 +308,31 @@ fn name_of(args: &Args) -> Result<String> {
 
 fn read_executable(path: &Path) -> Result<Executable> {
     let shown = Shown(path);
+    ensure!(
+        path.try_exists().unwrap_or(true),
+        "{shown} does not exist: name the file that `cargo build --release` creates, such as target/release/NAME"
+    );
     let executable = Executable::open(path).map_err(|why| anyhow!("{shown}: {why}"))?;
     if executable.uses_origin {
         bail!(
             "{shown} loads libraries from its own directory ($ORIGIN), but only the executable is sent: link them statically"
         );
     }
+    if is_foreign(path) {
+        output::note(&format!(
+            "warning: {shown} does not seem to be a program with entities, so its hosts will fail. \
+             `tepui services run` keeps other programs running"
+        ));
+    }
     Ok(executable)
+}
+
+/// Returns whether an executable lacks the names of the variables that hosts read. Large files are not searched.
+fn is_foreign(path: &Path) -> bool {
+    const BYTES_MAX: u64 = 16 << 20;
+    let lacks_names = |bytes: Vec<u8>| !String::from_utf8_lossy(&bytes).contains("TEPUI_");
+    path.metadata().is_ok_and(|found| found.len() <= BYTES_MAX)
+        && std::fs::read(path).is_ok_and(lacks_names)
 }
 
 fn with_way_out(invalid: &Invalid, apps: &Apps) -> anyhow::Error {

@@ -235,12 +235,14 @@ fn read(paths: &[PathBuf]) -> Result<Value> {
     Ok(Value::Array(apps))
 }
 
-/// Reads the definitions in a file. Refuses a manifest of Kubernetes.
+/// Reads the definitions in a file. Refuses the files of other tools.
 fn read_one(path: &Path) -> Result<Value> {
     let value = definition::read(path, FILE_MAX)?;
-    if value.get("apiVersion").is_some() && value.get("kind").is_some() {
+    let first = value.get(0).unwrap_or(&value);
+    let foreign = [("apiVersion", "a Kubernetes manifest"), ("Job", "a job of Nomad")];
+    if let Some((_, what)) = foreign.iter().find(|(field, _)| first.get(field).is_some()) {
         bail!(
-            "{} is a Kubernetes manifest: use a Compose file, or an app as in `tepui services apply --help`",
+            "{} is {what}: use a Compose file, or an app as in `tepui services apply --help`",
             path.display()
         );
     }
@@ -278,6 +280,10 @@ mod tests {
         let group = write("g.json", r#"{"id": "/g", "apps": []}"#);
         let manifest = write("k.yaml", "apiVersion: apps/v1\nkind: Deployment\n");
         assert!(read(&[manifest]).unwrap_err().to_string().contains("Kubernetes manifest"));
+        let several = write("l.yaml", "apiVersion: v1\nkind: Service\n---\napiVersion: v1\n");
+        assert!(read(&[several]).unwrap_err().to_string().contains("Kubernetes manifest"));
+        let nomad = write("n.json", r#"{"Job": {"ID": "a"}}"#);
+        assert!(read(&[nomad]).unwrap_err().to_string().contains("Nomad"));
         let all = read(&[one.clone(), two]).unwrap();
         assert_eq!(all, json!([{"id": "/a"}, {"id": "/b"}, {"id": "/c"}]));
         assert!(read(std::slice::from_ref(&group)).is_ok());
