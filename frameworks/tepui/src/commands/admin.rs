@@ -69,7 +69,8 @@ enum What {
         /// Hostname of the machine, as printed by `down`
         machine: String,
     },
-    /// Show all quotas, or set the quota of a role. Without --guarantee and --limit, its quota is removed
+    /// Show all quotas, or set or remove the quota of a role. A role without options also removes it, and asks first on
+    /// a terminal
     Quota {
         /// Role to set the quota of
         role: Option<Role>,
@@ -84,6 +85,9 @@ enum What {
         /// Set the quota even if the cluster cannot satisfy it now
         #[arg(long)]
         force: bool,
+        /// Remove the quota of the role
+        #[arg(long, requires = "role", conflicts_with_all = ["guarantee", "limit"])]
+        remove: bool,
         /// Print the quotas as JSON
         #[arg(long, conflicts_with = "role")]
         json: bool,
@@ -150,19 +154,25 @@ pub(crate) fn run(args: Args) -> Result<ExitCode> {
             }
             What::Down { agent } => take_down(&operator, &find(&client, &agent).await?).await?,
             What::Up { machine } => bring_up(&operator, &machine).await?,
-            What::Quota { role: Some(role), guarantee, limit, force, .. } => {
+            What::Quota { role: Some(role), guarantee, limit, force, remove, .. } => {
                 let is_removed = guarantee.is_none() && limit.is_none();
                 let before = match is_removed {
                     true => quotas(&operator.ask("GET_QUOTA").await?),
                     false => Vec::new(),
                 };
+                let before = before.iter().find(|quota| quota.role == role.as_str());
+                if let (Some(before), false) = (before, remove) {
+                    let shown = quotas_listed(std::slice::from_ref(before));
+                    if !output::confirm(&format!("{shown}\nThis removes the quota of {role}."))? {
+                        return Ok(ExitCode::FAILURE);
+                    }
+                }
                 let (guarantee, limit) = (guarantee.unwrap_or_default(), limit.unwrap_or_default());
                 let config = json!({
                     "role": role.as_str(), "guarantees": amounts(guarantee.iter()), "limits": amounts(limit.iter()),
                 });
                 let call = json!({"force": force, "quota_configs": [config]});
                 operator.call("UPDATE_QUOTA", call).await.map_err(with_force_option)?;
-                let before = before.iter().find(|quota| quota.role == role.as_str());
                 match (is_removed, before) {
                     (false, _) => format!("the quota of {role} is set"),
                     (true, None) => format!("{role} has no quota"),
