@@ -9,7 +9,8 @@ import { byName, isolated, plain } from './words.js';
 /** @typedef {{state: string, at: number, message: string, reason?: string, healthy?: boolean, source?: string}} Status */
 /**
  * @typedef {{id: string, key: string, name: string, framework: string, agent: string, executor: string, role: string,
- *   state: string, statuses: Status[], resources: Amounts, ports: string, healthy?: boolean, since: number, user: string, labels: string}} Task
+ *   state: string, statuses: Status[], resources: Amounts, ports: string, healthy?: boolean, since: number, user: string, labels: string,
+ *   run?: string}} Task `run`: its job and index, such as `1_3`.
  * @typedef {{id: string, name: string, user: string, roles: string[], principal?: string, webui?: string, hostname?: string,
  *   active: boolean, connected: boolean, since: number, ended: number | null, apiId: string}} Framework
  * @typedef {{id: string, hostname: string, address: string, total: Amounts, reserved: Amounts, used: Amounts, tasks: number, since: number, attributes: string[],
@@ -141,6 +142,7 @@ function readTask(raw) {
     executor: raw.executor_id?.value || id, role: role ?? '*', state: raw.state, statuses,
     resources: sum(raw.resources), ports: ports(raw.resources), healthy: statuses.at(-1)?.healthy,
     since: sinceOf(raw.state, statuses), user: raw.user ?? '',
+    run: raw.labels?.labels?.find(({ key }) => key === 'tepui.title')?.value?.match(/^job (\d+_\d+)$/)?.[1],
     labels: (raw.labels?.labels ?? []).filter(({ key }) => !key.startsWith('tepui.')).map((one) => `${one.key}=${one.value ?? ''}`).join(', '),
   };
 }

@@ -107,7 +107,7 @@ function instances(item, redraw) {
   const ended = [...groupBy(past.map((task) => ({ task, cause: causeOfTask(task, redraw) })), ({ cause }) => cause).values()].map((some) => ({ task: some[0].task, times: some.length }));
   const what = kind === 'service' ? 'Instance' : 'Run';
   const head = (/** @type {string[]} */ words) => h('thead', {}, h('tr', {}, words.map((word) => h('th', {}, word))));
-  const first = (/** @type {Task} */ task, times = 1) => [h('td', {}, h('a', { href: taskPath(task), title: task.id }, bdi(kind === 'cron' ? runName(task.id) : task.id))), h('td', {}, pill(task), times > 1 ? h('b', { title: 'Equal failures' }, ` ${times} times`) : null), h('td', {}, machineLink(task.agent))];
+  const first = (/** @type {Task} */ task, times = 1) => [h('td', {}, h('a', { href: taskPath(task), title: task.id }, bdi(kind === 'cron' ? runName(task.id) : task.run ?? task.id))), h('td', {}, pill(task), times > 1 ? h('b', { title: 'Equal failures' }, ` ${times} times`) : null), h('td', {}, machineLink(task.agent))];
   // Missing instances have rows, too, so that the table keeps its height while they are replaced.
   const missing = Math.min(ROWS, Math.max(0, (standing.wanted ?? 0) - Math.max(live.length, standing.ready ?? 0)));
   const gap = (/** @type {number} */ i) => h('tr', { 'data-key': `missing/${i}` }, h('td', {}, '–'), h('td', {}, h('span.pill.done', {}, 'missing')), h('td'), h('td'), h('td'), h('td'), h('td'), h('td'));

@@ -43,7 +43,7 @@ const isSelected = (element) => {
  * @param {Task[]} some @param {string} file Empty: stdout and stderr. @param {boolean} names Whether the address of a line names its task. @returns {Source[]}
  */
 export const outputOf = (some, file, names) => some.flatMap((task) => (file ? [file] : ['stdout', 'stderr']).map((name) => ({
-  label: some.length > 1 ? task.id : '', place: (page, query) => ofTask(task, page, query), path: `${sandbox(task)}/${name}`, name: `${task.id}-${name}`.replace(/[^\w.-]+/g, '_'),
+  label: some.length > 1 ? task.run ?? task.id : '', place: (page, query) => ofTask(task, page, query), path: `${sandbox(task)}/${name}`, name: `${task.id}-${name}`.replace(/[^\w.-]+/g, '_'),
   here: { file: name, ...(names && { task: task.id }) }, task,
 })));
 

@@ -100,6 +100,7 @@ function details(task, item) {
     ['Role', task.role === '*' ? null : task.role],
     ['User', task.user || frameworks.get(task.framework)?.user],
     ['Labels', task.labels],
+    ['Run', task.run],
     ['Id', h('code.id', {}, bdi(task.id))],
   ];
   return h('dl', {}, rows.filter(([, value]) => value).map(([name, value]) => h('div', { 'data-key': name }, h('dt', {}, name), h('dd', {}, value))));

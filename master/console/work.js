@@ -181,7 +181,7 @@ export function taskTable(some, { machine = true, framework = false, usage } = {
   const reason = (/** @type {Task} */ task) => (hasFailed(task) || isUnhealthy(task) ? why(task) : '');
   const hasReasons = some.slice(0, ROWS).some(reason);
   const row = (/** @type {Task} */ task) => h('tr', { 'data-key': task.key },
-    h('td', {}, taskLink(task), roleTag(task.role), task.id === task.name ? null : h('small.id', {}, bdi(task.id))),
+    h('td', {}, taskLink(task), roleTag(task.role), task.id === task.name ? null : h('small.id', {}, bdi(task.run ?? task.id))),
     h('td', {}, pill(task)),
     framework ? h('td', {}, frameworkLink(task.framework)) : null,
     machine ? h('td', {}, machineLink(task.agent)) : null,
