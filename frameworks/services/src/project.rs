@@ -1,4 +1,6 @@
-//! The record of a Compose project, which outlives its apps.
+//! Compose projects as the scheduler knows them: the labels of their apps, and the record that outlives these.
+
+mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,6 +9,19 @@ use serde::{Deserialize, Serialize};
 
 use crate::app::App;
 use crate::path::PathId;
+
+pub use volumes::{SecondWriter, add_image_volumes};
+pub(crate) use volumes::{instance_of, key_of, keys_by_name, mount_around};
+pub(crate) use volumes::{name_part, own_volume, plain, recorded};
+
+/// Label of an app with the name of its service in the Compose file.
+pub const SERVICE: &str = "com.docker.compose.service";
+/// Label of an app with a JSON object: the name of each of its named volumes, by their keys.
+pub(crate) const VOLUMES: &str = "tepui.compose.volumes";
+/// Label of an app with the name of its project.
+pub const PROJECT: &str = "com.docker.compose.project";
+/// Label of a service that others wait for with `service_healthy`. Its instances only complete after they have been healthy.
+pub(crate) const AWAITED_HEALTHY: &str = "tepui.compose.awaited-healthy";
 
 /// A Compose project. It is kept after `down`, until `down -v`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

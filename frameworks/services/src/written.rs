@@ -7,7 +7,7 @@ use types::VolumeWriter;
 use types::small_code::{Collect, SortIndirect};
 
 use crate::app::App;
-use crate::compose::{PROJECT, SERVICE};
+use crate::project::{PROJECT, SERVICE};
 
 /// The named volumes with data that the tasks of a role can mount, by their names.
 #[derive(Debug, Clone, Default)]

@@ -9,7 +9,7 @@ use api::services::{
 use types::parse_duration;
 
 use super::{App, Flaw, NeededPort};
-use crate::compose::{PROJECT, SERVICE};
+use crate::project::{PROJECT, SERVICE};
 
 /// Label of a port: the port on which all machines listen, such as `8000`, or `127.0.0.1:8000` for programs on the same
 /// machine only.

@@ -11,12 +11,11 @@ use types::UploadDigest;
 use types::small_code::Collect;
 
 use super::converting::Converter;
-use super::earlier::plain;
 use super::mounts::Mounts;
-use super::named::mount_around;
 use super::stored_files::hash;
 use super::values::text_of;
 use crate::app::{App, External, Fetch, Flaw};
+use crate::project::{mount_around, plain};
 
 /// Key of a mount that decides what becomes of a writable directory.
 const CHOICE: &str = "x-tepui";

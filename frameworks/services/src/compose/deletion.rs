@@ -10,10 +10,11 @@ use api::claims::NamedVolume;
 use serde_json::Value;
 
 use super::PROJECT;
-use super::earlier::{key_of, last, plain, recorded};
+use super::earlier::last;
 use super::project::Project;
 use crate::app::External;
 use crate::path::PathId;
+use crate::project::{key_of, plain, recorded};
 
 /// The volumes of a project that are to be deleted.
 #[derive(Debug, Clone)]
@@ -121,7 +122,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::compose::VOLUMES;
+    use crate::project::VOLUMES;
 
     fn project(content: Value, profiles: &[&str]) -> Project {
         Project {

@@ -1,12 +1,11 @@
 //! Volumes of projects that earlier releases have created: persistent volumes of one app, and directories in the home of the
 //! user. Pure.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use super::VOLUMES;
 use super::project::Project;
 use crate::app::App;
+use crate::project::plain;
 
 /// A directory with data, in place of which a service would get a new volume.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -26,37 +25,10 @@ pub struct LeftDirectory {
     pub directory: PathBuf,
 }
 
-/// Returns the key of a volume as the name of a directory. Several keys can have the same.
-pub(crate) fn plain(key: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || c == '-';
-    key.replace(|c| !is_plain(c), "_")
-}
-
 /// Returns the last component of a path.
 pub(super) fn last(path: &Path) -> String {
     let last = path.file_name().unwrap_or_default();
     last.to_string_lossy().into_owned()
-}
-
-/// Returns the key of a persistent volume, as [`plain`] simplifies it.
-pub(crate) fn key_of(id: &str) -> &str {
-    // An id ends with `.KEY-MARK`, also after the volume was given to another app.
-    let end = id.rsplit_once('.').map_or(id, |(_, end)| end);
-    end.rsplit_once('-').map_or(end, |(key, _)| key)
-}
-
-/// Returns the key and the name that the labels of an app have for a volume. `key`: as [`plain`] simplifies it.
-pub(crate) fn recorded(labels: &BTreeMap<String, String>, key: &str) -> Option<(String, String)> {
-    let names: BTreeMap<String, String> = serde_json::from_str(labels.get(VOLUMES)?).ok()?;
-    names.into_iter().find(|it| plain(&it.0) == key)
-}
-
-/// Returns the name and the key of each named volume that an app of a project mounts, except for external ones.
-pub(crate) fn keys_by_name(app: &App) -> Vec<(String, String)> {
-    let names = app.labels.get(VOLUMES).and_then(|it| serde_json::from_str(it).ok());
-    let names: BTreeMap<String, String> = names.unwrap_or_default();
-    let is_mounted = |name: &str| app.externals().any(|(_, it)| it.name == name && !it.must_exist);
-    names.into_iter().map(|(key, name)| (name, key)).filter(|it| is_mounted(&it.0)).collect()
 }
 
 /// Returns the file beside the directory of a volume that contains its name. No such directory has a dot in its own name.

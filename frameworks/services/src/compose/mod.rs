@@ -12,7 +12,7 @@ mod canonical;
 mod converting;
 mod copies;
 mod deletion;
-pub(crate) mod earlier;
+mod earlier;
 mod env_files;
 mod findings;
 mod health;
@@ -43,16 +43,8 @@ pub use deletion::Deletion;
 pub use earlier::{LeftDirectory, name_file};
 pub use health::{CHECK_VARIABLES, IMAGE_CHECK, OPTIONAL_IMAGE_CHECK};
 pub use loading::Files;
-pub use named::add_image_volumes;
 pub use project::{Project, Request, volumes_root};
 pub use stored_files::{is_stored_by, is_stored_in};
-pub use volumes::SecondWriter;
 
-/// Label of an app with the name of its service in the Compose file.
-pub const SERVICE: &str = "com.docker.compose.service";
-/// Label of an app with a JSON object: the name of each of its named volumes, by their keys.
-pub(crate) const VOLUMES: &str = "tepui.compose.volumes";
-/// Label of an app with the name of its project.
-pub const PROJECT: &str = "com.docker.compose.project";
-/// Label of a service that others wait for with `service_healthy`. Its instances only complete after they have been healthy.
-pub(crate) const AWAITED_HEALTHY: &str = "tepui.compose.awaited-healthy";
+use crate::project::{AWAITED_HEALTHY, VOLUMES};
+pub use crate::project::{PROJECT, SERVICE, SecondWriter, add_image_volumes};

@@ -3,72 +3,19 @@
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
-use sha2::{Digest as _, Sha256};
-use types::small_code::SortIndirect;
 
 use super::converting::Converter;
-use super::earlier::{name_file, plain};
+use super::earlier::name_file;
 use super::findings::ignored;
 use super::mounts::Mounts;
 use super::project::Project;
 use super::service::Service;
 use super::values::{flag, mebibytes, text_of};
-use super::{PROJECT, SERVICE};
-use crate::app::{App, External, Flaw, Volume};
+use crate::app::{External, Flaw, Volume};
+use crate::project::{instance_of, mount_around, name_part, own_volume, plain};
 
-/// Maximum number of characters for a path in the name of a volume.
-const PATH_MAX: usize = 40;
 /// Number of possible paths for the name of a volume above which the search ends.
 const GUESSES_MAX: usize = 1024;
-
-/// Returns a path as part of a name. Different paths give different parts.
-fn name_part(path: &Path) -> String {
-    let names = path.iter().filter(|it| *it != "/").map(|it| it.to_string_lossy());
-    let names: Vec<_> = names.collect();
-    let joined = names.join("_");
-    let is_plain = |it: &str| it.chars().all(|c| c.is_ascii_alphanumeric());
-    if joined.len() <= PATH_MAX && names.iter().all(|it| is_plain(it)) {
-        return joined;
-    }
-    let start: String = plain(&joined).chars().take(PATH_MAX).collect();
-    let hash = Sha256::digest(names.join("/"));
-    format!("{start}-{:02x}{:02x}{:02x}{:02x}", hash[0], hash[1], hash[2], hash[3])
-}
-
-/// Returns the volume of each instance of a service for a path in its container.
-fn own_volume(project: &str, service: &str, target: &str) -> External {
-    External::named(format!("{project}_{service}.{{instance}}_{}", name_part(Path::new(target))))
-}
-
-/// Returns the innermost mount of an app that contains a path.
-pub(super) fn mount_around<'a>(app: &'a App, path: &str) -> Option<&'a Volume> {
-    let around = app.volumes().iter().filter(|it| Path::new(path).starts_with(&it.container_path));
-    around.max_by_key(|it| Path::new(&it.container_path).components().count())
-}
-
-/// Adds a volume for each instance at each `VOLUME` of the image of a service, unless the service writes to another mount
-/// there. Has no effect on apps outside of projects.
-pub fn add_image_volumes(app: &mut App, paths: &[String]) {
-    let label = |name: &str| app.labels.get(name).cloned();
-    let (Some(project), Some(service)) = (label(PROJECT), label(SERVICE)) else {
-        return;
-    };
-    let mut paths: Vec<PathBuf> = paths.iter().map(|it| Path::new("/").join(it)).collect();
-    paths.sort_indirect();
-    for path in paths.iter().filter(|it| it.parent().is_some()) {
-        let target = path.components().collect::<PathBuf>().display().to_string();
-        let parameters = app.docker().into_iter().flat_map(|it| &it.parameters);
-        let mut in_memory = parameters.filter(|it| it.key == "tmpfs");
-        let is_in_memory =
-            in_memory.any(|it| path.starts_with(it.value.split(':').next().unwrap_or_default()));
-        // A further volume would hide the data that earlier releases have written to the outer mount.
-        let is_mounted = mount_around(app, &target)
-            .is_some_and(|it| it.mode != "RO" || Path::new(&it.container_path) == path);
-        if !is_in_memory && !is_mounted {
-            app.add_external(own_volume(&project, &service, &target), &target, false);
-        }
-    }
-}
 
 /// Returns the fields of the volume for a mount that its options set.
 fn with_options(mut volume: External, mount: &Value, at: &str) -> Result<External, Flaw> {
@@ -118,9 +65,7 @@ impl Project {
 
     /// Returns whether a volume is one without a name of an instance of a service.
     pub(super) fn is_own_volume(&self, service: &str, name: &str) -> bool {
-        let rest = name.strip_prefix(&format!("{}_{service}.", self.name));
-        let number = rest.and_then(|it| it.split_once('_'));
-        number.is_some_and(|(number, _)| number.parse::<u32>().is_ok())
+        instance_of(&self.name, service, name).is_some()
     }
 
     /// Returns the keys in `volumes` of the file.
@@ -295,24 +240,7 @@ impl Converter<'_> {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
-    use serde_json::json;
-
     use super::*;
-    use crate::app::read_app;
-    use crate::path::PathId;
-
-    #[test]
-    fn different_paths_give_different_names() {
-        let long = format!("/{}", "a".repeat(PATH_MAX));
-        let paths =
-            ["/a/b", "/a_b", "/a.b", "/a-b", "/ä/b", &format!("{long}1"), &format!("{long}2")];
-        let names = paths.map(|path| own_volume("shop", "db", path));
-        assert_eq!(names[0].name_for(2), "shop_db.2_a_b");
-        assert!(names.iter().all(|it| it.flaw().is_none()));
-        assert_eq!(names.iter().map(|it| &it.name).collect::<BTreeSet<_>>().len(), paths.len());
-    }
 
     #[test]
     fn path_is_found_from_the_name_of_its_volume() {
@@ -321,25 +249,5 @@ mod tests {
             assert_eq!(project.path_of_volume(&project.volume_of_path(path)).unwrap(), path);
         }
         assert_eq!(project.path_of_volume("shop_data"), None);
-    }
-
-    #[test]
-    fn volume_of_the_image_is_added_where_the_service_has_no_writable_mount() {
-        let docker =
-            json!({"image": "db", "parameters": [{"key": "tmpfs", "value": "/run:size=1m"}]});
-        let volumes = json!([
-            {"containerPath": "/var/lib", "hostPath": "/srv"},
-            {"containerPath": "/etc", "hostPath": "/etc", "mode": "RO"},
-        ]);
-        let app = json!({
-            "id": "/shop/db", "labels": {PROJECT: "shop", SERVICE: "db"},
-            "container": {"type": "MESOS", "docker": docker, "volumes": volumes},
-        });
-        let mut app = read_app(app, &PathId::root()).unwrap();
-        let paths = ["/var/lib/db", "/run/db", "/etc", "/etc/db", "data/", "/data/log", "/"];
-        add_image_volumes(&mut app, &paths.map(str::to_owned));
-        let added: Vec<&str> = app.externals().map(|(it, _)| &*it.container_path).collect();
-        assert_eq!(added, ["/data", "/etc/db"]);
-        app.validate().unwrap();
     }
 }

@@ -6,28 +6,11 @@ use serde_json::{Value, json};
 use types::Role;
 use types::small_code::Collect;
 
-use super::earlier::{keys_by_name, plain};
 use super::project::Project;
 use super::{Files, Target};
 use crate::app::App;
-use crate::path::PathId;
+use crate::project::{SecondWriter, keys_by_name, plain};
 use crate::scheduler::{VolumeOptions, claim_for};
-
-/// A service that the file no longer contains writes to the volume of a new one.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "{orphan} is not in the file, but still runs with the volume {volume}, which {service} would write to, too: add \
-     --remove-orphans, which ends {orphan} first"
-)]
-#[non_exhaustive]
-pub struct SecondWriter {
-    /// The app that the file does not contain.
-    pub orphan: PathId,
-    /// The new app.
-    pub service: PathId,
-    /// Name of the volume.
-    pub volume: String,
-}
 
 /// Returns the names of the volumes that an app can write to.
 fn written_by(app: &App) -> impl Iterator<Item = &String> {

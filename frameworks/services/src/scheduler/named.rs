@@ -19,8 +19,8 @@ use types::{AgentId, VolumeMount};
 use super::service::variable;
 use super::{AppVolume, ServiceScheduler, Unused};
 use crate::app::App;
-use crate::compose::SERVICE;
 use crate::path::PathId;
+use crate::project::SERVICE;
 
 pub(crate) use abandoning::{abandon, reattach};
 pub(super) use requesting::refresh_volumes;

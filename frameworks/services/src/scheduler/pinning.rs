@@ -10,8 +10,8 @@ use types::{AgentId, Role};
 use super::draft::Draft;
 use super::{Impossibles, ServiceScheduler};
 use crate::app::App;
-use crate::compose::earlier::{keys_by_name, plain};
 use crate::path::PathId;
+use crate::project::{SERVICE, keys_by_name, plain};
 use crate::request::{Existing, Inspected, Note, Pull};
 
 /// Beginning of the names of images that a client has built. No registry has them.
@@ -365,7 +365,7 @@ impl ServiceScheduler {
         }
         let update = match (&draft.group, id.names().next_back()) {
             (Some(_), Some(last)) => {
-                let service = app.labels.get(crate::compose::SERVICE).map_or(last, String::as_str);
+                let service = app.labels.get(SERVICE).map_or(last, String::as_str);
                 format!("`tepui compose up --pull=always {service}`")
             }
             _ => "--pull=always".to_owned(),

@@ -6,8 +6,8 @@ use types::small_code::Collect;
 
 use super::{Refused, ServiceScheduler};
 use crate::app::App;
-use crate::compose::PROJECT;
 use crate::path::PathId;
+use crate::project::PROJECT;
 
 fn names_of(app: &App) -> BTreeSet<String> {
     app.service()

@@ -14,8 +14,8 @@ use types::{DiscoveryInfo, Labels, Port, Priority, Resources, Role, Visibility};
 
 use super::container;
 use crate::app::{App, HealthCheck, HealthProtocol, NeededPort, ReadinessCheck};
-use crate::compose::PROJECT;
 use crate::instance::{Instance, InstanceId};
+use crate::project::PROJECT;
 
 /// Label of an app that is not a service: its plain commands use `/etc/hosts` of the machine, and so need no namespaces.
 const MACHINE_HOSTS: &str = "tepui.machine-hosts";

@@ -10,8 +10,8 @@ use types::{AgentId, Reason, TaskState};
 use super::ServiceScheduler;
 use super::service::{Failure, variable};
 use super::slots::is_connected;
-use crate::compose::AWAITED_HEALTHY;
 use crate::instance::{Instance, InstanceId};
+use crate::project::AWAITED_HEALTHY;
 
 /// Pause between two requests for all tasks, for each 1,000 instances, in milliseconds. Each task causes an update.
 const RECONCILE_PAUSE_MS: u64 = 3_000;

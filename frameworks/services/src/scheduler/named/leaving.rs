@@ -6,8 +6,8 @@ use api::claims::{NamedVolume, Refusal, Wanted};
 
 use super::{VolumeOptions, names_of, service_of};
 use crate::app::App;
-use crate::compose::PROJECT;
 use crate::path::PathId;
+use crate::project::PROJECT;
 use crate::scheduler::plan::Plan;
 use crate::scheduler::{Change, Refused, ServiceScheduler};
 

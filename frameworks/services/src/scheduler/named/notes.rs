@@ -8,8 +8,8 @@ use types::small_code::Collect;
 
 use super::names_of;
 use crate::app::App;
-use crate::compose::PROJECT;
 use crate::path::PathId;
+use crate::project::PROJECT;
 use crate::request::Note;
 use crate::scheduler::draft::Draft;
 use crate::scheduler::{Change, ServiceScheduler};

@@ -13,9 +13,9 @@ use types::small_code::{Collect, SortIndirect};
 
 use super::{VolumeOptions, names_of};
 use crate::app::{App, External};
-use crate::compose::{PROJECT, SecondWriter, add_image_volumes};
 use crate::deployment::ActionKind;
 use crate::group;
+use crate::project::{PROJECT, SecondWriter, add_image_volumes};
 use crate::request::{Claimed, Existing, Note, Pull, Request};
 use crate::scheduler::draft::Draft;
 use crate::scheduler::slots::AWAITED_MS;

@@ -9,8 +9,8 @@ use types::{Constraint, Role, Scalar, VolumeService};
 
 use super::{names_of, service_of};
 use crate::app::{App, External, Volume};
-use crate::compose::PROJECT;
 use crate::path::PathId;
+use crate::project::PROJECT;
 use crate::scheduler::{Change, Refused, ServiceScheduler};
 
 /// Maximum number of services in the label of a volume. Bounds the list of all volumes, which is one message.

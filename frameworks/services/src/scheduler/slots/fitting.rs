@@ -4,8 +4,8 @@ use sdk::Calls;
 
 use super::{Fate, Home};
 use crate::app::{App, DataVolume, DiskKind};
-use crate::compose::PROJECT;
 use crate::path::PathId;
+use crate::project::PROJECT;
 use crate::scheduler::{Refused, ServiceScheduler};
 
 impl ServiceScheduler {

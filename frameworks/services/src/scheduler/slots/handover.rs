@@ -11,8 +11,7 @@ use types::AgentId;
 
 use super::{Fate, Home};
 use crate::app::{App, DataVolume, External};
-use crate::compose::PROJECT;
-use crate::compose::earlier::{key_of, keys_by_name, plain, recorded};
+use crate::project::{PROJECT, key_of, keys_by_name, plain, recorded};
 use crate::scheduler::{Refused, ServiceScheduler, VolumeOptions};
 
 /// A volume of a slot that has no name yet.

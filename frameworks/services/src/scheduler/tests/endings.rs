@@ -81,7 +81,7 @@ fn instance_that_others_need_healthy_is_only_complete_after_that() {
     for is_healed in [false, true] {
         let mut stage = endings(4);
         let checks = json!([{"protocol": "COMMAND", "command": {"value": "x"}}]);
-        let labels = json!({crate::compose::AWAITED_HEALTHY: "true"});
+        let labels = json!({crate::project::AWAITED_HEALTHY: "true"});
         let more =
             json!({"cmd": "migrate", "completes": "MAY", "healthChecks": checks, "labels": labels});
         apply(&mut stage, with(app("/db", 1), more)).unwrap();

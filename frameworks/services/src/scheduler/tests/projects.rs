@@ -6,7 +6,7 @@ use api::images::{ImageFacts, ImageProblem};
 use super::volumes::{run_until, stage_with_disks};
 use super::*;
 use crate::app::{App, DataVolume, DiskChoice, External};
-use crate::compose::{PROJECT, SERVICE, VOLUMES};
+use crate::project::{PROJECT, SERVICE, VOLUMES};
 use crate::request::{Inspected, Pull, Request};
 
 type Staged = Stage<ServiceScheduler>;
