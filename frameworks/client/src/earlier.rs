@@ -23,8 +23,8 @@ pub(crate) fn error_code(text: &str) -> Option<&'static str> {
     known.find_map(|(start, code)| text.starts_with(start).then_some(*code))
 }
 
-/// Returns the kind of a scheduler's refusal. The messages of schedulers keep the answers of the first release, whose errors are
-/// only texts.
+/// Returns the kind of a scheduler's refusal that has no code, because the scheduler or the message is of an earlier
+/// release.
 pub(crate) fn refusal<F: Served>(text: &str) -> ErrorKind {
     if Gone::is_said_by::<F>(text) {
         ErrorKind::Unreachable

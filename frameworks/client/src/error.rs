@@ -5,6 +5,7 @@ use std::fmt;
 use api::agent::FileError;
 use libproc::text::Chain;
 use libproc::{AskError, Denied};
+use sdk::server::CodedError;
 
 /// Advice after a request that may have arrived.
 pub(crate) const UNKNOWN: &str =
@@ -18,6 +19,7 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 pub struct Error {
     kind: ErrorKind,
     text: String,
+    code: Option<Box<str>>,
     /// Why a message got no answer. `None`: the error has another cause.
     pub(crate) unanswered: Option<AskError>,
 }
@@ -50,7 +52,7 @@ pub enum ErrorKind {
 
 impl ErrorKind {
     pub(crate) fn error(self, text: impl Into<String>) -> Error {
-        Error { kind: self, text: text.into(), unanswered: None }
+        Error { kind: self, text: text.into(), code: None, unanswered: None }
     }
 
     /// Returns an error whose text is followed by its causes.
@@ -63,6 +65,12 @@ impl Error {
     /// Returns the kind of the error.
     pub fn kind(&self) -> &ErrorKind {
         &self.kind
+    }
+
+    /// Returns the code of a scheduler's refusal, such as [`CodedError::NEW_VOLUMES`]. `None`: the error has another cause,
+    /// or the scheduler sends no code for this request.
+    pub fn code(&self) -> Option<&str> {
+        self.code.as_deref()
     }
 
     /// Returns true if the error may disappear when the receiver has restarted, or another one has taken over.
@@ -137,6 +145,12 @@ impl Error {
         Error { text, ..self }
     }
 
+    /// Puts the next step after the text.
+    pub(crate) fn followed_by(self, step: &str) -> Error {
+        let text = format!("{}: {step}", self.text);
+        Error { text, ..self }
+    }
+
     /// Returns true if the receiver may be running, and may have carried out the request.
     pub(crate) fn has_unknown_outcome(&self) -> bool {
         matches!(self.unanswered, Some(AskError::Timeout | AskError::Unreachable | AskError::Lost))
@@ -145,6 +159,17 @@ impl Error {
     /// Returns true if the answer does not fit into a message.
     pub(crate) fn is_too_large(&self) -> bool {
         self.unanswered == Some(AskError::TooLarge)
+    }
+}
+
+impl From<CodedError> for Error {
+    fn from(refusal: CodedError) -> Error {
+        let kind = match refusal.code.as_str() {
+            CodedError::NOT_FOUND => ErrorKind::NotFound,
+            CodedError::ENDING => ErrorKind::Unreachable,
+            _ => ErrorKind::Failed,
+        };
+        Error { code: Some(refusal.code.into()), ..kind.error(refusal.text) }
     }
 }
 
@@ -162,3 +187,21 @@ impl fmt::Display for Error {
 }
 
 impl std::error::Error for Error {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn kind_of_a_refusal_depends_on_its_code_and_not_on_its_words() {
+        for (code, text, kind) in [
+            (CodedError::NOT_FOUND, "unknown: /shop", ErrorKind::NotFound),
+            (CodedError::ENDING, "it stops", ErrorKind::Unreachable),
+            (CodedError::REFUSED, "there is no room", ErrorKind::Failed),
+            ("of_a_later_release", "there is no app /a", ErrorKind::Failed),
+        ] {
+            let error = Error::from(CodedError::new(code, text));
+            assert_eq!((error.kind(), error.code()), (&kind, Some(code)));
+        }
+    }
+}

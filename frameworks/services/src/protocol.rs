@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use libproc::protocol;
+use sdk::server::CodedError;
 use types::AgentId;
 
 use crate::deployment::DeploymentId;
@@ -99,14 +100,26 @@ protocol! {
         /// Returns the events after this number, and the number to send with the next request.
         /// `None`: events from now on. Waits up to 10 s for an event.
         message Events { after: Option<u64> } -> Result<(u64, Vec<Event>), String>;
+        /// [`Deploy`], whose refusal has a code.
+        message DeployCoded { first: Deploy } -> Result<Applied, CodedError>;
+        /// [`Rehearse`], whose refusal has a code.
+        message RehearseCoded { first: Rehearse } -> Result<Applied, CodedError>;
+        /// [`ClaimVolumes`], whose refusal has a code.
+        message ClaimVolumesCoded { first: ClaimVolumes } -> Result<Claimed, CodedError>;
+        /// [`Remove`], whose refusal has a code.
+        message RemoveCoded { first: Remove } -> Result<Deployed, CodedError>;
+        /// [`Scale`], whose refusal has a code.
+        message ScaleCoded { first: Scale } -> Result<Deployed, CodedError>;
     }
 }
 
 api::rights! {
     /// Rights that the messages need.
     RIGHTS of Serving {
-        Read: Foresee, Rehearse, ShowProject, List, Show, Vacating, Stranded, Volumes, Peers, Deployments, Events;
-        Write: Apply, Deploy, ForgetProject, Resume, SetStopTimeout, Recreate, Scale, Restart, RestartAll, RollBack, Revert, Remove, AbandonSlot,
-            ClaimVolumes, ReattachVolume, Undo, Abandon;
+        Read: Foresee, Rehearse, RehearseCoded, ShowProject, List, Show, Vacating, Stranded, Volumes, Peers;
+        Read: Deployments, Events;
+        Write: Apply, Deploy, DeployCoded, ForgetProject, Resume, SetStopTimeout, Recreate, Scale, ScaleCoded;
+        Write: Restart, RestartAll, RollBack, Revert, Remove, RemoveCoded, AbandonSlot, ClaimVolumes;
+        Write: ClaimVolumesCoded, ReattachVolume, Undo, Abandon;
     }
 }

@@ -1,5 +1,8 @@
 //! Answers to the messages and HTTP requests of clients.
 
+mod coded;
+
+use std::any::Any;
 use std::net::SocketAddr;
 
 use api::authority::Right;
@@ -8,6 +11,7 @@ use libproc::metrics::Families;
 use libproc::prelude::*;
 use sdk::Calls;
 use sdk::server::{Answers, ApiServer, Asked, FrameworkHandle, Page, Refusal, Served};
+use sdk::server::{CodedAnswer, Transport};
 use serde_json::Value;
 use types::small_code::Collect;
 
@@ -15,15 +19,13 @@ use crate::journal::Event;
 use crate::path::PathId;
 use crate::project::Project;
 use crate::protocol::{
-    Abandon, AbandonSlot, Apply, ClaimVolumes, Deploy, Deployments, Events, Foresee, ForgetProject,
-    List, Peers, RIGHTS, ReattachVolume, Recreate, Rehearse, Remove, Restart, RestartAll, Resume,
-    Revert, RollBack, SERVICES, SERVICES_PORT, Scale, Serving, SetStopTimeout, Show, ShowProject,
-    Stranded, Undo, Vacating, Volumes,
+    Abandon, AbandonSlot, Apply, Deployments, Events, Foresee, ForgetProject, List, Peers, RIGHTS,
+    ReattachVolume, Recreate, Restart, RestartAll, Resume, Revert, RollBack, SERVICES,
+    SERVICES_PORT, Serving, SetStopTimeout, Show, ShowProject, Stranded, Undo, Vacating, Volumes,
 };
-use crate::request::{Applied, Claimed};
 use crate::scheduler::{
-    AppVolume, Change, Deployed, Impossibles, Mode, Preview, Refused, ServiceScheduler, abandon,
-    apply, claim_for_tasks, explain, lines, lines_of_apps, reattach, refresh_known_volumes,
+    AppVolume, Change, Deployed, Impossibles, Preview, Refused, ServiceScheduler, abandon, explain,
+    lines, lines_of_apps, reattach, refresh_known_volumes,
 };
 use crate::view::{AppView, DeploymentView};
 use crate::{group, marathon};
@@ -47,6 +49,13 @@ impl Served for ServiceScheduler {
 
     async fn page(handle: FrameworkHandle<Self>, asked: Asked) -> Page {
         marathon::route(&handle, asked).await
+    }
+
+    async fn ask_coded<T: Transport<Serving>>(
+        message: &dyn Any,
+        transport: &T,
+    ) -> Option<Result<CodedAnswer, T::Error>> {
+        coded::ask(message, transport).await
     }
 
     fn refused(refusal: &Refusal) -> Value {
@@ -95,20 +104,6 @@ impl Answers<Foresee> for ServiceScheduler {
             ..in_words(group::read_any(self, &message.json).map_err(Refused::from))?
         };
         in_words(self.preview(&change, calls))
-    }
-}
-
-impl Handler<Deploy> for ApiServer<ServiceScheduler> {
-    type Result = Later<TextResult<Applied>>;
-    fn handle(&mut self, Deploy { request }: Deploy, ctx: &mut Context<Self>) -> Self::Result {
-        self.later(ctx, move |handle| Box::pin(apply(handle, request, Mode::Deploy)))
-    }
-}
-
-impl Handler<Rehearse> for ApiServer<ServiceScheduler> {
-    type Result = Later<TextResult<Applied>>;
-    fn handle(&mut self, Rehearse { request }: Rehearse, ctx: &mut Context<Self>) -> Self::Result {
-        self.later(ctx, move |handle| Box::pin(apply(handle, request, Mode::Rehearse)))
     }
 }
 
@@ -215,23 +210,6 @@ async fn explain_views(handle: &FrameworkHandle<ServiceScheduler>, views: &mut [
     }
 }
 
-impl Handler<Scale> for ApiServer<ServiceScheduler> {
-    type Result = Later<TextResult<Deployed>>;
-    fn handle(
-        &mut self,
-        Scale { app, instances, force }: Scale,
-        ctx: &mut Context<Self>,
-    ) -> Self::Result {
-        self.later(ctx, move |handle| async move {
-            let scaled = app.clone();
-            if handle.ask(move |it, _| it.adds_mounters(&scaled, instances)).await? {
-                refresh_known_volumes(&handle).await?;
-            }
-            in_words(handle.ask(move |it, calls| it.scale(&app, instances, force, calls)).await?)
-        })
-    }
-}
-
 impl Handler<Restart> for ApiServer<ServiceScheduler> {
     type Result = Later<TextResult<Deployed>>;
     fn handle(&mut self, Restart { app, force }: Restart, ctx: &mut Context<Self>) -> Self::Result {
@@ -267,21 +245,6 @@ impl Handler<RollBack> for ApiServer<ServiceScheduler> {
 impl Answers<Revert> for ServiceScheduler {
     fn answer(&mut self, message: Revert, calls: &mut Calls) -> TextResult<Option<Deployed>> {
         in_words(self.revert(&message.app, message.from, calls))
-    }
-}
-
-impl Answers<Remove> for ServiceScheduler {
-    fn answer(&mut self, message: Remove, calls: &mut Calls) -> TextResult<Deployed> {
-        let Remove { path, force, volumes } = message;
-        in_words(self.remove_with_volumes(&path, force, volumes, calls))
-    }
-}
-
-impl Handler<ClaimVolumes> for ApiServer<ServiceScheduler> {
-    type Result = Later<TextResult<Claimed>>;
-    fn handle(&mut self, message: ClaimVolumes, ctx: &mut Context<Self>) -> Self::Result {
-        let ClaimVolumes { json, options } = message;
-        self.later(ctx, move |handle| async move { claim_for_tasks(&handle, json, options).await })
     }
 }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use api::master::{FrameworkState, FrameworkSummary};
 use libproc::env::Instant;
 use libproc::{Accepts, AskError, Pid, Wire};
-use sdk::server::{GetOwner, OWNER, Owning, Served};
+use sdk::server::{GetOwner, OWNER, Owning, Served, Transport};
 use types::FrameworkId;
 
 use self::belonging::Identity;
@@ -223,18 +223,44 @@ impl<F: Served> SchedulerClient<F> {
         F::Protocol: Accepts<M>,
         T: Send + 'static,
     {
-        let found = self.found();
+        let line = Line(self);
+        let refusal = match Box::pin(F::ask_coded(&message, &line)).await {
+            Some(Ok(Ok(value))) => {
+                let other = |_| Error::of_ask(F::WHAT, AskError::Undecodable);
+                return Ok(*value.downcast().map_err(other)?);
+            }
+            Some(Ok(Err(refusal))) => refusal.into(),
+            Some(Err(error)) if error.unanswered != Some(AskError::NotAccepted) => {
+                return Err(error);
+            }
+            Some(Err(_)) | None => match line.ask(message).await? {
+                Ok(value) => return Ok(value),
+                Err(text) => earlier::refusal::<F>(&text).error(text),
+            },
+        };
+        Err(match refusal.kind() {
+            ErrorKind::NotFound => refusal.followed_by(&format!("see `tepui {} list`", F::ID)),
+            _ => refusal,
+        })
+    }
+}
+
+/// Sends single messages to the present address of a scheduler.
+struct Line<'a, F>(&'a SchedulerClient<F>);
+
+impl<F: Served> Transport<F::Protocol> for Line<'_, F> {
+    type Error = Error;
+
+    async fn ask<M: Wire>(&self, message: M) -> Result<M::Result>
+    where
+        F::Protocol: Accepts<M>,
+    {
+        let found = self.0.found();
         let server: Pid<F::Protocol> = pid_at(F::ID, found.address);
         let to = (To::Scheduler(found.framework.as_ref()), &server);
         let who = format!("the {} at {}", F::WHAT, found.name);
         let answer = Box::pin(found.route.ask(to, &who, message, ANSWER)).await;
-        let answer = answer.map_err(|error| advised(error, self.finder.kind, &found))?;
-        answer.map_err(|reason| match earlier::refusal::<F>(&reason) {
-            kind @ ErrorKind::NotFound => {
-                kind.error(format!("{reason}: see `tepui {} list`", F::ID))
-            }
-            kind => kind.error(reason),
-        })
+        answer.map_err(|error| advised(error, self.0.finder.kind, &found))
     }
 }
 

@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 use types::{FrameworkId, Role};
 
 use super::audited::Audited;
-use super::{ApiServer, Served};
+use super::{ApiServer, CodedError, Served};
 use crate::calls::Calls;
 use crate::erased::{self, AnyResult, Erased};
 use crate::start::Remote;
@@ -96,6 +96,17 @@ impl std::error::Error for Gone {}
 impl From<Gone> for String {
     fn from(gone: Gone) -> String {
         gone.to_string()
+    }
+}
+
+impl From<Gone> for CodedError {
+    fn from(gone: Gone) -> CodedError {
+        let code = match gone.disk {
+            _ if gone.is_hidden => CodedError::FORBIDDEN,
+            Some(_) => CodedError::REFUSED,
+            None => CodedError::ENDING,
+        };
+        CodedError::new(code, gone)
     }
 }
 

@@ -13,6 +13,7 @@
 
 mod asked;
 mod audited;
+mod coded;
 mod form;
 mod handle;
 mod identity;
@@ -23,6 +24,7 @@ mod reporter;
 mod serve;
 mod standby;
 
+use std::any::Any;
 use std::future::Future;
 
 use api::authority::Right;
@@ -37,6 +39,7 @@ use crate::framework::Framework;
 /// What a client requests, for [`Calls::audit`].
 pub use api::audit::Action;
 pub use asked::{Asked, Query};
+pub use coded::{CodedAnswer, CodedError, Transport};
 pub use handle::{FrameworkHandle, Gone};
 
 /// Earlier name of [`FrameworkHandle`].
@@ -98,6 +101,15 @@ pub trait Served: Framework + Sized {
     /// Answers an HTTP request. By default there are no pages.
     fn page(_: FrameworkHandle<Self>, asked: Asked) -> impl Future<Output = Page> {
         async move { Err(asked.not_found()) }
+    }
+
+    /// Sends the second form of a message whose errors are texts. That form has the same effect, and answers with a
+    /// [`CodedError`]. Clients try it first. `None`: the message has no second form.
+    fn ask_coded<T: Transport<Self::Protocol>>(
+        _message: &dyn Any,
+        _: &T,
+    ) -> impl Future<Output = Option<Result<CodedAnswer, T::Error>>> {
+        async { None }
     }
 
     /// Returns the JSON body of an error response.

@@ -1,7 +1,7 @@
 //! Responses in JSON, and errors with the status codes of Marathon.
 
 use libproc::http::{Respond as _, Response, StatusCode, header};
-use sdk::server::Refusal;
+use sdk::server::{CodedError, Refusal};
 use serde_json::{Value, json};
 
 use crate::app::{Flaw, Flaws};
@@ -20,63 +20,21 @@ impl From<Flaws> for Refusal {
 
 impl From<Refused> for Refusal {
     fn from(refused: Refused) -> Refusal {
-        let message = refused.to_string();
-        let status = match refused {
-            Refused::Flaws(flaws) => return flaws.into(),
-            Refused::NoSuchApp(_)
-            | Refused::NoSuchGroup(_)
-            | Refused::NoSuchVersion(..)
-            | Refused::InvalidVersion(_)
-            | Refused::NoEarlierVersion(_)
-            | Refused::NoSuchDeployment(_)
-            | Refused::NoSuchSlot { .. }
-            | Refused::NotAbandoned(_) => StatusCode::NOT_FOUND,
-            Refused::Exists(_)
-            | Refused::GroupExists(_)
-            | Refused::SlotInUse(..)
-            | Refused::Undecided(_)
-            | Refused::WhichCopy(..)
-            | Refused::VolumeInUse(..)
-            | Refused::NoRoom(..)
-            | Refused::Excluded { .. }
-            | Refused::HomeAway(..) => StatusCode::CONFLICT,
-            Refused::NotAllowed(_) | Refused::LeftByOther(..) => StatusCode::FORBIDDEN,
+        let status = match refused.code() {
+            CodedError::NOT_FOUND => StatusCode::NOT_FOUND,
+            CodedError::CONFLICT => StatusCode::CONFLICT,
+            CodedError::FORBIDDEN => StatusCode::FORBIDDEN,
+            _ => StatusCode::UNPROCESSABLE_ENTITY,
+        };
+        let refusal = Refusal::new(status, refused.to_string());
+        match refused {
+            Refused::Flaws(flaws) => flaws.into(),
             Refused::Locked { deployments, .. } => {
                 let id = |id: &DeploymentId| json!({"id": id.to_string()});
-                let ids = deployments.iter().map(id).collect();
-                return Refusal::new(StatusCode::CONFLICT, message).with("deployments", ids);
+                refusal.with("deployments", deployments.iter().map(id).collect())
             }
-            Refused::Ambiguous(_)
-            | Refused::Cycle(_)
-            | Refused::NoDependency { .. }
-            | Refused::Impossible { .. }
-            | Refused::PortTaken { .. }
-            | Refused::NotPublished(..)
-            | Refused::OtherVolumes(_)
-            | Refused::RenamedVolume { .. }
-            | Refused::NoVolumes(_)
-            | Refused::OnlyNamedVolumes(_)
-            | Refused::Volume(_)
-            | Refused::NoVolumeList
-            | Refused::SeveralVolumes { .. }
-            | Refused::LeftVolume { .. }
-            | Refused::SeparateVolumes(..)
-            | Refused::NowNamed(..)
-            | Refused::EmptyVolume { .. }
-            | Refused::ReusedName(..)
-            | Refused::Unmountable(..)
-            | Refused::Awaited(..)
-            | Refused::AbandonsRenamed { .. }
-            | Refused::HeldName { .. }
-            | Refused::SharedName { .. }
-            | Refused::LeavesImageUser(_)
-            | Refused::MountsNoVolume(_)
-            | Refused::LacksVolume { .. }
-            | Refused::LargerVolume { .. }
-            | Refused::HasVolumes(_)
-            | Refused::Full => StatusCode::UNPROCESSABLE_ENTITY,
-        };
-        Refusal::new(status, message)
+            _ => refusal,
+        }
     }
 }
 

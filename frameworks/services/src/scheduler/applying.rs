@@ -6,7 +6,7 @@ use std::time::Duration;
 use api::master::GetAgents;
 use sdk::Calls;
 use sdk::placement::Survey;
-use sdk::server::FrameworkHandle;
+use sdk::server::{CodedError, FrameworkHandle, Gone};
 
 use super::{ServiceScheduler, asking_agents, claiming, named};
 use crate::app::App;
@@ -27,7 +27,7 @@ pub(crate) async fn apply(
     handle: FrameworkHandle<ServiceScheduler>,
     request: Request,
     mode: Mode,
-) -> Result<Applied, String> {
+) -> Result<Applied, CodedError> {
     if mode == Mode::Deploy {
         handle.check_room(request.json.len()).await?;
     }
@@ -51,12 +51,12 @@ async fn attempt(
     handle: &FrameworkHandle<ServiceScheduler>,
     request: Request,
     mode: Mode,
-) -> Result<Applied, String> {
+) -> Result<Applied, CodedError> {
     let begin = move |it: &mut ServiceScheduler, calls: &mut Calls| {
         let draft = it.draft(request, calls)?;
         let queries = it.queries(&draft, calls);
         let agents = it.processes(queries.iter().flat_map(|query| &query.agents));
-        Ok::<_, String>((draft, queries, agents))
+        Ok::<_, CodedError>((draft, queries, agents))
     };
     let (mut draft, queries, agents) = handle.ask(begin).await??;
     draft.request.is_dry_run &= mode == Mode::Rehearse;
@@ -67,7 +67,7 @@ async fn attempt(
 
     let resolve = move |it: &mut ServiceScheduler, calls: &mut Calls| {
         it.resolve(&mut draft, calls)?;
-        Ok::<_, String>((it.candidates(&draft), it.claim_of_draft(&draft, calls)?, draft))
+        Ok::<_, CodedError>((it.candidates(&draft), it.claim_of_draft(&draft, calls)?, draft))
     };
     let (candidates, mut wanted, mut draft) = handle.ask(resolve).await??;
     asking_agents::check(handle, candidates, &mut draft).await?;
@@ -88,7 +88,7 @@ async fn attempt(
         Mode::Rehearse => applied.preview = std::mem::take(&mut draft.preview),
         Mode::Deploy => {
             let store = move |it: &mut ServiceScheduler, calls: &mut Calls| {
-                Ok::<_, String>((it.store_draft(&mut draft, calls)?, draft))
+                Ok::<_, CodedError>((it.store_draft(&mut draft, calls)?, draft))
             };
             (applied.deployed, draft) = handle.ask(store).await??;
         }
@@ -98,7 +98,7 @@ async fn attempt(
 }
 
 /// Renews the survey, if the master answers. Returns the number of agents that take tasks.
-async fn list_agents(handle: &FrameworkHandle<ServiceScheduler>) -> Result<usize, String> {
+async fn list_agents(handle: &FrameworkHandle<ServiceScheduler>) -> Result<usize, Gone> {
     let agents = match handle.master().await {
         Some((master, _)) => handle.node().ask_within(&master, GetAgents {}, LIST).await.ok(),
         None => None,
@@ -109,5 +109,5 @@ async fn list_agents(handle: &FrameworkHandle<ServiceScheduler>) -> Result<usize
         }
         it.survey.resources().count()
     };
-    Ok(handle.ask(renew).await?)
+    handle.ask(renew).await
 }

@@ -11,7 +11,7 @@ use futures_util::stream::iter;
 use libproc::env::Instant;
 use libproc::{AskError, Node, Pid, Upid};
 use sdk::placement::Need;
-use sdk::server::FrameworkHandle;
+use sdk::server::{CodedError, FrameworkHandle};
 use types::small_code::Collect;
 use types::{AgentId, Attributes, Role};
 
@@ -259,7 +259,7 @@ pub(super) async fn check(
     handle: &FrameworkHandle<ServiceScheduler>,
     (mut candidates, agents): (Vec<Candidate>, Agents),
     draft: &mut Draft,
-) -> Result<(), String> {
+) -> Result<(), CodedError> {
     let first = candidates.iter().flat_map(|it| it.agents.iter().map(move |agent| (it, agent)));
     let mut verdicts = ask(handle.node(), first.collect(), &agents).await;
     let refused = verdicts.iter().filter(|(_, all)| all.iter().any(|it| it.refusal.is_some()));
@@ -297,7 +297,7 @@ pub(super) async fn check(
     }
     match errors.is_empty() {
         true => Ok(()),
-        false => Err(errors.join("\n")),
+        false => Err(CodedError::refused(errors.join("\n"))),
     }
 }
 

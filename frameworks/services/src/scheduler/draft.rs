@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::claims::NamedVolume;
 use api::images::ImageFacts;
 use sdk::Calls;
-use sdk::server::Action;
+use sdk::server::{Action, CodedError};
 use types::small_code::Collect;
 
 use super::{Change, Deployed, Preview, Refused, ServiceScheduler};
@@ -43,10 +43,6 @@ pub(super) struct Draft {
     pub(super) notes: Vec<Note>,
 }
 
-fn in_words(refused: impl Into<Refused>) -> String {
-    refused.into().to_string()
-}
-
 /// Names a change in the audit log, in case it is refused.
 fn name_for_audit(change: &Change, calls: &mut Calls) {
     calls.audit(change.apps.keys().map(|app| Action::change("deploy_app", app)));
@@ -54,9 +50,13 @@ fn name_for_audit(change: &Change, calls: &mut Calls) {
 
 impl ServiceScheduler {
     /// Parses a request, and checks that the client may change its apps.
-    pub(super) fn draft(&self, mut request: Request, calls: &mut Calls) -> Result<Draft, String> {
+    pub(super) fn draft(
+        &self,
+        mut request: Request,
+        calls: &mut Calls,
+    ) -> Result<Draft, CodedError> {
         let json = std::mem::take(&mut request.json);
-        let mut change = group::read_any(self, &json).map_err(in_words)?;
+        let mut change = group::read_any(self, &json).map_err(Refused::from)?;
         (change.force, change.impossible) = (request.force, request.impossible);
         let removed = request.remove.iter().filter(|it| self.service(it).is_some());
         change.apps.extend(removed.map(|path| (path.clone(), None)));
@@ -80,7 +80,7 @@ impl ServiceScheduler {
         let failed = services.filter(|it| group.is_some() && self.final_failure(it).is_some());
         change.restart.extend(failed.map(|it| it.path.clone()));
         name_for_audit(&change, calls);
-        calls.check_access().map_err(in_words)?;
+        calls.check_access().map_err(Refused::from)?;
         let (pulled, images, renewed, unanswered, uninspected) = Default::default();
         let (volumes, preview, notes) = Default::default();
         Ok(Draft {
@@ -101,7 +101,7 @@ impl ServiceScheduler {
     }
 
     /// Returns the group of the project of a request, if that may use it.
-    fn group_of(&self, request: &Request, change: &Change) -> Result<Option<PathId>, String> {
+    fn group_of(&self, request: &Request, change: &Change) -> Result<Option<PathId>, CodedError> {
         let (Some(name), Some(first)) = (&request.project, change.apps.keys().next()) else {
             return Ok(None);
         };
@@ -109,30 +109,33 @@ impl ServiceScheduler {
         let is_common =
             |group: &PathId| change.apps.keys().all(|it| it.is_in(group) && it != group);
         let Some(group) = group.filter(is_common) else {
-            return Err(format!("the apps of the project {name} must be in one group"));
+            let text = format!("the apps of the project {name} must be in one group");
+            return Err(CodedError::refused(text));
         };
         if let Some(project) = self.project(&group) {
-            project.check_name(name, &group, self.services_in(&group).next().is_some())?;
+            let checked =
+                project.check_name(name, &group, self.services_in(&group).next().is_some());
+            checked.map_err(|text| CodedError::new(CodedError::CONFLICT, text))?;
         }
         Ok(Some(group))
     }
 
     /// Completes the apps with what the agents have answered, and makes all checks that need no others.
-    pub(super) fn resolve(&self, draft: &mut Draft, calls: &mut Calls) -> Result<(), String> {
+    pub(super) fn resolve(&self, draft: &mut Draft, calls: &mut Calls) -> Result<(), CodedError> {
         name_for_audit(&draft.change, calls);
         draft.written = self.written_for(&draft.change);
         self.pin_images(draft)?;
         if draft.request.only_pull {
-            return self.check_owners(draft.change.apps.keys(), calls).map_err(in_words);
+            return Ok(self.check_owners(draft.change.apps.keys(), calls)?);
         }
         let changed = draft.change.apps.iter().map(|(id, app)| (id, app.as_ref()));
-        self.check_awaited(changed.clone()).map_err(in_words)?;
-        self.check_shared_names(changed, draft.group.is_some()).map_err(in_words)?;
+        self.check_awaited(changed.clone())?;
+        self.check_shared_names(changed, draft.group.is_some())?;
         self.complete_volumes(draft);
         self.restart_for_other_volumes(draft)?;
         self.note_unknown_data(draft);
         self.note_left_volumes(draft);
-        draft.preview = self.preview(&draft.change, calls).map_err(in_words)?;
+        draft.preview = self.preview(&draft.change, calls)?;
         self.note_ports(draft);
         self.note_images(draft);
         self.check_files_in_containers(draft)?;
@@ -144,7 +147,7 @@ impl ServiceScheduler {
         &mut self,
         draft: &mut Draft,
         calls: &mut Calls,
-    ) -> Result<Option<Deployed>, String> {
+    ) -> Result<Option<Deployed>, CodedError> {
         // Another project may have taken the group meanwhile.
         self.group_of(&draft.request, &draft.change)?;
         let project = self.project_after(draft);
@@ -160,7 +163,7 @@ impl ServiceScheduler {
             }),
         };
         self.projects.extend(before);
-        let deployed = deployed.map_err(in_words)?;
+        let deployed = deployed?;
         if let Some((group, project)) = project {
             self.set_project(group, project, calls);
         }

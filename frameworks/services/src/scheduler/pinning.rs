@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use api::images::ImageFacts;
 use sdk::Calls;
+use sdk::server::CodedError;
 use types::small_code::Collect;
 use types::{AgentId, Role};
 
@@ -83,16 +84,16 @@ fn choose(Situation { known, stays, answer }: Situation<'_>) -> Choice {
 }
 
 /// Checks that the chosen image of an app has the health check that its instances need in order to start.
-fn check_health_of_image(app: &App, draft: &Draft) -> Result<(), String> {
+fn check_health_of_image(app: &App, draft: &Draft) -> Result<(), CodedError> {
     let lacks = draft.images.get(&app.id).is_some_and(|it| it.lacks_health_check);
     if !lacks || !app.needs_check_of_image() || draft.is_task || draft.request.only_pull {
         return Ok(());
     }
-    Err(format!(
+    Err(CodedError::refused(format!(
         "nothing was changed: {} needs the health check of its image, which has none: give it a `healthcheck` with a `test`, update \
          the image with --pull=always, or let no service of any profile wait for it with `service_healthy`",
         app.id
-    ))
+    )))
 }
 
 impl ServiceScheduler {
@@ -321,7 +322,7 @@ impl ServiceScheduler {
 
     /// Sets the digests of the apps in a draft, and adds the other apps of their project whose images change with theirs. An
     /// app that has ended, such as a migration, gets the new image when it is selected again.
-    pub(super) fn pin_images(&self, draft: &mut Draft) -> Result<(), String> {
+    pub(super) fn pin_images(&self, draft: &mut Draft) -> Result<(), CodedError> {
         let follows = |app: &&App| {
             let is_shared = draft.change.apps.values().flatten().any(|it| it.has_image_of(app));
             let name = self.policy(app, draft).filter(|_| is_shared);
@@ -348,7 +349,7 @@ impl ServiceScheduler {
         Ok(())
     }
 
-    fn pin_image(&self, app: &mut App, draft: &mut Draft) -> Result<(), String> {
+    fn pin_image(&self, app: &mut App, draft: &mut Draft) -> Result<(), CodedError> {
         let Some((name, _)) = self.policy(app, draft) else {
             self.keep_digest(app);
             // The client may know an image that no agent is asked about.
@@ -384,9 +385,12 @@ impl ServiceScheduler {
                 draft.notes.push(Note::warning(&id, text));
                 return Ok(());
             }
-            return Err(format!(
-                "nothing was changed: {id} would start without the volumes of its image, because {name} could not be looked up: \
+            return Err(CodedError::new(
+                CodedError::TRY_AGAIN,
+                format!(
+                    "nothing was changed: {id} would start without the volumes of its image, because {name} could not be looked up: \
                  {why}. Try again"
+                ),
             ));
         }
         if let Choice::Outdated(facts) | Choice::Unconfirmed(facts, _) = &choice
@@ -394,10 +398,10 @@ impl ServiceScheduler {
             && let Some(Err(problem)) = draft.request.images.get(&pulled)
             && problem.is_final
         {
-            return Err(format!(
+            return Err(CodedError::refused(format!(
                 "nothing was changed: {id} cannot get the image that was pulled for it: {}. {update} gives it the present {name}",
                 problem.text
-            ));
+            )));
         }
         let facts = match choice {
             Choice::Use(facts) => Some(facts),
@@ -435,7 +439,9 @@ impl ServiceScheduler {
             Choice::Unknown { why, is_final: true }
                 if draft.request.impossible == Impossibles::Refused && app.instances > 0 =>
             {
-                return Err(format!("{id} cannot get the image {name}: {why}"));
+                return Err(CodedError::refused(format!(
+                    "{id} cannot get the image {name}: {why}"
+                )));
             }
             Choice::Unknown { why, .. } => {
                 let text = format!(

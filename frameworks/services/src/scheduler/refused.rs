@@ -2,8 +2,9 @@
 
 use std::fmt;
 
-use api::claims::LeftData;
+use api::claims::{LeftData, Refusal};
 use sdk::placement::Impossible;
+use sdk::server::CodedError;
 
 use super::{APPS_MAX, Unmountable};
 use crate::app::Flaws;
@@ -119,7 +120,7 @@ pub enum Refused {
     OnlyNamedVolumes(PathId),
     /// The master has refused a claim for named volumes, or a change of one.
     #[error(transparent)]
-    Volume(#[from] Box<api::claims::Refusal>),
+    Volume(#[from] Box<Refusal>),
     /// The scheduler does not know yet which volumes exist.
     #[error(
         "the scheduler waits for the master to list the volumes of its agents: see `tepui status`, and try again"
@@ -339,6 +340,55 @@ pub enum Refused {
     /// The maximum number of apps is reached.
     #[error("the maximum number of apps is reached: {APPS_MAX}")]
     Full,
+}
+
+impl Refused {
+    /// Returns the code for messages, which also determines the status of HTTP.
+    pub(crate) fn code(&self) -> &'static str {
+        match self {
+            Refused::NoSuchApp(_)
+            | Refused::NoSuchGroup(_)
+            | Refused::NoSuchVersion(..)
+            | Refused::InvalidVersion(_)
+            | Refused::NoEarlierVersion(_)
+            | Refused::NoSuchDeployment(_)
+            | Refused::NoSuchSlot { .. }
+            | Refused::NotAbandoned(_) => CodedError::NOT_FOUND,
+            Refused::Exists(_)
+            | Refused::GroupExists(_)
+            | Refused::Locked { .. }
+            | Refused::SlotInUse(..)
+            | Refused::Undecided(_)
+            | Refused::WhichCopy(..)
+            | Refused::VolumeInUse(..)
+            | Refused::NoRoom(..)
+            | Refused::Excluded { .. }
+            | Refused::HomeAway(..) => CodedError::CONFLICT,
+            Refused::NotAllowed(_) | Refused::LeftByOther(..) => CodedError::FORBIDDEN,
+            Refused::EmptyVolume { .. } | Refused::LeftVolume { .. } => CodedError::NEW_VOLUMES,
+            Refused::Volume(refusal) => match **refusal {
+                Refusal::LeavesData(_) | Refusal::Renamed { .. } | Refusal::Replaced { .. } => {
+                    CodedError::NEW_VOLUMES
+                }
+                Refusal::NotYet => CodedError::TRY_AGAIN,
+                _ => CodedError::REFUSED,
+            },
+            Refused::NoVolumeList => CodedError::TRY_AGAIN,
+            _ => CodedError::REFUSED,
+        }
+    }
+}
+
+impl From<Refused> for CodedError {
+    fn from(refused: Refused) -> CodedError {
+        CodedError::new(refused.code(), refused.to_string())
+    }
+}
+
+impl From<Refusal> for Refused {
+    fn from(refusal: Refusal) -> Refused {
+        Refused::Volume(Box::new(refusal))
+    }
 }
 
 fn others(slots: &[String]) -> String {

@@ -8,7 +8,7 @@ use api::claims::{NamedVolume, Wanted};
 use api::master::GetVolumes;
 use libproc::env::Instant;
 use sdk::Calls;
-use sdk::server::FrameworkHandle;
+use sdk::server::{CodedError, FrameworkHandle, Gone};
 use types::small_code::{Collect, SortIndirect};
 
 use super::{VolumeOptions, names_of};
@@ -33,7 +33,7 @@ const LOOK: Duration = Duration::from_millis(100);
 /// Updates the list of volumes, which users may have changed just before a request. Has no effect without a master.
 pub(in crate::scheduler) async fn refresh_volumes(
     handle: &FrameworkHandle<ServiceScheduler>,
-) -> Result<(), String> {
+) -> Result<(), Gone> {
     let since = Instant::now();
     while !handle.ask(|it, _| it.slots.knows_disks).await? && since.elapsed() < STARTING {
         tokio::time::sleep(LOOK).await;
@@ -53,7 +53,7 @@ pub(in crate::scheduler) async fn refresh_volumes(
 /// Fails if the scheduler has ended.
 pub(crate) async fn refresh_known_volumes(
     handle: &FrameworkHandle<ServiceScheduler>,
-) -> Result<(), String> {
+) -> Result<(), Gone> {
     match handle.ask(|it, _| it.named.listed.is_empty()).await? {
         true => Ok(()),
         false => refresh_volumes(handle).await,
@@ -68,18 +68,18 @@ pub(crate) async fn claim_for_tasks(
     handle: &FrameworkHandle<ServiceScheduler>,
     json: String,
     options: VolumeOptions,
-) -> Result<Claimed, String> {
+) -> Result<Claimed, CodedError> {
     refresh_volumes(handle).await?;
     let begin = move |it: &mut ServiceScheduler, calls: &mut Calls| {
         let draft = it.draft_of_task(json, options, calls)?;
         let queries = it.queries(&draft, calls);
         let agents = it.processes(queries.iter().flat_map(|query| &query.agents));
-        Ok::<_, String>((draft, queries, agents))
+        Ok::<_, CodedError>((draft, queries, agents))
     };
     let (mut draft, queries, agents) = handle.ask(begin).await??;
     asking_agents::inspect(handle, queries, &agents, &mut draft).await;
     let resolve = move |it: &mut ServiceScheduler, calls: &mut Calls| {
-        Ok::<_, String>((it.claim_of_task(&mut draft, calls)?, draft))
+        Ok::<_, CodedError>((it.claim_of_task(&mut draft, calls)?, draft))
     };
     let ((wanted, mut claimed), draft) = handle.ask(resolve).await??;
     claimed.volumes = claiming::claim(handle, wanted).await?;
@@ -94,16 +94,16 @@ impl ServiceScheduler {
         json: String,
         volumes: VolumeOptions,
         calls: &mut Calls,
-    ) -> Result<Draft, String> {
-        let change = group::read_any(self, &json).map_err(|it| Refused::from(it).to_string())?;
+    ) -> Result<Draft, CodedError> {
+        let change = group::read_any(self, &json).map_err(Refused::from)?;
         let project = change.apps.values().flatten().find_map(|it| it.labels.get(PROJECT).cloned());
         let request =
             Request { json, project, pull: Some(Pull::Missing), volumes, ..Request::default() };
         let mut draft = Draft { is_task: true, ..self.draft(request, calls)? };
         for app in draft.change.apps.values_mut().flatten() {
-            calls.claim(&mut app.user).map_err(|it| Refused::from(it).to_string())?;
+            calls.claim(&mut app.user).map_err(Refused::from)?;
             if let Some(key) = self.keep_separate_volumes(&mut app.clone()).pop() {
-                return Err(Refused::SeparateVolumes(app.id.clone(), key).to_string());
+                return Err(Refused::SeparateVolumes(app.id.clone(), key).into());
             }
         }
         Ok(draft)
@@ -114,12 +114,11 @@ impl ServiceScheduler {
         &self,
         draft: &mut Draft,
         calls: &Calls,
-    ) -> Result<(Wanted, Claimed), String> {
+    ) -> Result<(Wanted, Claimed), CodedError> {
         self.pin_images(draft)?;
         draft.notes.clear(); // they are about instances
         self.note_unknown_data(draft);
-        let wanted = self.wanted_volumes(&draft.change, &draft.request.volumes, calls);
-        let mut wanted = wanted.map_err(|refused| refused.to_string())?;
+        let mut wanted = self.wanted_volumes(draft, calls)?;
         let app = draft.change.apps.values().flatten().next();
         // A task of another user does not change the owner of the files that exist.
         for volume in &mut wanted.volumes {
@@ -164,7 +163,7 @@ impl ServiceScheduler {
     pub(in crate::scheduler) fn restart_for_other_volumes(
         &self,
         draft: &mut Draft,
-    ) -> Result<(), String> {
+    ) -> Result<(), CodedError> {
         for app in draft.change.apps.values().flatten() {
             let Ok(stored) = self.wanted(&app.id) else { continue };
             let names = BTreeSet::from_iter(names_of(app));
@@ -177,10 +176,10 @@ impl ServiceScheduler {
                 continue;
             };
             if draft.request.existing == Existing::Kept {
-                return Err(format!(
+                return Err(CodedError::refused(format!(
                     "nothing was changed: the volume {name} of {} was renamed or deleted: remove --no-recreate",
                     app.id
-                ));
+                )));
             }
             draft.change.restart.insert(app.id.clone());
         }
@@ -194,7 +193,7 @@ impl ServiceScheduler {
     pub(in crate::scheduler) fn check_files_in_containers(
         &self,
         draft: &Draft,
-    ) -> Result<(), String> {
+    ) -> Result<(), CodedError> {
         let project = draft.group.as_ref().and_then(|it| self.project(it));
         let Some(project) = project.filter(|_| !draft.request.volumes.allows_new) else {
             return Ok(());
@@ -213,11 +212,14 @@ impl ServiceScheduler {
             };
             let lacking = whole.volumes().iter().filter(|it| !before.volumes().contains(it));
             if let Some(path) = lacking.map(|it| &it.container_path).find(is_kept) {
-                return Err(format!(
-                    "nothing was changed: {} was started while its image was unknown, so its files in {path} are in no volume, and \
+                return Err(CodedError::new(
+                    CodedError::NEW_VOLUMES,
+                    format!(
+                        "nothing was changed: {} was started while its image was unknown, so its files in {path} are in no volume, and \
                      would be lost with its container: save them with `tepui compose cp`, and then run `tepui compose up \
                      --new-volumes`",
-                    change.app
+                        change.app
+                    ),
                 ));
             }
         }
@@ -228,7 +230,10 @@ impl ServiceScheduler {
     ///
     /// # Errors
     /// Fails with the first such volume.
-    pub(in crate::scheduler) fn check_renamed_volumes(&self, draft: &Draft) -> Result<(), String> {
+    pub(in crate::scheduler) fn check_renamed_volumes(
+        &self,
+        draft: &Draft,
+    ) -> Result<(), CodedError> {
         let orphans = draft.request.volumes.orphans.iter();
         let orphans = orphans.filter(|it| !draft.change.apps.contains_key(*it));
         for orphan in orphans.filter_map(|it| self.wanted(it).ok()).filter(|it| it.instances > 0) {
@@ -240,7 +245,7 @@ impl ServiceScheduler {
                 if let Some(app) = new.find(is_writer) {
                     let (orphan, service) = (orphan.id.clone(), app.id.clone());
                     let refused = SecondWriter { orphan, service, volume: volume.to_owned() };
-                    return Err(format!("nothing was changed: {refused}"));
+                    return Err(CodedError::refused(format!("nothing was changed: {refused}")));
                 }
             }
         }

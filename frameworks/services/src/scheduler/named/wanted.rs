@@ -11,7 +11,8 @@ use super::{names_of, service_of};
 use crate::app::{App, External, Volume};
 use crate::path::PathId;
 use crate::project::PROJECT;
-use crate::scheduler::{Change, Refused, ServiceScheduler};
+use crate::scheduler::draft::Draft;
+use crate::scheduler::{Refused, ServiceScheduler};
 
 /// Maximum number of services in the label of a volume. Bounds the list of all volumes, which is one message.
 const SERVICES_MAX: usize = 8;
@@ -120,16 +121,16 @@ pub fn claim_for(role: &Role, apps: &[&App]) -> Wanted {
 }
 
 impl ServiceScheduler {
-    /// Returns the claim for the named volumes of a change. `options`: those of the client.
+    /// Returns the claim for the named volumes of a request.
     ///
     /// # Errors
     /// Fails if the client may not use the volumes that an earlier release has created, or an app would start without them.
-    pub(crate) fn wanted_volumes(
+    pub(in crate::scheduler) fn wanted_volumes(
         &self,
-        change: &Change,
-        options: &VolumeOptions,
+        draft: &Draft,
         calls: &Calls,
     ) -> Result<Wanted, Refused> {
+        let (change, options) = (&draft.change, &draft.request.volumes);
         let apps = change.apps.values().flatten().filter(|app| app.has_named_volumes());
         let mut apps: Vec<App> = apps.cloned().collect();
         if !apps.is_empty() && !self.slots.knows_disks {

@@ -202,7 +202,7 @@ fn service_with_data_does_not_get_a_tag_that_does_not_exist() {
             draft.pulled.insert(path("/my-shop/db"), problem(at_home));
             scheduler.resolve(&mut draft, calls)
         });
-        assert!(refused.unwrap_err().contains("cannot get the image shop:typo"));
+        assert!(refused.unwrap_err().text.contains("cannot get the image shop:typo"));
     }
 }
 

@@ -2,6 +2,7 @@
 
 use api::claims::{NamedVolume, Wanted};
 use api::images::{ImageFacts, ImageProblem};
+use sdk::server::CodedError;
 
 use super::volumes::{run_until, stage_with_disks};
 use super::*;
@@ -72,7 +73,7 @@ fn service_does_not_start_while_its_registry_gives_no_answer() {
         draft.unanswered.insert("pg".to_owned());
         it.resolve(&mut draft, calls)
     });
-    assert!(refused.unwrap_err().ends_with("slow. Try again"));
+    assert_eq!(refused.unwrap_err().code, CodedError::TRY_AGAIN);
 }
 
 #[test]
@@ -164,7 +165,7 @@ fn separate_volumes_of_an_earlier_release_are_only_left_if_the_file_lacks_them()
     let apps = [service("other", "pg"), with_data(rep)];
     claim(request(&apps, &image("1"))).unwrap();
     let mut alone = request(&apps[..1], &image("1"));
-    assert!(claim(alone.clone()).unwrap_err().contains("--new-volumes"));
+    assert_eq!(claim(alone.clone()).unwrap_err().code, CodedError::NEW_VOLUMES);
     alone.volumes.declared = vec!["shop_data".to_owned()];
     claim(alone).unwrap();
 }
