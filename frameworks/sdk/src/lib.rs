@@ -198,7 +198,7 @@ pub use security::{SecurityFiles, SecurityFilesError};
 pub use start::{Handle, Remote, Starting, start, start_with, start_within};
 pub use state::Error as StateError;
 pub use task::Task;
-pub use task_spec::{BadTaskSpec, Command, TaskOptions, TaskSpec, Volume};
+pub use task_spec::{BadTaskSpec, Command, EveryOption, TaskOptions, TaskSpec, Volume};
 pub use types;
 
 /// Former name of [`server`].

@@ -17,7 +17,7 @@ use crate::published_port::{BRIDGE, PublishedPort};
 use crate::task::{Task, is_path};
 
 pub use check::BadTaskSpec;
-pub use options::TaskOptions;
+pub use options::{EveryOption, TaskOptions};
 pub use volume::Volume;
 
 /// Description of a task, without its command and files, which schedulers store in forms of their own.
@@ -128,6 +128,9 @@ impl TaskSpec {
     /// Returns the earliest format that can hold the description. Schedulers with format 1 would ignore its
     /// [`options`](TaskSpec::options).
     pub fn format(&self) -> u32 {
+        // Jobs and schedules store their options as they are. A new option needs a new format.
+        let TaskOptions { container: _, stop_timeout: _, pull_secret: _, volumes: _ } =
+            self.options;
         if self.options.is_empty() { 1 } else { 2 }
     }
 

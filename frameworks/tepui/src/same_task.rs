@@ -91,6 +91,13 @@ fn all_commands_start_the_same_task() {
     let all = "--cpus=1 --mem=64 --image=redis -p 80 --run-as=nobody --stop-timeout=1m --container-user=33 --pull=always \
                -w /app --read-only --tmpfs=/b --tmpfs=/a:exec --shm-size=1g --ulimit=nofile=7 --add-host=db:10.0.0.7 \
                --hostname=web --cap-add=NET_ADMIN --cap-drop=ALL --init --image-user --pull-secret=hub -- --port 7000";
+    // A new option of tasks belongs in `all`.
+    let words = ["tepui", "run"].into_iter().chain(all.split(' '));
+    let Command::Run(args) = Cli::parse_from(words).command else { panic!("it is `run`") };
+    let options = args.work().unwrap().spec.options;
+    let sdk::EveryOption { container, stop_timeout, pull_secret, volumes } = options.into();
+    assert!(!container.is_empty() && stop_timeout.is_some() && pull_secret.is_some());
+    assert!(volumes.is_empty(), "named volumes need a master, so end-to-end tests cover them");
     let last = task(COMMANDS[0], &all.split(' ').collect::<Vec<_>>()).unwrap();
     let container = mesos_api::convert::container_of_task(&last.opaque).unwrap();
     assert_eq!(container.docker.unwrap().parameters.len(), 14);

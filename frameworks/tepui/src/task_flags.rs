@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, bail};
 use api::secrets::SecretName;
 use clap::builder::NonEmptyStringValueParser;
 use sdk::placement::Constraint;
-use sdk::{PublishedPort, TaskOptions, TaskSpec, Volume};
+use sdk::{EveryOption, PublishedPort, TaskOptions, TaskSpec, Volume};
 use services::app::{DataVolume, DiskChoice};
 use types::small_code::Collect;
 use types::{Priority, Resource, ResourceName, Resources, Scalar, VolumeMount};
@@ -277,7 +277,7 @@ impl TaskFlags {
     fn options(&self) -> TaskOptions {
         let yes = ["true".to_owned()];
         let switch = |is_set: bool| &yes[..usize::from(is_set)];
-        let mut options = TaskOptions::default();
+        let mut container = Vec::new();
         for (name, values) in [
             ("user", self.container_user.as_slice()),
             ("image-user", switch(self.image_user)),
@@ -294,15 +294,19 @@ impl TaskFlags {
             ("init", switch(self.init)),
         ] {
             let named = values.iter().map(|it| (name.to_owned(), it.clone()));
-            options.container.extend(named);
+            container.extend(named);
         }
-        options.volumes.extend(self.volumes.iter().filter_map(|volume| match volume {
+        let volumes = self.volumes.iter().filter_map(|volume| match volume {
             VolumeFlag::Named(mount) => Some(mount.clone()),
             VolumeFlag::Directory(_) | VolumeFlag::Data(_) => None,
-        }));
-        options.stop_timeout = self.stop_timeout;
-        options.pull_secret.clone_from(&self.pull_secret);
-        options
+        });
+        let options = EveryOption {
+            container,
+            stop_timeout: self.stop_timeout,
+            pull_secret: self.pull_secret.clone(),
+            volumes: volumes.collect(),
+        };
+        options.into()
     }
 
     /// Returns whether the options say as whom the program of an image runs.

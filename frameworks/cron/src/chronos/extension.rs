@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use sdk::{PublishedPort, TaskOptions, TaskSpec};
+use sdk::{EveryOption, PublishedPort, TaskOptions, TaskSpec};
 use serde::{Deserialize, Serialize};
 use types::{Priority, ResourceName, Resources};
 
@@ -55,7 +55,7 @@ impl Extension {
             publish,
             secrets,
             urgency,
-            mut options,
+            options,
             image: _,
             force_pull: _,
             volumes: _,
@@ -65,7 +65,9 @@ impl Extension {
             run_as: _,
             timeout: _,
         } = spec.task.clone();
-        options.container.clear();
+        let EveryOption { container: _, stop_timeout, pull_secret, volumes } = options.into();
+        let options =
+            EveryOption { container: Vec::new(), stop_timeout, pull_secret, volumes }.into();
         let [pauses, usual] = [spec.retries, default_retries()].map(|it| [it.first, it.longest]);
         let retry_pauses = (pauses != usual).then_some(pauses);
         let resources = need.filter(|it| !NAMED.contains(&it.name));

@@ -33,6 +33,31 @@ pub struct TaskOptions {
     pub volumes: Vec<VolumeMount>,
 }
 
+/// The fields of [`TaskOptions`] as an exhaustive struct. The crates of this repository list them all, so that the compiler
+/// asks for a new option wherever options are converted. Not for other programs: later releases add fields.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct EveryOption {
+    pub container: Vec<(String, String)>,
+    pub stop_timeout: Option<Duration>,
+    pub pull_secret: Option<String>,
+    pub volumes: Vec<VolumeMount>,
+}
+
+impl From<TaskOptions> for EveryOption {
+    fn from(options: TaskOptions) -> EveryOption {
+        let TaskOptions { container, stop_timeout, pull_secret, volumes } = options;
+        EveryOption { container, stop_timeout, pull_secret, volumes }
+    }
+}
+
+impl From<EveryOption> for TaskOptions {
+    fn from(options: EveryOption) -> TaskOptions {
+        let EveryOption { container, stop_timeout, pull_secret, volumes } = options;
+        TaskOptions { container, stop_timeout, pull_secret, volumes }
+    }
+}
+
 impl TaskOptions {
     /// Returns whether no option is set.
     pub fn is_empty(&self) -> bool {

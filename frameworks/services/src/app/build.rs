@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use api::services::TARGET;
 use sdk::placement::Constraint;
-use sdk::{BRIDGE, Command, PublishedPort, TaskOptions, TaskSpec};
+use sdk::{BRIDGE, Command, EveryOption, PublishedPort, TaskSpec};
 use serde_json::Value;
 use types::Priority;
 use types::small_code::Collect;
@@ -38,6 +38,7 @@ impl App {
             urgency,
             options,
         } = spec.clone();
+        let EveryOption { container, stop_timeout, pull_secret, volumes: named } = options.into();
         let (cmd, args) = match command.clone() {
             Command::Shell(line) => (Some(line), None),
             Command::Image(words) | Command::Argv(words) => {
@@ -55,23 +56,23 @@ impl App {
             gpus: u32::try_from(need.total_gpus().units()).unwrap_or(u32::MAX),
             constraints,
             user: run_as,
-            task_kill_grace_period_seconds: options.stop_timeout.map(|it| it.as_secs_f64()),
+            task_kill_grace_period_seconds: stop_timeout.map(|it| it.as_secs_f64()),
             preemptible: instances * u32::from(urgency == Priority::Low),
             urgent: urgency == Priority::High,
             ..App::default()
         };
         app.set_variables(env);
         if let Some(image) = image {
-            app.set_image(image, force_pull, options.container);
+            app.set_image(image, force_pull, container);
         }
-        let secret = options.pull_secret.map(|name| app.secret_entry(&name));
+        let secret = pull_secret.map(|name| app.secret_entry(&name));
         if let Some(docker) = app.container.as_mut().and_then(|it| it.docker.as_mut()) {
             docker.pull_config = secret.map(|secret| super::PullConfig { secret });
         }
         for volume in volumes {
             app.add_directory(&volume.host_path, &volume.container_path, volume.read_only);
         }
-        options.volumes.into_iter().for_each(|mount| app.add_mount(mount));
+        named.into_iter().for_each(|mount| app.add_mount(mount));
         for (place, name) in secrets {
             app.add_secret(&place, &name);
         }
@@ -111,12 +112,14 @@ impl App {
                 read_only: volume.mode == "RO",
             })
         });
-        let mut options = TaskOptions::default();
         let parameters = docker.into_iter().flat_map(|it| it.parameters.clone());
-        options.container = parameters.map(|it| (it.key, it.value)).collect();
         let seconds = self.task_kill_grace_period_seconds;
-        options.stop_timeout = seconds.and_then(|it| Duration::try_from_secs_f64(it).ok());
-        options.pull_secret = self.image_secret().map(str::to_owned);
+        let options = EveryOption {
+            container: parameters.map(|it| (it.key, it.value)).collect(),
+            stop_timeout: seconds.and_then(|it| Duration::try_from_secs_f64(it).ok()),
+            pull_secret: self.image_secret().map(str::to_owned),
+            volumes: Vec::new(), // they depend on the instance
+        };
         let (image, force_pull) = self.task_image().unzip();
         let mut spec = TaskSpec {
             need: self.need(),
@@ -133,7 +136,7 @@ impl App {
             run_as: self.user.clone(),
             timeout: None,
             urgency: self.urgency(0),
-            options,
+            options: options.into(),
         };
         spec.require_agents_for(self.file_uris());
         if self.has_named_volumes() {
@@ -317,10 +320,12 @@ mod tests {
     #[test]
     fn task_is_the_same_after_a_detour_through_an_app_and_its_json() {
         let pair = |name: &str, value: &str| (name.to_owned(), value.to_owned());
-        let mut options = TaskOptions::default();
-        options.container = vec![pair("tmpfs", "/b"), pair("init", ""), pair("tmpfs", "/a")];
-        options.stop_timeout = Some(Duration::from_millis(1_500));
-        options.pull_secret = Some("registry".to_owned());
+        let options = EveryOption {
+            container: vec![pair("tmpfs", "/b"), pair("init", ""), pair("tmpfs", "/a")],
+            stop_timeout: Some(Duration::from_millis(1_500)),
+            pull_secret: Some("registry".to_owned()),
+            volumes: Vec::new(),
+        };
         let spec = TaskSpec {
             image: Some("redis".to_owned()),
             force_pull: true,
@@ -329,7 +334,7 @@ mod tests {
             secrets: [pair("KEY", "db"), pair("/run/key", "shop/key")].into(),
             constraints: vec!["rack:GROUP_BY:3".parse().unwrap()],
             run_as: Some("www".to_owned()),
-            options,
+            options: options.into(),
             ..TaskSpec::default()
         };
         for (network, urgency) in [

@@ -66,7 +66,9 @@ pub(super) fn wrap(
     if task.ports > 0 || !task.publish.is_empty() {
         bail!("the ranks of a machine would share their ports: leave out --ports and --publish");
     }
-    if task.options.stop_timeout.is_some() {
+    let sdk::EveryOption { stop_timeout, container: _, pull_secret: _, volumes: _ } =
+        task.options.clone().into();
+    if stop_timeout.is_some() {
         bail!(
             "MPICH ends all ranks as soon as one machine stops, so --stop-timeout would not hold: leave it out, and save \
              checkpoints at intervals"
