@@ -37,6 +37,9 @@ pub struct Project {
     pub as_submitter: BTreeSet<PathId>,
     /// Apps that were stored while their images were unknown, and so may lack the volumes of these.
     pub uninspected: BTreeSet<PathId>,
+    /// IDs of the volumes with data that the file did not use at the last `up`. They do not hold back new volumes.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub unused_volumes: BTreeSet<String>,
 }
 
 /// The image of an app of a project.

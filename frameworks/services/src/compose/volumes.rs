@@ -58,6 +58,7 @@ impl Project {
             missing,
             connected: connected.map(Vec::from_iter).collect(),
             declared: names.iter().cloned().collect(),
+            is_partial: others.iter().any(|(_, service)| self.is_active(service)),
             ..VolumeOptions::default()
         }
     }

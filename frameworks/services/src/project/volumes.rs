@@ -54,8 +54,8 @@ pub(crate) fn instance_of(project: &str, service: &str, name: &str) -> Option<u3
 }
 
 /// Returns the innermost mount of an app that contains a path.
-pub(crate) fn mount_around<'a>(app: &'a App, path: &str) -> Option<&'a Volume> {
-    let around = app.volumes().iter().filter(|it| Path::new(path).starts_with(&it.container_path));
+pub(crate) fn mount_around(app: &App, path: impl AsRef<Path>) -> Option<&Volume> {
+    let around = app.volumes().iter().filter(|it| path.as_ref().starts_with(&it.container_path));
     around.max_by_key(|it| Path::new(&it.container_path).components().count())
 }
 

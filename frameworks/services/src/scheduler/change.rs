@@ -106,9 +106,6 @@ impl ServiceScheduler {
             None => {
                 let locked = self.check_locks(plan.all(), change.force)?;
                 self.next_version(calls);
-                if !is_claimed {
-                    self.note_new_writers(&plan);
-                }
                 let held = self.held(&plan);
                 for app in plan.apps.keys() {
                     self.note_stopped_update(app, calls);
@@ -343,7 +340,9 @@ impl ServiceScheduler {
         let app = wanted.as_ref().map(|definition| &*definition.app);
         if let Some(app) = app {
             self.require_format(app.format(), calls);
-            self.follow_digest(app, calls);
+            if self.stored(path).and_then(App::pinned_digest) != app.pinned_digest() {
+                self.projects.follow_digest(app, calls);
+            }
         }
         self.published.set(path, app);
         let new = || Service::new(path.clone());

@@ -12,7 +12,6 @@ use super::{Change, Deployed, Preview, Refused, ServiceScheduler};
 use crate::app::App;
 use crate::group;
 use crate::path::PathId;
-use crate::project::{Pinned, Project};
 use crate::request::{Existing, Inspected, Note, Request};
 use crate::written::Written;
 
@@ -41,6 +40,15 @@ pub(super) struct Draft {
     pub(super) is_task: bool,
     pub(super) preview: Preview,
     pub(super) notes: Vec<Note>,
+}
+
+impl Draft {
+    /// Returns whether the volumes that the request leaves count as unused from now on. An `up` of some services cannot
+    /// tell whether the others get new volumes in their place.
+    pub(super) fn settles_volumes(&self) -> bool {
+        let options = &self.request.volumes;
+        !self.request.only_pull && (!options.is_partial || options.allows_new)
+    }
 }
 
 /// Names a change in the audit log, in case it is refused.
@@ -133,7 +141,6 @@ impl ServiceScheduler {
         self.check_shared_names(changed, draft.group.is_some())?;
         self.complete_volumes(draft);
         self.restart_for_other_volumes(draft)?;
-        self.note_unknown_data(draft);
         self.note_left_volumes(draft);
         draft.preview = self.preview(&draft.change, calls)?;
         self.note_ports(draft);
@@ -150,9 +157,10 @@ impl ServiceScheduler {
     ) -> Result<Option<Deployed>, CodedError> {
         // Another project may have taken the group meanwhile.
         self.group_of(&draft.request, &draft.change)?;
-        let project = self.project_after(draft);
+        let project = draft.group.as_ref().map(|_| self.unused_after(draft));
+        let project = project.and_then(|unused| self.projects.after(draft, unused));
         // Without its record, the project is not stored once for each app that gets another digest.
-        let before = draft.group.as_ref().and_then(|it| self.projects.remove_entry(it));
+        let before = draft.group.as_ref().and_then(|group| self.projects.take(group));
         let deployed = match draft.request.only_pull {
             true => {
                 calls.audit(draft.group.iter().map(|it| Action::change("pull_images", it)));
@@ -162,56 +170,14 @@ impl ServiceScheduler {
                 self.change_claimed(std::mem::take(&mut draft.change), calls).map(Some)
             }),
         };
-        self.projects.extend(before);
+        self.projects.put_back(before);
         let deployed = deployed?;
         if let Some((group, project)) = project {
-            self.set_project(group, project, calls);
+            if !project.unused_volumes.is_empty() {
+                self.require_format(3, calls);
+            }
+            self.projects.set(group, project, calls);
         }
         Ok(deployed)
-    }
-
-    /// Returns the group and the record of a draft's project. `None`: it has no project.
-    pub(super) fn project_before(&self, draft: &Draft) -> Option<(PathId, Project)> {
-        let (group, name) = (draft.group.clone()?, draft.request.project.clone()?);
-        let before = self.project(&group).filter(|it| it.name == name).cloned();
-        Some((group, before.unwrap_or(Project { name, ..Project::default() })))
-    }
-
-    /// Returns the project with the images of a draft.
-    fn project_after(&self, draft: &Draft) -> Option<(PathId, Project)> {
-        let (group, mut project) = self.project_before(draft)?;
-        for app in draft.change.apps.values().flatten() {
-            match app.writes_as_submitter() {
-                _ if draft.request.only_pull => {}
-                true => drop(project.as_submitter.insert(app.id.clone())),
-                false => drop(project.as_submitter.remove(&app.id)),
-            }
-            match draft.uninspected.contains(&app.id) {
-                _ if draft.request.only_pull => {}
-                true => drop(project.uninspected.insert(app.id.clone())),
-                false if draft.images.contains_key(&app.id) => {
-                    project.uninspected.remove(&app.id);
-                }
-                false => {}
-            }
-            let facts = draft.images.get(&app.id);
-            let Some(mut pinned) = facts.and_then(|it| Pinned::of(app, it.clone())) else {
-                continue;
-            };
-            if draft.request.only_pull {
-                // A pull names only the images of apps.
-                pinned.has_data = project.images.get(&app.id).is_some_and(|it| it.has_data);
-                pinned.is_pulled = true;
-            }
-            let is_removed = |id: &PathId| draft.change.apps.get(id).is_some_and(Option::is_none);
-            project.images.retain(|id, it| !(is_removed(id) && app.has_image(&it.image)));
-            if draft.renewed.contains(&app.id) {
-                for other in project.images.values_mut().filter(|it| app.has_image(&it.image)) {
-                    (other.facts, other.is_pulled) = (pinned.facts.clone(), pinned.is_pulled);
-                }
-            }
-            project.images.insert(app.id.clone(), pinned);
-        }
-        Some((group, project))
     }
 }

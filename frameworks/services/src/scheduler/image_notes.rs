@@ -5,7 +5,7 @@ use std::path::Path;
 use super::ServiceScheduler;
 use super::draft::Draft;
 use crate::app::App;
-use crate::request::{Note, Pull};
+use crate::request::Note;
 
 /// Returns whether an app is known to get another image than it has had.
 fn changes_image(before: &App, after: &App) -> bool {
@@ -26,46 +26,6 @@ fn is_covered(app: &App, directory: &str) -> bool {
 }
 
 impl ServiceScheduler {
-    /// Returns a warning if an app returns to a tag that has changed, or gets data that an unknown version of its image has written.
-    fn doubt_about_image(&self, app: &App, draft: &Draft) -> Option<String> {
-        let (image, last) = (&app.docker()?.image, self.last_with_data(app));
-        let project = draft.group.as_ref().and_then(|it| self.project(it));
-        if project.is_some_and(|it| it.image_for(app).is_some()) {
-            return None;
-        }
-        if let Some(service) = self.service(&app.id).filter(|it| it.wanted.is_some()) {
-            last.filter(|it| app.has_data() && !it.has_image_of(app))?;
-            let earlier =
-                service.history.values().rfind(|it| it.has_image_of(app))?.pinned_digest()?;
-            return (app.pinned_digest() != Some(earlier)).then(|| {
-                format!(
-                    "{image} has changed since it last ran with this data: to run that version, name the image {image}@{earlier}"
-                )
-            });
-        }
-        let mut volumes = draft.written.mounted_by(app);
-        let gets_data = self.gets_left_volumes(app)
-            || volumes.any(|it| it.label.writers.is_empty() || app.writer_with_image(it).is_some());
-        let is_known = last.is_some_and(|it| it.pinned_digest().is_some() || !it.has_image_of(app));
-        (gets_data && !is_known).then(|| {
-            format!(
-                "it is unknown which image has written the data in its volumes: check that this version of {image} can read it, or \
-                 name the right one by its tag or digest"
-            )
-        })
-    }
-
-    /// Warns about apps whose images may not fit their data, unless the request asks for these images.
-    pub(super) fn note_unknown_data(&self, draft: &mut Draft) {
-        for app in draft.change.apps.values().flatten() {
-            let Some((name, pull)) = self.policy(app, draft) else { continue };
-            if pull != Pull::Always && !name.contains('@') {
-                let text = self.doubt_about_image(app, draft);
-                draft.notes.extend(text.map(|it| Note::warning(&app.id, it)));
-            }
-        }
-    }
-
     /// Notes the apps with data that get another image, different versions of one image in a project, and the volumes of images
     /// whose files are not kept.
     pub(super) fn note_images(&self, draft: &mut Draft) {

@@ -69,6 +69,7 @@ use sdk::{Calls, FailedTask, Framework, Kept, NotPublished, Subscribed, TaskUpda
 use types::{AgentId, FrameworkId, Offer, Role, TaskId, TaskRequest, TaskState};
 
 use self::named::NamedVolumes;
+use self::projects::Projects;
 use self::publishing::PublishedApps;
 use self::removed::RemovedApps;
 use self::slots::Slots;
@@ -79,7 +80,6 @@ use crate::instance::{Instance, InstanceId};
 use crate::journal::Journal;
 use crate::metrics::EndedDeployments;
 use crate::path::{PathId, entries_in};
-use crate::project::Project;
 use crate::version::Version;
 
 pub(crate) use applying::{Mode, apply};
@@ -116,8 +116,7 @@ pub struct ServiceScheduler {
     counters: Counters,
     /// Format of the stored state.
     format: u32,
-    /// Compose projects, by group.
-    projects: BTreeMap<PathId, Project>,
+    projects: Projects,
     /// Times between SIGTERM and SIGKILL that clients have set for running instances. Not stored.
     stop_timeouts: BTreeMap<InstanceId, Duration>,
     /// Apps with instances to launch, and the total number of these instances.
@@ -156,6 +155,7 @@ impl ServiceScheduler {
     /// Creates a scheduler without apps, for a framework with this role.
     pub fn new(role: Role) -> ServiceScheduler {
         ServiceScheduler {
+            named: NamedVolumes::new(&role),
             role,
             framework_id: None,
             services: BTreeMap::new(),
@@ -169,7 +169,7 @@ impl ServiceScheduler {
             wait_for_others: BTreeSet::new(),
             counters: Counters::default(),
             format: 1,
-            projects: BTreeMap::new(),
+            projects: Projects::default(),
             stop_timeouts: BTreeMap::new(),
             pending: BTreeSet::new(),
             due: 0,
@@ -179,7 +179,6 @@ impl ServiceScheduler {
             reconcile_ms: 0,
             offered: LastOffers::default(),
             slots: Slots::default(),
-            named: NamedVolumes::default(),
             timers: Timers::default(),
             published: PublishedApps::default(),
             uploads: sdk::NeededUploads::default(),

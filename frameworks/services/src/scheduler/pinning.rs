@@ -114,8 +114,7 @@ impl ServiceScheduler {
 
     /// Returns the stored definition of an app, if it has the same image.
     fn with_same_image(&self, app: &App) -> Option<&App> {
-        let stored = &self.service(&app.id)?.wanted.as_ref()?.app;
-        stored.has_image_of(app).then_some(&**stored)
+        self.stored(&app.id).filter(|stored| stored.has_image_of(app))
     }
 
     /// Returns the stored definition of an app, or that of the removed app whose data it gets, if it has the same image.

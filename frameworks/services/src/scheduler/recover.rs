@@ -22,7 +22,7 @@ impl ServiceScheduler {
     ) -> Result<(), state::Error> {
         self.journal.begin(calls.now_ms());
         self.restore_counters(&mut kept)?;
-        self.restore_projects(&mut kept)?;
+        self.projects.restore(&mut kept)?;
         for (_, (path, group)) in kept.take_all::<(PathId, Group)>("group/")? {
             self.groups.insert(path, group);
         }

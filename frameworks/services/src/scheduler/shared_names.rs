@@ -29,7 +29,7 @@ impl ServiceScheduler {
         checks_all: bool,
     ) -> Result<(), Refused> {
         let changed: Vec<(&PathId, Option<&App>)> = changed.collect();
-        let stored = |id: &PathId| Some(&*self.service(id)?.wanted.as_ref()?.app);
+        let stored = |id: &PathId| self.stored(id);
         let apps =
             changed.iter().filter_map(|it| it.1).filter(|it| it.labels.contains_key(PROJECT));
         let mut checked = Vec::new();

@@ -340,7 +340,6 @@ impl ServiceScheduler {
     /// Fails if the slot cannot mount its named volumes.
     fn machine_for(&self, app: &App, slot: u32) -> Result<Option<&AgentId>, Unmountable> {
         let named = self.named.check(app, slot)?;
-        self.check_current(app, slot)?;
         let Some(home) = self.slots.home(&app.id, slot).filter(|home| home.has_data) else {
             return Ok(named);
         };
@@ -358,10 +357,7 @@ impl ServiceScheduler {
 
     /// Returns the role for which resources of slots are reserved.
     pub(super) fn slot_role(&self) -> Role {
-        match self.role.is_any() {
-            true => Role::new(SLOT_ROLE).expect("a plain word"),
-            false => self.role.clone(),
-        }
+        self.role.for_volumes()
     }
 
     /// Returns the agents as an app sees them: it can use the resources that are reserved for its own slots.

@@ -35,9 +35,9 @@ pub struct Wanted {
     pub volumes: Vec<WantedVolume>,
     /// Services that mount the volumes. They determine the machines of new ones.
     pub mounters: Vec<Mounter>,
-    /// Names of other volumes that the project still has. All its remaining volumes count as left behind.
+    /// Names of other volumes that the project still uses, or has left earlier. Its remaining ones count as left now.
     pub retained: Vec<String>,
-    /// Allows a new volume in place of one with data: under its former name, or at a path at which the project leaves it behind.
+    /// Allows a new volume although one with data has had its name, or the project leaves one with data.
     pub allows_new_volumes: bool,
     /// Returns the result without a change. New volumes then have an empty id.
     pub dry_run: bool,

@@ -31,7 +31,9 @@ pub enum Refusal {
     Unknown { role: Role, name: String },
     /// No volume has the name, but one has had it.
     #[error(
-        "the volume {name} was renamed to {now}: use that name, or create an empty volume with `tepui volumes {name} --create`"
+        "the volume {name} was renamed to {now}: use that name, undo the rename with `tepui volumes {now} \
+         --rename={name}`, or create an empty volume with `tepui volumes {name} --create` or `tepui compose up \
+         --new-volumes`"
     )]
     Renamed { name: String, now: String },
     /// The volume with the id of a mount no longer has a place in its role.
@@ -51,7 +53,7 @@ pub enum Refusal {
          `tepui volumes`"
     )]
     NotAdoptable { name: String, id: String },
-    /// A new volume would take the place of one with data.
+    /// A project would get a new volume, and stop using one with data.
     #[error("{0}")]
     LeavesData(LeftData),
     /// Tasks cannot start with the volume.

@@ -122,11 +122,10 @@ fn new_volume_does_not_replace_one_with_data() {
     let renamed = project(&[("db", "new", "")]);
     let refused = cluster.claim(&renamed).unwrap_err().to_string();
     assert!(refused.contains("`tepui volumes old --rename=new`"), "{refused}");
-    let allowed: [fn(&mut Wanted); 4] = [
+    let allowed: [fn(&mut Wanted); 3] = [
         |wanted| wanted.allows_new_volumes = true,
         |wanted| wanted.retained = vec!["old".to_owned()],
         |wanted| wanted.project = Some("other".to_owned()),
-        |wanted| wanted.volumes[0].paths = vec!["/cache".to_owned()],
     ];
     for change in allowed {
         let mut wanted = renamed.clone();
@@ -141,27 +140,19 @@ fn new_volume_does_not_replace_one_with_data() {
 }
 
 #[test]
-fn volume_without_a_project_is_protected_in_the_project_that_has_written_it() {
-    let written_by = |app: &str, volume: &str| {
-        let (mut wanted, mut writer) =
-            (project(&[(app, volume, "")]), types::VolumeWriter::default());
-        app.clone_into(&mut writer.app);
-        wanted.volumes[0].writers.push(writer);
-        wanted
-    };
-    for (app, is_refused) in [("/shop/db", true), ("/shop/pg", true), ("/blog/db", false)] {
-        let mut cluster = Cluster::new();
-        let mut by_name = Wanted::new(shop());
-        by_name.volumes.push(WantedVolume::new("old"));
-        cluster.claim(&by_name).unwrap();
-        cluster.claim(&written_by("/shop/db", "old")).unwrap();
-        let claimed = cluster.claim(&written_by(app, "new"));
-        assert_eq!(
-            matches!(claimed, Err(Refusal::LeavesData(_))),
-            is_refused,
-            "{app}: {claimed:?}"
-        );
-    }
+fn refusal_lists_all_new_and_left_volumes_whatever_their_paths_are() {
+    let mut cluster = Cluster::new();
+    cluster.claim(&project(&[("db", "a b", ""), ("web", "kept", "")])).unwrap();
+    let mut wanted = project(&[("pg", "x y", ""), ("web", "kept", "")]);
+    wanted.volumes.iter_mut().for_each(|one| one.paths = vec!["/other".to_owned()]);
+    let refused = cluster.claim(&wanted).unwrap_err().to_string();
+    assert!(
+        refused.starts_with("x, y would be new and empty, while the data in a, b would"),
+        "{refused}"
+    );
+    assert!(refused.contains("OLD --rename=NEW"), "{refused}");
+    cluster.volumes.iter_mut().for_each(|volume| volume.label.starts = 0);
+    cluster.claim(&wanted).unwrap();
 }
 
 #[test]
@@ -251,8 +242,7 @@ fn former_name_is_only_created_on_request_whoever_claims_it() {
         cluster.volumes[0].label.rename("b".to_owned());
         wanted.project = name.map(str::to_owned);
         let refused = cluster.claim(&wanted).unwrap_err().to_string();
-        let way_out = if name.is_some() { "--new-volumes" } else { "`tepui volumes a --create`" };
-        assert!(refused.contains("b --rename=a") && refused.contains(way_out), "{refused}");
+        assert!(refused.starts_with("the volume a was renamed to b"), "{refused}");
         wanted.allows_new_volumes = true;
         cluster.claim(&wanted).unwrap();
     }

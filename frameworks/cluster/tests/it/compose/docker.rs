@@ -60,6 +60,15 @@ impl File {
         self.names.get(key).map_or_else(|| format!("{}_{key}", self.project), ToString::to_string)
     }
 
+    /// Returns the volumes of a service, also those of instances that are scaled away.
+    fn volumes_of(&self, service: &str) -> impl Iterator<Item = String> {
+        (1..=3).flat_map(move |instance| self.mounts(service, instance).into_values())
+    }
+
+    fn volumes(&self) -> BTreeSet<String> {
+        self.services.keys().flat_map(|service| self.volumes_of(service)).collect()
+    }
+
     pub(super) fn mounts(&self, service: &str, instance: u32) -> Mounts {
         let name = |path: &str, key: Option<&str>| match key {
             Some(key) => self.name_of(key),
@@ -75,10 +84,8 @@ pub(super) struct Volume {
     /// Identifies the data. A new volume gets a new number.
     pub(super) data: usize,
     project: &'static str,
-    /// Paths at which its project has mounted it last.
-    paths: BTreeSet<&'static str>,
-    /// Paths at which its project has ever mounted it.
-    all_paths: BTreeSet<&'static str>,
+    /// Projects that have ever mounted it.
+    users: BTreeSet<&'static str>,
     /// True once a container has run with it.
     is_written: bool,
 }
@@ -97,62 +104,74 @@ pub(super) struct Docker {
     /// By project and service.
     containers: BTreeMap<(&'static str, &'static str), Containers>,
     created: usize,
+    /// For each project, the volumes of its file at its last `up`.
+    last_used: BTreeMap<&'static str, BTreeSet<String>>,
+    /// For each project, the data that nothing has used after its last `up`.
+    unused: BTreeMap<&'static str, BTreeSet<usize>>,
+    /// The volumes of the last containers of each project and service, also after their removal.
+    last_mounts: BTreeMap<(&'static str, &'static str), BTreeSet<String>>,
 }
 
 impl Docker {
     /// Creates the missing volumes of a container.
     pub(super) fn create(&mut self, project: &'static str, mounts: &Mounts) {
-        for (path, name) in mounts {
+        for name in mounts.values() {
             self.created += 1;
-            let (data, paths) = (self.created, BTreeSet::<&'static str>::new());
-            let new = Volume { data, project, all_paths: paths.clone(), paths, is_written: false };
-            let volume = self.volumes.entry(name.clone()).or_insert(new);
-            volume.paths.extend((volume.project == project).then_some(path));
-            volume.all_paths.extend(&volume.paths);
+            let new =
+                Volume { data: self.created, project, users: BTreeSet::new(), is_written: false };
+            self.volumes.entry(name.clone()).or_insert(new).users.insert(project);
         }
     }
 
     pub(super) fn up(&mut self, file: &File, removes_orphans: bool) {
         let project = file.project;
         self.containers.retain(|(of, _), _| *of != project || !removes_orphans);
-        let mut mounted = BTreeSet::new();
         for (name, service) in &file.services {
             let mounts: Vec<Mounts> =
                 (1..=service.replicas).map(|it| file.mounts(name, it)).collect();
-            for name in
-                mounts.iter().flat_map(Mounts::values).filter(|it| mounted.insert((*it).clone()))
-            {
-                let own = self.volumes.get_mut(name).filter(|it| it.project == project);
-                own.into_iter().for_each(|volume| volume.paths.clear());
-            }
             mounts.iter().for_each(|it| self.create(project, it));
+            for name in mounts.iter().flat_map(Mounts::values) {
+                self.volumes.get_mut(name).unwrap().is_written = true;
+            }
             self.containers.insert((project, name), Containers { mounts, is_running: true });
+            self.last_mounts.insert((project, name), file.volumes_of(name).collect());
         }
-        for name in mounted {
-            self.volumes.get_mut(&name).unwrap().is_written = true;
-        }
+        self.last_used.insert(project, file.volumes());
+        let unused = self.left_by(file).map(|(_, volume)| volume.data).collect();
+        // Projects with similar names share one record.
+        self.unused.retain(|other, _| other.replace('_', "-") != project.replace('_', "-"));
+        self.unused.insert(project, unused);
     }
 
-    /// Returns whether `up` would create a volume at a path at which the project stops using one with data. `is_last`: it has
-    /// used it there last, and not only at some time.
-    pub(super) fn leaves_data(&self, file: &File, removes_orphans: bool, is_last: bool) -> bool {
-        let mut after = self.clone();
+    /// Returns the data that a project has mounted, and that neither its file nor another project uses.
+    fn left_by(&self, file: &File) -> impl Iterator<Item = (&String, &Volume)> {
+        let (project, mut used) = (file.project, file.volumes());
+        let others = self.containers.iter().filter(|((of, _), _)| *of != project);
+        used.extend(others.flat_map(|(_, it)| &it.mounts).flat_map(Mounts::values).cloned());
+        self.volumes.iter().filter(move |(name, volume)| {
+            volume.is_written && volume.users.contains(project) && !used.contains(*name)
+        })
+    }
+
+    /// Returns whether `up` would create a volume, and stop using one with data. `is_certain`: the last `up` has used that
+    /// volume, so the command must be refused. Otherwise it may also be one that a changed or removed service has had.
+    pub(super) fn leaves_data(&self, file: &File, removes_orphans: bool, is_certain: bool) -> bool {
+        let (project, mut after) = (file.project, self.clone());
         after.up(file, removes_orphans);
-        let mut used: BTreeSet<String> = after.mounted().cloned().collect();
-        // Instances that are scaled away keep their volumes.
-        let numbered = |name: &String| {
-            (1..=3).map(|it| name.replace(".1_", &format!(".{it}_"))).collect::<Vec<_>>()
+        let is_changed = |service: &str| removes_orphans || file.services.contains_key(service);
+        let is_left = |(name, volume): (&String, &Volume)| {
+            if is_certain {
+                let was_used = self.last_used.get(project).is_some_and(|all| all.contains(name));
+                return was_used && volume.project == project;
+            }
+            let mut last = self
+                .last_mounts
+                .iter()
+                .filter(|((of, service), _)| *of == project && is_changed(service));
+            last.any(|(_, names)| names.contains(name))
+                || self.unused.get(project).is_none_or(|all| !all.contains(&volume.data))
         };
-        used.extend(after.mounted().flat_map(numbered));
-        let new = after.volumes.iter().filter(|(name, _)| !self.volumes.contains_key(*name));
-        let paths: BTreeSet<&str> = new.flat_map(|(_, it)| it.paths.iter().copied()).collect();
-        let left = self
-            .volumes
-            .iter()
-            .filter(|(name, it)| it.project == file.project && !used.contains(*name));
-        let written = left.map(|(_, it)| it).filter(|it| it.is_written);
-        let mut before = written.flat_map(|it| if is_last { &it.paths } else { &it.all_paths });
-        before.any(|it| paths.contains(it))
+        after.volumes.len() > self.volumes.len() && self.left_by(file).any(is_left)
     }
 
     fn mounted(&self) -> impl Iterator<Item = &String> {
@@ -166,6 +185,7 @@ impl Docker {
 
     pub(super) fn down(&mut self, file: &File, deletes: bool) {
         self.containers.retain(|(of, _), _| *of != file.project);
+        self.unused.retain(|of, _| *of != file.project || !deletes);
         let used: BTreeSet<String> = self.mounted().cloned().collect();
         let declared: BTreeSet<String> =
             file.keys().into_iter().map(|it| file.name_of(it)).collect();

@@ -276,7 +276,7 @@ fn renamed_volume_is_neither_replaced_by_a_rollback_nor_deleted_by_its_former_pr
 
         team.client.down(&file, false).await.unwrap();
         team.client.rename("shop_data", "blog_data").await;
-        assert!(team.client.ask(back).await.unwrap_err().contains("is now in blog_data"));
+        assert!(team.client.ask(back).await.unwrap_err().contains("was renamed to blog_data"));
         team.client.down(&file, true).await.unwrap();
         let blog = first_file("blog", 1);
         team.client.up(&blog, Up::default(), false).await.unwrap();
@@ -341,6 +341,6 @@ fn claim_for_a_stopped_service_creates_no_volume_of_an_instance() {
         team.client.ask(AbandonSlot { app: "/shop/db".parse().unwrap(), slot: 1 }).await.unwrap();
         cluster.sleep(15 * SECOND).await;
         let refused = team.client.set_running(&file, true).await.unwrap_err();
-        assert!(refused.contains("the data of that name is now in saved"), "{refused}");
+        assert!(refused.contains("was renamed to saved"), "{refused}");
     });
 }

@@ -45,25 +45,6 @@ async fn change(
     answer.map_err(|refusal| refusal.to_string())
 }
 
-/// Returns an unused timestamp, such as `2026-12-26T205301`. It is the name suffix of volumes that are abandoned together.
-async fn unused_time(handle: &Handle) -> Result<String, String> {
-    let choose = |it: &mut ServiceScheduler, calls: &mut Calls| {
-        // A concurrent request may not have renamed its volumes yet.
-        let mut second = (calls.now_ms() / 1_000).max(it.named.abandoned_second + 1);
-        loop {
-            let (date, of_day) = (api::clock::date(second * 1_000), second % 86_400);
-            let time =
-                format!("{date}T{:02}{:02}{:02}", of_day / 3_600, of_day / 60 % 60, of_day % 60);
-            if it.named.all().all(|volume| !volume.name().ends_with(&time)) {
-                it.named.abandoned_second = second;
-                return time;
-            }
-            second += 1;
-        }
-    };
-    Ok(handle.ask(choose).await?)
-}
-
 /// Starts a slot without its data, on any machine. Other apps that mount its named volumes get the new ones, too.
 ///
 /// # Errors
@@ -73,7 +54,8 @@ pub(crate) async fn abandon(handle: &Handle, app: PathId, slot: u32) -> Result<(
     let path = app.clone();
     let names = handle.ask(move |it, calls| it.to_abandon(&path, slot, calls)).await?;
     let names = names.map_err(|refused| refused.to_string())?;
-    let (mut abandoned, time) = (Vec::new(), unused_time(handle).await?);
+    let time = handle.ask(|it, calls| it.named.unused_time(calls.now_ms())).await?;
+    let mut abandoned = Vec::new();
     for volume in names.iter().filter_map(|(_, volume)| volume.as_ref()) {
         abandoned.push(change(handle, volume, VolumeChange::Abandon(time.clone())).await?);
     }
@@ -85,11 +67,8 @@ pub(crate) async fn abandon(handle: &Handle, app: PathId, slot: u32) -> Result<(
         }
         abandoned.into_iter().for_each(|volume| it.named.insert(volume));
         it.end_mounters(&names, calls);
-        for name in names {
-            it.named.bound.remove(&name);
-            calls.expunge(variable::volume(&name));
-        }
-        it.named.tried.clear();
+        it.named.retain(|name| !names.contains(name), calls);
+        it.named.retry_claims();
         it.claim_unbound(calls);
         Ok(())
     });
@@ -110,7 +89,7 @@ pub(crate) async fn reattach(
     let returns = handle.ask(move |it, calls| it.to_reattach(&name, calls)).await?;
     let returns = returns.map_err(|refused| refused.to_string())?;
     let (mut abandoned, mut returned) = (Vec::new(), Vec::new());
-    let time = unused_time(handle).await?;
+    let time = handle.ask(|it, calls| it.named.unused_time(calls.now_ms())).await?;
     for it in &returns {
         if let Some(present) = &it.present {
             abandoned.push(change(handle, present, VolumeChange::Abandon(time.clone())).await?);
@@ -216,7 +195,8 @@ impl ServiceScheduler {
     ) -> Result<Vec<(String, Option<NamedVolume>)>, Refused> {
         // An instance that is stopped or scaled away has no record of its volumes.
         let volume_of = |name: &str| {
-            let by_name = || self.with_name(name).filter(|_| !self.named.bound.contains_key(name));
+            let by_name =
+                || self.named.with_name(name).filter(|_| self.named.id_of(name).is_none());
             self.named.bound_to(name).ok().or_else(by_name)
         };
         let mut names = BTreeSet::new();
@@ -243,8 +223,7 @@ impl ServiceScheduler {
 
     /// Returns the volumes that get their names back together with this one, which is the first.
     fn to_reattach(&self, volume: &str, calls: &Calls) -> Result<Vec<Return>, Refused> {
-        let role = self.slot_role();
-        let own = || self.named.all().filter(|it| it.role == role);
+        let own = || self.named.own();
         let found = own().find(|it| it.label.is_abandoned && it.name() == volume);
         let Some((found, name)) = found.zip(External::before_abandonment(volume)) else {
             return Ok(Vec::new());

@@ -1,41 +1,195 @@
-//! No app leaves a volume with data unnoticed, whichever request changes it.
+//! No change both creates a volume and stops using one with data, unless the user allows it. Pure.
 
 use std::collections::{BTreeSet, HashSet};
 
-use api::claims::{NamedVolume, Refusal, Wanted};
+use api::claims::{NamedVolume, Refusal, VolumeSource, Wanted};
+use types::small_code::Collect;
 
 use super::{VolumeOptions, names_of, service_of};
 use crate::app::App;
+use crate::deployment::ActionKind;
 use crate::path::PathId;
 use crate::project::PROJECT;
+use crate::scheduler::draft::Draft;
 use crate::scheduler::plan::Plan;
 use crate::scheduler::{Change, Refused, ServiceScheduler};
 
+/// Names of volumes as definitions have them. One with `{instance}` also covers the instances that are scaled away.
+#[derive(Default)]
+struct Names<'a>(HashSet<&'a str>);
+
+impl<'a> Names<'a> {
+    fn of(apps: impl IntoIterator<Item = &'a App>) -> Names<'a> {
+        let volumes = apps.into_iter().flat_map(App::externals);
+        Names(volumes.map(|(_, volume)| volume.name.as_str()).collect())
+    }
+
+    fn covers(&self, name: &str) -> bool {
+        let is_digit = |place: usize| name.as_bytes()[place].is_ascii_digit();
+        let mut numbers =
+            (0..name.len()).filter(|at| is_digit(*at) && (*at == 0 || !is_digit(at - 1)));
+        self.0.contains(name)
+            || numbers.any(|start| {
+                let rest = name[start..].trim_start_matches(|c: char| c.is_ascii_digit());
+                self.0.contains(format!("{}{{instance}}{rest}", &name[..start]).as_str())
+            })
+    }
+
+    /// Returns whether a volume has one of these names, or has had it.
+    fn have_covered(&self, volume: &NamedVolume) -> bool {
+        self.covers(volume.name()) || volume.label.former_names.iter().any(|name| self.covers(name))
+    }
+}
+
+/// The volumes of a project that nothing uses after a request.
+#[derive(Default)]
+pub(in crate::scheduler) struct UnusedVolumes<'a> {
+    /// Those that the request stops using.
+    pub(in crate::scheduler) left: Vec<&'a NamedVolume>,
+    /// Those that were already unused after the last `up`.
+    pub(in crate::scheduler) earlier: Vec<&'a NamedVolume>,
+}
+
 impl ServiceScheduler {
-    /// Applies the rule of claims to a change without one: no other volume takes the place of one with data. Also checks that
-    /// the new instances can mount their volumes.
+    /// Returns the names that the apps of projects lose. `changed`: their new definitions, or `None` for a removal.
+    fn dropped<'a>(
+        &self,
+        changed: impl Iterator<Item = (&'a PathId, Option<&'a App>)>,
+    ) -> Names<'_> {
+        let mut dropped = Names::default();
+        for (id, app) in changed {
+            let last = self.last_definition(id).filter(|last| last.labels.contains_key(PROJECT));
+            let kept = Names::of(app);
+            dropped.0.extend(Names::of(last).0.into_iter().filter(|name| !kept.0.contains(name)));
+        }
+        dropped
+    }
+
+    /// Returns the volumes that neither `kept` covers, nor a stored app mounts that `continues`.
+    fn not_mounted<'a>(
+        &'a self,
+        mut kept: Names<'a>,
+        continues: impl Fn(&App) -> bool,
+    ) -> impl Iterator<Item = &'a NamedVolume> {
+        let stored = self.services.keys().filter_map(|id| self.stored(id));
+        for app in stored.filter(|app| app.has_named_volumes() && continues(app)) {
+            kept.0.extend(Names::of([app]).0);
+            kept.0.extend(names_of(app).filter_map(|name| Some(self.named.renamed(&name)?.name())));
+        }
+        self.named.own().filter(move |it| !it.label.is_abandoned && !kept.covers(it.name()))
+    }
+
+    /// Returns the volumes that the apps or the project of a request have used, and that nothing uses afterwards.
+    pub(in crate::scheduler) fn unused_after<'a>(&'a self, draft: &'a Draft) -> UnusedVolumes<'a> {
+        let (changed, options) = (&draft.change.apps, &draft.request.volumes);
+        let mut kept = Names::of(changed.values().flatten());
+        // Other services would get this new volume unchecked with their next `up`, so only the file counts.
+        let is_shared = options.missing.iter().any(|other| kept.covers(&other.name));
+        kept.0.extend(options.retained.iter().map(String::as_str));
+        // A single task does not mount the volumes of instances, which keep them.
+        for task in changed.values().flatten().filter(|_| draft.is_task) {
+            let is_free =
+                |path: &String| task.externals().all(|(it, _)| it.container_path != *path);
+            let mounts = self.last_definition(&task.id).into_iter().flat_map(App::externals);
+            let own = mounts
+                .filter(|(it, volume)| volume.is_per_instance() && is_free(&it.container_path));
+            kept.0.extend(own.map(|(_, volume)| volume.name.as_str()));
+        }
+        let project = draft.request.project.as_ref();
+        let is_of_project = |app: &App| project.is_some() && app.labels.get(PROJECT) == project;
+        let continues = |app: &App| {
+            let is_leaving = options.orphans.contains(&app.id) || is_shared && is_of_project(app);
+            !changed.contains_key(&app.id) && !is_leaving
+        };
+        let dropped = self.dropped(changed.iter().map(|(id, app)| (id, app.as_ref())));
+        let known = self.definitions().chain(self.removed.apps().map(|app| &**app));
+        let used = Names::of(known.filter(|app| is_of_project(app)));
+        let record = draft.group.as_ref().and_then(|group| self.project(group));
+        let mut unused = UnusedVolumes::default();
+        for volume in self.not_mounted(kept, continues) {
+            let is_own = project.is_some() && volume.label.project.as_ref() == project;
+            if dropped.have_covered(volume) {
+                unused.left.push(volume);
+            } else if record.is_some_and(|record| record.unused_volumes.contains(&volume.id)) {
+                unused.earlier.push(volume);
+            } else if is_own || used.have_covered(volume) {
+                unused.left.push(volume);
+            }
+        }
+        unused
+    }
+
+    /// Checks the volumes that a claim would create. `left`: those that its change stops using.
+    fn check_exchange(&self, wanted: &Wanted, left: &[&NamedVolume]) -> Result<(), Refusal> {
+        let existing = self.named.own().map(NamedVolume::name).collect_set();
+        let new = wanted.volumes.iter().filter(|volume| volume.source == VolumeSource::Create);
+        let new = Vec::from_iter(new.filter(|volume| !existing.contains(volume.name.as_str())));
+        let left = left.iter().map(|volume| &volume.id).collect_set();
+        wanted.check_successors(&new, self.named.own(), |volume| left.contains(&volume.id))
+    }
+
+    /// Checks the new volumes of a request. The master repeats this for volumes of the project that it has not listed yet.
+    pub(super) fn check_new_volumes(
+        &self,
+        wanted: &mut Wanted,
+        draft: &Draft,
+    ) -> Result<(), Refusal> {
+        if wanted.allows_new_volumes || wanted.volumes.is_empty() {
+            return Ok(());
+        }
+        let left = self.unused_after(draft).left;
+        let own = self
+            .named
+            .own()
+            .filter(|it| wanted.project.is_some() && it.label.project == wanted.project);
+        let others = own.filter(|volume| left.iter().all(|left| left.id != volume.id));
+        wanted.retained = others.map(|volume| volume.name().to_owned()).collect();
+        self.check_exchange(wanted, &left)
+    }
+
+    /// Checks the volumes of a change without a claim, such as scaling or a rollback.
     ///
     /// # Errors
-    /// Fails with the first volume that prevents the change.
+    /// Fails if a new volume takes the place of one with data, or new instances could not mount theirs.
     pub(in crate::scheduler) fn check_unclaimed_volumes(&self, plan: &Plan) -> Result<(), Refused> {
-        let apps = plan.apps.values().filter_map(|(it, _)| Some(&*it.as_ref()?.app));
-        let apps: Vec<&App> = apps.filter(|app| app.keeps_data()).collect();
+        let changed = plan.apps.iter().map(|(id, (new, _))| (id, new.as_ref().map(|it| &*it.app)));
+        let apps = Vec::from_iter(
+            changed.clone().filter_map(|(_, app)| app).filter(|app| app.keeps_data()),
+        );
         apps.iter().try_for_each(|app| self.check_reused_names(app))?;
-        let is_unbound = |app: &&&App| names_of(app).any(|it| !self.named.bound.contains_key(&it));
-        let changed: Vec<&PathId> = plan.apps.keys().collect();
-        let groups: HashSet<PathId> =
-            apps.iter().filter(is_unbound).map(|it| it.id.parent()).collect();
-        for group in groups {
-            let mut own: Vec<&App> = apps.clone();
-            own.retain(|it| it.id.parent() == group);
-            let wanted = self.claim_of(&own, &changed, &VolumeOptions::default())?;
-            own.iter()
-                .filter(is_unbound)
-                .try_for_each(|app| self.check_successors(app, &wanted))?;
+        let is_unbound = |name: &String| self.named.id_of(name).is_none();
+        let mut groups = HashSet::new();
+        for app in apps.iter().filter(|app| names_of(app).any(|name| is_unbound(&name))) {
+            // A new app is accepted before the master has listed the volumes, and waits for them.
+            let has_run =
+                self.last_definition(&app.id).is_some() && app.labels.contains_key(PROJECT);
+            if has_run && !self.slots.knows_disks {
+                return Err(Refused::NoVolumeList);
+            }
+            let group = app.id.parent();
+            if !groups.insert(group.clone()) {
+                continue;
+            }
+            let own = Vec::from_iter(apps.iter().copied().filter(|app| app.id.parent() == group));
+            let ids = Vec::from_iter(plan.apps.keys());
+            let mut wanted = self.claim_of(&own, &ids, &VolumeOptions::default())?;
+            let names = own.iter().flat_map(|app| names_of(app)).filter(is_unbound).collect_set();
+            wanted.volumes.retain(|volume| names.contains(&volume.name));
+            let dropped = self.dropped(changed.clone().filter(|(id, _)| id.parent() == group));
+            let left =
+                self.not_mounted(Names::of(apps.clone()), |app| !plan.apps.contains_key(&app.id));
+            let left = Vec::from_iter(left.filter(|volume| dropped.have_covered(volume)));
+            self.check_exchange(&wanted, &left).map_err(|refusal| match refusal {
+                Refusal::LeavesData(left) => Refused::EmptyVolume { app: app.id.clone(), left },
+                refusal => refusal.into(),
+            })?;
         }
-        for (definition, kind) in plan.apps.values().filter(|_| self.slots.knows_disks) {
-            if let Some(definition) = definition.as_ref().filter(|it| it.app.has_named_volumes()) {
-                self.check_startable(&definition.app, *kind)?;
+        for app in apps.iter().filter(|_| self.slots.knows_disks) {
+            let is_scaled = plan.apps[&app.id].1 == ActionKind::Scale;
+            let kept = self.stored(&app.id).filter(|_| is_scaled).map_or(0, |app| app.instances);
+            for slot in kept + 1..=app.instances {
+                let checked = self.named.check_startable(app, slot);
+                checked.map_err(|why| Refused::Unmountable(app.id.clone(), slot, Box::new(why)))?;
             }
         }
         Ok(())
@@ -63,8 +217,8 @@ impl ServiceScheduler {
     /// Checks that an app does not return to a name that has passed to the data of others since.
     fn check_reused_names(&self, app: &App) -> Result<(), Refused> {
         let service = self.service(&app.id);
-        let stored = service.and_then(|it| it.wanted.as_ref()).map(|it| &*it.app);
-        let before = HashSet::<String>::from_iter(stored.into_iter().flat_map(names_of));
+        let before =
+            HashSet::<String>::from_iter(self.stored(&app.id).into_iter().flat_map(names_of));
         let after = BTreeSet::from_iter(names_of(app));
         let leaves_volume = before.iter().any(|it| !after.contains(it));
         let had = |name: &&String| {
@@ -73,7 +227,9 @@ impl ServiceScheduler {
             earlier.any(|it| names_of(it).any(|it| it == **name))
         };
         for name in after.iter().filter(|it| !before.contains(*it)).filter(had) {
-            let Some(volume) = self.with_name(name).filter(|it| it.has_data()) else { continue };
+            let Some(volume) = self.named.with_name(name).filter(|it| it.has_data()) else {
+                continue;
+            };
             let (services, mut all) = (&volume.label.services, self.named.all());
             let was_renamed =
                 all.any(|it| it.role == volume.role && it.label.former_names.contains(name));
@@ -87,39 +243,5 @@ impl ServiceScheduler {
             }
         }
         Ok(())
-    }
-
-    /// Checks the volumes of a claim that would be created for an app.
-    fn check_successors(&self, app: &App, wanted: &Wanted) -> Result<(), Refused> {
-        let stored = self.service(&app.id).and_then(|it| it.wanted.as_ref()).map(|it| &*it.app);
-        // A new app is accepted before the master has listed the volumes, and waits for them.
-        let has_run = stored.is_some() || self.removed.last(&app.id).is_some();
-        if has_run && wanted.project.is_some() && !self.slots.knows_disks {
-            return Err(Refused::NoVolumeList);
-        }
-        let (role, names) = (self.slot_role(), HashSet::<String>::from_iter(names_of(app)));
-        let new = wanted.volumes.iter().filter(|it| names.contains(&it.name));
-        let new = new.filter(|it| !self.named.bound.contains_key(&it.name));
-        let new: Vec<_> =
-            new.filter(|it| self.named.all().all(|one| one.name() != it.name)).collect();
-        // An app that only gets more instances has left the data of its present ones on purpose, but not that of the new ones.
-        let has_mounts = stored.is_some_and(|it| it.externals().eq(app.externals()));
-        let added = new.iter().flat_map(|it| &it.services).filter_map(|it| it.instance);
-        let added: HashSet<u32> = added.collect();
-        let is_of_added = |volume: &NamedVolume| {
-            volume.label.services.iter().filter_map(|it| it.instance).any(|it| added.contains(&it))
-        };
-        let mounted = stored.into_iter().flat_map(names_of);
-        let mounted: Vec<&String> = mounted.filter_map(|it| self.named.bound.get(&it)).collect();
-        // Outside of projects, only a rename takes data away from a name.
-        let is_left = |it: &NamedVolume| match &wanted.project {
-            Some(_) => it.label.project == wanted.project && (!has_mounts || is_of_added(it)),
-            None => it.label.is_renamed && mounted.contains(&&it.id),
-        };
-        let existing = self.named.all().filter(|it| it.role == role);
-        wanted.check_successors(&new, existing, is_left).map_err(|refusal| match refusal {
-            Refusal::LeavesData(left) => Refused::EmptyVolume { app: app.id.clone(), left },
-            refusal => Box::new(refusal).into(),
-        })
     }
 }

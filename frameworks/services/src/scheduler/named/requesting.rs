@@ -42,7 +42,7 @@ pub(in crate::scheduler) async fn refresh_volumes(
         return Ok(());
     };
     if let Ok(list) = handle.node().ask_within(&master, GetVolumes { version: None }, LIST).await {
-        handle.ask(move |it, _| it.list_volumes(list.volumes)).await?;
+        handle.ask(move |it, _| it.named.set_list(list.volumes)).await?;
     }
     Ok(())
 }
@@ -54,7 +54,7 @@ pub(in crate::scheduler) async fn refresh_volumes(
 pub(crate) async fn refresh_known_volumes(
     handle: &FrameworkHandle<ServiceScheduler>,
 ) -> Result<(), Gone> {
-    match handle.ask(|it, _| it.named.listed.is_empty()).await? {
+    match handle.ask(|it, _| it.named.all().next().is_none()).await? {
         true => Ok(()),
         false => refresh_volumes(handle).await,
     }
@@ -116,8 +116,6 @@ impl ServiceScheduler {
         calls: &Calls,
     ) -> Result<(Wanted, Claimed), CodedError> {
         self.pin_images(draft)?;
-        draft.notes.clear(); // they are about instances
-        self.note_unknown_data(draft);
         let mut wanted = self.wanted_volumes(draft, calls)?;
         let app = draft.change.apps.values().flatten().next();
         // A task of another user does not change the owner of the files that exist.
@@ -128,18 +126,16 @@ impl ServiceScheduler {
             }
         }
         let digest = app.and_then(App::pinned_digest).map(str::to_owned);
-        Ok((wanted, Claimed { digest, notes: draft.notes.clone(), ..Claimed::default() }))
+        Ok((wanted, Claimed { digest, ..Claimed::default() }))
     }
 
     /// Adds the volumes of their images to the apps of a project, and keeps those of earlier releases that cannot get one name.
     pub(in crate::scheduler) fn complete_volumes(&self, draft: &mut Draft) {
         for app in draft.change.apps.values_mut().flatten().filter(|_| draft.group.is_some()) {
-            let stored = self.service(&app.id).and_then(|it| it.wanted.as_ref());
-            if stored.is_some() && draft.request.existing == Existing::Kept {
+            if self.stored(&app.id).is_some() && draft.request.existing == Existing::Kept {
                 continue;
             }
-            let last = stored.map(|it| &it.app).or(self.removed.last(&app.id));
-            let last = last.filter(|_| app.docker().is_some());
+            let last = self.last_definition(&app.id).filter(|_| app.docker().is_some());
             let facts = draft
                 .images
                 .get(&app.id)
@@ -168,7 +164,7 @@ impl ServiceScheduler {
             let Ok(stored) = self.wanted(&app.id) else { continue };
             let names = BTreeSet::from_iter(names_of(app));
             let is_other = |name: &String| {
-                self.named.bound.contains_key(name)
+                self.named.id_of(name).is_some()
                     && !self.named.bound_to(name).is_ok_and(|it| it.name() == name)
             };
             let Some(name) = names_of(&stored).filter(|it| names.contains(it)).find(is_other)
@@ -258,8 +254,7 @@ impl ServiceScheduler {
         let hosts: HashMap<&str, &str> = hosts.collect();
         let has_choice = self.survey.resources().nth(1).is_some();
         for app in draft.change.apps.values().flatten() {
-            let stored = self.service(&app.id).and_then(|it| it.wanted.as_ref());
-            let before = stored.iter().flat_map(|it| it.app.externals());
+            let before = self.stored(&app.id).into_iter().flat_map(App::externals);
             let before: Vec<&String> = before.map(|(_, it)| &it.name).collect();
             let is_new = |it: &External| !before.contains(&&it.name);
             if !app.externals().any(|(_, it)| is_new(it)) {
@@ -295,10 +290,10 @@ impl ServiceScheduler {
         calls: &mut Calls,
     ) -> Result<(), Refused> {
         let is_replaced =
-            |it: &NamedVolume| self.named.bound.get(it.name()).is_some_and(|id| *id != it.id);
+            |it: &NamedVolume| self.named.id_of(it.name()).is_some_and(|id| *id != it.id);
         let replaced = draft.volumes.iter().filter(|it| is_replaced(it));
         self.check_mounters(&replaced.map(|it| it.name().to_owned()).collect_set(), calls)?;
-        if draft.volumes.iter().any(|it| self.named.bound.get(it.name()) != Some(&it.id)) {
+        if draft.volumes.iter().any(|it| self.named.id_of(it.name()) != Some(&it.id)) {
             let plan = self.prepare(&draft.change, calls)?;
             self.check_locks(plan.all(), draft.change.force)?;
         }

@@ -4,11 +4,10 @@ use std::collections::{BTreeMap, HashSet};
 
 use api::claims::{Mounter, NamedVolume, Refusal, VolumeSource, Wanted, WantedVolume};
 use sdk::Calls;
-use types::small_code::Collect;
 use types::{Constraint, Role, Scalar, VolumeService};
 
-use super::{names_of, service_of};
-use crate::app::{App, External, Volume};
+use super::service_of;
+use crate::app::{App, Volume};
 use crate::path::PathId;
 use crate::project::PROJECT;
 use crate::scheduler::draft::Draft;
@@ -22,7 +21,7 @@ const SERVICES_MAX: usize = 8;
 #[serde(default)]
 #[non_exhaustive]
 pub struct VolumeOptions {
-    /// Allows a new volume in place of one with data.
+    /// Allows a new volume although one with data has had its name, or would no longer be used.
     pub allows_new: bool,
     /// Names of volumes that other services of the project mount, which may not exist on the cluster.
     pub retained: Vec<String>,
@@ -30,58 +29,37 @@ pub struct VolumeOptions {
     pub connected: Vec<Vec<String>>,
     /// Names of the named volumes of these other services, also of those that do not exist under that name yet.
     pub declared: Vec<String>,
-    /// Volumes of these other services that do not exist yet, with their paths.
+    /// Volumes of these other services that do not exist yet.
     pub missing: Vec<WantedVolume>,
     /// Apps of the project that its file does not contain. Their volumes count as left behind.
     pub orphans: Vec<PathId>,
+    /// True if the request lacks active services of the file.
+    pub is_partial: bool,
 }
 
 impl VolumeOptions {
-    /// Adds the other services of the file to a claim. A volume is created only once, so the claim has to check their paths too.
-    /// Returns whether it creates a volume of theirs.
+    /// Adds the volumes of the file's other services to a claim. Returns whether it creates one of these.
     pub fn complete(&self, wanted: &mut Wanted) -> bool {
         wanted.retained.extend_from_slice(&self.retained);
-        let missing = self.missing.iter().map(|it| (&it.name, it)).collect_map();
-        let mut is_shared = false;
-        for volume in &mut wanted.volumes {
-            if let Some(other) = missing.get(&volume.name) {
-                other.paths.iter().for_each(|path| add_path(volume, path.clone()));
-                other.services.iter().for_each(|service| add_service(volume, service.clone()));
-                is_shared = true;
-            }
-        }
-        is_shared
-    }
-}
-
-fn add_path(volume: &mut WantedVolume, path: String) {
-    if !volume.paths.contains(&path) {
-        volume.paths.push(path);
-    }
-}
-
-fn add_service(volume: &mut WantedVolume, service: VolumeService) {
-    volume.services.insert(service);
-    if volume.services.len() > SERVICES_MAX {
-        volume.services.pop_last();
+        self.missing.iter().any(|other| wanted.volumes.iter().any(|one| one.name == other.name))
     }
 }
 
 /// Notes which instance mounts a volume, and where: `PATH`, or `PATH:subpath=PART` as in [`types::VolumeMount`].
-fn add_mount(
-    volume: &mut WantedVolume,
-    (app, slot): (&App, u32),
-    (mount, external): (&Volume, &External),
-) {
-    add_service(
-        volume,
-        VolumeService::new(service_of(app), external.is_per_instance().then_some(slot)),
-    );
+fn add_mount(volume: &mut WantedVolume, app: &App, slot: u32, mount: &Volume) {
+    let Some(external) = &mount.external else { return };
+    let instance = external.is_per_instance().then_some(slot);
+    volume.services.insert(VolumeService::new(service_of(app), instance));
+    if volume.services.len() > SERVICES_MAX {
+        volume.services.pop_last();
+    }
     let path = match &external.subpath {
         Some(part) => format!("{}:subpath={part}", mount.container_path),
         None => mount.container_path.clone(),
     };
-    add_path(volume, path);
+    if !volume.paths.contains(&path) {
+        volume.paths.push(path);
+    }
 }
 
 /// Returns the claim for the named volumes of apps in a role. New volumes belong to the project and the user of the first app.
@@ -106,7 +84,7 @@ pub fn claim_for(role: &Role, apps: &[&App]) -> Wanted {
                 }
                 volume.size = volume.size.max(external.size.map(Scalar::from_units));
                 volume.origin = volume.origin.take().or_else(|| external.upload.clone());
-                add_mount(volume, (app, slot), (mount, external));
+                add_mount(volume, app, slot, mount);
                 let is_added = writer.is_some() && volume.writers.last() == writer.as_ref();
                 if mount.mode != "RO" && !is_added {
                     volume.writers.extend(writer.clone());
@@ -143,9 +121,10 @@ impl ServiceScheduler {
         let separate = change.apps.values().flatten().filter(|app| !app.has_named_volumes());
         apps.extend(separate.filter(|app| app.keeps_data()).cloned());
         let changed: Vec<&PathId> = change.apps.keys().collect();
-        let wanted = self.claim_of(&apps.iter().collect::<Vec<_>>(), &changed, options)?;
+        let mut wanted = self.claim_of(&apps.iter().collect::<Vec<_>>(), &changed, options)?;
         self.check_adopter(&wanted, calls)?;
         self.check_bystanders(&wanted, change)?;
+        self.check_new_volumes(&mut wanted, draft)?;
         Ok(wanted)
     }
 
@@ -165,15 +144,11 @@ impl ServiceScheduler {
         // An app that had a volume does not get an empty one because that was deleted or renamed.
         let is_new_allowed = options.allows_new && !changed.is_empty();
         let listed: HashSet<&str> = self.named.all().map(NamedVolume::name).collect();
-        // The master refuses a former name itself, and says where the data is.
-        let role = self.slot_role();
-        let own = self
-            .named
-            .all()
-            .filter(|it| it.role == role && it.has_data() && !it.label.is_abandoned);
+        // A former name has a refusal of its own, which says where the data is.
+        let own = self.named.own().filter(|it| it.has_data() && !it.label.is_abandoned);
         let former: HashSet<&String> = own.flat_map(|it| &it.label.former_names).collect();
         let had = |it: &&mut WantedVolume| {
-            self.named.bound.contains_key(&it.name)
+            self.named.id_of(&it.name).is_some()
                 && !listed.contains(it.name.as_str())
                 && (options.allows_new || !former.contains(&it.name))
         };
@@ -202,38 +177,13 @@ impl ServiceScheduler {
         }
         let changed: HashSet<&PathId> = changed.iter().copied().collect();
         let stored = self.services.values().filter(|it| !changed.contains(&it.path));
-        let stored: Vec<&App> = stored.filter_map(|it| Some(&*it.wanted.as_ref()?.app)).collect();
-        for app in &stored {
-            for mount in app.externals() {
-                if let Some(same) = wanted.volumes.iter_mut().find(|it| it.name == mount.1.name) {
-                    add_mount(same, (app, 1), mount);
+        for app in stored.filter_map(|it| it.wanted.as_ref()).map(|it| &it.app) {
+            for (mount, external) in app.externals() {
+                if let Some(same) = wanted.volumes.iter_mut().find(|it| it.name == external.name) {
+                    add_mount(same, app, 1, mount);
                 }
             }
         }
-        // Other services would get a new volume unchecked with their next `up`, so only their mounts in the file count.
-        let is_shared = options.complete(&mut wanted);
-        let is_leaving = |app: &App| {
-            options.orphans.contains(&app.id)
-                || is_shared && app.labels.get(PROJECT) == wanted.project.as_ref()
-        };
-        let stored: Vec<&App> = stored.into_iter().filter(|it| !is_leaving(it)).collect();
-        wanted.retained.extend(stored.iter().flat_map(|app| names_of(app)));
-        // Instances beyond the present number keep their volumes.
-        let own = apps.iter().chain(&stored).flat_map(|app| app.externals());
-        let own: HashSet<&str> = own.map(|(_, it)| it.name.as_str()).collect();
-        let surplus =
-            listed.into_iter().filter(|name| patterns(name).any(|it| own.contains(it.as_str())));
-        wanted.retained.extend(surplus.map(str::to_owned));
         Ok(wanted)
     }
-}
-
-/// Returns the names with `{instance}` that can stand for this name.
-fn patterns(name: &str) -> impl Iterator<Item = String> {
-    let is_digit = |place: usize| name.as_bytes().get(place).is_some_and(u8::is_ascii_digit);
-    let starts = (0..name.len()).filter(move |it| is_digit(*it) && (*it == 0 || !is_digit(it - 1)));
-    starts.map(|start| {
-        let rest = name[start..].trim_start_matches(|c: char| c.is_ascii_digit());
-        format!("{}{{instance}}{rest}", &name[..start])
-    })
 }

@@ -1,10 +1,9 @@
-//! Keeps an app on the kind of user who has written its volumes, and records that in them.
+//! Keeps an app on the kind of user who has written its volumes.
 
 use api::claims::NamedVolume;
 
 use super::names_of;
 use crate::app::App;
-use crate::scheduler::plan::Plan;
 use crate::scheduler::{Change, Refused, ServiceScheduler};
 use crate::written::Written;
 
@@ -18,23 +17,18 @@ impl ServiceScheduler {
         }
     }
 
-    /// Returns whether an app without a stored definition gets persistent volumes with data.
-    pub(in crate::scheduler) fn gets_left_volumes(&self, app: &App) -> bool {
-        self.service(&app.id).is_none_or(|it| it.wanted.is_none())
-            && !app.data_volumes().is_empty()
-            && self.slots.of_app(&app.id).any(|it| it.has_data)
-    }
-
     /// Returns the stored definition of an app, or that of the removed app whose persistent volumes it gets.
     fn last_writer(&self, app: &App) -> Option<&App> {
-        let stored = self.service(&app.id).and_then(|it| it.wanted.as_ref()).map(|it| &it.app);
-        let removed = || self.removed.last(&app.id).filter(|_| self.gets_left_volumes(app));
-        stored.or_else(removed).map(|it| &**it)
+        let gets_data = || {
+            !app.data_volumes().is_empty() && self.slots.of_app(&app.id).any(|home| home.has_data)
+        };
+        self.stored(&app.id).or_else(|| self.last_definition(&app.id).filter(|_| gets_data()))
     }
 
     /// Returns the stored definition of an app, or that of the removed app whose data it gets, in volumes of either kind.
     pub(in crate::scheduler) fn last_with_data(&self, app: &App) -> Option<&App> {
-        let has_data = |name: &String| self.with_name(name).is_some_and(NamedVolume::has_data);
+        let has_data =
+            |name: &String| self.named.with_name(name).is_some_and(NamedVolume::has_data);
         let shares = |last: &&App| {
             names_of(app).filter(has_data).any(|name| names_of(last).any(|it| it == name))
         };
@@ -49,7 +43,7 @@ impl ServiceScheduler {
         if app.docker().is_none() || !app.writes_as_submitter() {
             return Ok(());
         }
-        let has_files_of_image = match self.last_writer(app) {
+        let has_files_of_image = match self.last_with_data(app) {
             Some(last) => last.has_image_user() && last.has_data(),
             None => Written::new(self.named.all()).mounted_by(app).any(|volume| {
                 let mut writers = volume.label.writers.iter();
@@ -59,26 +53,6 @@ impl ServiceScheduler {
         match has_files_of_image {
             true => Err(Refused::LeavesImageUser(app.id.clone())),
             false => Ok(()),
-        }
-    }
-
-    /// Notes the apps that a change without a claim gives another image, user or volume, so that a claim follows.
-    pub(in crate::scheduler) fn note_new_writers(&mut self, plan: &Plan) {
-        for (path, (definition, _)) in &plan.apps {
-            let stored = self.service(path).and_then(|it| it.wanted.as_ref());
-            let is_same = |app: &App| {
-                stored.is_some_and(|it| {
-                    it.app.as_writer() == app.as_writer() && it.app.volumes() == app.volumes()
-                })
-            };
-            match definition.as_ref().map(|it| &*it.app) {
-                Some(app) if is_same(app) => {}
-                Some(app) if app.has_named_volumes() && app.docker().is_some() => {
-                    self.named.unrecorded.insert(path.clone());
-                    self.named.tried.remove(path);
-                }
-                Some(_) | None => _ = self.named.unrecorded.remove(path),
-            }
         }
     }
 }

@@ -103,7 +103,7 @@ impl ServiceScheduler {
         let Some(first) = apps.iter().find(|app| app.labels.contains_key(PROJECT)) else {
             return Ok(());
         };
-        let (role, group) = (self.slot_role(), first.id.parent());
+        let group = first.id.parent();
         let mut found = self.slots.found.values().filter(|it| it.app.parent() == group);
         if let Some(choice) = found.find_map(|it| self.slots.choice(&it.app, it.slot)) {
             return Err(Refused::Undecided(choice));
@@ -117,8 +117,8 @@ impl ServiceScheduler {
         if left.is_empty() {
             return Ok(());
         }
-        let named = self.named.all().filter(|it| it.role == role);
-        let named: HashMap<&str, &NamedVolume> = named.map(|it| (it.name(), it)).collect();
+        let named: HashMap<&str, &NamedVolume> =
+            self.named.own().map(|it| (it.name(), it)).collect();
         let keys: HashMap<String, String> = apps.iter().flat_map(|it| keys_by_name(it)).collect();
         let mut new = Vec::new();
         for volume in &mut wanted.volumes {

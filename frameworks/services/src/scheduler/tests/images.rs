@@ -177,7 +177,7 @@ fn different_versions_of_an_earlier_release_or_a_rollback_are_kept_until_a_pull(
         "/my-shop/web": {"image": "shop:1", "facts": {"digest": "2"}, "has_data": false, "data": []},
     }});
     let (mut stage, project) = (stage(7, 1, 4.0), serde_json::from_value(stored).unwrap());
-    stage.visit(|it, calls| it.set_project(path("/my-shop"), project, calls));
+    stage.visit(|it, calls| it.projects.set(path("/my-shop"), project, calls));
     let notes = send(&mut stage, shop(Pull::Newer, facts("3"))).unwrap();
     assert!(notes.contains("runs another version of shop:1 than /my-shop/web"), "{notes}");
     assert_eq!(running(&stage), ["@1", "@2"]);

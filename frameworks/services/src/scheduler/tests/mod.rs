@@ -7,6 +7,7 @@ mod endings;
 mod failures;
 mod fixed_ports;
 mod images;
+mod leaving;
 mod mounts;
 mod notes;
 mod peers;

@@ -117,18 +117,13 @@ fn project_has_one_digest_for_all_spellings_of_a_name() {
 #[test]
 fn renamed_service_leaves_the_volume_of_its_image_until_that_is_renamed() {
     let mut stage = stage_with_disks(1);
-    up(&mut stage, request(&[service("db", "pg")], &image("16"))).unwrap();
+    let wanted = up(&mut stage, request(&[service("db", "pg")], &image("16"))).unwrap();
+    write(&mut stage, &mut Vec::new(), &wanted);
     let mut renamed = request(&[service("pg", "pg")], &image("17"));
-    let mut retained = |request: Request| {
-        stage.visit(|it, calls| {
-            let mut draft = it.draft(request, calls).unwrap();
-            it.resolve(&mut draft, calls).unwrap();
-            it.claim_of_draft(&draft, calls).unwrap().retained
-        })
-    };
-    assert!(retained(renamed.clone()).contains(&"shop_db.1_db".to_owned()));
     renamed.volumes.orphans = vec![path("/shop/db")];
-    assert_eq!(retained(renamed.clone()), [""; 0]);
+    assert!(
+        up(&mut stage, renamed.clone()).unwrap_err().contains("shop_db.1_db --rename=shop_pg.1_db")
+    );
 
     stage.visit(|it, calls| it.see_volumes(vec![volume("shop_pg.1_db", "shop_db.1_db")], calls));
     assert!(up(&mut stage, renamed.clone()).unwrap_err().contains("--remove-orphans"));
@@ -194,7 +189,7 @@ pub(super) fn notes(stage: &mut Staged, request: Request) -> String {
 }
 
 #[test]
-fn project_keeps_the_image_of_a_single_task_and_unknown_data_gets_a_warning() {
+fn project_keeps_the_image_of_a_single_task() {
     let (mut stage, apps) = (stage_with_disks(1), [with_data(service("db", "pg"))]);
     let wanted = stage.visit(|it, calls| {
         let json = apps[0].to_json().to_string();
@@ -205,11 +200,9 @@ fn project_keeps_the_image_of_a_single_task_and_unknown_data_gets_a_warning() {
         it.keep_image_of_task(&draft, calls);
         wanted
     });
-    for (mut stage, start) in [(stage, "keeps its image"), (stage_with_disks(2), "it is unknown")] {
-        write(&mut stage, &mut Vec::new(), &wanted);
-        let text = notes(&mut stage, request(&apps, &image("17")));
-        assert!(text.starts_with(start), "{text}");
-    }
+    write(&mut stage, &mut Vec::new(), &wanted);
+    let text = notes(&mut stage, request(&apps, &image("17")));
+    assert!(text.starts_with("keeps its image"), "{text}");
 }
 
 #[test]
@@ -227,27 +220,8 @@ fn no_change_without_a_claim_replaces_a_renamed_volume() {
         stage.visit(|it, calls| it.start_again(std::slice::from_ref(&db), &[], true, calls)),
         apply(&mut stage, with_data(service("db", "pg")).to_json()),
     ] {
-        assert!(matches!(refused, Err(Refused::EmptyVolume { .. })), "{refused:?}");
+        assert_eq!(refused.unwrap_err().code(), CodedError::NEW_VOLUMES);
     }
-}
-
-#[test]
-fn more_instances_do_not_start_beside_their_data_under_a_former_name() {
-    let (mut stage, mut listed) = (stage_with_disks(1), Vec::new());
-    let with_instances = |name: &str, instances: u32| App { instances, ..service(name, "pg") };
-    let wanted = up(&mut stage, request(&[with_instances("db", 3)], &image("16"))).unwrap();
-    write(&mut stage, &mut listed, &wanted);
-    let mut renamed = request(&[with_instances("pg", 1)], &image("16"));
-    (renamed.remove, renamed.volumes.allows_new) = (vec![path("/shop/db")], true);
-    let wanted = up(&mut stage, renamed).unwrap();
-    listed.retain(|it| it.name() != "shop_db.2_db");
-    write(&mut stage, &mut listed, &wanted);
-    let mut scale =
-        |count| stage.visit(|it, calls| it.scale(&path("/shop/pg"), count, true, calls));
-    let refused = scale(3).unwrap_err().to_string();
-    assert!(refused.contains("the data in shop_db.3_db (of db.3) would"), "{refused}");
-    assert!(refused.ends_with("add --new-volumes"), "{refused}");
-    scale(2).unwrap();
 }
 
 #[test]
@@ -265,7 +239,7 @@ fn earlier_definition_does_not_get_the_data_that_has_its_name_now() {
         listed.push(volume("shop_data", "other"));
         stage.visit(|it, calls| it.see_volumes(listed.clone(), calls));
         let renamed = request(&[second, with_data(service("mq", "pg"))], &image("16"));
-        assert!(!is_renamed || !notes(&mut stage, renamed.clone()).contains("no longer has"));
+        assert!(!is_renamed || !notes(&mut stage, renamed.clone()).contains("finds"));
         let wanted = up(&mut stage, renamed).unwrap();
         write(&mut stage, &mut listed, &wanted);
         let refused = apply(&mut stage, first.to_json());
@@ -324,18 +298,11 @@ fn change_of_one_app_does_not_take_the_renamed_volume_of_another() {
     stage.visit(|it, calls| it.see_volumes(listed, calls));
     let refused = up(&mut stage, request(&apps[1..], &image("16"))).unwrap_err();
     assert!(refused.contains("/shop/db still mounts the volume saved"), "{refused}");
-    assert!(notes(&mut stage, request(&apps, &image("16"))).contains("kept in the volume saved"));
+    assert!(
+        notes(&mut stage, request(&apps, &image("16")))
+            .contains("in place of / of the volume saved")
+    );
     up(&mut stage, request(&apps, &image("16"))).unwrap();
-}
-
-#[test]
-fn deletion_is_not_advised_for_a_volume_that_another_service_mounts() {
-    let (mut stage, mut listed) = (stage_with_disks(1), Vec::new());
-    let wanted = up(&mut stage, request(&[with_data(service("db", "pg"))], &image("16"))).unwrap();
-    write(&mut stage, &mut listed, &wanted);
-    let apps = [service("db", "pg"), with_data(service("pg", "pg"))];
-    let text = notes(&mut stage, request(&apps, &image("16")));
-    assert!(text.contains("shop_data of /shop/pg") && !text.contains("--destroy"), "{text}");
 }
 
 /// Returns the request of `services run` for an app whose tag has this digest.
@@ -384,15 +351,6 @@ fn kept_persistent_volume_keeps_its_image_until_a_pull() {
 }
 
 #[test]
-fn kept_persistent_volume_of_an_unknown_image_gets_a_warning() {
-    let (mut stage, app) = (stage_with_disks(1), persistent("pg"));
-    apply(&mut stage, app.to_json()).unwrap();
-    settle(&mut stage);
-    remove(&mut stage);
-    assert!(notes(&mut stage, run(&app, "17")).contains("it is unknown"));
-}
-
-#[test]
 fn removed_app_keeps_its_image_as_long_as_its_named_volume_has_data() {
     for (pull, has_data) in [(None, true), (Some(Pull::Newer), true), (Some(Pull::Newer), false)] {
         let mut stage = stage_with_disks(1);
@@ -404,17 +362,6 @@ fn removed_app_keeps_its_image_as_long_as_its_named_volume_has_data() {
         up(&mut stage, Request { pull, ..run(&named("pg"), "17") }).unwrap();
         assert_eq!(digest(&stage, "/shop/db"), if has_data { "16" } else { "17" });
     }
-}
-
-#[test]
-fn return_to_a_tag_that_has_changed_gets_a_warning() {
-    let mut stage = stage_with_disks(1);
-    for (tag, digest) in [("pg:x", "16"), ("pg:y", "15")] {
-        up(&mut stage, run(&persistent(tag), digest)).unwrap();
-        settle(&mut stage);
-    }
-    assert!(!notes(&mut stage, run(&persistent("pg:x"), "16")).contains("pg:x@16"));
-    assert!(notes(&mut stage, run(&persistent("pg:x"), "17")).contains("pg:x@16"));
 }
 
 #[test]
@@ -448,7 +395,7 @@ fn named_volume_keeps_the_user_of_the_image_of_a_removed_app() {
 
 fn obstacle(stage: &Staged) -> Option<String> {
     let app = stage.framework().wanted(&path("/shop/db")).unwrap();
-    stage.framework().check_current(&app, 1).err().map(|it| it.to_string())
+    stage.framework().named.check(&app, 1).err().map(|it| it.to_string())
 }
 
 #[test]
@@ -515,7 +462,7 @@ fn up_after_a_rollback_keeps_the_volumes_of_the_earlier_image() {
         write(&mut stage, &mut listed, &wanted);
         let first = stage.framework().wanted(&db).unwrap();
         let mut pulled = request(&apps, &newer);
-        pulled.pull = Some(Pull::Always);
+        (pulled.pull, pulled.volumes.allows_new) = (Some(Pull::Always), true);
         let wanted = up(&mut stage, pulled).unwrap();
         write(&mut stage, &mut listed, &wanted);
         stage.visit(|it, calls| it.bring_back(&db, None, true, calls)).unwrap();
