@@ -17,14 +17,6 @@ struct Instances {
     ready: usize,
 }
 
-/// Ended deployments since the scheduler started.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct EndedDeployments {
-    pub(crate) succeeded: u64,
-    /// Stopped by a user, or replaced by another deployment.
-    pub(crate) stopped: u64,
-}
-
 impl ServiceScheduler {
     pub(crate) fn families(&self) -> Families {
         let mut families = Families::default();
@@ -66,9 +58,7 @@ impl ServiceScheduler {
         let help = "Number of deployments in progress";
         let deployments = self.deployments().len();
         families.gauge("tepui_service_deployments", help, deployments as f64);
-        let EndedDeployments { succeeded, stopped } = self.ended_deployments;
-        let ended = [("succeeded", succeeded), ("stopped", stopped)];
-        let ended = ended.map(|(result, count)| {
+        let ended = self.deployments.ended().map(|(result, count)| {
             let labels = vec![("result", result.to_owned())];
             (labels, count as f64)
         });

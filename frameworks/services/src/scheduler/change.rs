@@ -155,7 +155,7 @@ impl ServiceScheduler {
         let Some(service) = self.services.get_mut(app) else {
             return;
         };
-        let deployment = service.lock.and_then(|id| self.deployments.get(&id));
+        let deployment = service.lock.and_then(|id| self.deployments.get(id));
         let is_replacing =
             deployment.and_then(|it| it.unfinished(app)) == Some(ActionKind::Restart);
         let fails = |wanted: &Definition| {
@@ -192,7 +192,7 @@ impl ServiceScheduler {
         }
         let locks = change.apps.keys().filter_map(|app| self.services.get(app));
         let last = locks.filter_map(|service| service.lock).max()?;
-        self.deployments.get(&last)
+        self.deployments.get(last)
     }
 
     /// Returns the steps that a change would take, without applying it.

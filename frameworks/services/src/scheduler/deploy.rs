@@ -5,9 +5,8 @@ use sdk::Calls;
 use sdk::server::Action as Audited;
 
 use super::plan::Plan;
-use super::service::variable;
 use super::{Change, Deployed, Refused, Service, ServiceScheduler};
-use crate::deployment::{Deployment, DeploymentId, Progress, Turn};
+use crate::deployment::{Deployment, DeploymentId, Turn};
 use crate::path::PathId;
 
 impl ServiceScheduler {
@@ -15,10 +14,9 @@ impl ServiceScheduler {
     pub(super) fn begin(&mut self, deployment: Deployment, calls: &mut Calls) {
         let id = deployment.id;
         self.lock_apps(&deployment);
-        calls.store(variable::deployment(id), &deployment);
         self.journal.deployment("deployment_info", &deployment, calls.now_ms());
         let apps: Vec<PathId> = deployment.before.keys().cloned().collect();
-        self.deployments.insert(id, deployment);
+        self.deployments.put(deployment, calls);
         self.refresh_machines(apps.iter(), calls);
         for app in apps {
             self.reconcile(&app, calls);
@@ -44,44 +42,23 @@ impl ServiceScheduler {
 
     /// Returns the deployment that locks an app, and the state of the app within it.
     pub(super) fn turn(&self, service: &Service) -> Option<(&Deployment, Turn)> {
-        let deployment = self.deployments.get(&service.lock?)?;
+        let deployment = self.deployments.get(service.lock?)?;
         Some((deployment, deployment.turn_at(service.step)))
     }
 
     /// Moves a deployment on through all steps that are complete.
     pub(super) fn advance(&mut self, id: DeploymentId, calls: &mut Calls) {
-        loop {
-            let Some(deployment) = self.deployments.get(&id) else {
+        while self.deployments.get(id).is_some() {
+            let open = self.deployments.open_action(id, |app| self.is_deployed(app, calls));
+            if let Some(place) = open {
+                return self.deployments.wait_at(id, place);
+            }
+            let Some(actions) = self.deployments.next_step(id, &mut self.journal, calls) else {
+                if let Some(ended) = self.deployments.end(id, true, calls) {
+                    self.unlock(&ended, |_| true, calls);
+                }
                 return;
             };
-            // Begins with the action that was not complete the last time. So a step with many apps
-            // is not searched from its beginning whenever one of them changes.
-            let actions = deployment.actions();
-            let from = self.waits_for.get(&id).copied().unwrap_or(0);
-            let mut places = (0..actions.len()).map(|place| (from + place) % actions.len());
-            let open = |place: &usize| !self.is_deployed(&actions[*place].app, calls);
-            if let Some(place) = places.find(open) {
-                self.waits_for.insert(id, place);
-                return;
-            }
-            self.waits_for.remove(&id);
-            let Some(deployment) = self.deployments.get_mut(&id) else {
-                return;
-            };
-            let now_ms = calls.now_ms();
-            if deployment.current < deployment.steps.len() {
-                self.journal.deployment("deployment_step_success", deployment, now_ms);
-            }
-            deployment.current += 1;
-            if deployment.current >= deployment.steps.len() {
-                self.journal.deployment_ended("deployment_success", deployment, now_ms);
-                self.ended_deployments.succeeded += 1;
-                return self.release(id, calls);
-            }
-            let progress = Progress { apps: deployment.before.len(), current: deployment.current };
-            calls.store(variable::progress(id), &progress);
-            self.journal.deployment("deployment_info", deployment, now_ms);
-            let actions = deployment.actions().to_vec();
             for action in actions {
                 self.reconcile(&action.app, calls);
             }
@@ -97,7 +74,7 @@ impl ServiceScheduler {
     /// Leaves the apps of a plan to its deployment. The earlier one continues with its other apps, in the order of their
     /// dependencies, or ends if it has finished them.
     pub(super) fn hand_over(&mut self, id: DeploymentId, plan: &Plan, calls: &mut Calls) {
-        let Some(deployment) = self.deployments.get(&id) else {
+        let Some(deployment) = self.deployments.get(id) else {
             return;
         };
         let Some(mut left) = deployment.without(|app| plan.has(app), &plan.layers) else {
@@ -111,54 +88,34 @@ impl ServiceScheduler {
                 left.held.insert(action.app.clone(), wanted);
             }
         }
-        calls.store(variable::deployment(id), &left);
-        self.waits_for.remove(&id);
         self.lock_apps(&left);
-        self.note_others(&left);
-        self.deployments.insert(id, left);
-    }
-
-    /// Notes whether a deployment waits for apps of newer ones.
-    pub(super) fn note_others(&mut self, deployment: &Deployment) {
-        if deployment.waits_for_others() {
-            self.wait_for_others.insert(deployment.id);
-        }
+        self.deployments.put(left, calls);
     }
 
     /// Continues a deployment whose steps have changed.
     pub(super) fn resume(&mut self, id: DeploymentId, calls: &mut Calls) {
-        let deployment = self.deployments.get(&id);
+        let deployment = self.deployments.get(id);
         for action in deployment.map_or_else(Vec::new, |it| it.actions().to_vec()) {
             self.reconcile(&action.app, calls);
         }
         self.advance(id, calls);
     }
 
-    /// Continues deployments that wait for apps of newer ones. Begins with the newest, because older ones may wait for its end.
+    /// Continues deployments that wait for apps of newer ones.
     pub(super) fn advance_waiting(&mut self, calls: &mut Calls) {
-        for id in self.wait_for_others.clone().into_iter().rev() {
+        for id in self.deployments.waiting_for_others() {
             self.advance(id, calls);
         }
     }
 
-    /// Ends a deployment and unlocks its apps.
-    pub(super) fn release(&mut self, id: DeploymentId, calls: &mut Calls) {
-        self.release_and_reconcile(id, |_| true, calls);
-    }
-
-    fn release_and_reconcile(
+    /// Unlocks the apps of a deployment that has ended, and reconciles those for which `reconciles` returns true.
+    fn unlock(
         &mut self,
-        id: DeploymentId,
+        deployment: &Deployment,
         reconciles: impl Fn(&PathId) -> bool,
         calls: &mut Calls,
     ) {
-        let Some(deployment) = self.deployments.remove(&id) else {
-            return;
-        };
-        self.waits_for.remove(&id);
-        self.wait_for_others.remove(&id);
-        calls.expunge(variable::deployment(id));
-        calls.expunge(variable::progress(id));
+        let id = deployment.id;
         for app in deployment.before.keys() {
             let Some(service) = self.services.get_mut(app).filter(|it| it.lock == Some(id)) else {
                 continue;
@@ -183,7 +140,7 @@ impl ServiceScheduler {
     /// # Errors
     /// Fails if there is no such deployment.
     pub fn cancel(&mut self, id: DeploymentId, calls: &mut Calls) -> Result<(), Refused> {
-        let deployment = self.deployments.get(&id);
+        let deployment = self.deployments.get(id);
         let deployment = deployment.ok_or(Refused::NoSuchDeployment(id))?;
         let apps = deployment.before.keys();
         calls.audit(apps.map(|app| Audited::change("stop_deployment", app)));
@@ -194,17 +151,16 @@ impl ServiceScheduler {
     }
 
     /// Stops a deployment, and reconciles those of its apps for which `reconciles` returns true.
-    pub(super) fn give_up(
+    fn give_up(
         &mut self,
         id: DeploymentId,
         reconciles: impl Fn(&PathId) -> bool,
         calls: &mut Calls,
     ) {
-        if let Some(deployment) = self.deployments.get(&id) {
-            self.journal.deployment_ended("deployment_failed", deployment, calls.now_ms());
-            self.ended_deployments.stopped += 1;
+        if let Some(deployment) = self.deployments.end(id, false, calls) {
+            self.journal.deployment_ended("deployment_failed", &deployment, calls.now_ms());
+            self.unlock(&deployment, reconciles, calls);
         }
-        self.release_and_reconcile(id, reconciles, calls);
     }
 
     /// Stops a deployment, and restores the previous definitions by a new one.
@@ -212,7 +168,7 @@ impl ServiceScheduler {
     /// # Errors
     /// Fails if there is no such deployment.
     pub fn roll_back(&mut self, id: DeploymentId, calls: &mut Calls) -> Result<Deployed, Refused> {
-        let deployment = self.deployments.get(&id);
+        let deployment = self.deployments.get(id);
         let deployment = deployment.ok_or(Refused::NoSuchDeployment(id))?.clone();
         let change = Change {
             back: deployment.before,

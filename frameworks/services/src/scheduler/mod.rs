@@ -20,6 +20,7 @@ mod claiming;
 mod conditions;
 mod container;
 mod deploy;
+mod deployments;
 mod draft;
 mod fixed_ports;
 mod format;
@@ -68,6 +69,7 @@ use sdk::work::Timers;
 use sdk::{Calls, FailedTask, Framework, Kept, NotPublished, Subscribed, TaskUpdate};
 use types::{AgentId, FrameworkId, Offer, Role, TaskId, TaskRequest, TaskState};
 
+use self::deployments::Deployments;
 use self::named::NamedVolumes;
 use self::projects::Projects;
 use self::publishing::PublishedApps;
@@ -78,7 +80,6 @@ use self::vacating::Missing;
 use crate::deployment::{Deployment, DeploymentId, Group};
 use crate::instance::{Instance, InstanceId};
 use crate::journal::Journal;
-use crate::metrics::EndedDeployments;
 use crate::path::{PathId, entries_in};
 use crate::version::Version;
 
@@ -107,12 +108,8 @@ pub struct ServiceScheduler {
     failed: BTreeMap<InstanceId, Failure>,
     /// Times at which kill requests are repeated, by the steady clock.
     reminders: BTreeMap<InstanceId, u64>,
-    deployments: BTreeMap<DeploymentId, Deployment>,
+    pub(crate) deployments: Deployments,
     removed: RemovedApps,
-    /// For each deployment, the place of the action that its current step waits for.
-    waits_for: BTreeMap<DeploymentId, usize>,
-    /// Deployments that wait for apps which newer ones have taken over.
-    wait_for_others: BTreeSet<DeploymentId>,
     counters: Counters,
     /// Format of the stored state.
     format: u32,
@@ -140,7 +137,6 @@ pub struct ServiceScheduler {
     published: PublishedApps,
     uploads: sdk::NeededUploads,
     journal: Journal,
-    pub(crate) ended_deployments: EndedDeployments,
 }
 
 /// Last assigned numbers, which must be unique.
@@ -163,10 +159,8 @@ impl ServiceScheduler {
             instances: BTreeMap::new(),
             failed: BTreeMap::new(),
             reminders: BTreeMap::new(),
-            deployments: BTreeMap::new(),
+            deployments: Deployments::default(),
             removed: RemovedApps::default(),
-            waits_for: BTreeMap::new(),
-            wait_for_others: BTreeSet::new(),
             counters: Counters::default(),
             format: 1,
             projects: Projects::default(),
@@ -183,7 +177,6 @@ impl ServiceScheduler {
             published: PublishedApps::default(),
             uploads: sdk::NeededUploads::default(),
             journal: Journal::default(),
-            ended_deployments: EndedDeployments::default(),
         }
     }
 
@@ -233,7 +226,7 @@ impl ServiceScheduler {
 
     /// Returns the deployments in progress.
     pub fn deployments(&self) -> &BTreeMap<DeploymentId, Deployment> {
-        &self.deployments
+        self.deployments.all()
     }
 
     /// Returns the recent events.

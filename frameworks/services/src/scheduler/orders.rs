@@ -11,7 +11,6 @@ use types::small_code::Collect;
 use super::backoff::Backoff;
 use super::{Change, Deployed, Refused, Service, ServiceScheduler};
 use crate::app::App;
-use crate::deployment::Deployment;
 use crate::instance::InstanceId;
 use crate::path::PathId;
 use crate::version::Version;
@@ -105,7 +104,7 @@ impl ServiceScheduler {
         calls: &mut Calls,
     ) -> Result<Deployed, Refused> {
         let Some(service) = self.service(app) else {
-            let is_deployed = self.deployments_in(app).next().is_some();
+            let is_deployed = self.deployments.within(app).next().is_some();
             return match is_deployed && version.is_none() {
                 true => self.restore_group(app, calls),
                 false => self.restore_removed(app, version, force, calls),
@@ -136,7 +135,7 @@ impl ServiceScheduler {
     /// apps return to the definitions that are in service instead.
     fn restore_group(&mut self, group: &PathId, calls: &mut Calls) -> Result<Deployed, Refused> {
         let (mut back, mut groups) = (BTreeMap::new(), BTreeMap::new());
-        for deployment in self.deployments_in(group) {
+        for deployment in self.deployments.within(group) {
             back.extend(deployment.before.clone());
             groups.extend(deployment.groups_before.clone());
         }
@@ -149,12 +148,6 @@ impl ServiceScheduler {
         back.retain(|path, _| !change.apps.contains_key(path));
         let change = Change { back, groups, force: true, ..change };
         self.change(change, calls)
-    }
-
-    /// Returns the deployments in progress that change only apps of a group, the newest first.
-    fn deployments_in(&self, group: &PathId) -> impl Iterator<Item = &Deployment> {
-        let newest = self.deployments().values().rev();
-        newest.filter(move |it| it.before.keys().all(|app| app.is_in(group)))
     }
 
     /// [Brings back](ServiceScheduler::bring_back) the previous definition of an app, if its last change has the version

@@ -151,7 +151,7 @@ impl ServiceScheduler {
         let lock = |app: &PathId| self.services.get(app)?.lock;
         let is_other = |app: &PathId| !change.apps.contains_key(app) && self.service(app).is_some();
         let is_repeated = |id: &DeploymentId| {
-            let deployment = self.deployments.get(id);
+            let deployment = self.deployments.get(*id);
             deployment.is_some_and(|it| !it.before.keys().any(is_other))
         };
         let mut stopped = changed.keys().filter_map(lock).collect_set();
@@ -174,7 +174,7 @@ impl ServiceScheduler {
         taken.extend(seen);
         let unfinished = taken.into_iter().filter_map(|app| {
             let id = lock(app).filter(|_| !changed.contains_key(app))?;
-            let kind = self.deployments.get(&id)?.unfinished(app)?;
+            let kind = self.deployments.get(id)?.unfinished(app)?;
             Some((app.clone(), kind))
         });
         unfinished.collect_map()

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use sdk::{Calls, Kept};
-use types::small_code::{Collect, SortIndirect};
+use types::small_code::Collect;
 
 use super::ServiceScheduler;
-use super::service::{Failure, Service, variable};
+use super::service::{Failure, Service};
 use crate::app::App;
-use crate::deployment::{Definition, Deployment, Group, Progress};
+use crate::deployment::{Definition, Group};
 use crate::instance::{Instance, InstanceId};
 use crate::path::PathId;
 use crate::version::Version;
@@ -72,20 +72,12 @@ impl ServiceScheduler {
         }
         self.slots.restore(&mut kept)?;
         self.named.restore(&mut kept)?;
-        for (_, mut deployment) in kept.take_all::<Deployment>("deployment/")? {
-            for step in &mut deployment.steps {
-                step.sort_indirect_by(|a, b| a.app.cmp(&b.app));
-            }
+        self.deployments.restore(&mut kept)?;
+        for deployment in self.deployments.all().clone().values() {
             for app in deployment.before.keys() {
                 self.service_mut(app);
             }
-            self.lock_apps(&deployment);
-            let progress = kept.take::<Progress>(&variable::progress(deployment.id))?;
-            if let Some(progress) = progress.filter(|it| it.apps == deployment.before.len()) {
-                deployment.current = progress.current;
-            }
-            self.note_others(&deployment);
-            self.deployments.insert(deployment.id, deployment);
+            self.lock_apps(deployment);
         }
         let apps: Vec<PathId> = self.services.keys().cloned().collect();
         for app in apps {

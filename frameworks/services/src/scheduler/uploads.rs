@@ -20,7 +20,7 @@ impl ServiceScheduler {
             let service = self.services.get(&instance.app)?;
             service.definition_of(instance)
         });
-        let deployments = self.deployments.values();
+        let deployments = self.deployments.all().values();
         let before = deployments.flat_map(|it| it.before.values().chain(it.held.values()));
         let before = before.flatten().map(|definition| &definition.app);
         let apps = recent.chain(running).chain(before);
