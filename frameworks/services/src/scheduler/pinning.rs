@@ -31,7 +31,7 @@ pub(super) struct Query {
     pub(super) secret: Option<(Role, String)>,
     /// Agents to ask, one after the other.
     pub(super) agents: Vec<AgentId>,
-    /// True if a Compose service cannot start until the image has been looked up.
+    /// True if an app cannot start until the image has been looked up.
     pub(super) is_needed: bool,
 }
 
@@ -312,9 +312,12 @@ impl ServiceScheduler {
         by_name.into_values().chain(queries).collect()
     }
 
-    /// Returns whether an app must wait for an answer about its image, whose volumes it would otherwise lack.
+    /// Returns whether an app must wait for an answer about a new image. A service of a project would otherwise lack its
+    /// volumes, and an instance that ends before its successor starts could end for an image that does not exist.
     fn needs_facts(&self, app: &App, draft: &Draft) -> bool {
-        draft.group.is_some()
+        let ends_first = app.keeps_data() || app.upgrade_strategy.minimum_health_capacity < 1.0;
+        let runs = self.service(&app.id).is_some_and(|service| !service.members.is_empty());
+        (draft.group.is_some() || ends_first && runs)
             && draft.request.impossible == Impossibles::Refused
             && self.with_same_image(app).is_none()
     }
@@ -380,15 +383,14 @@ impl ServiceScheduler {
             && self.needs_facts(app, draft)
         {
             if draft.request.is_dry_run {
-                let text = format!("`up` is refused until {name} can be looked up: {why}");
+                let text = format!("the change is refused until {name} can be looked up: {why}");
                 draft.notes.push(Note::warning(&id, text));
                 return Ok(());
             }
             return Err(CodedError::new(
                 CodedError::TRY_AGAIN,
                 format!(
-                    "nothing was changed: {id} would start without the volumes of its image, because {name} could not be looked up: \
-                 {why}. Try again"
+                    "nothing was changed: {id} needs the image {name}, which could not be looked up: {why}. Try again"
                 ),
             ));
         }

@@ -325,7 +325,7 @@ fn dry_run_warns_about_a_registry_that_is_down() {
     let cluster = Cluster::up(&["--agents=1"], &registry);
     let run = |line: &str| finish(cluster.shell(folder.path(), line));
     let tried = run("tepui compose up --dry-run");
-    assert_contains!(tried.stderr, "`up` is refused until web:1 can be looked up");
+    assert_contains!(tried.stderr, "the change is refused until web:1 can be looked up");
     assert_eq!(tried.code, Some(1), "the project would change");
     assert_eq!(run("tepui compose up --dry-run --strict").code, Some(2));
     assert_contains!(run("tepui compose up -d").stderr, "nothing was changed");

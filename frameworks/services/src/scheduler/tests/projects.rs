@@ -339,6 +339,30 @@ fn remove(stage: &mut Staged) {
 }
 
 #[test]
+fn instance_does_not_end_first_for_an_image_that_cannot_be_looked_up() {
+    let ends_first = |image: &str| {
+        let mut app = plain(image);
+        app.upgrade_strategy.minimum_health_capacity = 0.0;
+        app
+    };
+    for (app, is_refused) in
+        [(persistent as fn(&str) -> App, true), (ends_first, true), (plain, false)]
+    {
+        let mut stage = stage_with_disks(1);
+        up(&mut stage, run(&app("pg:16"), "16")).unwrap();
+        settle(&mut stage);
+        let mut request = run(&app("pg:typo"), "");
+        request.images.insert("pg:typo".to_owned(), Err(ImageProblem::passing("503")));
+        let resolved = stage.visit(|it, calls| {
+            let mut draft = it.draft(request, calls)?;
+            draft.unanswered.insert("pg:typo".to_owned());
+            it.resolve(&mut draft, calls)
+        });
+        assert_eq!(resolved.is_err_and(|it| it.code == CodedError::TRY_AGAIN), is_refused);
+    }
+}
+
+#[test]
 fn kept_persistent_volume_keeps_its_image_until_a_pull() {
     let (mut stage, app) = (stage_with_disks(1), persistent("pg"));
     up(&mut stage, run(&app, "16")).unwrap();
