@@ -73,6 +73,12 @@ fn instances_of_an_earlier_release_keep_a_volume_each() {
         let file = first_file("blog", 1);
         team.client.up(&file, Up::default(), false).await.unwrap();
         assert!(team.client.up_as_released(&file).await.unwrap_err().contains("blog_data"));
+        // Nor can it take a volume back that has just got its name.
+        let file = first_file("wiki", 1);
+        team.client.up_as_released(&file).await.unwrap();
+        team.settled().await.unwrap();
+        team.client.up(&file, Up::default(), false).await.unwrap();
+        assert!(team.client.up_as_released(&file).await.unwrap_err().contains("wiki_data"));
     });
 }
 

@@ -225,7 +225,11 @@ impl ServiceScheduler {
     /// Returns the named volume of a project in place of which a persistent volume of an app would be created.
     fn successor_of(&self, app: &App, volume: &DataVolume) -> Option<&NamedVolume> {
         let project = app.labels.get(PROJECT)?;
-        if self.slots.of_app(&app.id).any(|home| home.knows(volume)) {
+        // A home keeps a volume for some time after it has got a name.
+        let stored = self.stored(&app.id).map(App::data_volumes).unwrap_or_default();
+        let is_kept =
+            |home: &Home| volume.among(&stored).is_some() || !self.is_named(home, &volume.name);
+        if self.slots.of_app(&app.id).any(|home| home.knows(volume) && is_kept(home)) {
             return None;
         }
         let own = self.named.all().filter(|it| it.label.project.as_ref() == Some(project));
