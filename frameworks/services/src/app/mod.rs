@@ -365,11 +365,11 @@ impl App {
     }
 
     /// Returns whether instances of this definition can stay when it changes to `other`: only the
-    /// number of instances or the apps to deploy before this one differ, or one of the two spells
-    /// out default values.
+    /// number of instances, the apps to deploy before this one or the policies of the scheduler
+    /// differ, or one of the two spells out default values.
     pub fn runs_like(&self, other: &App) -> bool {
         let spelled_out = |app: &App| {
-            let mut app = app.spelled_out();
+            let mut app = app.spelled_out().with_policies_of(self);
             app.instances = 0;
             app.dependencies.clear();
             app.start_conditions.clear();
@@ -397,6 +397,24 @@ impl App {
         *self == *other
             || spelled_out(self) == spelled_out(other)
             || (names_no_delay && performed(self) == performed(other))
+    }
+
+    /// Returns the definition with the other's values in the fields that only the scheduler reads.
+    fn with_policies_of(self, other: &App) -> App {
+        App {
+            backoff_seconds: other.backoff_seconds,
+            backoff_factor: other.backoff_factor,
+            max_launch_delay_seconds: other.max_launch_delay_seconds,
+            upgrade_strategy: other.upgrade_strategy,
+            unreachable_strategy: other.unreachable_strategy,
+            kill_selection: other.kill_selection,
+            ..self
+        }
+    }
+
+    /// Returns whether the fields that only the scheduler reads are equal.
+    pub(crate) fn has_policies_of(&self, other: &App) -> bool {
+        App::default().with_policies_of(self) == App::default().with_policies_of(other)
     }
 
     /// Returns the definition with the default values that Marathon adds when clients read it.

@@ -300,7 +300,8 @@ fn define(
     let scales = before.app.instances != app.instances;
     let is_reordered = before.app.dependencies != app.dependencies
         || before.app.start_conditions != app.start_conditions
-        || before.app.runs_once() != app.runs_once();
+        || before.app.runs_once() != app.runs_once()
+        || !before.app.has_policies_of(&app);
     let is_same = before.app.runs_like(&app);
     let replaces = replace != Replace::Changed || !is_same;
     let kind = match (replaces, scales || is_reordered) {

@@ -129,9 +129,10 @@ impl Service {
         // A restart adds a version with the same definition.
         let last = self.deployed().find(|app| **app != wanted.app)?;
         let is_scaling = self.lock.is_some() && matches!(self.step, Some((_, ActionKind::Scale)));
-        let release = self.deployed().find(|app| !app.runs_like(&wanted.app));
+        let is_same = |app: &App| app.runs_like(&wanted.app) && app.has_policies_of(&wanted.app);
+        let release = self.deployed().find(|app| !is_same(app));
         match release.filter(|_| !is_scaling && wanted.app.instances > 0) {
-            Some(release) if last.runs_like(&wanted.app) => {
+            Some(release) if is_same(last) => {
                 Some(App { instances: wanted.app.instances, ..App::clone(release) })
             }
             Some(_) | None => Some(App::clone(last)),

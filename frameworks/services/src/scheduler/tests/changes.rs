@@ -257,3 +257,33 @@ fn rollback_after_scaling_restores_the_release_before() {
         assert_eq!((app.cmd.as_deref().unwrap(), app.instances), after);
     }
 }
+
+#[test]
+fn policies_of_the_scheduler_change_and_return_without_a_restart() {
+    for policy in [
+        json!({"upgradeStrategy": {"minimumHealthCapacity": 0.5}}),
+        json!({"unreachableStrategy": "disabled"}),
+        json!({"killSelection": "OLDEST_FIRST"}),
+        json!({"backoffSeconds": 9}),
+    ] {
+        let mut stage = stage(1, 1, 4.0);
+        for json in [with(app("/a", 2), json!({"cmd": "first"})), app("/a", 2)] {
+            apply(&mut stage, json).unwrap();
+            assert!(stage.until(HOUR, is_calm));
+        }
+        let state = |stage: &Stage<ServiceScheduler>| {
+            let scheduler = stage.framework();
+            (
+                scheduler.wanted(&path("/a")).unwrap(),
+                Vec::from_iter(scheduler.instances().keys().copied()),
+            )
+        };
+        let before = state(&stage);
+        apply(&mut stage, with(app("/a", 2), policy.clone())).unwrap();
+        assert!(stage.until(HOUR, is_calm));
+        assert!(state(&stage).0 != before.0 && state(&stage).1 == before.1, "{policy}");
+        stage.visit(|it, calls| it.bring_back(&path("/a"), None, false, calls)).unwrap();
+        assert!(stage.until(HOUR, is_calm));
+        assert_eq!(state(&stage), before, "{policy}");
+    }
+}
