@@ -16,7 +16,6 @@ pub(super) fn parse_into(
     outer: Lookup<'_>,
     values: &mut BTreeMap<String, String>,
 ) -> Result<BTreeSet<String>, String> {
-    let text = text.trim_start_matches('\u{feff}');
     let (mut rest, mut unset) = (text, BTreeSet::new());
     loop {
         rest = rest.trim_start();
@@ -210,8 +209,7 @@ mod tests {
 
     #[test]
     fn lines_are_independent_and_can_refer_to_earlier_ones() {
-        let text =
-            "\u{feff}# head\n\nA=1\nOUTER\nUNSET\nB=\"$A\n2\" # end\nC=${B}\nOUTER=own\nD=$OUTER";
+        let text = "# head\n\nA=1\nOUTER\nUNSET\nB=\"$A\n2\" # end\nC=${B}\nOUTER=own\nD=$OUTER";
         let values = read(text).unwrap();
         let expected = [("A", "1"), ("B", "1\n2"), ("C", "1\n2"), ("D", "outer"), ("OUTER", "own")];
         let expected = expected.map(|(name, value)| (name.to_owned(), value.to_owned()));

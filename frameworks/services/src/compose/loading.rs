@@ -69,7 +69,7 @@ pub(super) fn read_text(files: &dyn Files, path: &Path) -> Result<String, String
     let named =
         |error: &dyn std::fmt::Display| format!("could not read {}: {error}", path.display());
     let bytes = files.read(path).map_err(|error| named(&error))?;
-    String::from_utf8(bytes).map_err(|_| named(&"it is not valid UTF-8"))
+    libproc::text::decode(&bytes).map_err(|error| named(&error))
 }
 
 /// Loads and merges files.

@@ -717,3 +717,42 @@ fn tmpfs_does_not_hide_a_volume() {
     }
     file("d:/data", "/data/cache").unwrap();
 }
+
+/// Converts a project whose files have these names and bytes.
+fn convert_bytes(files: &[(&str, &[u8])]) -> Converted {
+    struct Bytes<'a>(&'a [(&'a str, &'a [u8])]);
+    impl Files for Bytes<'_> {
+        fn read(&self, path: &Path) -> std::io::Result<Vec<u8>> {
+            let found = self.0.iter().find(|(name, _)| Path::new("/shop").join(name) == path);
+            found.map(|(_, bytes)| bytes.to_vec()).ok_or(std::io::ErrorKind::NotFound.into())
+        }
+
+        fn exists(&self, path: &Path) -> bool {
+            self.read(path).is_ok()
+        }
+
+        fn is_directory(&self, _: &Path) -> bool {
+            false
+        }
+    }
+    let request = Request { here: "/shop".into(), ..Request::default() };
+    let project = Project::load(&request, &Bytes(files)).unwrap();
+    project.convert(Target::default(), &Bytes(files)).unwrap()
+}
+
+#[test]
+fn files_can_have_any_common_encoding_and_line_end() {
+    let wide = |text: &str| Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
+    let converted = convert_bytes(&[
+        (
+            "compose.yaml",
+            &wide("\u{feff}services: {web: {image: 'a:$TAG', env_file: [mac, marked]}}"),
+        ),
+        (".env", &wide("TAG=1\r\n")),
+        ("mac", b"# comment\rA=1\rB=2\r"),
+        ("marked", "\u{feff}C=3".as_bytes()),
+    ]);
+    let spec = converted.apps[0].task_spec();
+    assert_eq!(spec.image.as_deref(), Some("a:1"));
+    assert_eq!(Vec::from_iter(spec.env.values()), ["1", "2", "3"]);
+}
