@@ -8,7 +8,7 @@ use types::small_code::Collect;
 
 use super::builds::Build;
 use super::copies::{Copied, InnerMount, WrittenDirectory};
-use super::findings::{Findings, ignored};
+use super::findings::{Findings, ignored, merged};
 use super::loading::Files;
 use super::mentions::Mentions;
 use super::names::Names;
@@ -196,7 +196,7 @@ impl Project {
             copies: converter.copies,
             written: converter.written,
             directories: converter.directories.into_iter().collect(),
-            warnings,
+            warnings: merged(warnings),
         };
         (converted, errors)
     }

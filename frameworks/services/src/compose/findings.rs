@@ -22,6 +22,17 @@ impl Findings {
         }
     }
 
+    /// Warns if a value has a template that Swarm would fill in, such as `{{.Task.Slot}}`.
+    pub(super) fn check_template(&mut self, at: &str, value: &str) {
+        let mut actions = value.split("{{").skip(1).filter_map(|rest| rest.split_once("}}"));
+        let fields = [".Task.", ".Service.", ".Node."];
+        if actions.any(|(action, _)| fields.iter().any(|field| action.contains(field))) {
+            let text =
+                "templates of Swarm are not filled in: give each member a service of its own";
+            self.warnings.push(Flaw::new(at, text));
+        }
+    }
+
     fn value(&mut self, decision: &Decision, value: &Value, at: &str) {
         match (decision, value) {
             (Used, _) => {}
@@ -55,6 +66,24 @@ impl Findings {
             }
         }
     }
+}
+
+/// Merges the warnings that have the same text about the same key.
+pub(super) fn merged(warnings: Vec<Flaw>) -> Vec<Flaw> {
+    let mut kinds: Vec<(Flaw, usize)> = Vec::new();
+    for warning in warnings {
+        let key = |flaw: &Flaw| flaw.path.rsplit('/').next().map(str::to_owned);
+        let is_same = |first: &Flaw| first.error == warning.error && key(first) == key(&warning);
+        match kinds.iter_mut().find(|(first, _)| is_same(first)) {
+            Some((first, more)) => *more += usize::from(first.path != warning.path),
+            None => kinds.push((warning, 0)),
+        }
+    }
+    let with_count = |(first, more): (Flaw, usize)| match more {
+        0 => first,
+        _ => Flaw::new(format!("{} and {more} more", first.path), first.error),
+    };
+    kinds.into_iter().map(with_count).collect()
 }
 
 /// Returns the warning about a key without effect.

@@ -269,7 +269,7 @@ const MOUNT: &[Key] = &[
                 Ignored("later mounts of the machine and of the container do not reach each other"),
             ),
             ("recursive", Ignored("containers have mounts of their own")),
-            ("selinux", Ignored("files keep their labels of SELinux")),
+            ("selinux", Used), // containers have no SELinux type of their own, so files need no other label
         ]),
     ),
     ("consistency", Ignored("files are the same everywhere")),

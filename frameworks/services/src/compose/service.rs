@@ -72,6 +72,11 @@ impl Converter<'_> {
         let instances = instances.or(service.read(&["scale"], whole)?).unwrap_or(1);
         let mut env =
             self.project.environment(name, fields, self.files, &mut self.findings.warnings)?;
+        for (name, value) in &env {
+            self.findings.check_template(&service.at(&format!("environment/{name}")), value);
+        }
+        let hostname = service.get("hostname").and_then(text_of).unwrap_or_default();
+        self.findings.check_template(&service.at("hostname"), &hostname);
         let own_network = self.has_own_network(service)?;
         let published = self.published(service, own_network)?;
         let mounts = self.mounts(service)?;

@@ -467,7 +467,7 @@ configs: {hook: {content: 'true'}}";
     assert_eq!(mounts("web"), expected);
     assert_eq!(remote.written["shop_.data"].path, Path::new("/shop/data"));
     let warnings = remote.warnings.iter().map(|it| &it.path["/services/web/".len()..]);
-    let expected = ["volumes(1)/bind/selinux", "volumes(6)/option", "volumes(6)"];
+    let expected = ["volumes(6)/option", "volumes(6)"];
     assert_eq!(warnings.collect::<Vec<_>>(), expected);
 }
 
@@ -755,4 +755,15 @@ fn files_can_have_any_common_encoding_and_line_end() {
     let spec = converted.apps[0].task_spec();
     assert_eq!(spec.image.as_deref(), Some("a:1"));
     assert_eq!(Vec::from_iter(spec.env.values()), ["1", "2", "3"]);
+}
+
+#[test]
+fn equal_warnings_are_merged_and_templates_of_swarm_get_one() {
+    let file = "services:
+      a: {image: a, logging: {driver: x}, environment: {ID: 'n{{ .Task.Slot }}', PAGE: '{{.Title}} .Node.'}}
+      b: {image: a, logging: {driver: x}, environment: {ZONE: '{{index .Service.Labels \"zone\"}}'}}
+      c: {image: a, logging: {driver: x}}";
+    let warnings = convert_bytes(&[("compose.yaml", file.as_bytes())]).warnings;
+    let paths = Vec::from_iter(warnings.iter().map(|it| &it.path["/services/".len()..]));
+    assert_eq!(paths, ["a/logging and 2 more", "a/environment/ID", "b/environment/ZONE"]);
 }
