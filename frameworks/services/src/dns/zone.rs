@@ -40,12 +40,10 @@ impl Zone {
             serial: scheduler.journal().last() as u32,
             ..Zone::default()
         };
-        // Long names may be the same after they are cut.
-        let mut long: BTreeMap<String, usize> = BTreeMap::new();
-        let root = PathId::root();
-        let all = scheduler.services_in(&root);
-        for service in all.filter(|it| it.path.as_str().len() > LABEL_MAX) {
-            *long.entry(name_of(&service.path)).or_default() += 1;
+        // Different IDs can give the same name. Clients must not reach the wrong app, so it then leads to none.
+        let mut apps: BTreeMap<String, usize> = BTreeMap::new();
+        for service in scheduler.services_in(&PathId::root()) {
+            *apps.entry(name_of(&service.path)).or_default() += 1;
         }
         let ready = scheduler.instances().iter().filter(|(_, instance)| instance.is_ready());
         for (id, instance) in ready {
@@ -53,7 +51,7 @@ impl Zone {
                 continue;
             };
             let name = name_of(&instance.app);
-            if long.get(&name).is_none_or(|apps| *apps == 1) {
+            if apps.get(&name).is_none_or(|apps| *apps == 1) {
                 zone.add(scheduler, (*id, instance), &name, ip);
             }
         }

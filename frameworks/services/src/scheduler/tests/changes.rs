@@ -287,3 +287,22 @@ fn policies_of_the_scheduler_change_and_return_without_a_restart() {
         assert_eq!(state(&stage), before, "{policy}");
     }
 }
+
+#[test]
+fn apps_with_the_same_name_in_the_domain_are_not_published() {
+    let mut stage = stage(1, 1, 4.0);
+    let ids = ["/api-shop", "/shop/api", "/a.b", "/a-b", "/web"];
+    apply(&mut stage, ids.iter().map(|id| app(id, 1)).collect()).unwrap();
+    assert!(stage.until(HOUR, is_calm));
+    stage.visit(|scheduler, _| {
+        scheduler
+            .instances
+            .values_mut()
+            .for_each(|it| it.place.address = "10.0.0.1:5051".to_owned());
+    });
+    let zone = crate::dns::Zone::of(stage.framework(), "test");
+    assert_eq!(
+        ["api-shop.test", "a-b.test", "web.test"].map(|name| zone.has(name)),
+        [false, false, true]
+    );
+}
