@@ -145,9 +145,10 @@ pub(crate) fn run(args: Args) -> Result<ExitCode> {
                 format!("{id} gets tasks")
             }
             What::Gone { agent } => {
-                let id = find(&client, &agent).await?.agent_id.to_string();
-                let call = json!({"agent_id": {"value": id}});
+                let id = find(&client, &agent).await?.agent_id;
+                let call = json!({"agent_id": {"value": id.as_str()}});
                 operator.call("MARK_AGENT_GONE", call).await?;
+                Box::pin(super::volumes::unnamed::abandon(&client, &id)).await?;
                 format!(
                     "{id} is removed. To use its machine again, start its agent again, which gets a new id"
                 )

@@ -1,6 +1,7 @@
 //! `tepui volumes`: lists, creates, renames, resizes and destroys volumes.
 
 mod named;
+pub(super) mod unnamed;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;

@@ -1,13 +1,15 @@
 //! Which apps persistent volumes belong to, also those that no instance uses.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+use types::small_code::Collect;
 use types::{AgentId, Role};
 
 use super::{Fate, Home};
 use crate::app::App;
 use crate::path::PathId;
+use crate::project::{PROJECT, SERVICE, instance_of};
 use crate::scheduler::ServiceScheduler;
 
 /// A persistent volume of an app.
@@ -50,6 +52,28 @@ pub struct AppVolume {
     /// True if the volume has a name in its role. The app then only mounts it, and its removal never deletes it.
     #[serde(default)]
     pub is_named: bool,
+}
+
+impl AppVolume {
+    /// Returns the apps and numbers of the instances on an agent whose Compose file names none of their volumes.
+    pub fn unnamed_instances<'a>(
+        all: &'a [AppVolume],
+        agent: &AgentId,
+    ) -> BTreeSet<(&'a PathId, u32)> {
+        let instance = |volume: &AppVolume| {
+            let (project, service) = volume.labels.get(PROJECT).zip(volume.labels.get(SERVICE))?;
+            instance_of(project, service, &volume.name).filter(|_| volume.is_named)
+        };
+        let used = all.iter().filter(|volume| volume.unused.is_none());
+        let named = used
+            .clone()
+            .filter(|volume| instance(volume).is_none())
+            .map(|volume| &volume.app)
+            .collect_set();
+        let there =
+            used.filter(|it| it.agent_id.as_ref() == Some(agent) && !named.contains(&it.app));
+        there.filter_map(|volume| Some((&volume.app, instance(volume)?))).collect_set()
+    }
 }
 
 /// The reason why no instance uses a volume.

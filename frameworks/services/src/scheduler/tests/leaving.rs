@@ -119,3 +119,19 @@ fn volume_that_another_service_still_mounts_is_not_left() {
     assert!(notes(&mut shop.stage, file("db=new:/db")).contains("in place of / of the volume old"));
     shop.up(file("db=new:/db")).unwrap();
 }
+
+#[test]
+fn only_instances_without_named_volumes_leave_a_lost_machine() {
+    let mut shop = Shop { stage: stage_with_disks(1), listed: Vec::new() };
+    let (mut cache, mut own) = (service("cache", "pg"), service("own", "pg"));
+    cache.instances = 2;
+    own.add_external(crate::app::External::named("own-{instance}"), "/db", false);
+    shop.up(request(&[cache, own, with_mounts("logs:/logs")], &super::projects::image("1")))
+        .unwrap();
+    let volumes = shop.stage.framework().volumes();
+    let on = |agent: &str| {
+        Vec::from_iter(AppVolume::unnamed_instances(&volumes, &agent.parse().unwrap()))
+    };
+    assert_eq!(on("agent-1"), [(&path("/shop/cache"), 1), (&path("/shop/cache"), 2)]);
+    assert_eq!(on("agent-2"), []);
+}
