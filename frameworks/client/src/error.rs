@@ -67,8 +67,8 @@ impl Error {
         &self.kind
     }
 
-    /// Returns the code of a scheduler's refusal, such as [`CodedError::NEW_VOLUMES`]. `None`: the error has another cause,
-    /// or the scheduler sends no code for this request.
+    /// Returns the code of a scheduler's refusal, such as [`CodedError::NEW_VOLUMES`]. `None`: the error has another
+    /// cause, or the scheduler sends no code for this request.
     pub fn code(&self) -> Option<&str> {
         self.code.as_deref()
     }

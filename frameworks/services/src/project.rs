@@ -20,7 +20,8 @@ pub const SERVICE: &str = "com.docker.compose.service";
 pub(crate) const VOLUMES: &str = "tepui.compose.volumes";
 /// Label of an app with the name of its project.
 pub const PROJECT: &str = "com.docker.compose.project";
-/// Label of a service that others wait for with `service_healthy`. Its instances only complete after they have been healthy.
+/// Label of a service that others wait for with `service_healthy`. Its instances only complete after they have been
+/// healthy.
 pub(crate) const AWAITED_HEALTHY: &str = "tepui.compose.awaited-healthy";
 
 /// A Compose project. It is kept after `down`, until `down -v`.

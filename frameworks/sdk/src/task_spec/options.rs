@@ -33,8 +33,8 @@ pub struct TaskOptions {
     pub volumes: Vec<VolumeMount>,
 }
 
-/// The fields of [`TaskOptions`] as an exhaustive struct. The crates of this repository list them all, so that the compiler
-/// asks for a new option wherever options are converted. Not for other programs: later releases add fields.
+/// The fields of [`TaskOptions`] as an exhaustive struct. The crates of this repository list them all, so that the
+/// compiler asks for a new option wherever options are converted. Not for other programs: later releases add fields.
 #[doc(hidden)]
 #[derive(Debug)]
 pub struct EveryOption {

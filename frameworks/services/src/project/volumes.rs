@@ -59,8 +59,8 @@ pub(crate) fn mount_around(app: &App, path: impl AsRef<Path>) -> Option<&Volume>
     around.max_by_key(|it| Path::new(&it.container_path).components().count())
 }
 
-/// Adds a volume for each instance at each `VOLUME` of the image of a service, unless the service writes to another mount
-/// there. Has no effect on apps outside of projects.
+/// Adds a volume for each instance at each `VOLUME` of the image of a service, unless the service writes to another
+/// mount there. Has no effect on apps outside of projects.
 pub fn add_image_volumes(app: &mut App, paths: &[String]) {
     let label = |name: &str| app.labels.get(name).cloned();
     let (Some(project), Some(service)) = (label(PROJECT), label(SERVICE)) else {

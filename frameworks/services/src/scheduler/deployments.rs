@@ -72,8 +72,8 @@ impl Deployments {
         self.insert(deployment);
     }
 
-    /// Returns the place of an action of the current step whose app is not done. Begins with the one that was open last, so
-    /// that a step with many apps is not searched from its beginning whenever one of them changes.
+    /// Returns the place of an action of the current step whose app is not done. Begins with the one that was open
+    /// last, so that a step with many apps is not searched from its beginning whenever one of them changes.
     pub(super) fn open_action(
         &self,
         id: DeploymentId,

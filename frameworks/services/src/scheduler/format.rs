@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Counters, ServiceScheduler};
 
-/// Latest format. 2: apps have digests of images, or named volumes. 3: a complete instance can have failed, or a project
-/// has unused volumes.
+/// Latest format. 2: apps have digests of images, or named volumes. 3: a complete instance can have failed, or a
+/// project has unused volumes.
 const LATEST: u32 = 3;
 /// Name of the variable.
 const COUNTERS: &str = "counters";

@@ -312,8 +312,8 @@ impl ServiceScheduler {
         by_name.into_values().chain(queries).collect()
     }
 
-    /// Returns whether an app must wait for an answer about a new image. A service of a project would otherwise lack its
-    /// volumes, and an instance that ends before its successor starts could end for an image that does not exist.
+    /// Returns whether an app must wait for an answer about a new image. A service of a project would otherwise lack
+    /// its volumes, and an instance that ends before its successor starts could end for an image that does not exist.
     fn needs_facts(&self, app: &App, draft: &Draft) -> bool {
         let ends_first = app.keeps_data() || app.upgrade_strategy.minimum_health_capacity < 1.0;
         let runs = self.service(&app.id).is_some_and(|service| !service.members.is_empty());

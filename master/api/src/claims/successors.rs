@@ -30,8 +30,8 @@ struct Replacement {
 }
 
 impl Wanted {
-    /// Applies [`check_successors`](Wanted::check_successors) to the volumes of the claim's project, unless the claim allows
-    /// new volumes. `existing`: the volumes of the role.
+    /// Applies [`check_successors`](Wanted::check_successors) to the volumes of the claim's project, unless the claim
+    /// allows new volumes. `existing`: the volumes of the role.
     ///
     /// # Errors
     /// Fails if a new volume may take the place of one with data.
@@ -51,8 +51,8 @@ impl Wanted {
     /// Checks that the claim may create the `new` volumes.
     ///
     /// # Errors
-    /// Fails if one has the former name of a volume with data, or if the claim neither contains nor retains a volume with
-    /// data that `may_be_left`.
+    /// Fails if one has the former name of a volume with data, or if the claim neither contains nor retains a volume
+    /// with data that `may_be_left`.
     pub fn check_successors<'a>(
         &self,
         new: &[&WantedVolume],

@@ -153,8 +153,9 @@ impl Docker {
         })
     }
 
-    /// Returns whether `up` would create a volume, and stop using one with data. `is_certain`: the last `up` has used that
-    /// volume, so the command must be refused. Otherwise it may also be one that a changed or removed service has had.
+    /// Returns whether `up` would create a volume, and stop using one with data. `is_certain`: the last `up` has used
+    /// that volume, so the command must be refused. Otherwise it may also be one that a changed or removed service has
+    /// had.
     pub(super) fn leaves_data(&self, file: &File, removes_orphans: bool, is_certain: bool) -> bool {
         let (project, mut after) = (file.project, self.clone());
         after.up(file, removes_orphans);

@@ -128,7 +128,8 @@ impl ServiceScheduler {
         wanted.check_successors(&new, self.named.own(), |volume| left.contains(&volume.id))
     }
 
-    /// Checks the new volumes of a request. The master repeats this for volumes of the project that it has not listed yet.
+    /// Checks the new volumes of a request. The master repeats this for volumes of the project that it has not listed
+    /// yet.
     pub(super) fn check_new_volumes(
         &self,
         wanted: &mut Wanted,

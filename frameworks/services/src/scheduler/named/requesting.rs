@@ -211,9 +211,9 @@ impl ServiceScheduler {
                 return Err(CodedError::new(
                     CodedError::NEW_VOLUMES,
                     format!(
-                        "nothing was changed: {} was started while its image was unknown, so its files in {path} are in no volume, and \
-                     would be lost with its container: save them with `tepui compose cp`, and then run `tepui compose up \
-                     --new-volumes`",
+                        "nothing was changed: {} was started while its image was unknown, so its files in {path} \
+                         are in no volume, and would be lost with its container: save them with `tepui compose \
+                         cp`, and then run `tepui compose up --new-volumes`",
                         change.app
                     ),
                 ));

@@ -105,7 +105,8 @@ impl NamedVolumes {
         found.ok_or_else(|| Refusal::Replaced { name: name.to_owned() }.into())
     }
 
-    /// Returns the machine with the named volumes of an instance, even if it is away. `None`: it has none, or not all of them.
+    /// Returns the machine with the named volumes of an instance, even if it is away. `None`: it has none, or not all
+    /// of them.
     pub(in crate::scheduler) fn machine_of(&self, app: &App, slot: u32) -> Option<&AgentId> {
         let (_, first) = app.externals().next()?;
         Some(&self.bound_to(&first.name_for(slot)).ok()?.agent_id)
@@ -131,7 +132,8 @@ impl NamedVolumes {
         self.bound_to(name).ok().filter(|it| it.name() != name)
     }
 
-    /// Gives the volumes in a claim of stored apps their present names. The former ones may be free, or belong to others.
+    /// Gives the volumes in a claim of stored apps their present names. The former ones may be free, or belong to
+    /// others.
     fn follow_renames(&self, wanted: &mut Wanted) {
         let mounted = wanted.mounters.iter_mut().flat_map(|it| &mut it.volumes);
         for name in mounted {
@@ -270,7 +272,8 @@ impl NamedVolumes {
         self.tried.clear();
     }
 
-    /// Returns an unused timestamp, such as `2026-12-26T205301`. It ends the names of volumes that are abandoned together.
+    /// Returns an unused timestamp, such as `2026-12-26T205301`. It ends the names of volumes that are abandoned
+    /// together.
     pub(super) fn unused_time(&mut self, now_ms: u64) -> String {
         loop {
             // A concurrent request may not have renamed its volumes yet.
