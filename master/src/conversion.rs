@@ -18,8 +18,7 @@ pub(crate) enum Requested<'a> {
 pub(crate) enum ConversionError {
     /// The agent would forget such operations when it restarts.
     #[error(
-        "the agent {0} does not support reservations and volumes, because it has no checkpoints: \
-         start it with --work-dir"
+        "the agent {0} does not support reservations and volumes, because it keeps no checkpoints"
     )]
     Unsupported(String),
     /// The resources contradict themselves, or the operation does not support them.

@@ -145,9 +145,10 @@ impl RoleRules {
     /// decides.
     pub fn allows_urgent(&self, role: &Role, rights: &Rights, names: &[String]) -> Option<bool> {
         let mut allowed = self.allow_urgent.as_ref()?.iter();
-        let mut grants = rights.grants.iter();
-        let manages = grants.any(|it| it.level >= Level::Manage && it.covers(Some(role)));
-        Some(rights.operator || manages || allowed.any(|it| it == EVERYONE || names.contains(it)))
+        Some(
+            rights.has(Level::Manage, role)
+                || allowed.any(|it| it == EVERYONE || names.contains(it)),
+        )
     }
 
     /// Checks a task of a role, and returns the time limit that it gets. `client` returns the rights, names and groups

@@ -151,10 +151,10 @@ pub(super) fn excluded(constraint: &Constraint, agents: u64) -> String {
         }
         _ if is(types::NO_UPLOADS) => format!("{do_not} support uploads: upgrade the agent"),
         _ if is(NO_VOLUMES) => {
-            format!("{do_not} support persistent volumes: upgrade the agent")
+            format!("{do_not} support persistent volumes")
         }
         _ if is(NO_FORWARDER) => {
-            format!("{do_not} publish ports of services: upgrade the agent")
+            format!("{do_not} publish ports of services")
         }
         _ if is(NO_BRIDGE) => {
             "cannot publish ports of containers: an agent that runs as root needs the package nftables, and another one \

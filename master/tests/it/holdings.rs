@@ -266,7 +266,7 @@ fn agent_without_checkpoints_only_runs_tasks() {
         world.operate(&scheduler, &id, &offer, operations);
         let (_, state, status) = told(&mut scheduler).await;
         assert_eq!(state, OperationState::Error);
-        assert!(status.message.unwrap().contains("--work-dir"));
+        assert!(status.message.unwrap().contains("no checkpoints"));
         agent.expect::<RunTask>().await;
     });
 }

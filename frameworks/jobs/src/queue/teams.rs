@@ -36,21 +36,16 @@ impl Submitter {
         Submitter { rights: calls.client_rights(), names: calls.client_names() }
     }
 
-    fn has(&self, level: Level, role: &Role) -> bool {
-        let mut grants = self.rights.grants.iter();
-        self.rights.operator
-            || grants.any(|it| it.level >= level && (it.role.is_any() || role.is_within(&it.role)))
-    }
-
     /// Returns whether a list names the client. Those who manage a role need no entry.
     fn is_allowed(&self, list: &[String], role: &Role) -> bool {
         let is_named = |name: &String| name == "*" || self.names.contains(name);
-        self.has(Level::Manage, role) || list.iter().any(is_named)
+        self.rights.has(Level::Manage, role) || list.iter().any(is_named)
     }
 
     /// Returns the user of the client's jobs in a role. `None`: it may name any.
     fn user(&self, role: &Role) -> Option<String> {
-        (!self.has(Level::Manage, role)).then(|| self.name().unwrap_or_else(|| "nobody".to_owned()))
+        (!self.rights.has(Level::Manage, role))
+            .then(|| self.name().unwrap_or_else(|| "nobody".to_owned()))
     }
 
     /// Returns the authenticated name of the client, as a user of jobs.
@@ -60,7 +55,7 @@ impl Submitter {
 
     /// Returns the role of a job that names none: the default one, or else the only one that the grants of the client allow.
     fn default_role(&self, settings: &Settings) -> Result<Role, Refused> {
-        if self.has(Level::Run, &settings.role) {
+        if self.rights.has(Level::Run, &settings.role) {
             return Ok(settings.role.clone());
         }
         let role = self.rights.default_role(settings.roles.keys());
@@ -88,7 +83,7 @@ impl Submitter {
         let role = spec.role.clone().map_or_else(|| self.default_role(settings), Ok)?;
         let is_default = role == settings.role;
         // Clients learn nothing about the roles of other teams.
-        let members = settings.roles.get(&role).filter(|_| self.has(Level::View, &role));
+        let members = settings.roles.get(&role).filter(|_| self.rights.has(Level::View, &role));
         match members {
             None if !is_default => return Err(Refused::NoSuchRole(role)),
             Some(members) if !self.is_allowed(members, &role) => {

@@ -57,10 +57,10 @@ pub(super) fn allows_none(constraint: &Constraint, agents: &str) -> String {
             format!("none of {agents} supports uploads: upgrade them")
         }
         field if field == NO_VOLUMES.0 => {
-            format!("none of {agents} supports persistent volumes: upgrade them")
+            format!("none of {agents} supports persistent volumes")
         }
         field if field == NO_FORWARDER.0 => {
-            format!("none of {agents} publishes ports of services: upgrade them")
+            format!("none of {agents} publishes ports of services")
         }
         field if field == NO_BRIDGE.0 => format!(
             "none of {agents} publishes ports of containers: install the package nftables where they run as root. \

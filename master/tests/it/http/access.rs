@@ -254,3 +254,15 @@ fn unauthorized_tasks_have_their_own_reason() {
         );
     });
 }
+
+#[test]
+fn invalid_token_gets_a_challenge_and_its_reason() {
+    http_with(enforcing(), |_world, address| async move {
+        let token = format!("Bearer {}", "a".repeat(48 << 10));
+        let answer =
+            test_rig::http::request(address, "GET /state", &[("Authorization", &token)], b"").await;
+        assert_eq!(answer.status, 401);
+        assert_eq!(answer.headers["www-authenticate"], r#"Bearer error="invalid_token""#);
+        assert!(answer.text().contains("larger than 32 KiB"), "{answer:?}");
+    });
+}

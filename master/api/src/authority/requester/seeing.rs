@@ -62,6 +62,12 @@ impl Rights {
         highest.copied().cloned().collect_set().into_iter().collect()
     }
 
+    /// Returns whether the client has at least this level in a role.
+    pub fn has(&self, level: Level, role: &Role) -> bool {
+        let is_enough = |grant: &Grant| grant.level >= level && grant.covers(Some(role));
+        self.operator || self.grants.iter().any(is_enough)
+    }
+
     /// Returns whether the client may run tasks as a user in a role.
     pub fn may_run_as(&self, role: &Role, user: &str) -> bool {
         let allows = |grant: &Grant| {
