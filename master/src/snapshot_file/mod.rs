@@ -29,6 +29,8 @@ pub use encrypted::{Description, Received};
 
 /// Start of a file of version 2.
 const HEADER: &[u8; 12] = b"TEPUISNP\x02\0\0\0";
+/// The first bytes of all formats.
+const MAGIC: &[u8] = b"TEPUISNP";
 const UPLOAD: u8 = 1;
 const END: u8 = 0;
 /// Variable in which a scheduler stores the id of its framework.
@@ -156,17 +158,26 @@ pub fn read(file: &Path, key_file: Option<&Path>) -> Result<(Snapshot, SavedUplo
 
 /// Opens a file. A pipe is read into memory, because nothing is restored before all of it is verified.
 fn open(path: &Path) -> io::Result<Box<dyn Source>> {
-    let mut bytes = Vec::new();
     if path == Path::new("-") {
-        io::stdin().read_to_end(&mut bytes)?;
-    } else {
-        let mut file = File::open(path)?;
-        if file.metadata()?.is_file() {
-            return Ok(Box::new(file));
-        }
-        file.read_to_end(&mut bytes)?;
+        return in_memory(io::stdin());
     }
+    let file = File::open(path)?;
+    if file.metadata()?.is_file() { Ok(Box::new(file)) } else { in_memory(file) }
+}
+
+fn in_memory(mut pipe: impl Read) -> io::Result<Box<dyn Source>> {
+    let mut bytes = Vec::new();
+    pipe.by_ref().take(HEADER.len() as u64).read_to_end(&mut bytes)?;
+    read_rest(&mut pipe, &mut bytes)?;
     Ok(Box::new(Cursor::new(bytes)))
+}
+
+/// Appends the rest of a file to its first `bytes`, unless these show that it is not a snapshot. It could be endless.
+fn read_rest(source: &mut dyn Read, bytes: &mut Vec<u8>) -> io::Result<()> {
+    if bytes.starts_with(MAGIC) {
+        source.read_to_end(bytes)?;
+    }
+    Ok(())
 }
 
 fn decode(mut source: Box<dyn Source>) -> Result<(Snapshot, SavedUploads), SnapshotError> {
@@ -174,7 +185,7 @@ fn decode(mut source: Box<dyn Source>) -> Result<(Snapshot, SavedUploads), Snaps
     let header = HEADER.len() as u64;
     source.by_ref().take(header).read_to_end(&mut bytes)?;
     if bytes != HEADER {
-        source.read_to_end(&mut bytes)?;
+        read_rest(&mut source, &mut bytes)?;
         return Ok((Snapshot::decode(&bytes)?, SavedUploads { source, index }));
     }
     let length = u64::from_le_bytes(array(&mut source)?);
@@ -213,6 +224,13 @@ fn array<const N: usize>(source: &mut dyn Read) -> Result<[u8; N], SnapshotError
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn other_data_is_refused_by_its_first_bytes() {
+        let mut zeros = io::repeat(0).take(1 << 20);
+        assert!(decode(in_memory(&mut zeros).unwrap()).is_err());
+        assert_eq!(zeros.limit(), (1 << 20) - HEADER.len() as u64);
+    }
 
     #[test]
     fn file_with_uploads_is_rejected_if_any_byte_is_missing_or_changed() {
