@@ -24,19 +24,22 @@ type Links = HashMap<(u64, u64), PathBuf>;
 
 /// Maximum depth of directories.
 const DEPTH_MAX: usize = 500;
+/// Maximum length of mount options in bytes: one page.
+const OPTIONS_BYTES_MAX: usize = 4095;
+
+/// Returns the options that mount layers. `None`: they are too long, and the kernel would cut them off.
+pub(crate) fn options(layers: &Layers) -> Option<String> {
+    let lower: Vec<_> = layers.lower.iter().map(|path| path.display().to_string()).collect();
+    let (upper, work) = (layers.upper.display(), layers.work.display());
+    let options = format!("lowerdir={},upperdir={upper},workdir={work}", lower.join(":"));
+    (options.len() + ",userxattr".len() <= OPTIONS_BYTES_MAX).then_some(options)
+}
 
 /// Tries to mount layers with overlayfs, which some kernels and file systems do not support.
 pub(crate) fn works(root: &Path, layers: &Layers) -> bool {
-    let lower: Vec<_> = layers.lower.iter().map(|path| path.display().to_string()).collect();
-    if lower.is_empty() {
+    let Some(options) = options(layers).filter(|_| !layers.lower.is_empty()) else {
         return false;
-    }
-    let options = format!(
-        "lowerdir={},upperdir={},workdir={}",
-        lower.join(":"),
-        layers.upper.display(),
-        layers.work.display()
-    );
+    };
     let attempt = || -> nix::Result<()> {
         unshare(CloneFlags::CLONE_NEWNS)?;
         let (none, private) = (None::<&str>, MsFlags::MS_REC | MsFlags::MS_PRIVATE);

@@ -209,7 +209,13 @@ fn root(directory: &Path, lower: Vec<PathBuf>, meter: &Meter) -> Result<Root, Im
         let layers = Some(layers);
         return Ok(Root { directory: root, layers });
     }
-    eprintln!("image: overlayfs is not available, copying the layers");
+    match overlay::options(&layers) {
+        Some(_) => eprintln!("image: overlayfs is not available, copying the layers"),
+        None => eprintln!(
+            "image: {} layers are too many for overlayfs, copying them",
+            layers.lower.len()
+        ),
+    }
     for layer in layers.lower.iter().rev() {
         overlay::copy(layer, &root, meter)?;
     }
