@@ -4,13 +4,15 @@ use std::net::Ipv4Addr;
 
 use dns_message::{Query, Transport};
 use networks::{SEARCH_DOMAIN, ServiceRange};
-use simple_dns::rdata::{PTR, RData};
+use simple_dns::rdata::{PTR, RData, SOA};
 use simple_dns::{CLASS, Name, Packet, PacketFlag, RCODE, ResourceRecord, TYPE};
 
 use super::directory::{DOMAIN, Directory, Viewer};
 
 /// Time to live of records, in seconds. Short, because a service that is created again has another address.
 const TTL: u32 = 5;
+/// Time for which resolvers may remember that a name is missing, in seconds. Its service may be about to be created.
+const NEGATIVE_TTL: u32 = 1;
 /// Number of the type that stands for all others.
 const ANY: u16 = 255;
 /// Domain of the names of IPv4 addresses.
@@ -31,6 +33,8 @@ enum Found {
     Address(Ipv4Addr),
     /// The name of the service with an address.
     Name(String),
+    /// The name has no records, but there are names below it.
+    Parent,
     /// The name belongs to the cluster, and does not exist.
     Missing,
 }
@@ -47,11 +51,13 @@ pub(super) fn decide(
     };
     let asked = query.asked.as_ref().filter(|asked| asked.class == CLASS::IN as u16);
     let found = asked.and_then(|asked| {
-        let labels: Vec<&[u8]> = asked.name.as_bytes().collect();
-        let name = String::from_utf8_lossy(&labels.join(&b'.')).to_ascii_lowercase();
-        Some((asked, find(directory, (viewer, range), &name)?))
+        // A dot within a label separates nothing. No name of a service has a `?`.
+        let labels =
+            asked.name.as_bytes().map(|label| String::from_utf8_lossy(label).replace('.', "?"));
+        let name = labels.collect::<Vec<_>>().join(".").to_ascii_lowercase();
+        Some((asked, find(directory, (viewer, range), &name)?, zone_of(&name)))
     });
-    let Some((asked, found)) = found else {
+    let Some((asked, found, zone)) = found else {
         return Decision::PassOn;
     };
     let wants = |kind: TYPE| asked.kind == u16::from(kind) || asked.kind == ANY;
@@ -59,6 +65,7 @@ pub(super) fn decide(
     let (code, data) = match (query.error(), &found) {
         (Some(error), _) => (error, None),
         (None, Found::Missing) => (RCODE::NameError, None),
+        (None, Found::Parent) => (RCODE::NoError, None),
         (None, Found::Address(ip)) => {
             (RCODE::NoError, wants(TYPE::A).then(|| RData::A((*ip).into())))
         }
@@ -69,8 +76,32 @@ pub(super) fn decide(
     let mut records = empty(&query, code);
     records.set_flags(PacketFlag::AUTHORITATIVE_ANSWER);
     let record = |data| ResourceRecord::new(asked.name.clone(), CLASS::IN, TTL, data);
+    if data.is_none() && query.error().is_none() {
+        records.name_servers.extend(zone.map(start_of_authority));
+    }
     records.answers.extend(data.map(record));
     query.reply(transport, records).map_or(Decision::Ignore, Decision::Answer)
+}
+
+/// Returns the zone of the cluster that contains a name. `None`: there is none, as for a short name.
+fn zone_of(name: &str) -> Option<&'static str> {
+    [DOMAIN, SEARCH_DOMAIN].into_iter().find(|zone| name == *zone || inside(name, zone).is_some())
+}
+
+/// Returns the record that answers without records must have (RFC 2308).
+fn start_of_authority(zone: &str) -> ResourceRecord<'_> {
+    let name = Name::new_unchecked(zone);
+    // There are no secondary servers, which the serial number and the other times are for.
+    let data = SOA {
+        mname: name.clone(),
+        rname: name.clone(),
+        serial: 1,
+        refresh: 3_600,
+        retry: 600,
+        expire: 86_400,
+        minimum: NEGATIVE_TTL,
+    };
+    ResourceRecord::new(name, CLASS::IN, NEGATIVE_TTL, RData::SOA(data))
 }
 
 /// Returns the answer to a query that no name server of the machine has answered. `None`: the message is not a query.
@@ -101,7 +132,11 @@ fn find(
     let searched = inside(name, SEARCH_DOMAIN);
     match directory.resolve(searched.unwrap_or(name), Some(viewer)) {
         Some(number) => Some(Found::Address(range.address(number))),
-        None => searched.or(inside(name, DOMAIN)).map(|_| Found::Missing),
+        // After an error, resolvers can take all names below for missing (RFC 8020).
+        None if zone_of(name) == Some(name) || directory.has_names_below(name) => {
+            Some(Found::Parent)
+        }
+        None => zone_of(name).map(|_| Found::Missing),
     }
 }
 
@@ -167,6 +202,10 @@ pub(super) mod tests {
             ("mail.tepui.internal", A, "NameError"),
             ("a\\.b.tepui.internal", A, "NameError"),
             ("mail.shop.tepui", A, "NameError"),
+            ("blog.tepui", A, "NoError"),
+            ("tepui", A, "NoError"),
+            ("tepui.internal", A, "NoError"),
+            ("meet.jitsi", A, "passed on"),
             ("mail", A, "passed on"),
             ("db.corp.example", A, "passed on"),
             ("db.nottepui", A, "passed on"),
@@ -178,6 +217,17 @@ pub(super) mod tests {
         ] {
             assert_eq!(answer(name, kind), expected, "{name}");
         }
+    }
+
+    #[test]
+    fn dot_within_a_label_separates_nothing_and_missing_names_have_their_zone() {
+        let mut message = query("db-blog.tepui", A);
+        message[15] = b'.';
+        let Decision::Answer(bytes) = decision(&message) else { panic!("not answered") };
+        let packet = Packet::parse(&bytes).unwrap();
+        assert_eq!(packet.rcode(), RCODE::NameError);
+        let [zone] = &packet.name_servers[..] else { panic!("{packet:?}") };
+        assert!(zone.name.to_string() == "tepui" && matches!(zone.rdata, RData::SOA(_)));
     }
 
     #[test]

@@ -9,7 +9,7 @@
 //! its own group and role.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt::Write as _;
 
 use networks::ServiceRange;
@@ -129,6 +129,8 @@ pub struct Directory {
     services: Vec<NamedService>,
     /// For each name in lower case, the indexes of the services that have it.
     by_name: HashMap<String, Vec<(usize, Form)>>,
+    /// The names in [`DOMAIN`] that have names of services below them, in lower case.
+    parents: HashSet<String>,
 }
 
 impl Directory {
@@ -140,7 +142,17 @@ impl Directory {
                 by_name.entry(name.to_ascii_lowercase()).or_default().push((index, form));
             }
         }
-        Directory { services, by_name }
+        let complete = by_name
+            .iter()
+            .filter(|(_, holders)| holders.iter().any(|(_, form)| *form != Form::Short));
+        let parents = complete
+            .flat_map(|(name, _)| name.match_indices('.').map(|(at, _)| name[at + 1..].to_owned()));
+        Directory { services, parents: parents.collect(), by_name }
+    }
+
+    /// Returns whether a complete name of a service ends with this name in lower case.
+    pub(super) fn has_names_below(&self, name: &str) -> bool {
+        self.parents.contains(name)
     }
 
     /// Returns the number of the service that a task finds by a name. `viewer` is `None` for programs outside of tasks, which
