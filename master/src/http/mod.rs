@@ -146,7 +146,7 @@ fn extensions(api: &mut Endpoints<'_>) {
         "Sends a message to the master, and returns its reply",
     )
     .needs("name", "Name of the message, such as `GetMaster`")
-    .body(http::MESSAGE)
+    .takes_bytes()
     .returns(http::MESSAGE)
     .error(400, "The message cannot be decoded")
     .error(404, "Clients cannot send this message");

@@ -36,7 +36,7 @@ pub(super) fn endpoints(api: &mut Endpoints<'_>) {
         .error(409, NOT_STORED);
     api.describe("put", "/secrets/{name}", "Sets a secret to the body of the request")
         .needs("name", NAME)
-        .body("application/octet-stream")
+        .takes_bytes()
         .error(400, "The name is invalid, or the value is empty or too long")
         .error(409, NOT_STORED);
     api.describe("delete", "/secrets/{name}", "Removes a secret")

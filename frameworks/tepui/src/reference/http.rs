@@ -54,7 +54,8 @@ fn operation(operation: &Value) -> String {
     for (status, response) in entries(&operation["responses"]) {
         let content = entries(&response["content"]);
         let content = content.map(|(media_type, it)| {
-            it.get("schema").map_or_else(|| format!("`{media_type}`"), type_of)
+            let schema = it.get("schema").filter(|_| media_type == "application/json");
+            schema.map_or_else(|| format!("`{media_type}`"), type_of)
         });
         section += &match (status, Vec::from_iter(content).join(" or ")) {
             ("default", _) => continue,

@@ -31,13 +31,20 @@ pub(super) struct Operation {
     summary: &'static str,
     tag: &'static str,
     parameters: Vec<Parameter>,
-    /// Media type of the request. `None`: it has no body.
-    body: Option<&'static str>,
+    /// `None`: the request has no body.
+    body: Option<Body>,
     /// Media types of the response, each with the name of its schema. `None`: there is no schema.
     content: Vec<(&'static str, Option<&'static str>)>,
     /// True if the response opens a WebSocket.
     is_web_socket: bool,
     errors: Vec<(u16, &'static str)>,
+}
+
+/// The kinds of request bodies that generators of clients support.
+#[derive(Clone, Copy)]
+enum Body {
+    Bytes,
+    Json,
 }
 
 struct Parameter {
@@ -144,9 +151,15 @@ impl Operation {
         self
     }
 
-    /// Sets the media type of the request.
-    pub(super) fn body(&mut self, media_type: &'static str) -> &mut Self {
-        self.body = Some(media_type);
+    /// Declares that the request has a body of bytes, such as a message in MessagePack.
+    pub(super) fn takes_bytes(&mut self) -> &mut Self {
+        self.body = Some(Body::Bytes);
+        self
+    }
+
+    /// Declares that the request can have a body in JSON.
+    pub(super) fn takes_json(&mut self) -> &mut Self {
+        self.body = Some(Body::Json);
         self
     }
 
@@ -187,14 +200,14 @@ impl Operation {
         for (media_type, schema) in &self.content {
             success["content"][media_type] = match schema {
                 Some(name) => json!({"schema": {"$ref": format!("#/components/schemas/{name}")}}),
+                None if media_type.starts_with("text/") => json!({"schema": {"type": "string"}}),
                 None => json!({}),
             };
         }
         let mut responses = json!({"default": {"$ref": "#/components/responses/Error"}});
         responses[if self.is_web_socket { "101" } else { "200" }] = success;
         for (status, text) in &self.errors {
-            responses[status.to_string()] =
-                json!({"description": text, "content": {"text/plain": {}}});
+            responses[status.to_string()] = json!({"description": text, "content": {"text/plain": {"schema": {"type": "string"}}}});
         }
         let words = self.path.split(|it: char| !it.is_alphanumeric()).filter(|it| !it.is_empty());
         let id = words.fold(self.method.to_owned(), |id, word| id + "_" + word);
@@ -202,8 +215,17 @@ impl Operation {
             "operationId": id, "summary": self.summary, "tags": [self.tag],
             "parameters": Value::from_iter(parameters), "responses": responses,
         });
-        if let Some(media_type) = self.body {
-            operation["requestBody"]["content"][media_type] = json!({});
+        // Generators leave out an operation whose body has no schema.
+        match self.body {
+            None => {}
+            Some(Body::Json) => {
+                operation["requestBody"] = json!({"content": {"application/json": {"schema": {}}}});
+            }
+            Some(Body::Bytes) => {
+                let schema = json!({"type": "string", "format": "binary"});
+                let content = json!({"application/octet-stream": {"schema": schema}});
+                operation["requestBody"] = json!({"required": true, "content": content});
+            }
         }
         operation
     }
@@ -228,7 +250,8 @@ pub fn openapi() -> &'static str {
 pub(super) fn endpoints(api: &mut Endpoints<'_>) {
     const TIMEOUT: &str =
         "Time to wait for processes, such as `500ms` (default: 5 s, at most a minute)";
-    const FORMAT: &str = "`text`, `html` or `json` (default: by the header `Accept`, text or HTML)";
+    // Declared as required, because generated clients decode the response as JSON.
+    const FORMAT: &str = "`json`. People can use `text` or `html`, or leave it out";
     const INVALID: &str = "A parameter is invalid";
     api.get("/openapi.json", serve, "This description, as OpenAPI").returns("application/json");
     api.describe("get", "/metrics", "Metrics for Prometheus")
@@ -248,14 +271,14 @@ pub(super) fn endpoints(api: &mut Endpoints<'_>) {
         .json("Process")
         .error(404, "The process does not exist");
     api.describe("get", "/help", "All routes of the node")
-        .text("format", FORMAT)
+        .needs("format", FORMAT)
         .json("Help")
         .returns("text/plain")
         .returns("text/html")
         .error(400, INVALID);
     api.describe("get", "/help/{id}", "The routes and messages of one process")
         .needs("id", "Id of the process")
-        .text("format", FORMAT)
+        .needs("format", FORMAT)
         .json("Help")
         .returns("text/plain")
         .returns("text/html")

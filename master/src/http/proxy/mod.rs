@@ -93,7 +93,7 @@ pub(super) fn endpoints(api: &mut Endpoints<'_>) {
         "Returns a page of an agent. The query is passed on",
     )
     .needs("agent", AGENT_ID)
-    .needs("page", &format!("One of `{pages}`. Slashes are not encoded"))
+    .needs("page", &format!("One of `{pages}`"))
     .returns("*/*")
     .error(404, UNKNOWN)
     .error(502, SILENT);
@@ -104,7 +104,7 @@ pub(super) fn endpoints(api: &mut Endpoints<'_>) {
     )
     .needs("agent", AGENT_ID)
     .needs("name", "Name of the message, such as `GetAgent`")
-    .body(MESSAGE)
+    .takes_bytes()
     .returns(MESSAGE)
     .error(404, UNKNOWN)
     .error(502, SILENT);
@@ -142,15 +142,12 @@ pub(super) fn endpoints(api: &mut Endpoints<'_>) {
         );
         operation
             .needs("framework", "Id of the framework")
-            .needs(
-                "path",
-                &format!("Path that begins with one of `{paths}`. Slashes are not encoded"),
-            )
+            .needs("path", &format!("Path that begins with one of `{paths}`"))
             .returns("*/*")
             .error(404, UNKNOWN)
             .error(502, SILENT);
         if !["get", "delete"].contains(&method) {
-            operation.body("*/*");
+            operation.takes_json();
         }
     }
 }
@@ -160,7 +157,9 @@ fn serve_agent(
     request: Request,
     ctx: &mut Context<MasterProcess>,
 ) -> Answer {
-    if let Ok((agent, SESSION)) = below(&request, "/agents/") {
+    if let Ok((agent, page)) = below(&request, "/agents/")
+        && page == SESSION
+    {
         let opened = master.open_session(&request, &agent, ctx);
         return opened.unwrap_or_else(Response::from).into();
     }
@@ -193,14 +192,25 @@ fn serve(
     later.into()
 }
 
-/// Splits a path below `root` into the id of the receiver and the unchanged rest.
-fn below<'r>(request: &'r Request, root: &str) -> Result<(String, &'r str), ApiError> {
+/// Splits a path below `root` into the id of the receiver and the [rest](with_slashes).
+fn below(request: &Request, root: &str) -> Result<(String, String), ApiError> {
     let path = request.uri().path();
     let named = path.split_once(root).and_then(|(_, rest)| {
         let (id, rest) = rest.split_once('/').unwrap_or((rest, ""));
-        Some((parts(id)?.first()?.to_string(), rest.trim_matches('/')))
+        Some((parts(id)?.first()?.to_string(), with_slashes(rest)))
     });
     named.ok_or_else(|| super::v0::not_found(request))
+}
+
+/// Returns the rest of a path without outer slashes. Generated clients encode all of it as one component, which is undone here.
+/// Any other path stays as it is, because names of apps can contain encoded slashes.
+fn with_slashes(rest: &str) -> String {
+    let rest = rest.trim_matches('/');
+    if rest.contains('/') {
+        return rest.to_owned();
+    }
+    let decoded = rest.replace("%2F", "/").replace("%2f", "/").replace("%25", "%");
+    decoded.trim_matches('/').to_owned()
 }
 
 impl MasterProcess {
@@ -229,7 +239,7 @@ impl MasterProcess {
         let is_message = matches!(right, Some((_, Right::Read | Right::Write)));
         let method = if is_message { Method::POST } else { Method::GET };
         only(request, &[method])?;
-        if !is_message && !OF_AGENTS.contains(&page) {
+        if !is_message && !OF_AGENTS.contains(&&*page) {
             let text = format!(
                 "The master forwards only GET requests for {} to agents.\n",
                 OF_AGENTS.join(", ")
@@ -237,7 +247,7 @@ impl MasterProcess {
             return Err(ApiError::new(StatusCode::NOT_FOUND, text));
         }
         let agent = self.connected_agent(&id)?;
-        if OF_NODES.contains(&page) {
+        if OF_NODES.contains(&&*page) {
             check_page(&self.client(request), &format!("/{page}"))?;
         }
         let query = request.uri().query().unwrap_or_default();
@@ -245,7 +255,7 @@ impl MasterProcess {
             let text = "Requests to agents do not support 'jsonp'.\n";
             return Err(ApiError::bad(text));
         }
-        let target = if OF_NODES.contains(&page) {
+        let target = if OF_NODES.contains(&&*page) {
             format!("/{page}?{query}")
         } else {
             format!("/{}/{page}?{query}", api::AGENT)
@@ -281,7 +291,6 @@ impl MasterProcess {
             request,
             if reads { Realm::MasterReadOnly } else { Realm::MasterReadWrite },
         )?;
-        // Names of apps can contain encoded slashes, so the path is not decoded.
         let (id, page) = below(request, "/schedulers/")?;
         let first = page.split('/').next().unwrap_or_default();
         if !OF_SCHEDULERS.contains(&first) {
@@ -312,7 +321,7 @@ impl MasterProcess {
             let text = "The scheduler has an earlier version, which does not know the rules for clients.\n";
             return Err(ApiError::new(StatusCode::FORBIDDEN, text));
         }
-        if !checks_clients && (!reads || shows_files(page)) {
+        if !checks_clients && (!reads || shows_files(&page)) {
             self.change(request, Action::UseScheduler(framework.id.clone()))?.done();
         }
         let query = request.uri().query();
@@ -445,4 +454,23 @@ fn pass(mut body: Incoming, turn: SemaphorePermit<'static>) -> Body {
         }
     });
     Body::Stream(passed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::with_slashes;
+
+    #[test]
+    fn only_paths_that_are_encoded_as_a_whole_are_decoded() {
+        for (rest, expected) in [
+            ("state/", "state"),
+            ("metrics%2Fsnapshot", "metrics/snapshot"),
+            ("%2fv2%2fapps", "v2/apps"),
+            ("v2/apps/shop%2Fweb", "v2/apps/shop%2Fweb"),
+            ("v2%2Fapps%2Fshop%252Fweb", "v2/apps/shop%2Fweb"),
+            ("v2%2Fapps%3Fa%20b", "v2/apps%3Fa%20b"),
+        ] {
+            assert_eq!(with_slashes(rest), expected);
+        }
+    }
 }

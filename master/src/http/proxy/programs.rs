@@ -42,13 +42,17 @@ pub(in crate::http) fn endpoints(api: &mut Endpoints<'_>) {
     for method in ["get", "post"] {
         let summary =
             "The page of a deployed program, and its data. These can change with each release";
-        api.describe(method, "/programs/{role}/{name}/{path}", summary)
+        let operation = api.describe(method, "/programs/{role}/{name}/{path}", summary);
+        operation
             .needs("role", "Role of the program")
             .needs("name", "Name of the program")
-            .needs("path", "Empty for the page. Slashes are not encoded")
+            .needs("path", "Empty for the page")
             .returns("*/*")
             .error(404, "The role has no such program")
             .error(502, "No task of the program answers");
+        if method == "post" {
+            operation.takes_json();
+        }
     }
 }
 
@@ -99,7 +103,7 @@ impl MasterProcess {
         )?;
         only(request, &[Method::GET, Method::POST])?;
         let (role, name, path) = named.ok_or_else(|| v0::not_found(request))?;
-        let (client, path) = (self.client(request), path.unwrap_or_default());
+        let (client, path) = (self.client(request), super::with_slashes(path.unwrap_or_default()));
         let record = self.visible_program(&client, role, name)?;
         let (answer, later) = Later::new();
         if reads && path == "program" {
@@ -110,7 +114,7 @@ impl MasterProcess {
             return Ok(later.into());
         }
         let (tasks, endpoint) =
-            self.tasks_for(&record, path).ok_or_else(|| v0::not_found(request))?;
+            self.tasks_for(&record, &path).ok_or_else(|| v0::not_found(request))?;
         let query = request.uri().query().unwrap_or_default();
         if !reads {
             let what = format!("{endpoint}?{query}").chars().take(AUDITED_MAX).collect();

@@ -171,6 +171,9 @@ async fn check_request(
     };
     let content = content.get(media_type.split(';').next().unwrap()).or(content.get("*/*"));
     match content.ok_or(format!("{media_type} is not described"))?.get("schema") {
+        Some(schema) if media_type.starts_with("text/") => {
+            check(document, schema, &json!(response.text()))
+        }
         Some(schema) => check(document, schema, &response.json()),
         None => Ok(()),
     }

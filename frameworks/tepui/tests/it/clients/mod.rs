@@ -19,6 +19,7 @@ mod mesoshttp;
 pub(crate) mod mpi;
 mod node;
 mod oidc;
+mod openapi;
 mod pymesos;
 pub(crate) mod python;
 mod toil;
