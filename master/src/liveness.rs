@@ -22,6 +22,7 @@ impl MasterProcess {
         };
         agent.session = session;
         agent.missed_pings = 0;
+        agent.silent_since_ms = None;
         ctx.link(&agent.pid.upid().clone());
         self.ping(id.clone(), session, ctx);
     }
@@ -76,6 +77,8 @@ impl MasterProcess {
         }
         tracing::warn!(agent = %id, missed = agent.missed_pings, "agent does not answer");
         agent.leaving = true;
+        let silence = self.options.agent_ping_timeout.saturating_mul(agent.missed_pings);
+        agent.silent_since_ms = Some(unix_ms().saturating_sub(silence.as_millis() as u64));
         self.metrics.agents_silent += 1;
         let stored = self
             .registrar

@@ -116,7 +116,7 @@ impl Snapshot {
         let lost = lost.filter(|lost| is_selected(&lost.agent.id));
         let lost = lost.map(|lost| {
             let summary = summary_of(&lost.agent, AgentState::Unreachable);
-            (summary, self.condition(&lost.agent, Some(lost.since_ms)))
+            (summary, self.condition(&lost.agent, Some(lost.missing_since_ms())))
         });
         // Clients of earlier versions have no state for awaited agents, and show them as disconnected.
         let awaited = self.recovered.iter().filter(|(id, _)| is_selected(id));

@@ -26,6 +26,8 @@ pub(crate) struct Agent {
     pub(crate) connected: bool,
     /// Since when the connection is lost, in milliseconds since 1970. `None`: it exists.
     pub(crate) disconnected_ms: Option<u64>,
+    /// Time of its first unanswered ping, in milliseconds since 1970. `None`: it was not given up for missed pings.
+    pub(crate) silent_since_ms: Option<u64>,
     /// Problems that the agent has reported.
     pub(crate) problems: Vec<AgentProblem>,
     /// Time by which its clock is ahead of ours. `None`: it has not reported its time.
@@ -73,6 +75,7 @@ impl Agent {
             version,
             connected: true,
             disconnected_ms: None,
+            silent_since_ms: None,
             problems: Vec::new(),
             clock_ahead_ms: None,
             leaving: false,

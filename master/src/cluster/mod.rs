@@ -98,6 +98,14 @@ pub(crate) struct Unreachable {
     pub(crate) since_ms: u64,
 }
 
+impl Unreachable {
+    /// Returns since when the agent has not answered, which is before the master gave it up.
+    pub(crate) fn missing_since_ms(&self) -> u64 {
+        let earlier = [self.agent.silent_since_ms, self.agent.disconnected_ms];
+        earlier.into_iter().flatten().fold(self.since_ms, u64::min)
+    }
+}
+
 impl Record for Offer {}
 impl Record for Unreachable {}
 

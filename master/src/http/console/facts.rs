@@ -222,7 +222,8 @@ impl Snapshot {
         let away = cluster.agents().filter(|agent| !agent.connected);
         let away = away.map(|agent| missing(agent, "disconnected", agent.disconnected_ms));
         let lost = cluster.unreachable_agents();
-        let lost = lost.map(|lost| missing(&lost.agent, "unreachable", Some(lost.since_ms)));
+        let lost =
+            lost.map(|lost| missing(&lost.agent, "unreachable", Some(lost.missing_since_ms())));
         let awaited = self.recovered.iter();
         let awaited = awaited
             .map(|(id, record)| missing(&agent_of(id, record), "awaited", Some(self.started_ms)));
