@@ -103,6 +103,8 @@ pub(crate) struct Agent {
     pub(crate) garbage: Garbage,
     pub(crate) looks: LogChecks,
     pub(crate) disk_watch: DiskWatch,
+    /// `None`: the machine still has the address of the agent.
+    pub(crate) address_problem: Option<api::master::AgentProblem>,
     pub(crate) stopping: Option<Stopping>,
     pub(crate) draining: Option<Draining>,
     /// Outcomes of the latest changes of reservations and volumes.
@@ -222,6 +224,7 @@ impl Agent {
             garbage: Garbage::new(options.gc_delay, options.gc_disk_headroom_ppm),
             looks: LogChecks::default(),
             disk_watch: DiskWatch::default(),
+            address_problem: None,
             stopping: None,
             draining,
             conversions,
@@ -542,6 +545,7 @@ impl Actor for Agent {
         self.restore_routes(ctx);
         self.watch_disks(ctx);
         self.watch_free_space(ctx);
+        self.watch_address(ctx);
         self.report_health_regularly(ctx);
         self.collect_garbage_later(ctx);
         self.prune_images_regularly(ctx);

@@ -2,6 +2,7 @@
 
 use allocator::Command;
 use api::clock;
+use api::machine::Finding;
 use api::master::{AgentProblem, ReportHealth, UnreachablePeer};
 use libproc::env::unix_ms;
 use libproc::prelude::*;
@@ -43,14 +44,15 @@ impl Handler<ReportHealth> for MasterProcess {
 }
 
 impl MasterProcess {
-    /// Returns the problem of an agent that cannot reach other forwarders. Machines whose agent is not connected are left out:
-    /// they have a problem of their own.
+    /// Returns the problem of an agent that cannot reach other forwarders. Machines whose agent is not connected, or
+    /// has lost its address, are left out: they have a problem of their own.
     fn peers_problem(&self, peers: &[UnreachablePeer]) -> Option<AgentProblem> {
         let mut connected = peers.iter().filter_map(|peer| {
             let framework = self.cluster.framework(&peer.task.framework_id)?;
             let task = framework.task(&peer.task.task_id)?;
             let agent = self.cluster.agent(&task.agent_id)?;
-            agent.connected.then_some((peer, &agent.info.hostname))
+            let has_address = agent.problems.iter().all(|problem| problem.code != Finding::ADDRESS);
+            (agent.connected && has_address).then_some((peer, &agent.info.hostname))
         });
         let (peer, hostname) = connected.next()?;
         let others = match connected.count() {

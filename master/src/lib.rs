@@ -85,6 +85,7 @@ mod role_usage;
 mod roles;
 mod routing;
 mod secrets;
+mod self_check;
 mod snapshot;
 pub mod snapshot_file;
 mod status;
@@ -108,6 +109,7 @@ pub use registrar::RecoveryError;
 pub use registry::{replaced_settings, uploads_in};
 pub use registry::{with_ended_frameworks, with_history, with_revoked_tokens};
 pub use secrets::{KeyFileError, SecretStorage};
+pub use self_check::start_self_check;
 
 /// Size in bytes of the send buffer for each peer: as much as one ACCEPT call can launch. Pass it
 /// to [`libproc::NodeBuilder::peer_buffer`] for the nodes of masters and agents. With a smaller

@@ -10,12 +10,13 @@ use std::time::Duration;
 use api::access::{Object, Permission};
 use api::authority::Requester;
 use api::ensemble::MasterState;
+use api::machine::MasterCheck;
 use api::master::{AgentState, GetProblems};
 use api::problems::{AgentVersion, Facts, ProblemList, ProgramSummary};
 use api::problems::{SchedulerReport, StoreReport, Unlisted};
 use api::programs::{HTTP_PORT, ProgramTask};
 use api::work::{GetWork, Reporting, SERVER_LABEL, reporter_of};
-use futures_util::future::{LocalBoxFuture, join_all, select_ok};
+use futures_util::future::{LocalBoxFuture, OptionFuture, join_all, select_ok};
 use http_body_util::{BodyExt as _, Limited};
 use hyper_util::rt::TokioIo;
 use libproc::env::{Instant, unix_ms};
@@ -30,6 +31,7 @@ use types::{FrameworkId, TaskId};
 use crate::cluster::{Agent, ClusterState};
 use crate::held_offers::HeldByFramework;
 use crate::process::MasterProcess;
+use crate::self_check;
 use crate::snapshot::{ClientSnapshot, Snapshot};
 
 /// Maximum time for a scheduler to answer, and then for a store, which may be electing a leader.
@@ -47,6 +49,7 @@ const STORE_BYTES_MAX: usize = 4 << 10;
 #[derive(Debug, Default)]
 pub(crate) struct Survey {
     masters: Vec<MasterState>,
+    own_check: Option<MasterCheck>,
     schedulers: Vec<SchedulerReport>,
 }
 
@@ -140,11 +143,14 @@ impl MasterProcess {
         });
         let schedulers: Vec<_> = schedulers.collect();
         Box::pin(async move {
-            let masters = async { Some(masters?.await) };
+            let masters = async {
+                let mut masters = OptionFuture::from(masters).await.unwrap_or_default();
+                let own_check = self_check::ask_all(&node, &mut masters).await;
+                (masters, own_check)
+            };
             let schedulers = schedulers.into_iter().map(|it| ask_scheduler(&node, &cluster, it));
-            let (masters, schedulers) = tokio::join!(masters, join_all(schedulers));
-            let masters = masters.unwrap_or_default();
-            Survey { masters, schedulers }
+            let ((masters, own_check), schedulers) = tokio::join!(masters, join_all(schedulers));
+            Survey { masters, own_check, schedulers }
         })
     }
 
@@ -190,6 +196,8 @@ impl MasterProcess {
         facts.too_old_agents = self.too_old.names();
         facts.listed_masters = self.options.masters.keys().copied().collect();
         facts.certificate_expires = ctx.node().security().certificate_expires();
+        facts.leader_check.clone_from(&survey.own_check);
+        facts.secret_key_ids = self.secrets().key_ids();
         facts.uploads = self.uploads_without_copies(viewer);
         facts.volumes = self.volumes_seen_by(viewer);
         (facts.master_started_ms, facts.now_ms) = (self.started_ms, unix_ms());

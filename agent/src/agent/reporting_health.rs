@@ -1,12 +1,41 @@
 //! Reports problems of the machine, and the time of its clock, to the master.
 
+use std::time::Duration;
+
 use api::certificates::expires_soon;
+use api::machine::check_address;
 use api::master::{AgentProblem, ReportHealth};
 use libproc::{Context, env};
 
 use crate::agent::Agent;
 
+/// Interval at which the agent checks that its machine still has its address.
+const ADDRESS_CHECK: Duration = Duration::from_secs(10);
+
 impl Agent {
+    /// Reports the loss of the agent's address from now on, unless health is not reported.
+    pub(crate) fn watch_address(&mut self, ctx: &mut Context<Self>) {
+        // A machine behind NAT never has the address that it advertises.
+        if self.options.health_interval.is_some()
+            && check_address(ctx.node().address().ip()).is_none()
+        {
+            ctx.after(ADDRESS_CHECK, Self::recheck_address);
+        }
+    }
+
+    fn recheck_address(&mut self, ctx: &mut Context<Self>) {
+        let problem = check_address(ctx.node().address().ip()).map(|finding| AgentProblem {
+            code: finding.code().to_owned(),
+            text: finding.to_string(),
+            blocks_tasks: false,
+        });
+        if problem != self.address_problem {
+            self.address_problem = problem;
+            self.report_health(ctx);
+        }
+        ctx.after(ADDRESS_CHECK, Self::recheck_address);
+    }
+
     /// Reports the health of the machine at regular intervals, unless that is disabled.
     pub(crate) fn report_health_regularly(&mut self, ctx: &mut Context<Self>) {
         let Some(interval) = self.options.health_interval else {
@@ -58,6 +87,7 @@ impl Agent {
             clock_ms: now_ms,
             problems: problems
                 .into_iter()
+                .chain(self.address_problem.clone())
                 .chain(certificate)
                 .chain(deleted)
                 .chain(self.forwarding.problems())

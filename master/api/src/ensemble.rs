@@ -4,6 +4,8 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::machine::MasterCheck;
+
 /// A master of an ensemble.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -33,6 +35,9 @@ pub struct MasterState {
     /// True if its release is [too old](crate::problems::too_old).
     #[serde(default)]
     pub is_too_old: bool,
+    /// Result of its own check, from which the leader derives problems. Not sent to clients. `None`: unknown.
+    #[serde(skip)]
+    pub check: Option<MasterCheck>,
 }
 
 impl MasterState {
@@ -50,6 +55,7 @@ impl MasterState {
             damaged: 0,
             version: None,
             is_too_old: false,
+            check: None,
         }
     }
 

@@ -15,7 +15,7 @@
 //! tasks. [`authority`] defines who may send which message, and as which user a caller may run commands. [`access`]
 //! contains the rules for what each client may do. [`audit`] records who has changed what. [`problems`] decides what
 //! is out of order. [`claims`] describes the ports and named volumes that a role requests. [`role_rules`] limits
-//! the tasks of a role, and [`usage`] sums the resources that they have held.
+//! the tasks of a role, and [`usage`] sums the resources that they have held. [`machine`] checks addresses and disks.
 //!
 //! Master and agent only depend on these protocols, not on each other. External clients use the public v1
 //! API of Apache Mesos, in the crate `mesos-api`.
@@ -36,6 +36,7 @@ pub mod error_code;
 pub mod executor;
 pub mod explain;
 pub mod images;
+pub mod machine;
 pub mod master;
 pub mod plan;
 pub mod problems;

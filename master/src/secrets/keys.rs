@@ -133,6 +133,11 @@ impl Keys {
         &self.first.id
     }
 
+    /// Returns the ids of all keys, in the order of the file.
+    pub(crate) fn ids(&self) -> Vec<String> {
+        std::iter::once(&self.first).chain(&self.others).map(|key| key.id.clone()).collect()
+    }
+
     /// Returns whether the file contains the key of a value.
     pub(crate) fn has_key_of(&self, value: &Encrypted) -> bool {
         self.is_current(value) || self.others.iter().any(|key| key.id == value.key)

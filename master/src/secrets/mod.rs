@@ -7,7 +7,7 @@ mod keys;
 pub(crate) mod loans;
 mod messages;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use api::access::{Object, Permission};
@@ -155,6 +155,11 @@ impl<'a> Secrets<'a> {
         };
         let value = keys.decrypt(&record.name, &record.encrypted);
         value.ok_or_else(|| SecretError::OtherKey(record.name.clone()))
+    }
+
+    /// Returns the fingerprints of the keys under which secrets are stored.
+    pub(crate) fn key_ids(self) -> BTreeSet<String> {
+        self.registry.secrets().values().map(|record| record.encrypted.key.clone()).collect()
     }
 
     /// Logs an error if this master lacks the key of a secret, for example after a backup was restored without it.

@@ -52,6 +52,7 @@ const MESSAGES: &[(&str, For, &str)] = &[
     ("master", Operator, "RemoveUpload LocateUpload ReportUploads"),
     ("master", Node, "SetUploads FetchUpload"),
     ("uploads", Node, "ReadPiece CheckUpload"),
+    ("checker", Operator, "CheckMachine"),
     ("allocator", Operator, "GetRounds GetRoles GetTakingOffers"),
     (
         "variables",

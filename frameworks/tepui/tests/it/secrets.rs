@@ -41,6 +41,22 @@ fn files_with_value(directory: &Path, searched: &mut usize) -> Vec<PathBuf> {
 }
 
 #[test]
+fn status_names_a_master_that_lacks_the_key_of_a_secret() {
+    let work = tempfile::tempdir().unwrap();
+    let file = work.path().join("keys");
+    let (first, second) = ("a".repeat(64), "b".repeat(64));
+    fs::write(&file, &first).unwrap();
+    let variables = [("TEPUI_SECRETS_KEY_FILE", file.as_os_str())];
+    let cluster = Cluster::start_with(&["--agents=1"], &variables);
+    assert_eq!(set(&cluster, work.path(), "password").code, Some(0));
+    for (keys, is_reported) in [(second.clone(), true), (format!("{second}\n{first}"), false)] {
+        fs::write(&file, keys).unwrap();
+        let status = cluster.run(&["status"]).text();
+        assert_eq!(status.contains("! the master lacks the key"), is_reported, "{status}");
+    }
+}
+
+#[test]
 fn secret_reaches_the_task_and_no_file() {
     let work = tempfile::tempdir().unwrap();
     let directory = format!("--work-dir={}", work.path().display());

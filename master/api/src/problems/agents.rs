@@ -40,7 +40,7 @@ impl Facts {
             let remedy = format!("Start it, or remove it with `tepui admin gone {id}`");
             match agent.state {
                 AgentState::Unreachable => {
-                    // The time counts from the moment at which the master gave up.
+                    // The time counts from the first unanswered ping, or after a failover from the loss of the agent.
                     let lasting = lasting.replacen("for", "for more than", 1);
                     let text = format!(
                         "has not answered{lasting}: its tasks are replaced on other machines, except those with volumes on \

@@ -4,6 +4,7 @@
 //! problem needs a rule here, and a line in `master/src/problems.rs` if the master has to collect a new [fact](Facts).
 
 mod agents;
+mod checks;
 mod frameworks;
 mod health;
 mod masters;
@@ -13,7 +14,7 @@ mod versions;
 mod volumes;
 mod work;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
@@ -22,6 +23,7 @@ use types::{FrameworkId, Role, TaskRequest};
 
 use crate::clock::elapsed;
 use crate::ensemble::MasterState;
+use crate::machine::MasterCheck;
 use crate::master::{AgentSummary, FrameworkSummary};
 use crate::uploads::UploadList;
 use crate::work::{SERVER_LABEL, WorkReport, WorkStatus};
@@ -195,6 +197,10 @@ pub struct Facts {
     pub master_started_ms: u64,
     /// Expiration of the leader's certificate, in seconds since 1970. `None`: it has none.
     pub certificate_expires: Option<u64>,
+    /// Result of the leader's check of its machine and keys. `None`: unknown.
+    pub leader_check: Option<MasterCheck>,
+    /// Fingerprints of the keys under which secrets are stored.
+    pub secret_key_ids: BTreeSet<String>,
     /// The uploads. Those that have a copy may be left out.
     pub uploads: UploadList,
     /// The named volumes, by role and name.
@@ -212,6 +218,7 @@ impl Facts {
         all.extend(self.of_volumes());
         all.extend(self.of_frameworks());
         all.extend(self.of_masters());
+        all.extend(self.of_checks());
         all.extend(self.of_agents());
         all.extend(self.of_holders());
         all.extend(self.of_requests());

@@ -2,16 +2,17 @@
 
 use std::fs;
 use std::io::ErrorKind;
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use api::machine::{self, check_address, check_disk};
 use clap::{ArgMatches, FromArgMatches as _};
 use election::{HostPort, Masters};
 use forwarder::{Holder, holder};
 use libproc::Security;
-use nix::sys::statvfs::statvfs;
+use master::SecretStorage;
 use state::zookeeper::ZkUrl;
 use tracing::subscriber::{NoSubscriber, with_default};
 
@@ -28,10 +29,6 @@ use crate::security::{DaemonSecurityFlags, SecurityFlags};
 
 /// Maximum time to look up a name.
 const LOOKUP: Duration = Duration::from_secs(5);
-/// Free space below which daemons soon stop working, in MiB.
-const FULL_MIB: u64 = 64;
-/// Free space below which to warn, in MiB.
-const NEARLY_FULL_MIB: u64 = 1024;
 
 /// The kind of a daemon.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -86,6 +83,9 @@ pub(super) async fn check(unit: &Unit, online: bool) -> Vec<Finding> {
     let ip = daemon.address(&masters);
     daemon.port(ip);
     daemon.disk();
+    if kind == Kind::Master {
+        daemon.secrets_keys();
+    }
     let security = daemon.credentials(ip);
     if let Some(security) = security {
         daemon.protection(&security, ip);
@@ -101,6 +101,12 @@ impl Daemon<'_> {
     fn add(&mut self, level: Level, option: Option<&str>, text: impl Into<String>) {
         let place = option.and_then(|option| self.unit.place_of(option));
         self.findings.push(self.unit.finding(level, place, text));
+    }
+
+    /// Adds a fault of the machine, which the running daemon would report too.
+    fn add_fault(&mut self, option: &str, fault: &machine::Finding) {
+        let level = if fault.is_warning() { Level::Warning } else { Level::Error };
+        self.add(level, Some(option), fault.to_string());
     }
 
     /// Returns the value of an option, which may also be a default.
@@ -182,10 +188,8 @@ impl Daemon<'_> {
         let advertised: Option<IpAddr> = self.parsed("advertise_ip");
         let towards = masters.first().map(|(_, address)| ip_towards(*address));
         let ip = set.or(towards)?;
-        if UdpSocket::bind((ip, 0)).is_err() {
-            let text =
-                format!("this machine does not have the address {ip}: choose one of its own");
-            self.add(Level::Error, Some("ip"), text);
+        if let Some(finding) = check_address(ip) {
+            self.add_fault("ip", &finding);
             return advertised;
         }
         let remote = |(_, address): &(HostPort, SocketAddr)| !address.ip().is_loopback();
@@ -257,7 +261,6 @@ impl Daemon<'_> {
         let Some(existing) = path.ancestors().find(exists).map(Path::to_owned) else {
             return;
         };
-        let shown = existing.display();
         // systemd creates these directories, and gives them to the unit's user.
         let by_systemd = self.unit.state.iter().any(|state| path.starts_with(state));
         let account = self.account.clone();
@@ -275,19 +278,23 @@ impl Daemon<'_> {
                 self.add(Level::Error, Some(option), text);
             }
         }
-        let Ok(disk) = statvfs(&existing) else { return };
-        let free_mib = (disk.blocks_available() * disk.fragment_size()) >> 20;
-        if disk.flags().contains(nix::sys::statvfs::FsFlags::ST_RDONLY) {
-            let text = format!("{shown} is read-only: mount its file system with write access");
-            self.add(Level::Error, Some(option), text);
-        } else if free_mib < NEARLY_FULL_MIB {
-            let full = free_mib < FULL_MIB;
-            let level = if full { Level::Error } else { Level::Warning };
-            let text = format!("only {free_mib} MiB are free in {shown}: free some space");
-            self.add(level, Some(option), text);
-        } else if disk.files() > 0 && disk.files_available() == 0 {
-            let text = format!("no more files can be created in {shown}: delete some");
-            self.add(Level::Error, Some(option), text);
+        if let Some(finding) = check_disk(&existing) {
+            self.add_fault(option, &finding);
+        }
+    }
+
+    /// Reports a file with keys for secrets that the master cannot use.
+    fn secrets_keys(&mut self) {
+        const OPTION: &str = "secrets_key_file";
+        let Some(file) = self.text(OPTION).map(PathBuf::from) else { return };
+        let before = self.findings.len();
+        self.file(OPTION, &file);
+        // Another user than root may not be able to read it.
+        if self.findings.len() == before
+            && fs::File::open(&file).is_ok()
+            && let Err(error) = SecretStorage::KeyFile(file).check()
+        {
+            self.add(Level::Error, Some(OPTION), error.to_string());
         }
     }
 
@@ -341,12 +348,15 @@ impl Daemon<'_> {
                 false if option == "secret_file" => format!(
                     "{text}: copy it from another machine, or create the first one with `tepui keygen`"
                 ),
+                false if option == "secrets_key_file" => format!(
+                    "{text}: copy it from another master, or create the first one with `tepui secrets keygen`"
+                ),
                 false => format!("{text}: create it with `tepui certs`"),
             };
             self.add(Level::Error, Some(option), text);
             return;
         }
-        let is_secret = matches!(option, "secret_file" | "tls_key");
+        let is_secret = matches!(option, "secret_file" | "secrets_key_file" | "tls_key");
         let mode = fs::metadata(path).map_or(0, |file| file.mode());
         if is_secret && mode & 0o007 != 0 {
             let shown = path.display();

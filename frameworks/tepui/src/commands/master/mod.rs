@@ -241,6 +241,7 @@ pub(crate) fn run(args: Args) -> Result<ExitCode> {
         if let Some(directory) = &args.work_dir {
             disk_space::expose(&node, directory);
         }
+        master::start_self_check(&node, args.work_dir.clone(), secret_storage(&args));
         let child = args.child;
         let stand = match (&masters, &args.zk) {
             (Some(masters), _) => Some(masters.stand(&node, options(args.clone())?).await?),
@@ -336,17 +337,21 @@ fn percent(text: &str) -> Result<u8, String> {
     }
 }
 
+fn secret_storage(args: &Args) -> SecretStorage {
+    let open = args.security.admits_anyone() && !args.ip.is_loopback();
+    match &args.secrets_key_file {
+        None => SecretStorage::NoKey,
+        Some(_) if open => SecretStorage::Exposed,
+        Some(file) => SecretStorage::KeyFile(file.clone()),
+    }
+}
+
 fn options(args: Args) -> Result<master::Options> {
     let defaults = master::Options::default();
-    let open = args.security.admits_anyone() && !args.ip.is_loopback();
     if let Some(file) = &args.secrets_key_file {
         warn_if_readable(file);
     }
-    let secrets = match args.secrets_key_file {
-        None => SecretStorage::NoKey,
-        Some(_) if open => SecretStorage::Exposed,
-        Some(file) => SecretStorage::KeyFile(file),
-    };
+    let secrets = secret_storage(&args);
     secrets.check()?;
     Ok(master::Options {
         authentication: args.authentication.load()?,
