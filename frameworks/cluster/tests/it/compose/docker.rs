@@ -108,7 +108,7 @@ pub(super) struct Docker {
     last_used: BTreeMap<&'static str, BTreeSet<String>>,
     /// For each project, the data that nothing has used after its last `up`.
     unused: BTreeMap<&'static str, BTreeSet<usize>>,
-    /// The volumes of the last containers of each project and service, also after their removal.
+    /// The volumes of the last containers of each project and service, also of instances that are scaled away.
     last_mounts: BTreeMap<(&'static str, &'static str), BTreeSet<String>>,
 }
 
@@ -159,7 +159,10 @@ impl Docker {
     pub(super) fn leaves_data(&self, file: &File, removes_orphans: bool, is_certain: bool) -> bool {
         let (project, mut after) = (file.project, self.clone());
         after.up(file, removes_orphans);
-        let is_changed = |service: &str| removes_orphans || file.services.contains_key(service);
+        let is_changed = |service: &'static str| {
+            self.containers.contains_key(&(project, service))
+                && (removes_orphans || file.services.contains_key(service))
+        };
         let is_left = |(name, volume): (&String, &Volume)| {
             if is_certain {
                 let was_used = self.last_used.get(project).is_some_and(|all| all.contains(name));

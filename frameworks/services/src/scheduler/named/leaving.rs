@@ -101,7 +101,10 @@ impl ServiceScheduler {
             let is_leaving = options.orphans.contains(&app.id) || is_shared && is_of_project(app);
             !changed.contains_key(&app.id) && !is_leaving
         };
-        let dropped = self.dropped(changed.iter().map(|(id, app)| (id, app.as_ref())));
+        // A rollback can have mounted an unused volume again. For removed apps of a project, its record decides.
+        let present =
+            changed.iter().filter(|(id, _)| project.is_none() || self.stored(id).is_some());
+        let dropped = self.dropped(present.map(|(id, app)| (id, app.as_ref())));
         let known = self.definitions().chain(self.removed.apps().map(|app| &**app));
         let used = Names::of(known.filter(|app| is_of_project(app)));
         let record = draft.group.as_ref().and_then(|group| self.project(group));

@@ -78,7 +78,7 @@ fn volume_that_an_earlier_up_has_left_holds_back_nothing() {
         if is_down {
             shop.down();
         }
-        let wanted = up(&mut shop.stage, file("web= files=new:/data")).unwrap();
+        let wanted = up(&mut shop.stage, file("web= files=new:/data cache=other:/data")).unwrap();
         assert_eq!(wanted.retained, ["old"], "the master must not count it either");
     }
 }
