@@ -55,10 +55,11 @@ pub struct AppVolume {
 }
 
 impl AppVolume {
-    /// Returns the apps and numbers of the instances on an agent whose Compose file names none of their volumes.
+    /// Returns the apps and numbers of the instances with `lost` volumes, if their Compose file names none of their
+    /// volumes. `lost` contains IDs.
     pub fn unnamed_instances<'a>(
         all: &'a [AppVolume],
-        agent: &AgentId,
+        lost: &BTreeSet<&str>,
     ) -> BTreeSet<(&'a PathId, u32)> {
         let instance = |volume: &AppVolume| {
             let (project, service) = volume.labels.get(PROJECT).zip(volume.labels.get(SERVICE))?;
@@ -70,8 +71,7 @@ impl AppVolume {
             .filter(|volume| instance(volume).is_none())
             .map(|volume| &volume.app)
             .collect_set();
-        let there =
-            used.filter(|it| it.agent_id.as_ref() == Some(agent) && !named.contains(&it.app));
+        let there = used.filter(|it| lost.contains(it.id.as_str()) && !named.contains(&it.app));
         there.filter_map(|volume| Some((&volume.app, instance(volume)?))).collect_set()
     }
 }

@@ -129,9 +129,7 @@ fn only_instances_without_named_volumes_leave_a_lost_machine() {
     shop.up(request(&[cache, own, with_mounts("logs:/logs")], &super::projects::image("1")))
         .unwrap();
     let volumes = shop.stage.framework().volumes();
-    let on = |agent: &str| {
-        Vec::from_iter(AppVolume::unnamed_instances(&volumes, &agent.parse().unwrap()))
-    };
-    assert_eq!(on("agent-1"), [(&path("/shop/cache"), 1), (&path("/shop/cache"), 2)]);
-    assert_eq!(on("agent-2"), []);
+    let ids = ["shop_cache.2_db", "own-1", "shop_db.1_db", "logs"];
+    let instances = AppVolume::unnamed_instances(&volumes, &ids.into());
+    assert_eq!(instances, [(&path("/shop/cache"), 2)].into());
 }

@@ -3,13 +3,15 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use api::claims::VolumeState;
 use services::protocol::{AbandonSlot, Volumes};
 use services::scheduler::{AppVolume, ServiceScheduler};
 use tokio::time::{sleep, timeout};
 use types::AgentId;
+use types::small_code::Collect;
 
 use crate::client::Client;
-use crate::output;
+use crate::{named_volumes, output};
 
 /// Maximum time for a scheduler to list its volumes. It may have run on the lost machine.
 const ANSWER: Duration = Duration::from_secs(5);
@@ -21,12 +23,19 @@ const RETRY: Duration = Duration::from_secs(1);
 /// # Errors
 /// Fails if the master does not answer.
 pub(in crate::commands) async fn abandon(client: &Client, agent: &AgentId) -> Result<()> {
+    // A volume that has a copy on another machine is in another state.
+    let mut lost = named_volumes::list(client).await?.unwrap_or_default();
+    lost.retain(|volume| volume.agent_id == *agent && volume.state == VolumeState::MachineRemoved);
+    let lost = lost.iter().map(|volume| volume.id.as_str()).collect_set();
+    if lost.is_empty() {
+        return Ok(());
+    }
     for framework in client.frameworks().await? {
         let Some(scheduler) = client.scheduler_of::<ServiceScheduler>(&framework).await? else {
             continue;
         };
         let Ok(Ok(volumes)) = timeout(ANSWER, scheduler.ask(Volumes {})).await else { continue };
-        for (app, slot) in AppVolume::unnamed_instances(&volumes, agent) {
+        for (app, slot) in AppVolume::unnamed_instances(&volumes, &lost) {
             let request = AbandonSlot { app: app.clone(), slot };
             let mut answer = scheduler.ask(request.clone()).await;
             if answer.is_err() {
