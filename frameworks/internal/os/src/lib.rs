@@ -1,7 +1,9 @@
-//! What a program needs from its OS process: signals, a log that never blocks, and metrics of its disk.
+//! What a program needs from its OS process: signals, a log that never blocks, private directories, and metrics of its
+//! disk.
 
 #![cfg_attr(test, allow(clippy::unwrap_used, reason = "a test may panic"))]
 
+pub mod directories;
 pub mod disk_space;
 pub mod lifeline;
 pub mod log_lines;

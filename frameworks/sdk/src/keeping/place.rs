@@ -113,7 +113,9 @@ impl KeptIn {
             KeptIn::Memory => State::new(MemoryStorage::default()),
             KeptIn::File(path) => {
                 if let Some(directory) = path.parent() {
-                    let _ = std::fs::create_dir_all(directory); // opening the file reports the reason
+                    let doing = format!("create the directory {}", directory.display());
+                    std::fs::create_dir_all(directory)
+                        .map_err(|error| StorageError::failed(doing, error))?;
                 }
                 State::new(FileStorage::open(path)?)
             }

@@ -4,7 +4,6 @@ pub(crate) mod ensemble;
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -213,9 +212,7 @@ pub(crate) fn run(args: Args) -> Result<ExitCode> {
     super::on_every_core(async {
         let signals = daemon::signals()?;
         if let Some(directory) = &args.work_dir {
-            // Private, as its content is. An existing directory keeps its permissions.
-            let mut builder = std::fs::DirBuilder::new();
-            let made = builder.recursive(true).mode(0o700).create(directory);
+            let made = os::directories::create_private(directory);
             made.with_context(|| format!("could not make {}", directory.display()))?;
         }
         let listen = Listen {
@@ -257,7 +254,8 @@ pub(crate) fn run(args: Args) -> Result<ExitCode> {
             tracing::info!(%upid, version = api::VERSION, "master started");
             let stop = || async {
                 stand.stop().await;
-                node.shutdown().await;
+                // Unlike `shutdown`, this tells the election that the exit of its log is intended.
+                node.drain(Duration::ZERO).await;
             };
             daemon::serve_as(&node, &upid, &needed, signals, child, stop).await?;
             return Ok(ExitCode::SUCCESS);

@@ -1,7 +1,5 @@
 //! `tepui snapshot restore`: restores a snapshot.
 
-use std::fs::DirBuilder;
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -217,8 +215,7 @@ async fn into_state(args: &Args, place: &KeptIn, entries: Vec<Entry>) -> Result<
     if let KeptIn::File(path) = place
         && let Some(directory) = path.parent().filter(|path| !path.as_os_str().is_empty())
     {
-        let mut builder = DirBuilder::new();
-        let made = builder.recursive(true).mode(0o700).create(directory);
+        let made = os::directories::create_private(directory);
         made.with_context(|| format!("could not make {}", directory.display()))?;
     }
     let (state, node) = open_state(place, &args.place.master).await?;

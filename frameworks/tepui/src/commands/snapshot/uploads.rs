@@ -1,8 +1,8 @@
 //! Copies uploads between a snapshot and the masters.
 
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, File};
 use std::io::{self, Seek as _, Write};
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::Path;
 use std::time::Duration;
 
@@ -95,8 +95,7 @@ pub(super) async fn restore_into_cluster(
 pub(super) fn restore_into_work_dir(saved: &mut SavedUploads, work_dir: &Path) -> io::Result<()> {
     let directory = work_dir.join(UPLOADS);
     for digest in saved.digests() {
-        let mut builder = DirBuilder::new();
-        builder.recursive(true).mode(0o700).create(&directory)?;
+        os::directories::create_private(&directory)?;
         // The directory may belong to the user of the daemon, while root restores.
         let owner = fs::metadata(work_dir)?;
         let (uid, gid) = (Some(owner.uid()), Some(owner.gid()));

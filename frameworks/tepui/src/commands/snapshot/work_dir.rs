@@ -1,7 +1,7 @@
 //! The work directory of a stopped master.
 
 use std::fs;
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
@@ -49,8 +49,7 @@ impl WorkDir {
     pub(crate) async fn restore(&self, entries: Vec<Entry>, now_ms: u64) -> Result<Vec<PathBuf>> {
         let shown = self.path.display();
         if !self.path.is_dir() {
-            let mut builder = fs::DirBuilder::new();
-            let made = builder.recursive(true).mode(0o700).create(&self.path);
+            let made = os::directories::create_private(&self.path);
             made.with_context(|| format!("could not make {shown}"))?;
         }
         // The directory may belong to the user of the daemon, while root restores.

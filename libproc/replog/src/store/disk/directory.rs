@@ -32,8 +32,10 @@ impl Directory {
     pub fn make(path: &Path) -> Result<Directory, StoreError> {
         let shown = || path.display().to_string();
         if !path.is_dir() {
-            let mut builder = DirBuilder::new();
-            let made = builder.recursive(true).mode(0o700).create(path);
+            // Only the directory itself is private: other programs may share its parents.
+            let made = path.parent().map_or(Ok(()), fs::create_dir_all);
+            let made =
+                made.and_then(|()| DirBuilder::new().recursive(true).mode(0o700).create(path));
             made.map_err(StoreError::io("make", shown()))?;
             let parent = path.parent().filter(|parent| *parent != Path::new(""));
             let synced = sync_directory(parent.unwrap_or(Path::new(".")));
