@@ -88,7 +88,10 @@ pub(crate) fn code(result: anyhow::Result<ExitCode>) -> ExitCode {
     if is_closed(&error) {
         return ExitCode::SUCCESS;
     }
-    output::note(&format!("error: {}", text(&error)));
+    output::note(&crate::logging::for_stderr(
+        tracing::Level::ERROR,
+        format!("error: {}", text(&error)),
+    ));
     ExitCode::from(code_of(&error))
 }
 

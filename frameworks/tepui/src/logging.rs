@@ -1,15 +1,17 @@
 //! Logging to stderr, as text or JSON, and the export of traces.
 
-use std::io::{self, IsTerminal};
+use std::io::{self, IsTerminal, Write};
 use std::path::PathBuf;
 use std::process::Command;
-use std::sync::OnceLock;
+use std::sync::{LazyLock, OnceLock};
 
 use anyhow::{Context as _, Result};
 use clap::{Args, ValueEnum};
 use mesos_api::verbosity::LogSwitch;
 use os::log_lines;
 use telemetry::Exporter;
+use tracing::{Level, Metadata};
+use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::{Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Registry, reload};
@@ -169,7 +171,7 @@ impl LogFlags {
             self.log_and_export(level, filter, &exporter);
             return Some(exporter);
         }
-        let logs = tracing_subscriber::fmt().with_writer(log_lines::writer);
+        let logs = tracing_subscriber::fmt().with_writer(LogLines);
         // Fails only if logging was started before.
         let _ = match self.log_format {
             LogFormat::Text => {
@@ -194,7 +196,7 @@ impl LogFlags {
     fn log_and_export(&self, level: String, filter: EnvFilter, exporter: &Exporter) {
         let (filter, handle) = reload::Layer::new(filter);
         keep(level, move |filter| handle.reload(filter));
-        let logs = tracing_subscriber::fmt::layer().with_writer(log_lines::writer);
+        let logs = tracing_subscriber::fmt::layer().with_writer(LogLines);
         let logs: Box<dyn Layer<Registry> + Send + Sync> = match self.log_format {
             LogFormat::Text => logs.with_ansi(io::stderr().is_terminal()).boxed(),
             LogFormat::Json => logs.json().flatten_event(true).boxed(),
@@ -221,5 +223,69 @@ fn exporter(daemon: &str) -> Option<Exporter> {
             output::note(&format!("warning: no traces are exported: {error}"));
             None
         }
+    }
+}
+
+/// True if standard error is a stream to the journal of systemd. Processes with other streams also inherit the
+/// variable.
+static IS_JOURNAL: LazyLock<bool> = LazyLock::new(|| {
+    let Ok(stream) = std::env::var("JOURNAL_STREAM") else { return false };
+    nix::sys::stat::fstat(io::stderr())
+        .is_ok_and(|own| stream == format!("{}:{}", own.st_dev, own.st_ino))
+});
+
+/// Returns a text for standard error: with priorities if that leads to the journal.
+pub(crate) fn for_stderr(level: Level, text: String) -> String {
+    if *IS_JOURNAL { with_priority(level, &text) } else { text }
+}
+
+/// Begins each line with a priority of syslog, which the journal removes and stores.
+fn with_priority(level: Level, text: &str) -> String {
+    let priority = match level {
+        Level::ERROR => "<3>",
+        Level::WARN => "<4>",
+        Level::INFO => "<6>",
+        _ => "<7>",
+    };
+    text.split_inclusive('\n').flat_map(|line| [priority, line]).collect()
+}
+
+/// Creates a writer to standard error for each event.
+struct LogLines;
+
+/// Writes one event of this level.
+struct LogLine(Level);
+
+impl MakeWriter<'_> for LogLines {
+    type Writer = LogLine;
+
+    fn make_writer(&self) -> LogLine {
+        LogLine(Level::INFO)
+    }
+
+    fn make_writer_for(&self, event: &Metadata<'_>) -> LogLine {
+        LogLine(*event.level())
+    }
+}
+
+impl Write for LogLine {
+    fn write(&mut self, event: &[u8]) -> io::Result<usize> {
+        let text = for_stderr(self.0, String::from_utf8_lossy(event).into_owned());
+        log_lines::writer().write_all(text.as_bytes()).map(|()| event.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_line_of_an_event_has_its_priority() {
+        assert_eq!(with_priority(Level::WARN, "a\nb\n"), "<4>a\n<4>b\n");
+        assert_eq!(with_priority(Level::ERROR, "error: a"), "<3>error: a");
     }
 }
