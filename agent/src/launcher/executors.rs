@@ -179,7 +179,8 @@ impl Executors {
             if mem::replace(&mut executor.was_asked, true) {
                 continue;
             }
-            if executor.passes_signals {
+            // With a stop signal of its own, SIGTERM means something else to the program and its workers.
+            if executor.passes_signals || executor.stop_signal != Signal::SIGTERM as i32 {
                 ask(pid, executor.stop_signal);
             } else {
                 others.insert(pid);

@@ -22,9 +22,11 @@ mod executors;
 mod handle;
 mod limits;
 mod line;
+mod oom_score;
 mod orphans;
 mod processes;
 mod raw;
+mod shutdown;
 mod sweep;
 mod wire;
 pub mod zygote;
@@ -33,6 +35,7 @@ mod zygote_socket;
 pub(crate) use sweep::kill_all as end_orphans;
 
 pub use handle::{Launcher, Survival, Survivors};
+pub use shutdown::end_all;
 
 use std::path::{Path, PathBuf};
 use std::{collections::BTreeMap, fmt, future::Future, pin::Pin, time::Duration};
@@ -61,6 +64,9 @@ pub struct LaunchRequest {
     /// ends its tasks itself.
     #[serde(default)]
     pub grace: Option<Duration>,
+    /// Requested memory in MiB. When the machine runs out of memory, the process that exceeds this most is killed.
+    #[serde(default)]
+    pub mem_mib: u64,
     /// Standard input and output.
     #[serde(default)]
     pub io: Io,
@@ -83,6 +89,7 @@ impl LaunchRequest {
             limits: Vec::new(),
             outlives_agent: false,
             grace: None,
+            mem_mib: 0,
             io: Io::Files,
             place: ProcessPlacement::Here,
             what: What::Builtin { start: Vec::new() },

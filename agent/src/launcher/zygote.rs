@@ -45,9 +45,9 @@ pub type RunExecutor = fn(ExecutorStart) -> i32;
 /// Grace period of executors when the agent has exited.
 const AGENT_GONE_GRACE: Duration = Duration::from_secs(2);
 /// Maximum grace period of executors when the machine shuts down. After 90 s, systemd kills all processes itself.
-const SHUTDOWN_GRACE: Duration = Duration::from_secs(80);
+pub(super) const SHUTDOWN_GRACE: Duration = Duration::from_secs(80);
 /// Time to wait for processes to exit after SIGKILL. Longer than the time for a single orphan.
-const KILLED_GRACE: Duration = Duration::from_secs(6);
+pub(super) const KILLED_GRACE: Duration = Duration::from_secs(6);
 /// Interval at which a zygote without an agent checks whether its socket still exists.
 const LOOK: Duration = Duration::from_secs(2);
 
@@ -230,7 +230,7 @@ impl Zygote {
                 self.executors.child_died();
             } else {
                 self.read_requests(); // notices the exit of the agent, which shortens the grace period
-                self.end_within(SHUTDOWN_GRACE, None); // SIGTERM: sent to all processes at shutdown
+                self.end_within(SHUTDOWN_GRACE, None); // SIGTERM: the machine shuts down
             }
         }
     }

@@ -263,6 +263,8 @@ pub(crate) enum Command {
     #[command(hide = true)]
     ChildOf(hidden::ChildOf),
     #[command(hide = true)]
+    EndTasks(hidden::EndTasks),
+    #[command(hide = true)]
     Forwarder(Box<forwarder::Args>),
 }
 
@@ -335,6 +337,7 @@ impl Command {
             Command::Zygote => hidden::zygote(),
             Command::Executor => hidden::executor(),
             Command::ChildOf(args) => hidden::child_of(args),
+            Command::EndTasks(args) => hidden::end_tasks(&args),
             Command::Forwarder(args) => forwarder::run(*args),
         }
     }

@@ -206,7 +206,7 @@ enum Recover {
 }
 
 /// Directory in the work directory with the addresses of launchers, which outlive an agent.
-const LAUNCHERS: &str = "launchers";
+pub(super) const LAUNCHERS: &str = "launchers";
 
 /// Runs the agent until it is stopped.
 ///
@@ -381,6 +381,10 @@ fn options(args: Args, master: std::net::SocketAddr) -> Result<agent::Options> {
     }
     let work_dir = std::fs::canonicalize(&work_dir)
         .with_context(|| format!("could not find {}", work_dir.display()))?;
+    if switch_user && let Some(closed) = os::directories::closed_to_others(&work_dir) {
+        let directory = closed.display();
+        tracing::warn!(%directory, "tasks of other users cannot reach their sandboxes: run chmod o+x on the directory");
+    }
     let AgentResources { resources, named } = args.resources.unwrap_or_default();
     let mut hidden = args.security.security.secrets();
     hidden.extend(args.authentication.secrets());

@@ -1,9 +1,10 @@
 //! Internal commands: the zygote of an agent, and a process that ends with its parent.
 
 use std::os::unix::process::CommandExt as _;
+use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 
-use anyhow::{Result, bail};
+use anyhow::{Context as _, Result, bail};
 use nix::sys::prctl;
 use nix::sys::signal::Signal;
 use nix::unistd::{Pid, getppid};
@@ -19,6 +20,23 @@ pub(crate) fn zygote() -> ! {
 /// Always fails.
 pub(crate) fn executor() -> Result<ExitCode> {
     bail!("executors are started by `tepui agent`, not by hand")
+}
+
+/// Ends the tasks that have outlived an agent. The unit tepui-tasks runs this when the machine shuts down.
+#[derive(Debug, clap::Args)]
+pub(crate) struct EndTasks {
+    /// Work directory of the agent
+    work_dir: PathBuf,
+}
+
+/// Ends the tasks, and waits for them.
+///
+/// # Errors
+/// Fails if the directory cannot be read, or the tasks do not end.
+pub(crate) fn end_tasks(args: &EndTasks) -> Result<ExitCode> {
+    let ended = agent::launcher::end_all(&args.work_dir.join(super::agent::LAUNCHERS));
+    ended.with_context(|| format!("could not end the tasks of {}", args.work_dir.display()))?;
+    Ok(ExitCode::SUCCESS)
 }
 
 /// Runs a command that receives a signal when its parent process exits.
