@@ -19,6 +19,11 @@ fn units() -> Vec<(String, String)> {
     units.collect()
 }
 
+/// Returns the units that run a process.
+fn daemons() -> Vec<(String, String)> {
+    units().into_iter().filter(|(name, _)| name != "tepui-tasks").collect()
+}
+
 /// Returns the values of a setting in a unit.
 fn values<'a>(unit: &'a str, setting: &str) -> Vec<&'a str> {
     let lines = unit.lines().filter_map(|line| line.split_once('='));
@@ -36,9 +41,11 @@ fn variables(command: &clap::Command) -> BTreeSet<String> {
 
 #[test]
 fn every_unit_starts_a_daemon_with_valid_flags() {
-    let units = units();
-    assert_eq!(units.len(), 6);
-    for (name, unit) in units {
+    let daemons = daemons();
+    assert_eq!(daemons.len(), 6);
+    for (name, unit) in daemons {
+        let files = crate::settings::FILES.map(|file| format!("-{file}"));
+        assert_eq!(values(&unit, "EnvironmentFile"), files, "{name}");
         let [line] = values(&unit, "ExecStart")[..] else {
             panic!("{name} starts one program");
         };
@@ -68,9 +75,19 @@ fn every_variable_of_the_package_exists() {
 }
 
 #[test]
-fn every_unit_is_installed() {
-    let manifest = include_str!("../Cargo.toml");
-    for (name, _) in units() {
-        assert!(manifest.contains(&format!("unit-name = \"{name}\"")), "{name}");
+fn scripts_start_and_stop_every_daemon() {
+    let scripts = [
+        include_str!("../package/postinst"),
+        include_str!("../package/prerm"),
+        include_str!("../package/install"),
+    ];
+    for (name, _) in daemons() {
+        assert!(scripts.iter().all(|script| script.contains(&name)), "{name}");
     }
+}
+
+/// dpkg stops an upgrade with a question if the operator and the release have both changed such a file.
+#[test]
+fn package_has_no_conffile() {
+    assert!(!include_str!("../Cargo.toml").contains("\"etc/"));
 }

@@ -1,17 +1,22 @@
-//! Settings of daemons: environment variables, which systemd reads from `/etc/default/tepui`.
+//! Settings of daemons: environment variables, which systemd reads from two files in `/etc/default`.
 
-use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 use anyhow::{Context as _, bail};
 use clap::Arg;
 use nix::unistd::{Pid, getppid};
+use sdk::SecurityFiles;
+use sdk::security::{SECRET_FILE, TLS_CA, TLS_CERT, TLS_KEY};
 use text_file::settings::{self, Content, Setting};
-use types::small_code::Collect;
 
-/// The settings file of the units.
+/// The settings file of the operator.
 pub(crate) const FILE: &str = "/etc/default/tepui";
+/// The settings file that `tepui setup` writes. It is not in the private `/etc/tepui`, because commands of all users
+/// read it.
+pub(crate) const CLUSTER_FILE: &str = "/etc/default/tepui-cluster";
+/// The settings files in the order in which the units read them. The last value of a variable counts.
+pub(crate) const FILES: [&str; 2] = [CLUSTER_FILE, FILE];
 /// Variable with the masters that commands use.
 pub(crate) const MASTER: &str = "TEPUI_MASTER";
 /// Maximum size of a settings file, in bytes.
@@ -25,6 +30,53 @@ pub(crate) fn read(path: &Path) -> anyhow::Result<Content> {
     let named = || format!("could not read {}", path.display());
     let bytes = text_file::bytes(path, FILE_MAX).with_context(named)?;
     settings::read(&bytes).with_context(named)
+}
+
+/// The settings of this machine as its daemons get them, each with its file.
+#[derive(Debug)]
+pub(crate) struct MachineSettings(Vec<(&'static str, Setting)>);
+
+impl MachineSettings {
+    /// Reads the [`FILES`], except those that are missing or private.
+    pub(crate) fn read() -> MachineSettings {
+        MachineSettings::of(FILES.map(|file| read(Path::new(file)).unwrap_or_default()))
+    }
+
+    /// Combines the contents of the [`FILES`].
+    pub(crate) fn of(contents: [Content; 2]) -> MachineSettings {
+        let mut all = Vec::new();
+        for (file, content) in FILES.into_iter().zip(contents) {
+            all.extend(content.settings.into_iter().map(|setting| (file, setting)));
+        }
+        MachineSettings(all)
+    }
+
+    /// Returns the value of a variable. `None`: it is not set, or empty.
+    pub(crate) fn value(&self, name: &str) -> Option<&str> {
+        self.deciding(name)
+            .map(|(_, setting)| setting.value.as_str())
+            .filter(|value| !value.is_empty())
+    }
+
+    /// Returns the file and line that decide a variable.
+    pub(crate) fn place(&self, name: &str) -> Option<String> {
+        self.deciding(name).map(|(file, setting)| format!("{file}, line {}", setting.line))
+    }
+
+    /// Returns the files with which this machine authenticates to its cluster.
+    pub(crate) fn credentials(&self) -> SecurityFiles {
+        let secrets = self.value(SECRET_FILE).into_iter().flat_map(|files| files.split(','));
+        SecurityFiles {
+            secrets: secrets.map(PathBuf::from).collect(),
+            certificate: self.value(TLS_CERT).map(PathBuf::from),
+            key: self.value(TLS_KEY).map(PathBuf::from),
+            authorities: self.value(TLS_CA).map(PathBuf::from),
+        }
+    }
+
+    fn deciding(&self, name: &str) -> Option<&(&'static str, Setting)> {
+        self.0.iter().rfind(|(_, setting)| setting.name == name)
+    }
 }
 
 /// Checks that systemd has read the security settings of the settings file, if it has started this process.
@@ -89,15 +141,11 @@ fn collect(command: &clap::Command, is_wanted: &dyn Fn(&Arg) -> bool, names: &mu
 
 /// Returns the name of a variable of this process, with the line of the settings file that sets it.
 pub(crate) fn described(name: &str) -> String {
-    static LINES: LazyLock<BTreeMap<String, (String, usize)>> = LazyLock::new(|| {
-        // The file may be missing, or private.
-        let content = read(Path::new(FILE)).unwrap_or_default();
-        let line = |setting: Setting| (setting.name, (setting.value, setting.line));
-        content.settings.into_iter().map(line).collect_map()
-    });
-    let value = std::env::var(name).unwrap_or_default();
-    match LINES.get(name).filter(|(set, _)| *set == value) {
-        Some((_, line)) => format!("{name} ({FILE}, line {line})"),
+    static SETTINGS: LazyLock<MachineSettings> = LazyLock::new(MachineSettings::read);
+    let is_from_file =
+        SETTINGS.value(name).unwrap_or_default() == std::env::var(name).unwrap_or_default();
+    match SETTINGS.place(name).filter(|_| is_from_file) {
+        Some(place) => format!("{name} ({place})"),
         None => name.to_owned(),
     }
 }

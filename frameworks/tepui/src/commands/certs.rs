@@ -16,7 +16,7 @@ use crate::output::{self, Existing};
 use crate::security::AUTHORITY_KEY;
 
 /// Name of the certificate authority.
-const AUTHORITY: &str = "tepui cluster";
+pub(super) const AUTHORITY: &str = "tepui cluster";
 /// File names of the certificate and the key of the authority.
 const CA: (&str, &str) = ("ca.pem", AUTHORITY_KEY);
 /// Seconds in a day.
@@ -92,6 +92,11 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
          --tls-ca={dir}/{ca}\n{dir}/{ca_key} signs further certificates: keep it secret"
     ));
     Ok(ExitCode::SUCCESS)
+}
+
+/// Returns the names for the certificate of a machine, which is given as in `--hosts`.
+pub(super) fn names_of(host: &str) -> Result<Names> {
+    Ok(Machine::find(host)?.names)
 }
 
 /// A machine or an operator that gets a certificate.

@@ -1,9 +1,10 @@
 //! Several machines on one network, with the package installed.
 
+use std::ffi::OsString;
 use std::fs;
 use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use nix::sched::{CloneFlags, setns};
 use serde_json::Value;
@@ -12,6 +13,9 @@ use test_rig::hosts::{Hosts, address};
 
 use crate::machine::{Machine, replace_line};
 use crate::manual;
+
+/// Creates a machine from its name, network, directory and program.
+type Create = fn(&str, Vec<OsString>, PathBuf, &Path) -> Result<Machine, String>;
 
 /// Machines `n1`, `n2`, … with the addresses 10.0.0.1 and following. Everything stops when dropped.
 pub(crate) struct Cluster {
@@ -25,13 +29,21 @@ impl Cluster {
     /// Installs the package on new machines, without starting its units. Returns `None` and prints
     /// the reason if this system does not permit namespaces.
     pub(crate) fn install(test: &str, machines: u8) -> Option<Cluster> {
-        let hosts = match Hosts::new(machines) {
-            Ok(hosts) => hosts,
-            Err(why) => {
-                test_rig::not_tried(&format!("operating several machines ({test}): {why}"));
-                return None;
-            }
+        Cluster::of(test, machines, |name, network, directory, program| {
+            Ok(Machine::install(name, network, directory, program))
+        })
+    }
+
+    /// Like [`Cluster::install`], with machines that [boot](Machine::boot) real systemd.
+    pub(crate) fn boot(test: &str, machines: u8) -> Option<Cluster> {
+        Cluster::of(test, machines, Machine::boot)
+    }
+
+    fn of(test: &str, machines: u8, create: Create) -> Option<Cluster> {
+        let not_tried = |why: String| {
+            test_rig::not_tried(&format!("operating several machines ({test}): {why}"))
         };
+        let hosts = Hosts::new(machines).map_err(not_tried).ok()?;
         let place = Scratch::new(test);
         // The master's user must reach its program.
         fs::set_permissions(place.path(), fs::Permissions::from_mode(0o755)).unwrap();
@@ -43,10 +55,10 @@ impl Cluster {
         let install = |number: u8| {
             let name = format!("n{number}");
             let directory = place.path().join(&name);
-            Machine::install(&name, hosts.on(number), directory, &program)
+            create(&name, hosts.on(number), directory, &program)
         };
-        let cluster =
-            Cluster { machines: (1..=machines).map(install).collect(), hosts, _place: place };
+        let all = (1..=machines).map(install).collect::<Result<_, _>>().map_err(not_tried).ok()?;
+        let cluster = Cluster { machines: all, hosts, _place: place };
         for number in 1..=machines {
             cluster.name(number, address(number));
         }
@@ -138,6 +150,11 @@ impl Cluster {
         self.machines[usize::from(number) - 1].switch_on();
         let units = self.on(number).enabled();
         self.on(number).sh(&format!("systemctl start {units}"));
+    }
+
+    /// Reboots a machine with real systemd.
+    pub(crate) fn reboot(&mut self, number: u8) {
+        self.machines[usize::from(number) - 1].reboot();
     }
 
     /// Gives a machine another address, under its old name. The settings on it stay as they are.

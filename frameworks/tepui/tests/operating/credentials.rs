@@ -1,19 +1,14 @@
 //! "Monitoring", and the secrets and certificates of SECURITY.
 
-use std::fs;
-
 use serde_json::Value;
-use test_rig::hosts::address;
 
-use crate::cluster::{Cluster, install_secret};
+use crate::cluster::Cluster;
 use crate::machine::Machine;
 use crate::manual;
 
 /// A service with a health check, whose executor has to reconnect after each restart of its agent.
 const APP: &str = r#"{"id": "app", "cmd": "exec sleep 1000", "cpus": 0.1, "mem": 32, "instances": 2,
     "healthChecks": [{"protocol": "COMMAND", "command": {"value": "true"}, "intervalSeconds": 1}]}"#;
-const RESTART: &str = "sudo systemctl restart tepui-master tepui-agent\n\
-                       sudo systemctl try-restart tepui-services";
 
 /// Returns the ids of the running instances.
 fn instances(machine: &Machine) -> Vec<String> {
@@ -26,11 +21,18 @@ fn instances(machine: &Machine) -> Vec<String> {
 
 #[test]
 fn secrets_and_certificates_are_replaced_while_tasks_run() {
-    let state = "TEPUI_SERVICES_STATE=masters";
-    let Some(cluster) = Cluster::three_masters("credentials", state) else {
+    let Some(cluster) = Cluster::install("credentials", 4) else {
         return;
     };
     let first = cluster.on(1);
+    (1..=4).for_each(|number| cluster.on(number).add_user("ada", 4001));
+    let setup = manual::block("RECIPES.md", "tepui setup --masters");
+    first.sh(&setup.lines().take(4).collect::<Vec<_>>().join("\n"));
+    // Release 0.1.5 wrote the settings into the file of the operator.
+    cluster.on(2).sh(
+        "cat /etc/default/tepui-cluster >> /etc/default/tepui; rm /etc/default/tepui-cluster; \
+                      tepui agents",
+    );
     // There is no user of Prometheus here.
     let token = manual::block("MONITORING.md", "install -m 640");
     let token = token.replace("-g prometheus ", "");
@@ -39,7 +41,6 @@ fn secrets_and_certificates_are_replaced_while_tasks_run() {
          curl --fail --silent --header \"Authorization: Bearer $token\" n1:5050/metrics");
     assert!(metrics.contains("log_leading"), "{metrics}");
 
-    first.sh("sudo systemctl enable --now tepui-services; export TEPUI_SERVICES=masters");
     let apply = format!("echo '{APP}' | tepui services apply --wait -");
     first.eventually(&apply, |_| true);
     let before = instances(first);
@@ -51,53 +52,30 @@ fn secrets_and_certificates_are_replaced_while_tasks_run() {
         assert_eq!(instances(first), before);
     };
 
-    first.sh("sudo tepui keygen /etc/tepui/new.key; sudo chown tepui /etc/tepui/new.key");
-    let secret = fs::read(first.path("/etc/tepui/new.key")).unwrap();
-    for number in [2, 3] {
-        install_secret(cluster.on(number), "/etc/tepui/new.key", &secret);
-    }
-    for files in ["/etc/tepui/new.key,/etc/tepui/cluster.key", "/etc/tepui/new.key"] {
-        let setting = format!("TEPUI_SECRET_FILE={files}");
-        for number in 1..=3 {
-            cluster.on(number).add_settings(&setting);
-            let restart = format!("export {setting}\n{RESTART}");
-            cluster.on(number).sh(&restart);
-        }
-        verify();
-    }
-    let old = "TEPUI_SECRET_FILE=/etc/tepui/cluster.key tepui status --master=n1";
-    let denied = first.try_sh(old);
+    first.sh("cp /etc/tepui/cluster.key old.key");
+    first.sh(&manual::block("SECURITY.md", "--new-secret"));
+    verify();
+    let denied = first.try_sh("TEPUI_SECRET_FILE=old.key tepui status --master=n1");
     assert!(denied.stderr.contains("the shared secrets differ"), "{denied:?}");
 
-    first.sh("tepui certs --dir=certs --hosts=10.0.0.1,10.0.0.2,10.0.0.3 --roaming=alice");
-    let settings = manual::block("SECURITY.md", "TEPUI_TLS_CERT=");
-    for number in 1..=3 {
-        let machine = cluster.on(number);
-        let ip = address(number).to_string();
-        let names = [format!("{ip}.pem"), format!("{ip}-key.pem"), "ca.pem".to_owned()];
-        for name in names {
-            let file = fs::read(first.path("certs").join(&name)).unwrap();
-            install_secret(machine, &format!("/etc/tepui/{name}"), &file);
-        }
-        machine.add_settings("TEPUI_SECRET_FILE=");
-        machine.add_settings(&settings.replace("10.0.0.1", &ip));
-        machine.sh(RESTART);
-    }
-    first.sh(
-        "unset TEPUI_SECRET_FILE
-         export TEPUI_TLS_CERT=certs/alice.pem TEPUI_TLS_KEY=certs/alice-key.pem TEPUI_TLS_CA=certs/ca.pem",
-    );
+    first.sh(&manual::block("SECURITY.md", "--tls > join"));
     verify();
-    let curl = "curl --cert certs/alice.pem --key certs/alice-key.pem --cacert certs/ca.pem";
-    first.sh(&format!("{curl} --fail --silent https://10.0.0.2:5050/metrics"));
-    let checked = first.sh("sudo -E tepui check");
+    let member = "TEPUI_MASTER=n1,n2,n3 TEPUI_TLS_CA=/etc/tepui/ca.pem TEPUI_TOKEN_FILE=ada.token";
+    assert_eq!(first.sh(&format!("{member} tepui run echo hello")), "hello\n");
+    first.sh("curl --cacert /etc/tepui/ca.pem --fail --silent https://n2:5050/metrics");
+    let checked = first.sh("sudo tepui check");
     assert!(checked.starts_with("no problems found"), "{checked}");
+    // Each master can add machines.
+    cluster.on(3).sh("tepui setup --masters=n1,n2,n3 | ssh n4 tepui setup -");
+    cluster.await_agents(4, 4);
 
     // Daemons load replaced certificates by themselves.
-    first.sh("tepui certs --dir=certs --hosts=10.0.0.1
-         sudo cp certs/10.0.0.1-key.pem /etc/tepui/
-         sudo cp certs/10.0.0.1.pem /etc/tepui/");
     let replaced = "use the replaced secret or certificate";
-    first.eventually("journalctl -u tepui-master", |text| text.contains(replaced));
+    let earlier = first.journal("tepui-master").matches(replaced).count();
+    first.sh(
+        "mkdir certs; cp /etc/tepui/ca*.pem certs; tepui certs --dir=certs --hosts=node=10.0.0.1
+         sudo cp certs/node-key.pem certs/node.pem /etc/tepui/",
+    );
+    first.eventually("journalctl -u tepui-master", |text| text.matches(replaced).count() > earlier);
     first.sh("tepui agents");
 }

@@ -62,6 +62,13 @@ fn base() -> Option<Layer> {
     Some(layer)
 }
 
+/// Returns the pages of a registry with only the image `busybox`. `None`: busybox is not installed.
+pub(crate) fn busybox() -> Option<Pages> {
+    let mut pages = Pages::new();
+    push(&mut pages, "busybox", &[&Blob::of(base()?.finish())], &json!({"Env": ["PATH=/bin"]}));
+    Some(pages)
+}
+
 /// Returns the pages of a registry with all images. `None`: busybox, nginx, PostgreSQL or nss_wrapper is not installed.
 pub(crate) fn registry() -> Option<Pages> {
     let installed = fs::read_dir("/usr/lib/postgresql").ok()?.flatten();

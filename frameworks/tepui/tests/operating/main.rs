@@ -27,6 +27,7 @@ mod replacing_masters;
 mod schedulers;
 mod sending;
 mod setup;
+mod systemd;
 mod three_masters;
 mod troubleshooting;
 mod upgrade;

@@ -64,7 +64,9 @@ fn five_lines_turn_fresh_machines_into_a_cluster_for_compose() {
 
     // Repeating it changes nothing, and keys are never replaced.
     first.sh("tepui setup --masters=n1,n2,n3 | cmp - join");
-    let other = first.try_sh("sed 's/_key\":\"/&0/' join | ssh n2 tepui setup -");
+    let damaged = first.try_sh("sed 's/_key\":\"/&0/' join | ssh n2 tepui setup -");
+    assert!(damaged.code == Some(1) && damaged.stderr.contains("has changed"), "{damaged:?}");
+    let other = first.try_sh("sed 's/_key\":\"/&0/; s/checksum/none/' join | ssh n2 tepui setup -");
     assert!(other.code == Some(1) && other.stderr.contains("another cluster"), "{other:?}");
 
     // Without systemd, it does not claim to start anything. Another machine becomes an agent.

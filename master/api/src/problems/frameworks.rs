@@ -62,7 +62,8 @@ impl Facts {
         let (id, name) = (framework.info.id.as_ref()?, &framework.info.name);
         let start = match scheduler_kind(framework).unwrap_or_default() {
             _ if framework.info.labels.get(crate::work::SUPERVISED_LABEL).is_some() => {
-                "with `tepui schedulers`, or see `journalctl -u tepui-schedulers`".to_owned()
+                "with `systemctl start tepui-schedulers` or `tepui schedulers`, or see `journalctl -u \
+                 tepui-schedulers`".to_owned()
             }
             kind @ ("services" | "jobs" | "cron") => format!("with `tepui {kind} start`"),
             _ => "again".to_owned(),

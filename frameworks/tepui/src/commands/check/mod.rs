@@ -13,7 +13,6 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::CommandFactory as _;
-use types::small_code::SortIndirect;
 
 use self::report::{Finding, Level, Report, SourceLine};
 use self::unit::Unit;
@@ -68,9 +67,12 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
     let mut report = Report::default();
     let mut files: Vec<PathBuf> = args.files.clone();
     if files.is_empty() {
-        files = units.iter().flat_map(|unit| unit.files().to_vec()).collect();
-        files.sort_indirect();
-        files.dedup();
+        // In the order of the units, because later files override earlier ones.
+        for file in units.iter().flat_map(Unit::files) {
+            if !files.contains(file) {
+                files.push(file.clone());
+            }
+        }
         files.retain(|file| file.exists()); // units start without it
         if files.is_empty() && args.command.is_empty() {
             let text = format!(
@@ -79,6 +81,12 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
                 settings::FILE
             );
             return Err(exit::error(exit::USAGE, text));
+        }
+    } else if args.command.is_empty() {
+        // The named files stand for that of the operator.
+        let of_setup = PathBuf::from(settings::CLUSTER_FILE);
+        if of_setup.exists() && !files.contains(&of_setup) {
+            files.insert(0, of_setup);
         }
     }
     let names = Names::new(&Cli::command());

@@ -302,7 +302,7 @@ mod tests {
     fn units_of_the_package_are_read_with_their_settings() {
         let master = unit("tepui-master", "MESOS_IP=10.0.0.1\nMESOS_MASTERS=n1,n2\n");
         assert_eq!(master.user.as_deref(), Some("tepui"));
-        assert_eq!(master.files, [Path::new("/etc/default/tepui")]);
+        assert_eq!(master.files, settings::FILES.map(Path::new));
         assert_eq!(master.state, [Path::new("/var/lib/tepui/master")]);
         let matches = master.options().unwrap().matches;
         let text = |name: &str| matches.get_raw(name).unwrap().next().unwrap().to_owned();

@@ -1,22 +1,29 @@
 //! The file with which a machine joins a cluster.
 
-use std::fs;
-use std::io::{self, ErrorKind};
+use std::io;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use election::{HostPort, Masters};
+use libproc::security::Authority;
 use local::new_key;
 use serde::{Deserialize, Serialize};
 
-/// File with the secret of the cluster.
-pub(super) const CLUSTER_KEY: &str = "/etc/tepui/cluster.key";
-/// File of masters with the keys for the secrets of tasks.
-pub(super) const SECRETS_KEY: &str = "/etc/tepui/secrets.key";
-/// Version of the format.
-const FORMAT: u32 = 1;
+use super::credentials::Installed;
+use crate::commands::certs;
+
+/// Latest version of the format. A file with one secret and no authority has version 1, which release 0.1.5 reads.
+const FORMAT: u32 = 2;
 /// Maximum size of the file in bytes.
 const BYTES_MAX: u64 = 64 << 10;
+
+/// A change of the credentials of a cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Step {
+    NewSecret,
+    DropOldSecret,
+    Tls,
+}
 
 /// Content of the file. Not `Debug`, because it has keys.
 #[derive(Serialize, Deserialize)]
@@ -24,20 +31,88 @@ pub(super) struct Join {
     format: u32,
     /// Masters, separated by commas.
     pub(super) masters: String,
-    /// Content of [`CLUSTER_KEY`].
-    pub(super) cluster_key: String,
-    /// Content of [`SECRETS_KEY`].
+    /// Secret of the cluster. With TLS, it only shows machines that still use it that the file is of their cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cluster_key: Option<String>,
+    /// Secret that is being replaced.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    old_cluster_key: Option<String>,
+    /// Keys for the secrets of tasks.
     pub(super) secrets_key: String,
+    /// Certificate of the authority. `None`: the cluster uses a secret.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) authority: Option<String>,
+    /// Private key of the authority. `None`: the operator issues the certificates.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) authority_key: Option<String>,
+    /// Detects changes, as by copying from a terminal. `None`: the file is of release 0.1.5.
+    checksum: Option<u32>,
 }
 
 impl Join {
-    /// Returns the file for a cluster with the keys of this machine, or new ones.
-    pub(super) fn create(masters: &str) -> Result<Join> {
-        let key =
-            |path| Ok::<_, anyhow::Error>(read_key(path)?.unwrap_or_else(|| new_key() + "\n"));
-        let names: Vec<String> = hosts(masters)?.into_iter().map(|it| it.host).collect();
-        let (cluster_key, secrets_key) = (key(CLUSTER_KEY)?, key(SECRETS_KEY)?);
-        Ok(Join { format: FORMAT, masters: names.join(","), cluster_key, secrets_key })
+    /// Returns the file for the cluster of this machine. Only a new cluster or a `step` gets new credentials.
+    pub(super) fn create(masters: &str, installed: &Installed, step: Option<Step>) -> Result<Join> {
+        let names: Vec<String> = hosts(masters)?.into_iter().map(|host| host.host).collect();
+        if let Some(path) =
+            installed.missing.as_ref().filter(|_| !installed.is_alone || installed.uses_tls())
+        {
+            bail!(
+                "{} does not exist, although the settings name it: copy it from another master",
+                path.display()
+            );
+        }
+        let has_tls = installed.uses_tls() || step == Some(Step::Tls);
+        let mut secrets = installed.secrets.clone();
+        secrets.dedup(); // equal after an interrupted `--drop-old-secret`
+        match step {
+            Some(Step::NewSecret | Step::DropOldSecret) if has_tls => {
+                bail!("this cluster uses TLS, and no secret")
+            }
+            Some(Step::NewSecret) if secrets.len() < 2 => secrets.insert(0, new_key() + "\n"),
+            Some(Step::DropOldSecret) => secrets.truncate(1),
+            _ => {}
+        }
+        if secrets.is_empty() && !has_tls {
+            ensure!(
+                installed.is_alone,
+                "this machine is part of a cluster, and its settings name no secret: set TEPUI_SECRET_FILE, or \
+                 give all \
+                 machines new credentials with --new-secret or --tls"
+            );
+            secrets.push(new_key() + "\n");
+        }
+        let (authority, authority_key) = match &installed.authority {
+            _ if !has_tls => (None, None),
+            Some(present) => (Some(present.clone()), installed.authority_key.clone()),
+            None => {
+                let new = Authority::new(certs::AUTHORITY)?;
+                (Some(new.certificate_pem().to_owned()), Some(new.key_pem()))
+            }
+        };
+        let mut join = Join {
+            format: if has_tls || secrets.len() > 1 { FORMAT } else { 1 },
+            masters: names.join(","),
+            cluster_key: secrets.first().cloned(),
+            old_cluster_key: secrets.get(1).cloned(),
+            secrets_key: installed.secrets_key.clone().unwrap_or_else(|| new_key() + "\n"),
+            authority,
+            authority_key,
+            checksum: None,
+        };
+        join.checksum = Some(join.sum());
+        Ok(join)
+    }
+
+    /// Returns the secrets of the cluster, the preferred one first.
+    pub(super) fn secrets(&self) -> Vec<&str> {
+        self.cluster_key.iter().chain(&self.old_cluster_key).map(String::as_str).collect()
+    }
+
+    fn sum(&self) -> u32 {
+        let optional =
+            [&self.cluster_key, &self.old_cluster_key, &self.authority, &self.authority_key];
+        let optional = optional.map(|text| text.as_deref().unwrap_or_default()).join("\0");
+        crc32fast::hash(format!("{}\0{}\0{optional}", self.masters, self.secrets_key).as_bytes())
     }
 
     /// Reads a file, or standard input for `-`.
@@ -58,8 +133,13 @@ impl Join {
             bail!("the file is of a later release: upgrade this machine");
         }
         let join: Join = serde_json::from_value(value).map_err(|_| invalid())?;
-        let is_whole =
-            [&join.cluster_key, &join.secrets_key].iter().all(|it| !it.trim().is_empty());
+        ensure!(
+            join.checksum.is_none_or(|checksum| checksum == join.sum()),
+            "the file has changed since it was printed: copy it again from the master, for example with scp"
+        );
+        let credential = join.authority.as_ref().or(join.cluster_key.as_ref());
+        let is_whole = credential.is_some_and(|text| !text.trim().is_empty())
+            && !join.secrets_key.trim().is_empty();
         let is_plain = !join.masters.contains(char::is_whitespace);
         (is_whole && is_plain).then_some(join).ok_or_else(invalid)
     }
@@ -91,17 +171,10 @@ fn hosts(text: &str) -> Result<Vec<HostPort>> {
     Ok(hosts)
 }
 
-/// Returns the content of a key file. `None`: it does not exist.
-pub(super) fn read_key(path: &str) -> Result<Option<String>> {
-    match fs::read_to_string(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        text => text.map(Some).with_context(|| format!("could not read {path}")),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::settings::MachineSettings;
 
     #[test]
     fn invalid_lists_and_files_are_explained_without_keys() {
@@ -113,11 +186,28 @@ mod tests {
         }
         let file =
             r#"{"format": 1, "masters": "n1", "cluster_key": "private", "secrets_key": "b"}"#;
-        assert_eq!(Join::parse(file).unwrap().cluster_key, "private");
+        assert_eq!(Join::parse(file).unwrap().secrets(), ["private"]);
         let error = |text: &str| Join::parse(text).map(drop).unwrap_err().to_string();
         for damaged in ["", "\"private\"", &file[..60], &file.replace("\"b\"", "\"\"")] {
             assert!(error(damaged).starts_with("expected the file"), "{damaged}");
         }
-        assert!(error(r#"{"format": 2}"#).contains("later release"));
+        assert!(error(r#"{"format": 3}"#).contains("later release"));
+    }
+
+    #[test]
+    fn damaged_file_is_refused() {
+        let installed =
+            Installed::find(&MachineSettings::of(Default::default()), |_| Ok(None)).unwrap();
+        for (step, format) in [(None, 1), (Some(Step::Tls), 2)] {
+            let join = Join::create("n1,n2,n3", &installed, step).unwrap();
+            let file = serde_json::to_string(&join).unwrap();
+            assert_eq!(Join::parse(&file).unwrap().format, format);
+            let part = &join.secrets_key[..6];
+            let changes = [(part, ""), ("_key\":\"", "_key\":\" "), ("n3", "n33")];
+            for (from, to) in changes {
+                let error = Join::parse(&file.replacen(from, to, 1)).map(drop).unwrap_err();
+                assert!(error.to_string().contains("has changed"), "{from}: {error}");
+            }
+        }
     }
 }

@@ -7,10 +7,10 @@ use anyhow::{Result, bail, ensure};
 use api::master::{AgentState, FrameworkState};
 use client::Options;
 use election::HostPort;
+use sdk::SecurityFiles;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-use super::join::CLUSTER_KEY;
 use super::settings::Member;
 use super::units::{AGENT, MASTER, SCHEDULERS};
 use crate::client::Client;
@@ -27,9 +27,9 @@ async fn listens(address: SocketAddr) -> bool {
 }
 
 /// Checks that the cluster which the package has started on this machine has no tasks. They would end with its agent.
-pub(super) async fn check_idle(has_secret: bool) -> Result<()> {
+pub(super) async fn check_idle(credentials: &SecurityFiles) -> Result<()> {
     let mut options = Options::default();
-    options.security.secrets.extend(has_secret.then(|| CLUSTER_KEY.into()));
+    options.security = credentials.clone();
     let listed = async { Client::new(options).await?.tasks(None, false).await };
     let why = match listed.await {
         Ok(tasks) if tasks.is_empty() => return Ok(()),
@@ -42,23 +42,33 @@ pub(super) async fn check_idle(has_secret: bool) -> Result<()> {
     )
 }
 
-/// Waits until the machine is part of the cluster, or only waits for other masters. Returns which of these is the case.
-pub(super) async fn wait(member: &Member, masters: &[(HostPort, SocketAddr)]) -> Result<String> {
+/// Waits until the master of this machine listens, if it has one.
+pub(super) async fn wait_for_master(member: &Member) -> Result<()> {
     let until = Instant::now() + START;
-    while member.is_master && !listens((member.ip, api::MASTER_PORT).into()).await {
+    while member.is_master() && !listens((member.ip, api::MASTER_PORT).into()).await {
         ensure!(Instant::now() < until, "the master does not start: {}", advice(MASTER));
         sleep(POLL).await;
     }
+    Ok(())
+}
+
+/// Waits until the machine is part of the cluster, or only waits for other masters. Returns which of these is the case.
+pub(super) async fn wait(
+    member: &Member,
+    masters: &[(HostPort, SocketAddr)],
+    credentials: &SecurityFiles,
+) -> Result<String> {
+    let until = Instant::now() + START;
     let mut absent = Vec::new();
     for (host, address) in masters {
         if !listens(*address).await {
             absent.push(host.host.as_str());
         }
     }
-    let daemons = if member.is_master { "master, agent and schedulers" } else { "agent" };
+    let daemons = if member.is_master() { "master, agent and schedulers" } else { "agent" };
     let mut options = Options::default();
     options.master = Some(member.masters.clone());
-    options.security.secrets = vec![CLUSTER_KEY.into()];
+    options.security = credentials.clone();
     let waiting = || {
         format!(
             "started the {daemons}. A new cluster begins when all masters run, and {} cannot be reached yet: run `tepui setup \
@@ -97,7 +107,7 @@ async fn check_registered(client: &Client, member: &Member) -> Result<()> {
         "the agent does not register: {}",
         advice(AGENT)
     );
-    if member.is_master {
+    if member.is_master() {
         let frameworks = client.frameworks().await?;
         let active = frameworks.iter().filter(|it| it.state == FrameworkState::Active);
         let kinds: Vec<&str> =

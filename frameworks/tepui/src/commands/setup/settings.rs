@@ -1,19 +1,19 @@
-//! The lines of `/etc/default/tepui` that make a machine part of a cluster.
+//! The settings that make a machine part of a cluster.
 
 use std::net::IpAddr;
 
 use anyhow::{Result, bail};
-use sdk::security::{SECRET_FILE, TLS_CERT};
-use text_file::settings::{Content, Setting, parse};
+use sdk::security::{SECRET_FILE, TLS_CA, TLS_CERT, TLS_KEY};
+use text_file::settings::parse;
 
-use super::join::{CLUSTER_KEY, SECRETS_KEY};
+use super::credentials::{CERTIFICATE, Plan};
 use crate::security::SECRETS_KEY_FILE;
-use crate::settings::{FILE, MASTER};
+use crate::settings::{CLUSTER_FILE, FILE, MASTER, MachineSettings};
 
 /// Variable with the address of the machine.
 const IP: &str = "MESOS_IP";
 /// Values with which the package is installed.
-const PACKAGED: [&str; 3] = ["", "127.0.0.1", "127.0.0.1:5050"];
+const PACKAGED: [&str; 2] = ["127.0.0.1", "127.0.0.1:5050"];
 
 /// A machine in a cluster.
 #[derive(Debug)]
@@ -21,75 +21,98 @@ pub(super) struct Member {
     /// Masters, separated by commas.
     pub(super) masters: String,
     pub(super) ip: IpAddr,
-    pub(super) is_master: bool,
+    /// Name of the machine in that list. `None`: it runs no master.
+    pub(super) master_name: Option<String>,
 }
 
-/// Returns the line that decides a variable.
-fn last<'a>(content: &'a Content, name: &str) -> Option<&'a Setting> {
-    content.settings.iter().rfind(|it| it.name == name)
+/// Returns the address in the settings. `None`: they have none that other machines can reach.
+pub(super) fn address(settings: &MachineSettings) -> Option<IpAddr> {
+    settings.value(IP)?.parse().ok().filter(|ip: &IpAddr| !ip.is_loopback())
 }
 
-/// Returns the address in a settings file. `None`: it has none that other machines can reach.
-pub(super) fn address(text: &str) -> Option<IpAddr> {
-    last(&parse(text), IP)?.value.parse().ok().filter(|ip: &IpAddr| !ip.is_loopback())
+/// Returns whether the agent uses the master of the package, which no other machine can reach.
+pub(super) fn is_alone(settings: &MachineSettings) -> bool {
+    settings.value("MESOS_MASTER").is_none_or(|value| PACKAGED.contains(&value))
 }
 
-/// Returns whether the agent of a settings file uses the master of the package, which no other machine can reach.
-pub(super) fn is_alone(text: &str) -> bool {
-    last(&parse(text), "MESOS_MASTER").is_none_or(|it| PACKAGED.contains(&it.value.as_str()))
-}
-
-pub(super) fn has_secret(text: &str) -> bool {
-    last(&parse(text), SECRET_FILE).is_some_and(|it| !it.value.is_empty())
+/// Combines the texts of the settings [files](crate::settings::FILES).
+pub(super) fn combined(texts: &[String; 2]) -> MachineSettings {
+    MachineSettings::of(texts.each_ref().map(|text| parse(text)))
 }
 
 impl Member {
-    /// Returns the variables with their values. Empty: it must not be set.
-    fn variables(&self) -> [(&'static str, String); 8] {
-        let only =
-            |condition: bool, value: &str| if condition { value.to_owned() } else { String::new() };
-        [
-            (IP, self.ip.to_string()),
-            ("MESOS_MASTER", self.masters.clone()),
-            ("MESOS_MASTERS", only(self.masters.contains(','), &self.masters)),
-            (MASTER, self.masters.clone()),
-            (SECRET_FILE, CLUSTER_KEY.to_owned()),
-            (SECRETS_KEY_FILE, only(self.is_master, SECRETS_KEY)),
-            ("MESOS_ZK", String::new()),
-            (TLS_CERT, String::new()),
-        ]
+    pub(super) fn is_master(&self) -> bool {
+        self.master_name.is_some()
     }
 
-    /// Returns a settings file with the variables of this machine. Other lines stay as they are.
+    /// Returns the new texts of the settings [files](crate::settings::FILES). That of the operator only loses the lines
+    /// that would override that of `setup`.
     ///
     /// # Errors
-    /// Fails if one of the variables has another value than that of the package.
-    pub(super) fn settings(&self, before: &str) -> Result<String> {
-        let content = parse(before);
-        let mut lines: Vec<String> = before.lines().map(str::to_owned).collect();
-        for (name, value) in self.variables() {
-            let set = last(&content, name);
-            let present = set.map_or("", |it| it.value.as_str());
-            // Agents only hide the key for secrets.
-            if present == value || name == SECRETS_KEY_FILE && !self.is_master {
-                continue;
-            }
-            if let Some(set) = set.filter(|_| !PACKAGED.contains(&present)) {
+    /// Fails if the present settings have another address or other masters.
+    pub(super) fn settings(&self, before: &[String; 2], plan: &Plan) -> Result<[String; 2]> {
+        let several = if self.masters.contains(',') { self.masters.as_str() } else { "" };
+        // An empty value means that the variable must not be set.
+        let mut variables = vec![
+            (IP, self.ip.to_string()),
+            ("MESOS_MASTER", self.masters.clone()),
+            ("MESOS_MASTERS", several.to_owned()),
+            (MASTER, self.masters.clone()),
+            ("MESOS_ZK", String::new()),
+        ];
+        let present = combined(before);
+        for (name, value) in &variables {
+            if present
+                .value(name)
+                .is_some_and(|present| present != value && !PACKAGED.contains(&present))
+            {
                 bail!(
-                    "{name} is set to another value in {FILE} (line {}): remove that line if it is no longer needed, or \
-                     complete the settings by hand",
-                    set.line
+                    "{name} is set to another value ({}): remove that line if it is no longer needed, or complete the \
+                     settings by hand",
+                    present.place(name).unwrap_or_default()
                 );
             }
-            let example = || lines.iter().position(|line| line.starts_with(&format!("#{name}=")));
-            let line = format!("{name}={value}");
-            match set.map(|it| it.line - 1).or_else(example) {
-                Some(index) => lines[index] = line,
-                None => lines.push(line),
+        }
+        variables
+            .extend([SECRET_FILE, TLS_CERT, TLS_KEY, TLS_CA].map(|name| (name, String::new())));
+        variables.extend(plan.files.variables());
+        variables.extend(
+            plan.secrets_key_file.iter().map(|file| (SECRETS_KEY_FILE, file.display().to_string())),
+        );
+
+        let mut own = format!(
+            "# Written by `tepui setup`, which replaces this file. Put your settings into {FILE}.\n"
+        );
+        for (name, value) in variables.iter().filter(|(_, value)| !value.is_empty()) {
+            own += &format!("{name}={}\n", quoted(value));
+        }
+        if self.is_master() && plan.files.certificate == Some(CERTIFICATE.into()) {
+            own += "# Admits members with an access token and no certificate.\nTEPUI_HTTP_ACCESS=pages\n";
+        }
+        let [_, of_operator] = before;
+        let mut lines: Vec<String> = of_operator.split_inclusive('\n').map(str::to_owned).collect();
+        for setting in parse(of_operator).settings {
+            if variables.iter().any(|(name, _)| *name == setting.name)
+                && let Some(line) = lines.get_mut(setting.line - 1)
+            {
+                *line = format!(
+                    "# `tepui setup` has replaced the next line: see {CLUSTER_FILE}.\n#{line}"
+                );
             }
         }
-        Ok(lines.join("\n") + "\n")
+        Ok([own, lines.concat()])
     }
+}
+
+/// Quotes a value if systemd or a shell would change it.
+fn quoted(value: &str) -> String {
+    if value.chars().all(|letter| letter.is_ascii_alphanumeric() || "/.,:_-".contains(letter)) {
+        return value.to_owned();
+    }
+    let escaped = ['\\', '"', '`', '$']
+        .iter()
+        .fold(value.to_owned(), |text, special| text.replace(*special, &format!("\\{special}")));
+    format!("\"{escaped}\"")
 }
 
 #[cfg(test)]
@@ -98,47 +121,60 @@ mod tests {
 
     const PACKAGE: &str = include_str!("../../../package/tepui.default");
 
-    fn member(masters: &str, is_master: bool) -> Member {
-        Member { masters: masters.to_owned(), ip: [10, 0, 0, 2].into(), is_master }
+    /// Returns the files of a master after its setup.
+    fn set_up(before: [&str; 2], secret: &str) -> Result<[String; 2]> {
+        let member = Member {
+            masters: "a,b,c".to_owned(),
+            ip: [10, 0, 0, 2].into(),
+            master_name: Some("b".to_owned()),
+        };
+        let mut plan = Plan::default();
+        plan.files.secrets.push(secret.into());
+        member.settings(&before.map(str::to_owned), &plan)
     }
 
     fn set(text: &str) -> String {
-        let lines = parse(text).settings.into_iter().map(|it| format!("{}={}", it.name, it.value));
+        let lines = parse(text)
+            .settings
+            .into_iter()
+            .map(|setting| format!("{}={}", setting.name, setting.value));
         lines.collect::<Vec<_>>().join(" ")
     }
 
     #[test]
-    fn settings_of_the_package_are_completed_in_place() {
-        let master = member("a,b,c", true);
-        let text = master.settings(&format!("{PACKAGE}MESOS_ATTRIBUTES=rack:1")).unwrap();
-        let expected = "MESOS_IP=10.0.0.2 MESOS_MASTER=a,b,c TEPUI_MASTER=a,b,c MESOS_MASTERS=a,b,c \
-                        TEPUI_SECRET_FILE=/etc/tepui/cluster.key TEPUI_SECRETS_KEY_FILE=/etc/tepui/secrets.key \
-                        MESOS_ATTRIBUTES=rack:1";
-        assert_eq!(set(&text), expected);
-        assert_eq!(text.lines().count(), PACKAGE.lines().count() + 1);
-        assert_eq!(master.settings(&text).unwrap(), text);
-        assert_eq!((address(PACKAGE), address(&text)), (None, Some(master.ip)));
-        let agent = set(&member("a", false).settings("").unwrap());
-        assert_eq!(
-            agent,
-            "MESOS_IP=10.0.0.2 MESOS_MASTER=a TEPUI_MASTER=a TEPUI_SECRET_FILE=/etc/tepui/cluster.key"
-        );
+    fn operator_keeps_only_the_settings_that_setup_does_not_write() {
+        let expected = "MESOS_IP=10.0.0.2 MESOS_MASTER=a,b,c MESOS_MASTERS=a,b,c TEPUI_MASTER=a,b,c \
+                        TEPUI_SECRET_FILE=/key";
+        // Release 0.1.5 wrote its settings into the file of the operator.
+        for before in [PACKAGE.to_owned(), expected.replace(' ', "\n"), String::new()] {
+            let after =
+                set_up(["", &format!("{before}\nMESOS_ATTRIBUTES=rack:1")], "/key").unwrap();
+            assert_eq!(
+                after.each_ref().map(|text| set(text)),
+                [expected, "MESOS_ATTRIBUTES=rack:1"]
+            );
+            assert_eq!(set_up([&after[0], &after[1]], "/key").unwrap(), after);
+        }
+    }
+
+    #[test]
+    fn unusual_path_is_read_back_unchanged() {
+        let path = r#"/my keys/a"b\c$d'"#;
+        assert_eq!(combined(&set_up(["", ""], path).unwrap()).value(SECRET_FILE), Some(path));
     }
 
     #[test]
     fn settings_of_another_cluster_are_not_replaced() {
-        for line in [
-            "MESOS_MASTERS=x,y,z",
-            "MESOS_IP=10.0.0.9",
-            "TEPUI_TLS_CERT=/a",
-            "TEPUI_SECRET_FILE=/b",
-        ] {
-            let error = member("a,b,c", true).settings(&format!("# ours\n{line}")).unwrap_err();
-            let name = line.split('=').next().unwrap();
-            assert!(
-                error.to_string().starts_with(name) && error.to_string().contains("line 2"),
-                "{error}"
-            );
+        for line in ["MESOS_MASTERS=x,y,z", "MESOS_IP=10.0.0.9", "MESOS_ZK=zk://a/b"] {
+            let (name, text) = (line.split('=').next().unwrap(), format!("# ours\n{line}"));
+            for (before, file) in [([text.as_str(), ""], CLUSTER_FILE), (["", text.as_str()], FILE)]
+            {
+                let error = set_up(before, "/key").unwrap_err().to_string();
+                assert!(
+                    error.starts_with(name) && error.contains(&format!("{file}, line 2")),
+                    "{error}"
+                );
+            }
         }
     }
 }

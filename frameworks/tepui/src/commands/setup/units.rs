@@ -4,9 +4,10 @@ use std::process::{Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 
-use crate::settings::FILE;
+use super::MASTER_USER;
+use crate::settings::{CLUSTER_FILE, FILE};
 
 pub(super) const MASTER: &str = "tepui-master";
 pub(super) const AGENT: &str = "tepui-agent";
@@ -39,10 +40,18 @@ pub(super) fn check() -> Result<()> {
     // In a chroot, systemctl succeeds without an answer.
     let version = systemctl(&["show", "--property=Version"]).unwrap_or_default();
     ensure!(version.starts_with("Version="), "systemd does not run on this machine: {otherwise}");
-    ensure!(
-        systemctl(&["cat", MASTER, AGENT, SCHEDULERS]).is_ok(),
-        "the units of this release are not installed: install its package, or {otherwise}"
-    );
+    for unit in [MASTER, AGENT, SCHEDULERS] {
+        let Ok(text) = systemctl(&["cat", unit]) else {
+            bail!(
+                "the units of this release are not installed: install its package, or {otherwise}"
+            );
+        };
+        ensure!(
+            text.contains(CLUSTER_FILE),
+            "the unit {unit} does not read {CLUSTER_FILE}: add `EnvironmentFile=-{CLUSTER_FILE}` before the \
+             line for {FILE}"
+        );
+    }
     Ok(())
 }
 
@@ -69,17 +78,23 @@ pub(super) fn start(is_master: bool, is_changed: bool, leaves_own_cluster: bool)
     Ok(())
 }
 
-/// Explains how to start the daemons without systemd.
-pub(super) fn instructions(is_master: bool) -> String {
-    let agent = "tepui agent --work-dir=/var/lib/tepui/agent";
-    let commands = match is_master {
-        true => {
-            format!("tepui master --work-dir=/var/lib/tepui/master\n  {agent}\n  tepui schedulers")
-        }
-        false => agent.to_owned(),
-    };
+/// Explains how to start the daemons without systemd. `has_user`: the user of masters exists.
+pub(super) fn instructions(is_master: bool, has_user: bool) -> String {
+    let mut commands = String::new();
+    if is_master {
+        let directory = "/var/lib/tepui/master";
+        let as_user = match has_user {
+            true => format!(
+                "install -d -m 700 -o {MASTER_USER} {directory} && setpriv --reuid={MASTER_USER} --regid={MASTER_USER} \
+                 --init-groups "
+            ),
+            false => String::new(),
+        };
+        commands = format!("\n  {as_user}tepui master --work-dir={directory}\n  tepui schedulers");
+    }
     format!(
-        "the files are written, and no daemon was started. Run these as root, with the variables of {FILE}, under a \
-         supervisor that restarts them:\n  {commands}"
+        "the files are written, and no daemon was started. Run these as root, with the variables of {CLUSTER_FILE} and \
+         then those of {FILE}, under a supervisor that restarts them:{commands}\n  tepui agent \
+         --work-dir=/var/lib/tepui/agent"
     )
 }

@@ -1,5 +1,7 @@
 //! A machine with the package installed.
 
+mod nspawn;
+
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader};
@@ -15,7 +17,7 @@ const COMMAND_SECONDS: &str = "180";
 /// Maximum time for an expected state. Some are only reached after time limits of the daemons have passed.
 const SETTLED: Duration = Duration::from_secs(120);
 /// Programs that stand in for those of an installed system. They are beside this file.
-const PROGRAMS: [&str; 5] = ["boot", "journalctl", "ssh", "sudo", "systemctl"];
+const PROGRAMS: [&str; 6] = ["boot", "journalctl", "ssh", "sshd", "sudo", "systemctl"];
 /// Contains a link to each unit that starts with the machine.
 const ENABLED: &str = "/etc/systemd/system/multi-user.target.wants";
 /// User id of `tepui`, the user of masters.
@@ -37,6 +39,8 @@ pub(crate) struct Machine {
     directory: PathBuf,
     /// The machine's first process and its id, while the machine is on.
     first: Option<(Child, i32)>,
+    /// `None`: scripts stand in for systemd.
+    container: Option<nspawn::Container>,
 }
 
 impl Machine {
@@ -71,9 +75,11 @@ impl Machine {
         // This machine may have the package installed.
         fs::remove_dir_all(etc.join("tepui")).ok();
         fs::remove_dir_all(etc.join(&ENABLED[5..])).ok();
+        fs::remove_file(etc.join("default/tepui-cluster")).ok();
         fs::create_dir_all(etc.join("default")).unwrap();
         fs::copy(package.join("tepui.default"), etc.join("default/tepui")).unwrap();
-        let mut machine = Machine { name: name.to_owned(), network, directory, first: None };
+        let mut machine =
+            Machine { name: name.to_owned(), network, directory, first: None, container: None };
         machine.add_user("tepui", TEPUI_USER);
         machine.use_program(program);
         machine.switch_on();
@@ -256,6 +262,9 @@ impl Machine {
 
     /// Returns the last lines of each unit's log.
     fn logs(&self) -> String {
+        if self.container.is_some() {
+            return self.try_sh("journalctl --lines=60").stdout;
+        }
         let units = fs::read_dir(self.directory.join("journal")).unwrap().flatten();
         let mut all = String::new();
         for unit in units.map(|unit| unit.file_name().to_string_lossy().into_owned()) {
