@@ -38,9 +38,10 @@ impl Replica {
             return self.answer(from.node, Message::Failed { ballot });
         }
         if ballot > self.promised {
-            self.heard = self.now; // gives the candidate time to be elected
+            self.raise(ballot);
+            self.wait_for_candidate();
+            self.after.hold(Effect::Promised(ballot));
         }
-        self.raise(ballot);
         let Promise { commit, entries, damaged } = self.promise_from(first);
         self.answer(from.node, Message::Promised { ballot, commit, entries, damaged });
     }

@@ -4,6 +4,9 @@
 //! then asks the others whether they would promise its ballot, so that a candidate that cannot win
 //! disturbs nobody. Only then does it start phase 1. Followers that hear from a leader refuse the
 //! pre-vote.
+//!
+//! Phase 1 has no timeout, because it takes as long as the disks do. It ends with a quorum or with
+//! a higher ballot. An acceptor counts its own timeout from the moment its promise is durable.
 
 use crate::{
     Action, Ballot, Entry, Epoch, Member, Message, Millis, NodeId, Output, Position, Replica,
@@ -37,7 +40,6 @@ pub(crate) struct Campaign {
     /// True if this replica has lost a chosen entry. It then waits for all members, one of which
     /// may have the entry.
     waits_for_all: bool,
-    pub(crate) until: Millis,
     pub(crate) resend_at: Millis,
 }
 
@@ -98,7 +100,6 @@ impl Replica {
                 }
             }
             Role::PreVoting(pre_vote) if self.now >= pre_vote.until => self.start_election_later(),
-            Role::Preparing(campaign) if self.now >= campaign.until => self.start_election_later(),
             Role::Preparing(campaign) if self.now >= campaign.resend_at => {
                 campaign.resend_at = self.now.plus(options.resend_ms);
                 campaign.waits_for_all = false;
@@ -131,7 +132,7 @@ impl Replica {
     }
 
     fn ask_for_pre_votes(&mut self) {
-        if !self.may_be_candidate() {
+        if !self.may_be_candidate() || !self.after.is_settled() {
             self.role = Role::Follower { leader: None, election_at: None };
             self.heard = self.now;
             return;
@@ -211,7 +212,6 @@ impl Replica {
             from,
             promises: BTreeMap::new(),
             waits_for_all: from <= self.commit,
-            until: self.now.plus(options.election_ms),
             resend_at: self.now.plus(options.resend_ms),
         });
         self.after.hold(Effect::Promised(ballot));
@@ -227,13 +227,21 @@ impl Replica {
         }
     }
 
-    /// Counts this replica's own promise, which is durable now.
-    pub(crate) fn promised_myself(&mut self, ballot: Ballot) {
+    /// Handles a promise of this replica that is durable now. A candidate counts it as its own.
+    pub(crate) fn promise_stored(&mut self, ballot: Ballot) {
         let Role::Preparing(campaign) = &self.role else {
-            return;
+            return self.wait_for_candidate();
         };
         let promise = self.promise_from(campaign.from);
         self.promised(self.me, ballot, promise);
+    }
+
+    /// Gives another candidate time to be elected.
+    pub(crate) fn wait_for_candidate(&mut self) {
+        self.heard = self.now;
+        if matches!(self.role, Role::PreVoting(_) | Role::Follower { election_at: Some(_), .. }) {
+            self.become_follower(None);
+        }
     }
 
     pub(crate) fn promised(&mut self, from: Member, ballot: Ballot, promise: Promise) {

@@ -165,7 +165,7 @@ impl Replica {
         let Role::Leading(leader) = &mut self.role else {
             return;
         };
-        let patience = Millis(options.election_ms.0 * 3 / 4);
+        let patience = self.quorum_timeout.get(options.election_ms, self.now);
         let mut contacts: Vec<Millis> = config
             .members()
             .iter()
@@ -179,6 +179,7 @@ impl Replica {
         contacts.sort_unstable();
         let quorum = contacts[contacts.len() - config.accepting()];
         if self.now.since(quorum) > patience {
+            self.quorum_timeout.expire(leader.ballot);
             return self.become_follower(None); // a quorum may follow another leader
         }
         let lost = self.damage.spans.first().is_some_and(|span| span.first <= self.commit);
@@ -220,6 +221,7 @@ impl Replica {
     }
 
     pub(crate) fn followed(&mut self, from: Member, ballot: Ballot, round: u64, commit: Position) {
+        self.quorum_timeout.followed(ballot, self.now);
         let Role::Leading(leader) = &mut self.role else {
             return;
         };

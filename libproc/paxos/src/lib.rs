@@ -117,6 +117,7 @@ mod replica;
 #[cfg(feature = "sim")]
 pub mod sim;
 mod survivor;
+mod timing;
 mod window;
 
 pub use action::{Action, Entry};

@@ -9,8 +9,9 @@ pub struct Options {
     /// Interval between heartbeats of a leader.
     pub heartbeat_ms: Millis,
     /// Time without a heartbeat after which a follower starts an election. A leader steps down
-    /// after 75 % of this time without replies from a quorum. Should be several heartbeat
-    /// intervals, so that a lost message does not cause an election.
+    /// after 75 % of this time without replies from a quorum, or later if followers were slow
+    /// recently. Should be several heartbeat intervals, so that a lost message does not cause an
+    /// election.
     pub election_ms: Millis,
     /// Maximum random addition to `election_ms`, so that not all followers become candidates at
     /// once.

@@ -3,8 +3,14 @@
 use crate::{
     Ballot, Config, Configs, Damaged, Durable, Entry, Envelope, Epoch, Failure, Incarnation, Input,
     Leader, Life, Member, Message, Millis, NodeId, Output, Position, PreVote, Record, RequestId,
-    Setup, Snapshot, Space, Span, Status, Ticket, Violation, catch_up::CatchUp,
-    durable::AfterWrite, election::Campaign, reads::Reads, recovery::Recovery, window::Window,
+    Setup, Snapshot, Space, Span, Status, Ticket, Violation,
+    catch_up::CatchUp,
+    durable::AfterWrite,
+    election::Campaign,
+    reads::Reads,
+    recovery::Recovery,
+    timing::{Clock, QuorumTimeout},
+    window::Window,
 };
 
 /// Role of a replica.
@@ -25,7 +31,7 @@ pub(crate) enum Role {
 pub(crate) enum Effect {
     /// Sends a message.
     Send(NodeId, Message),
-    /// Counts this replica's own promise in phase 1.
+    /// A promise of this replica is durable, to itself or to another candidate.
     Promised(Ballot),
     /// Counts this replica's own votes in phase 2.
     Accepted { ballot: Ballot, first: Position, last: Position },
@@ -65,7 +71,10 @@ pub struct Replica {
     pub(crate) reads: Reads,
     pub(crate) requests: u64,
     pub(crate) halted: Option<Violation>,
+    clock: Clock,
+    /// Time without pauses, as measured by `clock`. All timeouts refer to it.
     pub(crate) now: Millis,
+    pub(crate) quorum_timeout: QuorumTimeout,
     pub(crate) random: u64,
     pub(crate) out: Vec<Output>,
     #[cfg(feature = "sim")]
@@ -111,6 +120,8 @@ impl Replica {
         }
         let mut replica = Self {
             me: Member { node: setup.node, life },
+            clock: Clock::new(now, setup.options.heartbeat_ms),
+            quorum_timeout: QuorumTimeout::default(),
             setup,
             incarnation,
             status: durable.status,
@@ -161,7 +172,7 @@ impl Replica {
         if self.halted.is_some() {
             return Vec::new();
         }
-        self.now = now.max(self.now);
+        self.now = self.now.plus(self.clock.advance(now));
         match input {
             Input::Tick { random } => {
                 self.random = random;
@@ -189,7 +200,8 @@ impl Replica {
         self.finish()
     }
 
-    /// Returns when the next [`Input::Tick`] is due.
+    /// Returns when the next [`Input::Tick`] is due. A later step counts as a pause of this
+    /// replica, which postpones its timeouts.
     pub fn deadline(&self) -> Millis {
         if self.halted.is_some() {
             return Millis::NEVER;
@@ -201,10 +213,12 @@ impl Replica {
             }
             Role::Follower { .. } => Millis::NEVER,
             Role::PreVoting(pre_vote) => pre_vote.until,
-            Role::Preparing(campaign) => campaign.resend_at.min(campaign.until),
+            Role::Preparing(campaign) => campaign.resend_at,
             Role::Leading(leader) => leader.deadline(),
         };
-        role.min(self.catch_up.deadline()).min(self.recovery_deadline()).min(self.reads.deadline())
+        let others =
+            self.catch_up.deadline().min(self.recovery_deadline()).min(self.reads.deadline());
+        self.clock.deadline(role.min(others).since(self.now))
     }
 
     fn tick(&mut self) {
@@ -223,7 +237,7 @@ impl Replica {
             let Some(effect) = self.release() else { break };
             match effect {
                 Effect::Send(to, message) => self.send(to, message),
-                Effect::Promised(ballot) => self.promised_myself(ballot),
+                Effect::Promised(ballot) => self.promise_stored(ballot),
                 Effect::Accepted { ballot, first, last } => {
                     self.accepted(self.me, ballot, first, last);
                 }
