@@ -17,9 +17,11 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// Returns the variables of the framework `name`, held by the master that `detector` finds.
 #[must_use]
 pub fn kept_by_masters(node: &Node, detector: Detector, name: &str) -> State {
+    let searching = detector.clone();
     let find = move || {
         let address = detector.leader()?.pid.upid().address();
         Some(Pid::assume(Upid::new(VARIABLES, address).ok()?))
     };
-    State::new(RemoteStorage::new(node, find, &format!("{name}/"), PATIENCE))
+    let (missed, prefix) = (move || searching.miss(), format!("{name}/"));
+    State::new(RemoteStorage::reporting_misses(node, find, missed, &prefix, PATIENCE))
 }

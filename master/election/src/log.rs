@@ -1,7 +1,7 @@
 //! Election through the log of the masters: the master whose replica leads the log is the leader.
 //!
 //! A replica that is cut off from the others stops leading before another one starts, provided that
-//! clocks run at a similar speed and messages are not delayed for long. In addition, the leader
+//! clocks run at a similar speed and no machine is overloaded. In addition, the leader
 //! must first become the only writer of the log, so a previous leader that has not noticed its
 //! replacement cannot change anything.
 
@@ -25,8 +25,8 @@ use crate::detect::{Detector, Leader, publish};
 use crate::imported_registry::ImportCandidates;
 use crate::protocol::{ELECTION, Electing, WhoLeads};
 
-/// Timeout for the reply of the leader's process.
-const ANSWER: Duration = Duration::from_secs(1);
+/// Timeout for the reply of the leader's process, which may be slow. The log detects its failure.
+const ANSWER: Duration = Duration::from_secs(10);
 /// Interval between requests to the leader until it is ready.
 const SEARCH: Duration = Duration::from_millis(20);
 /// Interval after that, to notice a restart of the leader.

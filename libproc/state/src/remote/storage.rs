@@ -36,6 +36,7 @@ pub struct RemoteStorage(Arc<Shared>);
 struct Shared {
     node: Node,
     find: Box<Find>,
+    missed: Box<dyn Fn() + Send + Sync>,
     /// Prepended to all names, to separate these variables from others in the same process.
     prefix: String,
     patience: Duration,
@@ -61,9 +62,22 @@ impl RemoteStorage {
         prefix: &str,
         patience: Duration,
     ) -> RemoteStorage {
+        RemoteStorage::reporting_misses(node, find, || (), prefix, patience)
+    }
+
+    /// Like [`new`](RemoteStorage::new). Calls `missed` when the process does not respond, so that
+    /// the caller can search for its new address at once.
+    pub fn reporting_misses(
+        node: &Node,
+        find: impl Fn() -> Option<Pid<StateAccess>> + Send + Sync + 'static,
+        missed: impl Fn() + Send + Sync + 'static,
+        prefix: &str,
+        patience: Duration,
+    ) -> RemoteStorage {
         RemoteStorage(Arc::new(Shared {
             node: node.clone(),
             find: Box::new(find),
+            missed: Box::new(missed),
             prefix: prefix.to_owned(),
             patience,
         }))
@@ -92,7 +106,8 @@ impl Shared {
             return Err(miss(false, "no process serves the state".to_owned()));
         };
         let asked = timeout(within, self.node.ask(&pid, message)).await;
-        match asked.unwrap_or(Err(AskError::Timeout)) {
+        let asked = asked.unwrap_or(Err(AskError::Timeout));
+        match asked.inspect_err(|_| (self.missed)()) {
             Ok(Ok(answer)) => Ok(Ok(answer)),
             Ok(Err(RejectReason::Again(why))) => Err(miss(false, why)),
             Ok(Err(RejectReason::Unknown(why))) => Err(miss(true, why)),

@@ -8,12 +8,13 @@ use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use libproc::{Node, Pid, Upid};
 use tokio::sync::{Notify, watch};
 
-use super::Leader;
+use super::{Leader, publish};
 use crate::masters::HostPort;
 use crate::protocol::{ELECTION, Electing, WhoLeads};
 
-/// Timeout for the reply of a master.
-const ANSWER: Duration = Duration::from_secs(1);
+/// Maximum duration of a search, and therefore of the wait for a slow master. The next search looks
+/// up the names again.
+const ANSWER: Duration = Duration::from_secs(5);
 /// Interval between requests while there is no leader.
 const SEARCH: Duration = Duration::from_millis(250);
 /// Interval between requests while there is a leader.
@@ -41,14 +42,7 @@ impl Search {
         while !self.found.is_closed() {
             let leader = self.find_leader().await;
             let pause = if leader.is_some() { LOOK } else { SEARCH };
-            self.found.send_if_modified(|known| {
-                let other = *known != leader;
-                if other {
-                    tracing::info!(leader = ?leader.as_ref().map(|l| &l.pid), "leader detected");
-                    known.clone_from(&leader);
-                }
-                other
-            });
+            publish(leader, &self.found);
             tokio::select! {
                 () = self.missed.notified() => tokio::time::sleep(SEARCH / 5).await,
                 () = tokio::time::sleep(pause) => {}
@@ -57,24 +51,35 @@ impl Search {
         }
     }
 
-    /// Asks all masters at the same time.
+    /// Asks all masters at the same time, so that a silent one does not delay the others.
     async fn find_leader(&self) -> Option<Leader> {
-        first(self.masters.iter().map(|master| self.leader_at(master))).await
+        let found = first(self.masters.iter().map(|master| self.leader_at(master)));
+        tokio::time::timeout(ANSWER, found).await.ok()?
     }
 
     /// Asks all addresses of a name. It can have several, of one master or of different ones.
     async fn leader_at(&self, master: &HostPort) -> Option<Leader> {
-        let addresses = tokio::time::timeout(ANSWER, master.look_up_all()).await;
-        let addresses = addresses.ok()?.ok()?.into_iter();
-        first(addresses.map(|address| self.ask(address))).await
+        let addresses = master.look_up_all().await.ok()?.into_iter();
+        first(addresses.map(|address| self.ask_until_it_leads(address))).await
     }
 
-    /// Returns the master at an address if it claims to be the leader.
-    async fn ask(&self, address: SocketAddr) -> Option<Leader> {
+    /// Returns the master at an address as soon as it claims to be the leader.
+    async fn ask_until_it_leads(&self, address: SocketAddr) -> Option<Leader> {
         let election: Pid<Electing> = Pid::assume(Upid::new(ELECTION, address).ok()?);
-        let asked = tokio::time::timeout(ANSWER, self.node.ask(&election, WhoLeads {}));
-        let answer = asked.await.ok()?.ok()?;
-        answer.leader.filter(|_| answer.is_me).and_then(Leader::of)
+        while !self.found.is_closed() {
+            let answer = self.node.ask(&election, WhoLeads {}).await.ok();
+            if let Some(info) =
+                answer.filter(|answer| answer.is_me).and_then(|answer| answer.leader)
+            {
+                return Leader::of(info);
+            }
+            let known = self.found.borrow().as_ref().map(|leader| leader.pid.upid().address());
+            if known == Some(address) {
+                publish(None, &self.found);
+            }
+            tokio::time::sleep(SEARCH).await;
+        }
+        None
     }
 }
 
