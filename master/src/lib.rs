@@ -167,8 +167,9 @@ pub async fn start_from(
 
 /// Lets frameworks store their state in the registry.
 fn keep_for_frameworks(node: &Node, state: &State, serving: Serving) -> Upid {
+    let state = election::with_renewals_in_memory(state);
     let keeping =
-        state::remote::serve_as(node, election::VARIABLES, state, registry::KEPT, serving);
+        state::remote::serve_as(node, election::VARIABLES, &state, registry::KEPT, serving);
     keeping.upid().clone()
 }
 

@@ -127,6 +127,12 @@ impl State {
         State { storage: Arc::new(storage) }
     }
 
+    /// Returns the storage, for example to wrap it in another one.
+    #[must_use]
+    pub fn shared_storage(&self) -> Arc<dyn Storage> {
+        self.storage.clone()
+    }
+
     pub(crate) fn storage(&self) -> &dyn Storage {
         &*self.storage
     }

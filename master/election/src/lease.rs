@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, FutureExt as _};
 use libproc::Node;
 use serde::{Deserialize, Serialize};
-use state::{State, Variable};
+use state::{Entry, State, Variable};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 use types::MasterInfo;
@@ -30,9 +30,27 @@ const LEADER: &str = "leader";
 
 /// Value of the variable.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-struct Lease {
+pub(crate) struct Lease {
     leader: MasterInfo,
     renewals: u64,
+    /// True if the leader continues when the variable returns to an earlier renewal, so that
+    /// renewals need not be stored. Missing in leases of 0.1.5 and earlier, which ignore it.
+    #[serde(default)]
+    is_volatile: bool,
+}
+
+impl Lease {
+    /// Returns the lease in an entry, if its renewals may be kept in memory.
+    pub(crate) fn volatile(entry: &Entry) -> Option<Lease> {
+        if entry.name.rsplit('/').next() != Some(LEADER) {
+            return None;
+        }
+        libproc::decode::<Lease>(&entry.value).ok().filter(|lease| lease.is_volatile)
+    }
+
+    pub(crate) fn is_renewal(&self) -> bool {
+        self.renewals > 0
+    }
 }
 
 /// Election with a variable in a shared state.
@@ -61,8 +79,11 @@ impl LeaseContest {
                         // longer than a leader may be silent.
                         _ => Instant::now(),
                     };
-                    if found.value().is_none() || since.elapsed() >= SILENCE {
-                        let lease = Lease { leader: leader.clone(), renewals: 0 };
+                    // An earlier attempt of this candidate may have succeeded despite an error.
+                    let is_free = found.value().is_none_or(|lease| lease.leader == *leader);
+                    if is_free || since.elapsed() >= SILENCE {
+                        let lease =
+                            Lease { leader: leader.clone(), renewals: 0, is_volatile: true };
                         let begun = Instant::now();
                         match self.state.store(found.clone().mutate(lease)).await {
                             Ok(Some(taken)) => return (taken, begun),
@@ -82,15 +103,10 @@ impl LeaseContest {
     async fn hold(&self, held: &mut Variable<Lease>, mut since: Instant) {
         loop {
             sleep(BEAT).await;
-            let Some(lease) = held.value().cloned() else {
-                return;
-            };
-            let renewed = Lease { renewals: lease.renewals + 1, ..lease };
             let begun = Instant::now();
-            let storing = self.state.store(held.clone().mutate(renewed));
-            match timeout_at(since + HELD, storing).await {
-                Ok(Ok(Some(renewed))) => (*held, since) = (renewed, begun),
-                Ok(Ok(None)) => {
+            match timeout_at(since + HELD, self.renew(held)).await {
+                Ok(Ok(true)) => since = begun,
+                Ok(Ok(false)) => {
                     return tracing::warn!("another scheduler has taken over the leadership");
                 }
                 Err(_) => {
@@ -100,10 +116,42 @@ impl LeaseContest {
                     );
                 }
                 Ok(Err(error)) if since.elapsed() >= HELD => return log_failure(&error),
-                // Retried. If the change was stored despite the error, the retry ends the lease.
                 Ok(Err(error)) => log_failure(&error),
             }
         }
+    }
+
+    /// Renews the variable once. Returns false if another candidate has taken it over.
+    async fn renew(&self, held: &mut Variable<Lease>) -> Result<bool, state::Error> {
+        while let Some(lease) = held.value().cloned() {
+            let renewed = Lease { renewals: lease.renewals + 1, ..lease };
+            if let Some(renewed) = self.state.store(held.clone().mutate(renewed)).await? {
+                *held = renewed;
+                return Ok(true);
+            }
+            if !self.refresh(held).await? {
+                break;
+            }
+        }
+        Ok(false)
+    }
+
+    /// Removes the variable, unless another candidate has taken it over.
+    async fn release(&self, mut held: Variable<Lease>) -> Result<(), state::Error> {
+        while !self.state.expunge(held.clone()).await? && self.refresh(&mut held).await? {}
+        Ok(())
+    }
+
+    /// Reads the current version, which differs after a change of the master or a lost response.
+    /// Returns false if the variable no longer names this leader.
+    async fn refresh(&self, held: &mut Variable<Lease>) -> Result<bool, state::Error> {
+        let found = self.state.fetch::<Lease>(LEADER).await?;
+        let leases = found.value().zip(held.value());
+        let is_own = leases.is_some_and(|(found, held)| found.leader == held.leader);
+        if is_own {
+            *held = found;
+        }
+        Ok(is_own)
     }
 
     async fn stand(
@@ -131,7 +179,7 @@ impl LeaseContest {
             () = &mut withdrawn => {
                 // Lets the next candidate take over immediately. If this fails, it waits for the
                 // timeout.
-                drop(self.state.expunge(held).await);
+                drop(self.release(held).await);
             }
             () = self.hold(&mut held, since) => {}
         }
@@ -191,12 +239,58 @@ impl Contest for LeaseContest {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
     use std::sync::atomic::{AtomicBool, Ordering};
+    use std::sync::{Arc, Mutex};
 
     use state::{Change, Entry, MemoryStorage, Storage, StorageError};
 
     use super::*;
+    use crate::with_renewals_in_memory;
+
+    /// Masters with one storage, as their clients see them.
+    struct Masters {
+        stored: State,
+        leader: Mutex<Arc<dyn Storage>>,
+    }
+
+    impl Masters {
+        fn new() -> Arc<Masters> {
+            let stored = State::new(MemoryStorage::default());
+            let leader = Mutex::new(with_renewals_in_memory(&stored).shared_storage());
+            Arc::new(Masters { stored, leader })
+        }
+
+        /// Elects a master. One of an earlier release stores every renewal.
+        fn elect(&self, is_earlier_release: bool) {
+            let state = if is_earlier_release {
+                self.stored.clone()
+            } else {
+                with_renewals_in_memory(&self.stored)
+            };
+            *self.leader.lock().unwrap() = state.shared_storage();
+        }
+    }
+
+    impl Storage for Masters {
+        fn get(&self, name: &str) -> BoxFuture<'static, Result<Option<Entry>, StorageError>> {
+            self.leader.lock().unwrap().get(name)
+        }
+
+        fn names(&self) -> BoxFuture<'static, Result<Vec<String>, StorageError>> {
+            self.leader.lock().unwrap().names()
+        }
+
+        fn commit(&self, changes: Vec<Change>) -> BoxFuture<'static, Result<bool, StorageError>> {
+            self.leader.lock().unwrap().commit(changes)
+        }
+    }
+
+    /// A lease as 0.1.5 reads and writes it.
+    #[derive(Clone, Serialize, Deserialize)]
+    struct ReleasedLease {
+        leader: MasterInfo,
+        renewals: u64,
+    }
 
     /// A shared storage whose first read takes longer than a leader may be silent.
     struct Stalling {
@@ -251,6 +345,71 @@ mod tests {
     }
 
     #[test]
+    fn leader_writes_once_per_master_and_survives_their_changes() {
+        run(async |node, _| {
+            let masters = Masters::new();
+            let contest = LeaseContest::new(State::new(masters.clone()));
+            let mut leader = contest.join(&node, &info("leader")).await.unwrap();
+            assert_eq!(leader.decided().await, Standing::Leading);
+            let mut standby = contest.join(&node, &info("standby")).await.unwrap();
+            for is_earlier_release in [false, false, true, false] {
+                masters.elect(is_earlier_release);
+                sleep(2 * BEAT).await;
+                let before = masters.stored.fetch::<Lease>(LEADER).await.unwrap();
+                sleep(3 * SILENCE).await;
+                let after = masters.stored.fetch::<Lease>(LEADER).await.unwrap();
+                assert_eq!(before != after, is_earlier_release);
+                assert_eq!(*leader.standing.borrow(), Standing::Leading);
+                assert_eq!(*standby.standing.borrow(), Standing::Waiting);
+            }
+            masters.elect(false);
+            leader.take_resign().await;
+            assert!(tokio::time::timeout(2 * BEAT, standby.decided()).await.is_ok());
+        });
+    }
+
+    #[test]
+    fn version_never_returns_after_a_renewal() {
+        run(async |_, _| {
+            let masters = Masters::new();
+            let contest = LeaseContest::new(State::new(masters.clone()));
+            let (mut held, _) = contest.take(&info("leader")).await;
+            let read = async || contest.state.fetch::<ReleasedLease>(LEADER).await.unwrap();
+            let mut outdated = Vec::new();
+            for round in 0..20 {
+                outdated.push(read().await);
+                assert!(contest.renew(&mut held).await.unwrap());
+                if round % 3 == 0 {
+                    masters.elect(round == 9);
+                }
+                let version = read().await.version();
+                assert!(outdated.iter().all(|earlier| earlier.version() != version));
+            }
+            for earlier in outdated {
+                let lease = ReleasedLease { leader: info("standby"), renewals: 0 };
+                assert!(contest.state.store(earlier.mutate(lease)).await.unwrap().is_none());
+            }
+        });
+    }
+
+    #[test]
+    fn scheduler_of_an_earlier_release_takes_over_and_its_renewals_are_stored() {
+        run(async |_, _| {
+            let masters = Masters::new();
+            let contest = LeaseContest::new(State::new(masters.clone()));
+            let (mut held, _) = contest.take(&info("suspended")).await;
+            assert!(contest.renew(&mut held).await.unwrap());
+            let mut taken = contest.state.fetch::<ReleasedLease>(LEADER).await.unwrap();
+            for renewals in 0..5 {
+                let lease = ReleasedLease { leader: info("earlier"), renewals };
+                taken = contest.state.store(taken.mutate(lease)).await.unwrap().unwrap();
+                assert!(!contest.renew(&mut held).await.unwrap());
+                masters.elect(false);
+            }
+        });
+    }
+
+    #[test]
     fn resigning_leader_is_replaced_immediately() {
         run(async |node, contest: LeaseContest| {
             let mut first = contest.join(&node, &info("first")).await.unwrap();
@@ -283,7 +442,7 @@ mod tests {
     #[test]
     fn silent_leader_is_replaced_and_cannot_continue() {
         run(async |node, contest: LeaseContest| {
-            let lease = Lease { leader: info("killed"), renewals: 3 };
+            let lease = Lease { leader: info("killed"), renewals: 3, is_volatile: false };
             let stored = contest.state.store(Variable::absent(LEADER).mutate(lease));
             let stored = stored.await.unwrap().unwrap();
             let begun = Instant::now();
@@ -292,7 +451,11 @@ mod tests {
             assert!(begun.elapsed() >= SILENCE);
             // The previous leader was only suspended. Its renewal fails because the version has
             // changed.
-            let renewed = stored.clone().mutate(Lease { leader: info("killed"), renewals: 4 });
+            let renewed = stored.clone().mutate(Lease {
+                leader: info("killed"),
+                renewals: 4,
+                is_volatile: false,
+            });
             assert!(contest.state.store(renewed).await.unwrap().is_none());
             let leader = contest.detector(&node).found().await;
             assert_eq!(leader.info.unwrap().id, "next");

@@ -29,6 +29,7 @@ mod log;
 mod masters;
 mod protocol;
 mod redirection;
+mod renewals;
 mod survey;
 mod zookeeper;
 
@@ -44,6 +45,7 @@ pub use log::{FIRST, LOST, LogContest};
 pub use masters::{BadMasters, HostPort, Masters};
 pub use protocol::{ELECTION, Electing, Leadership, RIGHTS, WhoLeads};
 pub use redirection::{NO_LEADER, not_ready, redirection};
+pub use renewals::with_renewals_in_memory;
 pub use survey::{replica_status, survey, who_leads};
 pub use zookeeper::{SESSION_TIMEOUT, ZooKeeperContest};
 
