@@ -7,12 +7,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use libproc::{AskError, Node, Pid, Upid};
+use libproc::{AskError, Node, Upid};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
-use super::remote::{ANSWER, Leader};
-use super::{Batch, Request, Response, SERVER, Serving};
+use super::remote::Leader;
+use super::replica_client::{ANSWER, ReplicaClient};
+use super::{Batch, Request, Response, SERVER};
 use crate::store::run_in_background;
 
 /// Maximum number of batches in flight. Requests that arrive meanwhile form the next one.
@@ -36,6 +37,7 @@ pub(super) struct Queue {
 
 struct Link {
     node: Node,
+    replicas: ReplicaClient,
     leader: Leader,
     /// A replica that does not know batches, while it leads. `None`: no such replica has replied.
     earlier_release: Mutex<Option<SocketAddr>>,
@@ -50,8 +52,8 @@ impl Drop for Caller<'_> {
 }
 
 impl Queue {
-    pub(super) fn new(node: Node, leader: Leader) -> Queue {
-        let link = Arc::new(Link { node, leader, earlier_release: Mutex::new(None) });
+    pub(super) fn new(node: Node, replicas: ReplicaClient, leader: Leader) -> Queue {
+        let link = Arc::new(Link { node, replicas, leader, earlier_release: Mutex::new(None) });
         Queue { link, callers: AtomicUsize::new(0), waiting: OnceLock::new() }
     }
 
@@ -92,11 +94,7 @@ impl Link {
         else {
             return Ok(Vec::new());
         };
-        match self
-            .node
-            .ask_within(&Pid::<Serving>::assume(server), Batch { requests }, ANSWER)
-            .await
-        {
+        match self.replicas.ask(server, Batch { requests }, ANSWER).await {
             Ok(responses) => Ok(responses.unwrap_or_default()),
             Err(AskError::NotAccepted) => {
                 *self.earlier_release.lock() = leader;

@@ -7,6 +7,7 @@ mod batching;
 mod gathering;
 mod quota;
 mod remote;
+mod replica_client;
 mod rows;
 mod scans;
 mod server;

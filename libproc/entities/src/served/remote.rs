@@ -8,25 +8,22 @@ use bytes::Bytes;
 use delivery::Parcel;
 use futures_util::future::{BoxFuture, FutureExt as _};
 use futures_util::stream::{TryStreamExt as _, iter, try_unfold};
-use libproc::{Accepts, AskError, Node, Pid, Upid, Wire};
+use libproc::{Accepts, AskError, Node, Upid, Wire};
 use parking_lot::Mutex;
 use state::{Change, Entry, Page, Scan, Snapshot, Storage, StorageError};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
 use super::batching::Queue;
+use super::replica_client::{ANSWER, ReplicaClient};
 use super::{
     BeginScan, Commit, CommitLarge, ContinueScan, Fetch, FetchAll, FetchLarge, LARGE_MAX,
     ListNames, ListNamesAfter, Load, Measure, Measured, RejectReason, Request, Response, SERVER,
     SNAPSHOT_MAX, Serving, Step, Value,
 };
 use crate::loading::NotEmpty;
-use crate::members;
 use crate::record::{decode, encode};
 
-/// Timeout of one request. The replica may have been lost, and leases must be renewed in time
-/// through another one.
-pub(super) const ANSWER: Duration = Duration::from_secs(1);
 /// Timeout of a request with data that does not fit into a message.
 const LARGE_ANSWER: Duration = Duration::from_secs(30);
 /// Timeout for saving or loading all variables.
@@ -46,8 +43,7 @@ const AGAIN: Duration = Duration::from_millis(50);
 #[derive(Clone)]
 pub(crate) struct Remote {
     node: Node,
-    /// `None`: the replicas announce themselves as members of the cluster.
-    replicas: Arc<Mutex<Option<Vec<SocketAddr>>>>,
+    replicas: ReplicaClient,
     /// The last known leader, and the index of the replica asked last.
     leader: Leader,
     /// `None`: each request is sent at once, in a message of its own.
@@ -72,16 +68,11 @@ impl Remote {
     }
 
     pub(crate) fn of_members(node: &Node) -> Remote {
-        let leader = Leader::default();
-        let queue = || Queue::new(node.clone(), leader.clone());
+        let (replicas, leader) = (ReplicaClient::new(node), Leader::default());
+        let queue = || Queue::new(node.clone(), replicas.clone(), leader.clone());
         let queues =
             Queues { reads: queue(), commits: queue(), large: Semaphore::new(IN_FLIGHT_MAX) };
-        Remote {
-            node: node.clone(),
-            replicas: Arc::default(),
-            leader,
-            queues: Some(Arc::new(queues)),
-        }
+        Remote { node: node.clone(), replicas, leader, queues: Some(Arc::new(queues)) }
     }
 
     /// Reads in a batch. `None`: the request must be sent alone.
@@ -115,11 +106,7 @@ impl Remote {
 
     /// Returns the addresses of the replicas that are known now.
     pub(crate) fn replicas(&self) -> Vec<SocketAddr> {
-        let given = self.replicas.lock().clone();
-        given.unwrap_or_else(|| {
-            let replicas = members::replicas(&self.node.members());
-            replicas.values().map(|replica| replica.address).collect()
-        })
+        self.replicas.addresses()
     }
 
     /// Returns the next replica to ask: the leader if it is known, otherwise each in turn. `None`: no replica is
@@ -135,7 +122,7 @@ impl Remote {
 
     /// Replaces the addresses of the replicas.
     pub(crate) fn set_replicas(&self, replicas: Vec<SocketAddr>) {
-        *self.replicas.lock() = Some(replicas);
+        self.replicas.set_addresses(replicas);
         self.leader.lock().0 = None;
     }
 
@@ -172,8 +159,7 @@ impl Remote {
                 continue;
             };
             let upid = Upid::new(SERVER, address).map_err(failed)?;
-            let asked =
-                self.node.ask_within(&Pid::<Serving>::assume(upid), message(), within).await;
+            let asked = self.replicas.ask(upid, message(), within).await;
             let (leader, error) = match asked {
                 Ok(Ok(done)) => {
                     self.leader.lock().0 = Some(address);

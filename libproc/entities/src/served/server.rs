@@ -28,9 +28,6 @@ use crate::record::{decode, encode};
 /// Pause before a replica that did not respond is asked again.
 const AGAIN: Duration = Duration::from_millis(100);
 
-/// Timeout of requests to the log.
-const PATIENCE: Duration = Duration::from_secs(5);
-
 /// Maximum size of the commits that share one entry of the log, in bytes. A larger commit is written alone.
 const GROUP_BYTES: usize = 128 << 10;
 
@@ -49,7 +46,7 @@ pub(crate) fn serve(
     log: Log,
     limit: Option<u64>,
 ) -> Result<(Pid<Serving>, LogStorage), SpawnError> {
-    let here = LogStorageOptions { here: true, patience: PATIENCE, ..LogStorageOptions::default() };
+    let here = LogStorageOptions { here: true, ..LogStorageOptions::default() };
     let storage = LogStorage::new(node, log.clone(), here);
     let server = Server {
         log,
