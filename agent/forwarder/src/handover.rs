@@ -1,5 +1,8 @@
 //! Hands listening sockets from a forwarder to its successor, so that no connection is refused meanwhile. The successor finds
 //! its predecessor through a socket in the directory of the forwarder, to which only its user has access.
+//!
+//! A retired forwarder listens on another socket there, to which all later ones connect. It therefore receives
+//! commands without the forwarders in between, and these end with their last connection.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, IoSlice, IoSliceMut, Write as _};
@@ -22,6 +25,8 @@ use crate::process::OsProcess;
 
 /// Name of the socket.
 const SOCKET: &str = "socket";
+/// Beginning of the names of the sockets of retired forwarders.
+const RETIRED: &str = "retired-";
 /// Byte that accompanies the socket for other forwarders.
 const PEERS: u8 = b'F';
 /// Byte that accompanies the socket of a published TCP port.
@@ -45,9 +50,33 @@ pub(crate) struct Sockets {
 /// Accepts a successor in this directory, which is created if it is missing.
 pub(crate) fn await_successor(directory: &Path) -> io::Result<UnixListener> {
     let _ = fs::remove_file(directory.join(SOCKET)); // of the predecessor
-    let listener = in_directory(directory, |path| UnixListener::bind(path))?;
+    listen(directory, SOCKET)
+}
+
+/// Accepts the forwarders that follow the successor.
+pub(crate) fn await_later_ones(directory: &Path) -> io::Result<UnixListener> {
+    let id: u128 = libproc::env::random();
+    listen(directory, &format!("{RETIRED}{id:x}"))
+}
+
+fn listen(directory: &Path, name: &str) -> io::Result<UnixListener> {
+    let listener = in_directory(directory, name, |path| UnixListener::bind(path))?;
     listener.set_nonblocking(true)?;
     Ok(listener)
+}
+
+/// Connects to all retired forwarders, and removes the sockets of those that have exited.
+pub(crate) fn connect_to_retired(directory: &Path) -> io::Result<Vec<UnixStream>> {
+    let mut streams = Vec::new();
+    for entry in fs::read_dir(directory)? {
+        let name = entry?.file_name();
+        let Some(name) = name.to_str().filter(|name| name.starts_with(RETIRED)) else { continue };
+        match in_directory(directory, name, |path| UnixStream::connect(path)) {
+            Ok(stream) => streams.push(stream),
+            Err(_) => drop(fs::remove_file(directory.join(name))),
+        }
+    }
+    Ok(streams)
 }
 
 /// Creates the directory, if it is missing.
@@ -60,7 +89,7 @@ pub(crate) fn make_directory(directory: &Path) -> io::Result<()> {
 
 /// Receives the listening sockets of the predecessor, and a connection to it. `None`: there is none.
 pub(crate) fn take_over(directory: &Path) -> Option<(UnixStream, Sockets)> {
-    let stream = in_directory(directory, |path| UnixStream::connect(path)).ok()?;
+    let stream = in_directory(directory, SOCKET, |path| UnixStream::connect(path)).ok()?;
     match receive_all(&stream) {
         Ok(sockets) => Some((stream, sockets)),
         Err(error) => {
@@ -142,10 +171,14 @@ pub(crate) fn hand_over(stream: &UnixStream, sockets: &Sockets) -> io::Result<()
     stream.write_all(&[END])
 }
 
-/// Calls `then` with a short path of the socket: paths of sockets are limited to 107 bytes.
-fn in_directory<T>(directory: &Path, then: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
+/// Calls `then` with a short path of a socket: paths of sockets are limited to 107 bytes.
+fn in_directory<T>(
+    directory: &Path,
+    name: &str,
+    then: impl FnOnce(&Path) -> io::Result<T>,
+) -> io::Result<T> {
     let directory = File::open(directory)?;
-    let short = format!("/proc/self/fd/{}/{SOCKET}", directory.as_raw_fd());
+    let short = format!("/proc/self/fd/{}/{name}", directory.as_raw_fd());
     then(Path::new(&short))
 }
 

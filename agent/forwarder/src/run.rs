@@ -1,6 +1,6 @@
 //! The process of a forwarder.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::io;
 use std::net::SocketAddr;
 use std::os::unix::net::UnixStream;
@@ -11,6 +11,7 @@ use std::time::Duration;
 use libproc::Security;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde::de::DeserializeOwned;
+use tokio::net::UnixListener;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::mpsc::{self, UnboundedSender};
 use tokio::time::{Instant, MissedTickBehavior, interval};
@@ -18,7 +19,9 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 use crate::callback::probe_ports;
 use crate::containers::Containers;
 use crate::control::{receive, send};
-use crate::handover::{await_successor, hand_over, make_directory, take_over};
+use crate::handover::{
+    await_later_ones, await_successor, connect_to_retired, hand_over, make_directory, take_over,
+};
 use crate::listeners::{Acceptor, Listeners};
 use crate::reachability::probe_peers;
 use crate::relay::now_ms;
@@ -47,14 +50,10 @@ pub struct Options {
 
 /// Events of the process.
 enum Input {
-    /// The agent, or the successor, has sent a command.
-    Command(Command),
-    /// The agent, or the successor, has exited.
-    Alone,
-    /// The predecessor has sent a report.
-    Predecessor(Event),
-    PredecessorExited,
-    Successor(UnixStream),
+    /// A command of the agent or a successor, with the number of its connection. `None`: it has exited.
+    Control(usize, Option<Command>),
+    /// A report of the predecessor with this number. `None`: it has exited, or obeys a later forwarder.
+    Predecessor(usize, Option<Event>),
     /// A task of this process has a report for the agent.
     Report(Event),
 }
@@ -65,8 +64,10 @@ struct Process {
     containers: Containers,
     workers: Workers,
     control: Option<OwnedWriteHalf>,
-    /// Forwarder that still has connections of its own.
-    predecessor: Option<OwnedWriteHalf>,
+    /// Number of the connection in `control`. Commands from earlier ones are outdated.
+    control_number: usize,
+    /// Retired forwarders that receive their commands from this one.
+    predecessors: HashMap<usize, OwnedWriteHalf>,
     /// Instances that are about to end, with the time limit.
     draining: HashMap<Arc<str>, Drain>,
     /// Since when there is no agent.
@@ -78,8 +79,8 @@ struct Process {
 /// An instance that waits for its connections to end.
 struct Drain {
     deadline: Instant,
-    /// Whether the predecessor has not reported yet.
-    awaits_predecessor: bool,
+    /// Predecessors that have not reported yet.
+    awaited: HashSet<usize>,
 }
 
 /// Runs a forwarder until its agent has been away for some time, or a successor has taken over and all connections have
@@ -90,6 +91,7 @@ struct Drain {
 pub async fn run(options: Options, security: Security, control: UnixStream) -> io::Result<()> {
     raise_file_limit();
     make_directory(&options.directory)?;
+    let retired = connect_to_retired(&options.directory)?;
     let (predecessor, sockets) = take_over(&options.directory).unzip();
     let sockets = sockets.unwrap_or_default();
     let successors = await_successor(&options.directory)?;
@@ -108,23 +110,27 @@ pub async fn run(options: Options, security: Security, control: UnixStream) -> i
     let mut listeners =
         Listeners::new(shared.clone(), acceptor.clone(), sockets.published, options.cluster);
     let port = listeners.open_for_peers(options.listen, sockets.peers)?;
-    let control = connect(control, inputs.clone(), Input::Command, || Input::Alone)?;
-    let predecessor = predecessor
-        .map(|it| connect(it, inputs.clone(), Input::Predecessor, || Input::PredecessorExited));
+    let control = connect(control, inputs.clone(), |command| Input::Control(0, command))?;
+    let mut predecessors = HashMap::new();
+    for (number, stream) in retired.into_iter().chain(predecessor).enumerate() {
+        let input = move |event| Input::Predecessor(number, event);
+        predecessors.insert(number, connect(stream, inputs.clone(), input)?);
+    }
     let mut process = Process {
         containers: Containers::new(shared.clone(), acceptor),
         shared,
         listeners,
         workers,
         control: Some(control),
-        predecessor: predecessor.transpose()?,
+        control_number: 0,
+        predecessors,
         draining: HashMap::new(),
         alone_since: None,
         is_retired: false,
         has_ended: false,
     };
     process.report(Event::Ready { port }).await;
-    let successors = tokio::net::UnixListener::from_std(successors)?;
+    let mut successors = UnixListener::from_std(successors)?;
     let mut tick = interval(TICK);
     let mut ports = interval(PORTS);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -132,8 +138,21 @@ pub async fn run(options: Options, security: Security, control: UnixStream) -> i
         let input = tokio::select! {
             Some(input) = received.recv() => input,
             Some(full) = is_full.recv() => Input::Report(Event::Full(full)),
-            Ok((stream, _)) = successors.accept(), if !process.is_retired => {
-                Input::Successor(stream.into_std()?)
+            Ok((stream, _)) = successors.accept() => {
+                let stream = stream.into_std()?;
+                if !process.is_retired {
+                    match await_later_ones(&options.directory).and_then(UnixListener::from_std) {
+                        Ok(later_ones) => successors = later_ones,
+                        // The successor passes their commands on.
+                        Err(error) => tracing::warn!(%error, "cannot accept later forwarders"),
+                    }
+                    process.retire(&stream)?;
+                }
+                process.obey(stream, &inputs)?;
+                if process.is_done(options.patience) {
+                    return Ok(());
+                }
+                continue;
             }
             _ = tick.tick(), if !process.draining.is_empty() => {
                 process.check_drains().await;
@@ -149,7 +168,7 @@ pub async fn run(options: Options, security: Security, control: UnixStream) -> i
                 continue;
             }
         };
-        process.handle(input, &inputs).await?;
+        process.handle(input, &inputs).await;
         if process.is_done(options.patience) {
             return Ok(());
         }
@@ -157,35 +176,33 @@ pub async fn run(options: Options, security: Security, control: UnixStream) -> i
 }
 
 impl Process {
-    async fn handle(&mut self, input: Input, inputs: &UnboundedSender<Input>) -> io::Result<()> {
+    async fn handle(&mut self, input: Input, inputs: &UnboundedSender<Input>) {
         match input {
-            Input::Command(command) => {
-                if let Some(predecessor) = &mut self.predecessor
-                    && !matches!(
-                        command,
-                        Command::Ping | Command::SetNames(_) | Command::SetContainers(_)
-                    )
-                    && send(predecessor, &command).await.is_err()
-                {
-                    self.predecessor = None;
+            Input::Control(number, _) if number != self.control_number => {}
+            Input::Control(_, Some(command)) => {
+                if !matches!(
+                    command,
+                    Command::Ping | Command::SetNames(_) | Command::SetContainers(_)
+                ) {
+                    for predecessor in self.predecessors.values_mut() {
+                        let _ = send(predecessor, &command).await; // the reader reports an exit
+                    }
                 }
                 self.execute(command, inputs).await;
             }
-            Input::Alone => {
+            Input::Control(_, None) => {
                 self.control = None;
                 self.alone_since = Some(Instant::now());
             }
-            Input::Predecessor(Event::Drained { instance }) => {
+            Input::Predecessor(number, Some(Event::Drained { instance })) => {
                 if let Some(drain) = self.draining.get_mut(&instance) {
-                    drain.awaits_predecessor = false;
+                    drain.awaited.remove(&number);
                 }
             }
-            Input::Predecessor(_) => {}
-            Input::PredecessorExited => self.predecessor = None,
-            Input::Successor(stream) => self.retire(stream, inputs)?,
+            Input::Predecessor(_, Some(_)) => {}
+            Input::Predecessor(number, None) => drop(self.predecessors.remove(&number)),
             Input::Report(event) => self.report(event).await,
         }
-        Ok(())
     }
 
     async fn execute(&mut self, command: Command, inputs: &UnboundedSender<Input>) {
@@ -221,7 +238,7 @@ impl Process {
                 self.shared.instances.drain(&instance);
                 let drain = Drain {
                     deadline: Instant::now() + limit,
-                    awaits_predecessor: self.predecessor.is_some(),
+                    awaited: self.predecessors.keys().copied().collect(),
                 };
                 self.draining.insert(instance, drain);
                 self.check_drains().await;
@@ -231,10 +248,10 @@ impl Process {
 
     /// Reports instances whose connections have ended.
     async fn check_drains(&mut self) {
-        let has_predecessor = self.predecessor.is_some();
         let (now, now_ms) = (Instant::now(), now_ms());
         let drained = self.draining.extract_if(|instance, drain| {
-            let awaits_predecessor = drain.awaits_predecessor && has_predecessor;
+            let awaits_predecessor =
+                drain.awaited.iter().any(|number| self.predecessors.contains_key(number));
             let is_idle = || self.shared.instances.is_idle(instance, now_ms);
             now >= drain.deadline || !awaits_predecessor && is_idle()
         });
@@ -257,21 +274,29 @@ impl Process {
         if let Some(control) = &mut self.control
             && send(control, &event).await.is_err()
         {
-            self.control = None; // `Input::Alone` follows
+            self.control = None; // the reader reports the exit
         }
     }
 
-    /// Gives all ports to a successor, which is also the source of further commands.
-    fn retire(&mut self, stream: UnixStream, inputs: &UnboundedSender<Input>) -> io::Result<()> {
+    /// Gives all ports to a successor.
+    fn retire(&mut self, stream: &UnixStream) -> io::Result<()> {
         stream.set_nonblocking(false)?;
         self.is_retired = true;
         self.shared.retired.send_replace(true);
         self.containers.set(Vec::new());
         let sockets = self.listeners.give_up();
-        if let Err(error) = hand_over(&stream, &sockets) {
+        if let Err(error) = hand_over(stream, &sockets) {
             tracing::warn!(%error, "could not hand over the ports to the next forwarder");
         }
-        self.control = Some(connect(stream, inputs.clone(), Input::Command, || Input::Alone)?);
+        Ok(())
+    }
+
+    /// Makes a later forwarder the source of commands, and closes the connection to the previous source.
+    fn obey(&mut self, stream: UnixStream, inputs: &UnboundedSender<Input>) -> io::Result<()> {
+        self.control_number += 1;
+        let number = self.control_number;
+        self.control =
+            Some(connect(stream, inputs.clone(), move |command| Input::Control(number, command))?);
         self.alone_since = None;
         Ok(())
     }
@@ -279,7 +304,7 @@ impl Process {
     /// Returns whether the process has nothing left to do.
     fn is_done(&self, patience: Duration) -> bool {
         let connections = self.workers.connections() + self.shared.flows();
-        let is_unused = connections == 0 && self.predecessor.is_none();
+        let is_unused = connections == 0 && self.predecessors.is_empty();
         let is_alone = self.alone_since.is_some_and(|since| since.elapsed() >= patience);
         self.has_ended || if self.is_retired { is_unused } else { is_alone }
     }
@@ -293,23 +318,22 @@ fn is_public(PortState { published, listening }: &PortState, own: SocketAddr) ->
         && ips.any(|ip| !ip.is_loopback() && (ip.is_unspecified() || *ip == own.ip()))
 }
 
-/// Receives messages from another process.
+/// Receives messages from another process, and `None` after the last one.
 fn connect<T: DeserializeOwned + Send + 'static>(
     stream: UnixStream,
     inputs: UnboundedSender<Input>,
-    input: impl Fn(T) -> Input + Send + 'static,
-    ended: impl FnOnce() -> Input + Send + 'static,
+    input: impl Fn(Option<T>) -> Input + Send + 'static,
 ) -> io::Result<OwnedWriteHalf> {
     stream.set_nonblocking(true)?;
     let (mut reader, writer): (OwnedReadHalf, _) =
         tokio::net::UnixStream::from_std(stream)?.into_split();
     tokio::spawn(async move {
         while let Ok(message) = receive(&mut reader).await {
-            if let Some(message) = message {
+            if message.is_some() {
                 let _ = inputs.send(input(message)); // fails when the process ends
             }
         }
-        let _ = inputs.send(ended());
+        let _ = inputs.send(input(None));
     });
     Ok(writer)
 }

@@ -32,6 +32,8 @@ struct Machine {
     forwarder: Forwarder,
     events: UnboundedReceiver<Event>,
     address: SocketAddr,
+    /// Notified when the forwarder has ended.
+    ended: tokio::sync::oneshot::Receiver<()>,
 }
 
 impl Machine {
@@ -43,11 +45,13 @@ impl Machine {
             cluster: "--cluster=test".to_owned(),
             patience: Duration::ZERO,
         };
+        let (runs, ended) = tokio::sync::oneshot::channel();
         // Forwarders wait for each other without returning to their runtime.
         std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             let runtime = runtime.unwrap();
             runtime.block_on(run(options, security, others)).unwrap();
+            let _ = runs.send(());
         });
         let (forwarder, mut events) = Forwarder::connect(own).unwrap();
         let ready = timeout(PATIENCE, events.recv()).await.unwrap().unwrap();
@@ -56,7 +60,7 @@ impl Machine {
         };
         let address = (ip, port).into();
         forwarder.send(Command::SetAddress(address));
-        Machine { forwarder, events, address }
+        Machine { forwarder, events, address, ended }
     }
 
     /// Publishes the service on this machine, and waits until it listens.
@@ -442,6 +446,27 @@ async fn successor_takes_over_while_connections_continue() {
     assert!(timeout(Duration::from_millis(200), drained).await.is_err());
     drop(client);
     second.wait(|event| matches!(event, Event::Drained { .. })).await;
+}
+
+#[tokio::test]
+async fn retired_forwarders_without_connections_end() {
+    let directory = tempfile::tempdir().unwrap();
+    let start = || Machine::start([127, 73, 0, 2], directory.path(), Security::none());
+    let mut first = start().await;
+    first.has(&[("a", true, program("a").await)]);
+    first.forwarder.send(Command::SetBackends(vec![first.backend("a")]));
+    first.publish().await;
+    let mut client = first.connect().await;
+    assert_eq!(ask(&mut client).await, 'a');
+    let mut last = start().await;
+    for _ in 0..3 {
+        let retired = std::mem::replace(&mut last, start().await);
+        timeout(PATIENCE, retired.ended).await.unwrap().unwrap();
+    }
+    assert_eq!(ask(&mut client).await, 'a');
+    // The first one still receives commands.
+    last.forwarder.send(Command::Exit);
+    timeout(PATIENCE, first.ended).await.unwrap().unwrap();
 }
 
 #[tokio::test]
