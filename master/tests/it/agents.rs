@@ -115,7 +115,10 @@ fn silent_agent_becomes_unreachable_after_75_seconds() {
         let elapsed = registered.elapsed();
         let range = Duration::from_secs(75)..Duration::from_secs(76);
         assert!(range.contains(&elapsed), "{elapsed:?}");
-        assert_eq!(world.get_agents().await[0].state, AgentState::Unreachable);
+        let lost = world.get_agents().await.remove(0);
+        assert_eq!(lost.state, AgentState::Unreachable);
+        let silent_ms = libproc::env::unix_ms() - lost.condition.missing_since_ms.unwrap();
+        assert!(silent_ms >= 75_000, "{silent_ms}");
         assert_eq!(world.get_master().await.agents, 0);
     });
 }
