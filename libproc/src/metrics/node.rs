@@ -88,10 +88,13 @@ fn network(node: &Node, page: &mut Page<'_>) {
     page.counter("evicted_connections", help, evicted);
     let help = "HTTP requests without valid credentials";
     page.counter("denied_requests", help, counters.denied_requests.get());
+    let (help, mut reasons) = ("Rejected connections between nodes, by reason", Vec::new());
     for (why, count) in node.denials().by_reason() {
-        let help = "Rejected connections between nodes, by reason";
+        reasons.push((vec![("reason", format!("{why:?}"))], Number::Whole(count)));
+        // Earlier releases have only these names, which break the conventions of Prometheus.
         page.counter(&format!("denied/{why:?}"), help, count);
     }
+    page.add("denials", Kind::Counter, None, help, reasons);
 }
 
 fn peers(node: &Node, page: &mut Page<'_>) {

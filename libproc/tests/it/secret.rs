@@ -24,6 +24,7 @@ fn secret_is_required_to_connect() {
         }
         assert_eq!(there.ask(&counter, Add { by: 0 }).await, Ok(1));
         assert_eq!(metric(&there, "libproc/denied/WrongSecret").await, 1);
+        assert_eq!(metric(&there, "libproc/denials/WrongSecret").await, 1);
         assert_eq!(metric(&there, "libproc/denied/SecretWanted").await, 1);
         assert_eq!(metric(&there, "libproc/refused_connections").await, 2);
 
