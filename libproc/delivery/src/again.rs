@@ -73,6 +73,7 @@ pub async fn at_least_once<P: Accepts<M>, M: Wire + Clone>(
                 | AskError::IdReused
                 | AskError::InvalidReceiver
                 | AskError::StateTooLarge
+                | AskError::PostsTooLarge
                 | AskError::Erased
                 | AskError::StoreFull
                 | AskError::Deadlock

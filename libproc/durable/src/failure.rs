@@ -115,7 +115,9 @@ impl Failure {
         match why {
             AskError::InvalidReceiver => Failure::bad_request(why.to_string()),
             AskError::StoreFull => Failure::new(507, why.to_string()),
-            AskError::StateTooLarge => Failure::new(507, format!("{kind}/{key}: {why}")),
+            AskError::StateTooLarge | AskError::PostsTooLarge => {
+                Failure::new(507, format!("{kind}/{key}: {why}"))
+            }
             AskError::IdReused => Failure::new(
                 422,
                 "the idempotency key was already used with other fields: repeat that request unchanged, or send this one \

@@ -237,6 +237,7 @@ fn may_ask_again(error: &EntityError) -> bool {
                 | AskError::IdReused
                 | AskError::InvalidReceiver
                 | AskError::StateTooLarge
+                | AskError::PostsTooLarge
                 | AskError::Erased
                 | AskError::StoreFull
                 | AskError::Deadlock

@@ -37,7 +37,8 @@ impl<A: Entity> Scope<'_, A> {
     /// see [`Store::failed_posts`].
     ///
     /// If the key is [too long](crate::EntityError::InvalidKey), the handler ends here and stores nothing, and its ask fails
-    /// with [`InvalidReceiver`](AskError::InvalidReceiver).
+    /// with [`InvalidReceiver`](AskError::InvalidReceiver). A message above 64 KiB, or more than 1,000 of one handler,
+    /// end it likewise, with [`PostsTooLarge`](AskError::PostsTooLarge).
     ///
     /// The message is handled after the reply of this handler, and after a fault within five seconds of the time at
     /// which the receiver can start. Neither entity can be without stored state.
@@ -48,7 +49,7 @@ impl<A: Entity> Scope<'_, A> {
     /// for a reply with `as answer`, and behind 32 waiting messages, so the wait must not depend on them.
     ///
     /// # Panics
-    /// If the message exceeds 64 KiB, or the handler posts more than 1,000. It then stores nothing.
+    /// If the message cannot be encoded. The handler then stores nothing.
     pub fn post<B: Entity, M: Wire>(&mut self, key: &str, message: M)
     where
         B::Protocol: Accepts<M>,
@@ -64,25 +65,17 @@ impl<A: Entity> Scope<'_, A> {
         if entity_id(B::KIND, &key).len() > ID_MAX {
             refuse(AskError::InvalidReceiver);
         }
-        let size = message.to_wire(&mut body).then_some(body.len());
-        check_limits(M::NAME, size, self.inner.journal.new_posts());
+        assert!(message.to_wire(&mut body), "cannot post `{}`: it cannot be encoded", M::NAME);
+        if let Err(error) = check_limits(body.len(), self.inner.journal.new_posts()) {
+            refuse(error);
+        }
         self.inner.send((B::KIND, &key), M::NAME.to_owned(), body.into(), None);
     }
 }
 
-/// Checks the `size` of a message in bytes, which is `None` if it cannot be encoded, and the number of `earlier` posts.
-///
-/// # Panics
-/// Beyond the limits.
-pub(crate) fn check_limits(name: &str, size: Option<usize>, earlier: usize) {
-    assert!(
-        size.is_some_and(|size| size <= POST_BYTES),
-        "cannot post `{name}`: it must be encoded in at most {POST_BYTES} bytes"
-    );
-    assert!(
-        earlier < POSTS_MAX,
-        "a handler can post at most {POSTS_MAX} messages: post a message to itself for the rest"
-    );
+/// Checks the `size` of a message in bytes, and the number of `earlier` posts of its handler.
+pub(crate) fn check_limits(size: usize, earlier: usize) -> Result<(), AskError> {
+    (size <= POST_BYTES && earlier < POSTS_MAX).then_some(()).ok_or(AskError::PostsTooLarge)
 }
 
 impl<A: Entity> Inner<A> {

@@ -259,7 +259,7 @@ fn continuation(outgoing: &Outgoing) -> Option<Continuation> {
 /// Returns the size in bytes of the delayed posts and steps among some effects, and the names that they replace or remove.
 ///
 /// # Panics
-/// If the effects exceed the limits of posts, or contradict each other.
+/// If the effects contradict each other.
 fn check_effects(effects: &[Effect]) -> Result<(usize, Vec<String>), AskError> {
     let deletes = effects.iter().any(|effect| matches!(effect, Effect::Delete));
     let (mut added, mut replaced, mut posts) = (0, Vec::new(), 0);
@@ -277,7 +277,7 @@ fn check_effects(effects: &[Effect]) -> Result<(usize, Vec<String>), AskError> {
             if !is_valid_key(message.kind, &message.key) {
                 return Err(AskError::InvalidReceiver);
             }
-            check_limits(message.name, Some(message.body.len()), posts);
+            check_limits(message.body.len(), posts)?;
         }
         posts += 1;
         if outgoing.is_scheduled() {

@@ -98,6 +98,7 @@ pub(super) fn failure(bytes: &mut Vec<u8>, kind: Kind, number: u64, error: &AskE
         | AskError::IdReused
         | AskError::InvalidReceiver
         | AskError::StateTooLarge
+        | AskError::PostsTooLarge
         | AskError::Erased
         | AskError::NoParcel => body::encode(&AskError::Lost, bytes) && body::encode(error, bytes),
         error => body::encode(error, bytes),
@@ -132,6 +133,7 @@ mod tests {
             AskError::NoParcel,
             AskError::InvalidReceiver,
             AskError::StateTooLarge,
+            AskError::PostsTooLarge,
             AskError::Erased,
         ];
         for error in later.into_iter().chain([AskError::Lost, AskError::Busy]) {

@@ -157,6 +157,20 @@ fn limits_refuse_the_call_and_keep_the_state() {
 }
 
 #[test]
+fn too_large_a_post_fails_the_call_with_its_reason() {
+    notes().test(async |test| {
+        let (note, text) = (test.get::<Note>("a"), "x".repeat(64 << 10));
+        note.write(text.clone()).await?;
+        let failure = note.copy("b".into(), false).await.unwrap_err();
+        assert!(failure.status() == 507 && failure.message().contains("above 64 KiB"), "{failure}");
+        test.settle().await;
+        assert_eq!(note.get().await?, Note { text, copies: Cell::new(0) });
+        assert_eq!(test.get::<Note>("b").get().await?.text, "");
+        Ok(())
+    });
+}
+
+#[test]
 fn change_through_a_shared_reference_fails_in_debug_builds() {
     notes().test(async |test| {
         assert_eq!(test.get::<Note>("a").sneak().await.is_err(), cfg!(debug_assertions));
