@@ -4,12 +4,13 @@ use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use api::access::AccessSummary;
 use api::master::{GetAccess, GetMaster, Mastering};
 use election::{Detector, MasterState};
 use futures_util::future::LocalBoxFuture;
+use libproc::env::Instant;
 use libproc::{Accepts, AskError, Node, Pid, Security, Wire};
 use sdk::HttpMaster;
 
@@ -83,9 +84,34 @@ impl ClusterClient {
     pub fn on_node(node: Node, master: SocketAddr) -> ClusterClient {
         let mut options = Options::default();
         options.master = Some(master.to_string());
-        let (security, route) = (node.security().clone(), Route { node, relay: None });
-        let master = pid_at(api::MASTER, master);
-        ClusterClient::of(options, security, route, (master, None))
+        ClusterClient::at(node, options, pid_at(api::MASTER, master), None)
+    }
+
+    /// Returns a client that follows the leading master from an existing node of the cluster, such as a simulated one.
+    /// The credentials in the options are not used.
+    ///
+    /// # Errors
+    /// Fails if no master leads within 5 s.
+    pub async fn following(
+        node: Node,
+        mut detector: Detector,
+        options: Options,
+    ) -> Result<ClusterClient> {
+        let found = tokio::time::timeout(DETECTION, detector.found()).await;
+        let leader =
+            found.map_err(|_| ErrorKind::NoLeader.error("no master leads: see their logs"))?;
+        Ok(ClusterClient::at(node, options, leader.pid, Some(detector)))
+    }
+
+    fn at(
+        node: Node,
+        options: Options,
+        master: Pid<Mastering>,
+        detector: Option<Detector>,
+    ) -> ClusterClient {
+        let (security, route) =
+            (node.security().clone(), Route { node, relay: None, is_given: true });
+        ClusterClient::of(options, security, route, (master, detector))
     }
 
     fn of(

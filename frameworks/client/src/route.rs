@@ -26,6 +26,8 @@ pub(crate) struct Route {
     pub(crate) node: Node,
     /// The masters that forward all messages. `None`: the node sends them itself.
     pub(crate) relay: Option<Arc<Relay>>,
+    /// True if the node belongs to the program, which has chosen its address.
+    pub(crate) is_given: bool,
 }
 
 impl Route {
@@ -36,12 +38,15 @@ impl Route {
         let node = builder.bind(&ours.to_string()).await;
         let failed = "could not open a port for replies";
         let node = node.map_err(|error| ErrorKind::Failed.caused(failed, &error))?;
-        Ok(Route { node, relay: None })
+        Ok(Route { node, relay: None, is_given: false })
     }
 
     /// Returns this route if it can reach an address, or else another one.
     pub(crate) async fn towards(&self, address: SocketAddr, security: &Security) -> Result<Route> {
-        match self.relay.is_some() || self.node.address().ip() == ip_towards(address) {
+        match self.is_given
+            || self.relay.is_some()
+            || self.node.address().ip() == ip_towards(address)
+        {
             true => Ok(self.clone()),
             false => Route::direct(address, security.clone()).await,
         }
