@@ -141,8 +141,8 @@ impl Credentials {
         self
     }
 
-    /// Sets the environment variables of these programs, as Docker passes its own. Many of them find keys and profiles of
-    /// a cloud there.
+    /// Sets the environment variables of these programs, as Docker passes its own. Many of them find keys and profiles
+    /// of a cloud there.
     #[must_use]
     pub fn with_environment(
         mut self,
@@ -152,7 +152,8 @@ impl Credentials {
         self
     }
 
-    /// Names the role that uses these credentials, which all roles may use. It also gets the stored images of this role.
+    /// Names the role that uses these credentials, which all roles may use. It also gets the stored images of this
+    /// role.
     #[must_use]
     pub fn used_by(self, role: &str) -> Credentials {
         Credentials { role: Some(role.to_owned()), ..self }
@@ -162,6 +163,19 @@ impl Credentials {
     #[must_use]
     pub fn owned_by(self, role: &str) -> Credentials {
         Credentials { is_private: true, ..self.used_by(role) }
+    }
+
+    /// Returns a configuration with only the credentials for one registry, which names no program. `None`: there are
+    /// none.
+    ///
+    /// # Errors
+    /// A program stores them, and fails or must not be run.
+    pub fn export(&self, registry: &str) -> Result<Option<String>, ImageError> {
+        let entry = self.find(registry, &Meter::default())?.map(|login| match login {
+            Login::Password(auth) => serde_json::json!({"auth": auth}),
+            Login::Token(token) => serde_json::json!({"identitytoken": token}),
+        });
+        Ok(entry.map(|entry| serde_json::json!({"auths": {registry: entry}}).to_string()))
     }
 
     /// Returns the credentials for a registry. `None`: there are none.
@@ -239,6 +253,18 @@ mod tests {
             let error = format!("{error} {:?}", std::error::Error::source(&error));
             assert!(error.contains("line 1") && !error.contains("hunter2"), "{error}");
         }
+    }
+
+    #[test]
+    fn export_has_the_login_of_one_registry() {
+        let text = r#"{"auths": {"a": {"identitytoken": "x"},
+            "index.docker.io": {"username": "me", "password": "p"}}}"#;
+        let export = |registry| Credentials::read(text).unwrap().export(registry).unwrap();
+        let hub = export("docker.io").unwrap();
+        assert_eq!(find(&hub, "registry-1.docker.io").unwrap(), Some(Login::password("me", "p")));
+        assert_eq!(find(&hub, "a").unwrap(), None);
+        assert_eq!(find(&export("a").unwrap(), "a").unwrap(), Some(Login::Token("x".to_owned())));
+        assert_eq!(export("b"), None);
     }
 
     #[test]

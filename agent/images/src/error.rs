@@ -49,8 +49,9 @@ pub enum ImageError {
     },
     /// The registry requires credentials.
     #[error(
-        "{0} requires credentials, or other ones than these: name a secret with --pull-secret, or start `tepui up` or the agent with \
-         MESOS_DOCKER_CONFIG=file://$HOME/.docker/config.json, the file of `docker login`"
+        "{0} requires credentials, or other ones than these: run `docker login` before `tepui compose up`, name a \
+         secret with --pull-secret, or start `tepui up` or the agent with \
+         MESOS_DOCKER_CONFIG=file://$HOME/.docker/config.json"
     )]
     Unauthorized(String),
     /// A program stores the credentials, but only the configuration of the agent may name programs.
