@@ -12,6 +12,7 @@ use types::small_code::Collect;
 
 use super::converting::Converter;
 use super::mounts::Mounts;
+use super::project::Project;
 use super::stored_files::hash;
 use super::values::text_of;
 use crate::app::{App, External, Fetch, Flaw};
@@ -97,6 +98,30 @@ impl App {
     }
 }
 
+impl Project {
+    /// Returns the path that a mount of a service names. `None`: it is a volume.
+    fn mounted_path(&self, mount: &Value) -> Option<PathBuf> {
+        let source = text_of(&mount["source"])?;
+        if mount["type"] == "bind" { Some(source.into()) } else { self.bound_directory(&source) }
+    }
+
+    /// Makes the mounts of a directory read-only, and those inside it, if they have files and no `x-tepui`.
+    pub fn mount_read_only(&mut self, directory: &Path, has_files: &dyn Fn(&Path) -> bool) {
+        let before = self.clone();
+        let selected = self.content.get_mut("services").and_then(Value::as_object_mut);
+        let services =
+            self.all.values_mut().chain(selected.into_iter().flat_map(|it| it.values_mut()));
+        for mount in
+            services.filter_map(|service| service.get_mut("volumes")?.as_array_mut()).flatten()
+        {
+            let path = before.mounted_path(mount).filter(|_| mount[CHOICE].is_null());
+            if path.is_some_and(|path| path.starts_with(directory) && has_files(&path)) {
+                mount["read_only"] = true.into();
+            }
+        }
+    }
+}
+
 impl Converter<'_> {
     /// Returns whether a path belongs to the user, and not to the machines of the cluster.
     pub(super) fn is_ours(&self, path: &Path) -> bool {
@@ -125,11 +150,7 @@ impl Converter<'_> {
         let mut written = BTreeMap::new();
         let mounts = self.project.all.values().filter_map(|it| it["volumes"].as_array());
         for mount in mounts.flatten().filter(|mount| mount["read_only"] != true) {
-            let source = text_of(&mount["source"]);
-            let path = match mount["type"].as_str() {
-                Some("bind") => source.map(PathBuf::from),
-                _ => source.and_then(|volume| self.bound_directory(&volume)),
-            };
+            let path = self.project.mounted_path(mount);
             let choice = Choice::of(mount, "").ok().flatten();
             let path = path.filter(|path| self.is_ours(path) && !self.is_file(path));
             if let Some(path) = path.filter(|_| choice != Some(Choice::Copy)) {

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 
 use super::converting::Converter;
+use super::project::Project;
 use super::service::Service;
 use super::values::{mebibytes, text_of};
 use crate::app::{App, Flaw};
@@ -45,7 +46,7 @@ impl Converter<'_> {
             let source = mount.get("source").and_then(text_of);
             let target = mount.get("target").and_then(text_of).unwrap_or_default();
             match (mount.get("type").and_then(Value::as_str), source) {
-                (Some("volume"), Some(key)) => match self.bound_directory(&key) {
+                (Some("volume"), Some(key)) => match self.project.bound_directory(&key) {
                     Some(path) => {
                         self.bind(&mut mounts, &path, mount, &at)?;
                     }
@@ -79,16 +80,18 @@ impl Converter<'_> {
         Ok(mounts)
     }
 
-    /// Returns the directory that a volume stands for: `driver_opts: {type: none, o: bind, device: /path}`.
-    pub(super) fn bound_directory(&self, volume: &str) -> Option<PathBuf> {
-        let options = self.top("volumes", volume)?.get("driver_opts")?;
-        let option = |name: &str| options.get(name).and_then(text_of).unwrap_or_default();
-        let binds = option("o").split(',').any(|option| option == "bind");
-        binds.then(|| self.project.directory.join(option("device")))
-    }
-
     /// Returns an entry of a section of the file.
     pub(super) fn top(&self, section: &str, name: &str) -> Option<&Value> {
         self.project.content.get(section)?.get(name)
+    }
+}
+
+impl Project {
+    /// Returns the directory that a volume stands for: `driver_opts: {type: none, o: bind, device: /path}`.
+    pub(super) fn bound_directory(&self, volume: &str) -> Option<PathBuf> {
+        let options = self.content.get("volumes")?.get(volume)?.get("driver_opts")?;
+        let option = |name: &str| options.get(name).and_then(text_of).unwrap_or_default();
+        let binds = option("o").split(',').any(|option| option == "bind");
+        binds.then(|| self.directory.join(option("device")))
     }
 }

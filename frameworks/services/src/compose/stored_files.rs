@@ -5,7 +5,7 @@
 use sha2::{Digest as _, Sha256};
 use types::Role;
 
-use super::converting::Converted;
+use super::converting::{Converted, StoredFile};
 
 /// Maximum number of characters for the project in a name. Names of secrets have up to 128.
 const PROJECT_MAX: usize = 60;
@@ -59,6 +59,13 @@ pub fn is_stored_by(project: &str, secret: &str) -> bool {
     let project = project.replace('_', "-");
     let project: String = project.chars().take(PROJECT_MAX).collect();
     is_stored_in(&Role::any(), &project, secret)
+}
+
+impl StoredFile {
+    /// Creates a file of a project in a role.
+    pub fn new(role: &Role, project: &str, file: &str, content: Vec<u8>) -> StoredFile {
+        StoredFile { name: in_role(role, &name_of(project, file, &content)), content }
+    }
 }
 
 impl Converted {
