@@ -139,20 +139,7 @@ fn pack(from: &Path, to: impl Write) -> Result<Vec<String>, PackError> {
 
 /// Prints notes about files that are not packed as users may expect.
 pub(crate) fn explain(packer: &Packer<impl Write>) {
-    for skipped in &packer.skipped {
-        let skipped = Shown(skipped);
-        output::note(&format!("tepui: skipped '{skipped}': it is not a file"));
-    }
-    if let Some(first) = packer.leading_out.first() {
-        let others = match packer.leading_out.len() - 1 {
-            0 => String::new(),
-            others => format!(" (and {others} more)"),
-        };
-        output::note(&format!(
-            "tepui: '{}'{others} leads out of the directory: the task gets the link, but not its target",
-            Shown(first)
-        ));
-    }
+    deploy::uploading::remarks(packer).iter().for_each(|text| output::note(text));
 }
 
 /// Returns the error of a copy in which files are missing. Prints messages, unless there is only one.

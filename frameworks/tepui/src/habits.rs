@@ -119,8 +119,8 @@ const COMMANDS: &[(&str, &[&str], &str)] = &[
     (
         "",
         &["login"],
-        "agents use the credentials of `docker login` if they, or `tepui up`, are started with \
-         MESOS_DOCKER_CONFIG=file://$HOME/.docker/config.json",
+        "`tepui compose` uses the credentials of `docker login`. So do agents if they, or `tepui up`, are started \
+         with MESOS_DOCKER_CONFIG=file://$HOME/.docker/config.json",
     ),
     ("", &["quota", "quotas", "weights", "maintenance"], "operators change these by `tepui admin`"),
     (

@@ -9,6 +9,7 @@ use api::uploads::format_size;
 use archives::{PackError, Packer, name_of};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use deploy::uploading::exceeds_upload;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use sdk::Command;
@@ -16,7 +17,6 @@ use sdk::uploads::{Content, MAX_UPLOAD_BYTES};
 
 use crate::file_names::{self, Writer};
 use crate::task_flags::TaskFlags;
-use crate::uploading::exceeds_upload;
 use crate::{copying, output};
 
 /// Variable with the packed files.

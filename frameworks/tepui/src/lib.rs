@@ -54,9 +54,9 @@ mod task_flags;
 mod task_usage;
 mod terminal_session;
 mod top;
-mod uploading;
 mod variables;
 mod views;
+mod workstation;
 
 use std::process::ExitCode;
 

@@ -56,6 +56,14 @@ impl Args {
         })
     }
 
+    /// Returns the task, the path in it, and the destination, if the copy leads to this machine.
+    pub(super) fn download(&self) -> Option<(String, PathBuf, PathBuf)> {
+        let (End::Task(task, from), End::Here(to)) = (end(&self.from), end(&self.to)) else {
+            return None;
+        };
+        Some((task, from.into(), to))
+    }
+
     /// Returns the same command for the tasks of a framework. `None`: of all.
     pub(super) fn in_framework(self, framework: Option<String>) -> Args {
         Args { framework, ..self }

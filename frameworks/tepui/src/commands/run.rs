@@ -272,6 +272,7 @@ fn attachments(args: &Args) -> Attachments {
         files: here.map(PathBuf::from).collect(),
         input: args.interactive,
         terminal: args.tty,
+        download: None,
     }
 }
 

@@ -5,10 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context as _, Result, anyhow, bail};
-use api::master::{
-    GetPublicKey, GetSecrets, ReencryptSecrets, RemoveSecret, SecretSummary, SetSecret,
-};
-use api::secrets::{MAX_SECRET_BYTES, Sealed, SecretName, SecretValue};
+use api::master::{GetSecrets, ReencryptSecrets, RemoveSecret, SecretSummary};
+use api::secrets::{MAX_SECRET_BYTES, SecretName, SecretValue};
 use archives::{Access, Shown};
 use libproc::env::unix_ms;
 use local::new_key;
@@ -200,7 +198,7 @@ fn set(
     super::alone(async {
         let client = Client::new(master).await?;
         let full = role.full_name(&client, name).await?;
-        store(&client, full.as_str(), &value).await?;
+        deploy::uploading::store_secret(&client, full.as_str(), value.as_bytes()).await?;
         if full != *name {
             output::note(&format!(
                 "tepui: tasks of the role can call it {name}, unless a secret for all roles has that name"
@@ -208,20 +206,6 @@ fn set(
         }
         Ok(full)
     })
-}
-
-/// Stores a secret, encrypted for the master.
-///
-/// # Errors
-/// Fails if the master does not answer, or refuses.
-pub(super) async fn store(client: &Client, name: &str, value: &SecretValue) -> Result<()> {
-    let public_key = refused(client.ask(GetPublicKey {}).await?)?;
-    let message = SetSecret {
-        name: name.to_owned(),
-        value: Sealed::new(&public_key.0, value.as_bytes())?,
-        public_key,
-    };
-    refused(client.ask(message).await?)
 }
 
 /// Reads a value from a file or from standard input.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use api::uploads::format_size;
+use deploy::uploading::{explained, send};
 use libproc::env::unix_ms;
 use sdk::uploads::{Content, UploadInfo, UploadList, UploadSummary, Uploads};
 use serde_json::json;
@@ -14,7 +15,6 @@ use types::small_code::SortIndirect;
 
 use crate::client::{Client, MasterFlag};
 use crate::rights::{self, ClientRights};
-use crate::uploading::{explained, send};
 use crate::{flags, format, output, table};
 
 /// Maximum time for which a request that only reads or removes is repeated.

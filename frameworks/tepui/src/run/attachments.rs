@@ -7,11 +7,11 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use agent::ImageSummary;
 use anyhow::{Context as _, Result, bail};
-use api::agent::{Exec, READ_MAX};
+use api::agent::Exec;
 use api::session::{Input, Sessioning, Signal, Window};
 use client::Sandbox;
+use deploy::compose::image_of;
 use libproc::Pid;
 use sdk::Command;
 use types::CommandInfo;
@@ -33,12 +33,6 @@ pub(crate) fn holding() -> Command {
     Command::Shell(HOLD.to_owned())
 }
 
-/// Returns the description of the image of a task. `None`: its agent has an earlier version, or does not answer.
-pub(crate) async fn image_of(sandbox: &Sandbox) -> Option<ImageSummary> {
-    let chunk = sandbox.read(ImageSummary::FILE, 0, READ_MAX).await.ok()?;
-    serde_json::from_slice(&chunk.data).ok()
-}
-
 /// Local files, standard input and terminal that are attached to a command on the cluster.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Attachments {
@@ -48,12 +42,14 @@ pub(crate) struct Attachments {
     pub(crate) input: bool,
     /// True if the command has a terminal. Then it runs beside the task, which only waits.
     pub(crate) terminal: bool,
+    /// Path in the container to copy in place of running a command, and its destination on this machine.
+    pub(crate) download: Option<(PathBuf, PathBuf)>,
 }
 
 impl Attachments {
     /// Returns whether the command needs nothing of this machine.
     pub(crate) fn is_nothing(&self) -> bool {
-        self.files.is_empty() && !self.input && !self.terminal
+        self.files.is_empty() && !self.input && !self.terminal && self.download.is_none()
     }
 
     /// Returns a command that waits until [`feed`](Attachments::feed) is called.
@@ -76,6 +72,10 @@ impl Attachments {
     /// # Errors
     /// Fails if a file cannot be copied, or no process can be started beside the task.
     pub(crate) async fn feed(self, work: &RunSpec, sandbox: Sandbox) -> Result<Option<ExitCode>> {
+        if let Some((from, to)) = &self.download {
+            copying::download(&sandbox, from.as_os_str().as_encoded_bytes(), to).await?;
+            return Ok(Some(ExitCode::SUCCESS));
+        }
         for file in &self.files {
             copying::upload(&sandbox, file, b"").await?;
         }

@@ -2,11 +2,10 @@
 
 use anyhow::{Context as _, Result, bail};
 use client::{ClusterClient, SchedulerClient};
+use deploy::uploading::{explained, send};
 use sdk::server::{KEEPS_UPLOADS, Served};
 use sdk::uploads::{Content, Uploads};
 use types::{FrameworkInfo, Role};
-
-use crate::uploading::{explained, send};
 
 /// Uploads a file for the tasks of a scheduler. `role`: chooses the role of the tasks among those of the scheduler.
 ///

@@ -128,6 +128,7 @@ fn libraries_of_the_program_keep_their_constraints() {
         ("master/simulation", "clap libproc tokio"),
         ("master/oidc", "clap agent images"),
         ("frameworks/client", "clap anyhow master agent jobs cron services"),
+        ("frameworks/deploy", "clap indicatif master"),
         ("frameworks/internal/local", "clap indicatif"),
         ("frameworks/internal/os", "clap api types"),
         ("frameworks/internal/text-file", "clap api types"),

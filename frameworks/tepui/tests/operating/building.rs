@@ -68,7 +68,7 @@ pub(crate) fn check_built_project(teams: &Teams) {
     terminal.write("web/version", "2");
     terminal.write("pages/a", "other");
     terminal.write("data/log", "changed here\n");
-    let refused = compose("up");
+    let refused = compose("up --strict");
     assert!(refused.code == Some(1) && refused.stderr.contains("x-tepui: keep"), "{refused:?}");
     let kept = "{type: bind, source: ./data, target: /data, x-tepui: keep}";
     terminal.write("compose.yaml", &PROJECT.replace("\"./data:/data\"", kept));

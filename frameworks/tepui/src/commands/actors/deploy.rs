@@ -14,6 +14,7 @@ use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use api::master::AgentSummary;
 use api::secrets::SecretName;
 use archives::Shown;
+use deploy::uploading;
 use entities::{Condition, ReplicaOptions};
 use libproc::env::Instant;
 use local::temporary;
@@ -40,7 +41,7 @@ use super::{backup, gateway, remove};
 use crate::commands::daemon;
 use crate::commands::services::{ServicesFlag, closed, url};
 use crate::variables::EnvFlags;
-use crate::{exit, flags, output, uploading};
+use crate::{exit, flags, output};
 
 /// Maximum time to wait until a machine listens on the published port.
 const LISTEN: Duration = Duration::from_secs(20);

@@ -119,8 +119,14 @@ pub(super) async fn remove(cluster: &Cluster, apps: &Apps, data: Data) -> Result
     if data == Data::Deleted {
         let removed = programs::remove(&cluster.master.sdk(), &cluster.role, &apps.name).await;
         removed.map_err(|error| cluster.key_error(&apps.name, error))?;
-        compose::await_deletion(&cluster.services, &cluster.master, &apps.group, &apps.volumes)
-            .await?;
+        compose::await_deletion(
+            &cluster.services,
+            &cluster.master,
+            &crate::workstation::Here,
+            &apps.group,
+            &apps.volumes,
+        )
+        .await?;
     }
     Ok(())
 }

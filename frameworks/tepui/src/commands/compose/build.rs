@@ -1,21 +1,19 @@
-//! `tepui compose build`, and the builds of other commands.
+//! `tepui compose build`: builds the images of services.
 
 use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Result, anyhow};
-use images::manifest::architecture_of;
+use anyhow::Result;
+use deploy::compose::{Builder, processors};
 use services::app::Flaws;
-use services::compose::{Build, Buildable, Project};
-use types::Platform;
-use types::small_code::Collect;
+use services::compose::Buildable;
 
-use super::builder::Builder;
 use super::project::ProjectFlags;
 use crate::client::Client as Master;
 use crate::commands::services::ServicesFlag;
 use crate::schedulers::SchedulerFlag as _;
+use crate::workstation::Here;
 use crate::{commands, output};
 
 /// Maximum time to find out the processors of the agents. A build also works without a cluster.
@@ -50,14 +48,13 @@ pub(super) struct Args {
 }
 
 pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
-    let mut project = flags.load()?;
-    project.select(&args.services, true).map_err(|flaw| anyhow!(Flaws(vec![flaw])))?;
+    let project = flags.select(&args.services, true)?;
     let images = project.buildable();
     if images.is_empty() {
         output::note("nothing was built: no service has a `build`");
         return Ok(ExitCode::SUCCESS);
     }
-    let mut builds = planned(&project, &images)?;
+    let mut builds = project.builds(&images).map_err(|flaw| Flaws(vec![flaw]))?;
     for build in &mut builds {
         build.options.extend(args.build_arg.iter().map(|it| ("build-arg", it.clone())));
         build.no_cache |= args.no_cache;
@@ -71,7 +68,7 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
             output::note("no cluster answers: building for the processor of this machine");
             BTreeSet::new()
         });
-        build_all(&builder, &project, &builds, &processors)?;
+        builder.build_all(&Here, &project, &builds, &processors)?;
         for image in &images {
             let Buildable { service, tag, .. } = image;
             output::line(&format!("{service}: built {tag}"))?;
@@ -88,42 +85,4 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
         }
         Ok(ExitCode::SUCCESS)
     })
-}
-
-/// Returns the builds for these images.
-///
-/// # Errors
-/// Fails if a `build` is invalid.
-pub(super) fn planned(project: &Project, images: &[Buildable]) -> Result<Vec<Build>> {
-    project.builds(images).map_err(|flaw| anyhow!(Flaws(vec![flaw])))
-}
-
-/// Returns the processors of the agents, as their attribute names them. Earlier agents report none.
-///
-/// # Errors
-/// Fails if the master does not answer.
-pub(super) async fn processors(master: &Master) -> Result<BTreeSet<String>> {
-    let agents = master.agents().await?;
-    let platforms = agents.iter().filter_map(|it| Platform::in_attributes(&it.attributes));
-    Ok(platforms.map(|platform| platform.arch).collect_set())
-}
-
-/// Builds images for one of these processors: that of this machine if possible, since others need an emulator.
-///
-/// # Errors
-/// Fails at the first build that fails.
-pub(super) fn build_all(
-    builder: &Builder,
-    project: &Project,
-    builds: &[Build],
-    processors: &BTreeSet<String>,
-) -> Result<()> {
-    let own = std::env::consts::ARCH;
-    let other = processors.first().filter(|_| !processors.contains(own));
-    let architecture = architecture_of(other.map_or(own, String::as_str));
-    for build in builds {
-        output::note(&format!("building {} with {}", build.service, builder.name()));
-        builder.build(build, architecture, &project.directory)?;
-    }
-    Ok(())
 }

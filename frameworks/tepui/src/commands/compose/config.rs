@@ -3,14 +3,17 @@
 use std::collections::BTreeSet;
 use std::process::ExitCode;
 
-use anyhow::{Result, anyhow};
+use anyhow::Result;
+use deploy::Disk;
+use deploy::compose::{unsupported, warn};
 use serde_json::{Value, json};
 use services::app::{Flaw, Flaws};
 use services::compose::{Converted, Target};
 use types::small_code::Collect;
 
-use super::project::{Disk, ProjectFlags, warn};
+use super::project::ProjectFlags;
 use crate::output;
+use crate::workstation::Here;
 
 /// Prints the file with all variables, merges and short forms resolved, or checks it.
 #[derive(Debug, clap::Args)]
@@ -61,7 +64,7 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
     }
     if args.quiet || args.apps || args.strict {
         let converted = convert(flags, args)?;
-        warn(&converted, args.strict)?;
+        warn(&Here, &converted.warnings, args.strict)?;
         if args.apps {
             let is_complete = converted.builds.is_empty() && converted.copies.is_empty();
             if !is_complete || !converted.written.is_empty() {
@@ -75,12 +78,8 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
             return Ok(ExitCode::SUCCESS);
         }
     }
-    let mut project = flags.load()?;
-    let selected = project.select(&args.services, false);
-    let failed = |flaw| anyhow!(Flaws(vec![flaw]));
-    selected.map_err(failed)?;
-    let read = Converted { warnings: project.warnings().to_vec(), ..Converted::default() };
-    warn(&read, false)?;
+    let project = flags.select(&args.services, false)?;
+    warn(&Here, project.warnings(), false)?;
     let services = project.services();
     if args.names {
         return lines(services.map(|(name, _)| name.clone()).collect_set());
@@ -92,9 +91,9 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
         let volumes = project.content.get("volumes").and_then(Value::as_object);
         return lines(volumes.into_iter().flat_map(|it| it.keys().cloned()).collect_set());
     }
-    let mut resolved = Converted::default();
-    let content = project.resolved(&Disk, &mut resolved.warnings).map_err(failed)?;
-    warn(&resolved, false)?;
+    let mut warnings = Vec::new();
+    let content = project.resolved(&Disk, &mut warnings).map_err(|flaw| Flaws(vec![flaw]))?;
+    warn(&Here, &warnings, false)?;
     match args.json || args.format.as_deref() == Some("json") {
         true => output::json(&content)?,
         false => output::line(yaml(&content, 0).trim())?,
@@ -105,15 +104,13 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
 /// Converts the project for a cluster of several machines. If it can only run on this machine, that is a warning, except
 /// with `--apps`, whose output may be applied to any cluster.
 fn convert(flags: &ProjectFlags, args: &Args) -> Result<Converted> {
-    let mut project = flags.load()?;
-    let selected = project.select(&args.services, false);
-    selected.map_err(|flaw| anyhow!(Flaws(vec![flaw])))?;
+    let project = flags.select(&args.services, false)?;
     let Flaws(reasons) = match project.convert(Target::default(), &Disk) {
         Ok(converted) => return Ok(converted),
         Err(reasons) => reasons,
     };
     let target = Target { is_local: !args.apps };
-    let (_, mut converted) = flags.convert(&args.services, false, target)?;
+    let mut converted = project.convert(target, &Disk).map_err(unsupported)?;
     converted.warnings.extend(reasons.into_iter().map(|reason| {
         let error = format!("needs all agents to run on this machine. {}", reason.error);
         Flaw { error, ..reason }

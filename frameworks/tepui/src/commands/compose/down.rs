@@ -1,26 +1,15 @@
 //! `tepui compose down`: ends the services of a project.
 
 use std::process::ExitCode;
-use std::time::Duration;
 
 use anyhow::{Result, bail};
-use services::compose::PROJECT;
-use services::deployment::DeploymentId;
-use services::path::PathId;
-use services::protocol::{Deployments, ForgetProject, Remove};
-use services::scheduler::LeftVolumes;
+use deploy::compose::{self, DownOptions};
 
-use super::deletion::Plan;
+use super::flags::TimeoutFlag;
 use super::project::ProjectFlags;
-use super::stop::TimeoutFlag;
-use super::{deployed, rm, secrets, stop};
-use crate::client::Client as Master;
 use crate::commands::services::{Client, ServicesFlag};
-use crate::schedulers::SchedulerFlag as _;
+use crate::workstation::Here;
 use crate::{commands, output};
-
-/// Interval at which the end of the services is checked.
-const LOOK: Duration = Duration::from_millis(200);
 
 /// Ends the services of the project, and waits for that. Their volumes are kept for the next `up`.
 #[derive(Debug, clap::Args)]
@@ -62,74 +51,18 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
     if args.rmi.is_some() {
         output::note("--rmi has no effect: agents remove unused images when their disks fill up");
     }
-    let path: PathId = project.group().parse()?;
+    let mut options = DownOptions::default();
+    options.volumes = args.volumes;
+    options.remove_orphans = args.remove_orphans;
+    options.timeout = args.timeout.timeout;
     commands::alone(async {
         let client = Client::new(&args.scheduler).await?;
-        let state = deployed::State::read(&client, &project).await?;
-        if !chosen.is_empty() {
-            let mut views = state.views;
-            views.retain(|view| chosen.contains(&view.app.id));
-            args.timeout.set(&client, &views).await?;
-            return rm::remove(&client, views).await;
-        }
-        let mut deletion = None;
-        if args.volumes {
-            let master = Master::new(args.scheduler.master()).await?;
-            let role = deployed::role(&client, &master).await?;
-            let plan = Plan::new((&master, &role), &project, &state, args.remove_orphans).await?;
-            deletion = Some((master, role, plan));
-        }
-        let views = state.views;
-        let apps = views.iter().map(|view| &view.app);
-        for app in apps.filter(|app| !app.labels.contains_key(PROJECT)) {
-            output::note(&format!(
-                "warning: {0} is not a service of the project, but ends with its group: `tepui services rollback {0}` restores it",
-                app.id
-            ));
-        }
-        let runs = !views.is_empty();
-        args.timeout.set(&client, &stop::running(&views)).await?;
-        // Errors are ignored here: the removal reports them, too.
-        let _ = stop::end(&client, views, |_| Ok(())).await;
-        let left = match &deletion {
-            Some((.., plan)) if plan.covers_group() => LeftVolumes::Deleted,
-            _ => LeftVolumes::Kept,
-        };
-        let remove = Remove { path: path.clone(), force: true, volumes: Some(left) };
-        match client.ask(remove).await {
-            Ok(deployed) => {
-                wait_for(&client, deployed.id).await?;
-                if runs {
-                    output::line(&format!("{path} has ended"))?;
-                }
-            }
-            Err(error) if error.kind() == &client::ErrorKind::NotFound => {
-                output::note(&format!("{path} has no services"));
-            }
-            Err(error) => return Err(error.into()),
-        }
-        if let Some((master, role, plan)) = deletion {
-            secrets::remove(&master, &role, &project.name).await?;
-            let forgets = state.record.is_some() && plan.covers_project();
-            plan.finish(&client, &master, &project).await?;
-            if forgets {
-                client.ask(ForgetProject { group: path }).await?;
-            }
+        if chosen.is_empty() {
+            compose::down(&client, &Here, &project, options).await?;
+        } else {
+            let views = compose::views(&client, &project, &chosen).await?;
+            compose::remove(&client, &Here, views, options.timeout).await?;
         }
         Ok(ExitCode::SUCCESS)
     })
-}
-
-/// Waits until a deployment has ended.
-///
-/// # Errors
-/// Fails if the scheduler does not answer.
-pub(super) async fn wait_for(client: &Client, id: DeploymentId) -> Result<()> {
-    loop {
-        let open = client.ask_patiently(Deployments {}).await?;
-        if !open.iter().any(|deployment| deployment.id == id) {
-            return Ok(());
-        }
-        tokio::time::sleep(LOOK).await;
-    }
 }

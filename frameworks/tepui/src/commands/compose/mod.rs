@@ -1,16 +1,12 @@
 //! `tepui compose`: runs the services of Compose files on the cluster.
 
 mod build;
-mod builder;
-mod built;
 mod config;
-mod copies;
 mod cp;
-mod deletion;
 mod deployed;
 mod down;
 mod exec;
-mod images;
+mod flags;
 mod logs;
 mod ls;
 mod port;
@@ -21,16 +17,11 @@ mod restart;
 mod rm;
 mod run;
 mod scale;
-mod secrets;
 mod stop;
 mod up;
-mod uploads;
-mod users;
-mod volumes;
-mod waiting;
 
-pub(super) use deployed::role;
-pub(super) use volumes::{await_deletion, note_kept_directories};
+pub(super) use deploy::compose::{await_deletion, role};
+pub(super) use project::note_kept_directories;
 
 use std::process::ExitCode;
 

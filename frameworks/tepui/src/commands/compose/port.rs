@@ -4,13 +4,13 @@ use std::process::ExitCode;
 
 use anyhow::{Result, bail};
 use api::services::PortOfMachines;
+use deploy::published::address_of;
 use services::app::NeededPort;
 use services::protocol::Show;
 use services::view::AppView;
 
-use super::deployed;
 use super::project::ProjectFlags;
-use crate::commands::services::{Client, ServicesFlag, address_of};
+use crate::commands::services::{Client, ServicesFlag};
 use crate::{commands, output};
 
 /// Prints the addresses at which a port of a service is published.
@@ -37,7 +37,7 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
     let (project, apps) = flags.paths(std::slice::from_ref(&args.service))?;
     commands::alone(async {
         let client = Client::new(&args.scheduler).await?;
-        deployed::views(&client, &project, &[]).await?;
+        deploy::compose::views(&client, &project, &[]).await?;
         for app in apps {
             let view = client.ask(Show { app }).await?;
             let addresses = addresses(&view, args.port, args.protocol.as_deref());

@@ -3,10 +3,9 @@
 use std::process::ExitCode;
 
 use anyhow::Result;
-use services::compose::SERVICE;
+use deploy::compose::{name_of, views};
 use services::view::AppView;
 
-use super::deployed;
 use super::project::ProjectFlags;
 use crate::commands::services::{Client, ServicesFlag, json_of, state_of, url};
 use crate::{commands, format, output, table};
@@ -60,7 +59,7 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
     let (project, chosen) = flags.paths(&args.services)?;
     commands::alone(async {
         let client = Client::new(&args.scheduler).await?;
-        let mut apps = deployed::views(&client, &project, &chosen).await?;
+        let mut apps = views(&client, &project, &chosen).await?;
         if let Some(status) = args.status {
             let runs = |view: &AppView| view.tasks.iter().any(|it| it.state == "TASK_RUNNING");
             apps.retain(|view| runs(view) == (status == Status::Running));
@@ -68,7 +67,7 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
         if args.quiet {
             apps.iter().flat_map(|view| &view.tasks).try_for_each(|it| output::line(&it.id))?;
         } else if args.names {
-            apps.iter().try_for_each(|view| output::line(&name_of(view)))?;
+            apps.iter().try_for_each(|view| output::line(name_of(view)))?;
         } else if args.json || args.format == Format::Json {
             output::json(&apps.iter().map(json_of).collect::<Vec<_>>())?;
         } else {
@@ -76,10 +75,6 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
         }
         Ok(ExitCode::SUCCESS)
     })
-}
-
-fn name_of(view: &AppView) -> String {
-    view.app.labels.get(SERVICE).cloned().unwrap_or_else(|| view.app.id.to_string())
 }
 
 fn listed(apps: &[AppView]) -> String {

@@ -1,19 +1,13 @@
 //! `tepui compose pull`: chooses the newest images for the next `up`.
 
-use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use anyhow::{Result, bail};
-use serde_json::{Value, json};
-use services::compose::{Buildable, Project};
-use services::protocol::{Deploy, Rehearse};
-use services::request::{Inspected, Pull, Request};
-use services::scheduler::Impossibles;
-use types::small_code::Collect;
+use deploy::compose;
 
-use super::deployed;
 use super::project::ProjectFlags;
-use crate::commands::services::{Client, ServicesFlag, for_submitter};
+use crate::commands::services::{Client, ServicesFlag};
+use crate::workstation::Here;
 use crate::{commands, output};
 
 /// Looks up the images that the tags of services refer to now. The next `up` starts them, also for services with volumes.
@@ -45,39 +39,8 @@ pub(super) struct Args {
     scheduler: ServicesFlag,
 }
 
-/// Returns the request that looks up images, each with the name of its service.
-async fn request(client: &Client, project: &Project, images: Vec<(&str, &str)>) -> Request {
-    let app = |(name, image): (&str, &str)| {
-        let container = json!({"type": "MESOS", "docker": {"image": image}});
-        json!({"id": project.app_of(name), "cpus": 0.01, "mem": 32, "container": container})
-    };
-    let apps: Value = images.into_iter().map(app).collect();
-    let json = for_submitter(client, apps.to_string()).await;
-    let mut request = Request::new(json, false, Impossibles::Wait);
-    (request.project, request.pull) = (Some(project.name.clone()), Some(Pull::Always));
-    request.only_pull = true;
-    request
-}
-
-/// Returns the tags that neither their registries nor the agents have. After another failure, the next request reports it.
-pub(super) async fn absent(
-    client: &Client,
-    project: &Project,
-    images: &[Buildable],
-) -> BTreeSet<String> {
-    let images = images.iter().map(|it| (it.service.as_str(), it.tag.as_str())).collect();
-    let request = request(client, project, images).await;
-    let answers = client.ask(Rehearse { request }).await.unwrap_or_default().images;
-    let is_absent =
-        |it: &Inspected| it.as_ref().is_err_and(|it| it.is_final && it.pulled.is_none());
-    answers.into_iter().filter(|(_, it)| is_absent(it)).map(|(tag, _)| tag).collect_set()
-}
-
 pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
-    let mut project = flags.load()?;
-    project
-        .select(&args.services, !args.include_deps)
-        .map_err(|flaw| services::app::Flaws(vec![flaw]))?;
+    let project = flags.select(&args.services, !args.include_deps)?;
     // A service can use the image that another one builds.
     let built = project.buildable();
     let chosen = project.services().filter_map(|(name, service)| {
@@ -88,14 +51,13 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
     let chosen: Vec<_> = chosen.collect();
     commands::alone(async {
         let client = Client::new(&args.scheduler).await?;
-        let state = deployed::State::read(&client, &project).await?;
-        let images = chosen.iter().map(|(name, image, _)| (name.as_str(), *image)).collect();
-        let request = request(&client, &project, images).await;
-        let images = client.ask(Deploy { request }).await?.images;
+        let views = compose::views(&client, &project, &[]).await?;
+        let images = Vec::from_iter(chosen.iter().map(|(name, image, _)| (name.as_str(), *image)));
+        let images = Box::pin(compose::pull(&client, &Here, &project, &images)).await?;
         let mut failed = Vec::new();
         for (name, image, is_buildable) in &chosen {
             let id = project.app_of(name);
-            let view = state.views.iter().find(|it| it.app.id.as_str() == id);
+            let view = views.iter().find(|it| it.app.id.as_str() == id);
             let why = match images.get(*image) {
                 Some(Ok(facts)) => {
                     let runs = view.and_then(|it| it.app.pinned_digest());

@@ -5,29 +5,22 @@ use std::os::fd::AsFd as _;
 use std::os::unix::fs::FileTypeExt as _;
 use std::process::ExitCode;
 
-use anyhow::{Context as _, Result, anyhow, bail};
-use api::claims::NamedVolume;
-use api::master::Claim;
+use anyhow::{Context as _, Result};
+use deploy::compose::{self, RunOptions};
 use libproc::env;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use rand::Rng as _;
-use sdk::{Command, TaskSpec};
-use services::app::{App, AwaitedState};
+use sdk::Command;
+use services::app::App;
 use services::compose::Project;
-use services::protocol::ClaimVolumes;
-use services::request::Claimed;
-use services::scheduler::{VolumeOptions, claim_for};
-use types::{FrameworkCapability, FrameworkInfo, Role};
+use types::{FrameworkCapability, FrameworkInfo};
 
-use super::built::Building;
-use super::project::{ProjectFlags, target, warn};
-use super::uploads::Outgoing;
-use super::users::RunAsFlag;
-use super::{deployed, images, secrets, up, volumes};
+use super::flags::RunAsFlag;
+use super::project::ProjectFlags;
 use crate::client::{Client as Master, MASTER_LOST};
 use crate::commands;
 use crate::commands::run::FAILOVER;
-use crate::commands::services::{Client, ServicesFlag, for_submitter, print_notes};
+use crate::commands::services::{Client, ServicesFlag};
 use crate::exit;
 use crate::misplaced::is_line;
 use crate::output;
@@ -37,6 +30,7 @@ use crate::run::runner::RunSpec;
 use crate::run::session::CommandRun;
 use crate::schedulers::SchedulerFlag as _;
 use crate::variables::EnvFlags;
+use crate::workstation::Here;
 
 /// Runs a command in a new container with the image, variables, files and named volumes of a service, and exits with its exit code.
 ///
@@ -78,7 +72,7 @@ pub(super) struct Args {
     /// Run without the named volumes of the service, on any machine
     #[arg(long)]
     no_volumes: bool,
-    /// Create volumes that take the place of others with data, as with `up`
+    /// Create new volumes although others with data would no longer be used, as with `up`
     #[arg(long, conflicts_with = "no_volumes")]
     new_volumes: bool,
     /// Has no effect: the command always gets standard input
@@ -98,91 +92,58 @@ pub(super) struct Args {
 }
 
 pub(super) fn run(flags: &ProjectFlags, args: Args) -> Result<ExitCode> {
+    let mut options = RunOptions::default();
+    options.service = args.service.clone();
+    options.no_deps = args.no_deps;
+    options.no_volumes = args.no_volumes;
+    options.new_volumes = args.new_volumes;
+    options.build = args.build;
+    options.user = args.run_as.choice();
+    let terminal = io::stdin().is_terminal() && io::stdout().is_terminal() && !args.no_tty;
+    let attachments = Attachments { input: has_input(), terminal, ..Attachments::default() };
     exit::of_command(commands::alone(async {
-        let master = Master::patient(args.scheduler.master(), MASTER_LOST).await?;
-        let service = std::slice::from_ref(&args.service);
-        let target = target(&master).await?;
-        let (project, mut converted) = flags.convert(service, true, target)?;
-        // A command that needs no other service also works on a cluster without a scheduler.
-        let client = Client::new(&args.scheduler).await;
-        let (mut state, role) = match &client {
-            Err(_) if deployed::schedulers(&master).await? == 0 => {
-                (deployed::State::default(), Role::any())
-            }
-            Err(error) => bail!("{error:#}"),
-            Ok(client) => (
-                deployed::State::read(client, &project).await?,
-                deployed::role(client, &master).await?,
-            ),
+        let project = flags.load()?;
+        let describe = |app: &App| {
+            note_directories(&project, &args.service, app);
+            work(&args, app, &attachments)
         };
-        volumes::find_data((&master, &role), (&project, &mut converted), (&mut state, target))
-            .await?;
-        warn(&converted, false)?;
-        converted.store_in(&role);
-        let building = if args.build { Building::All } else { Building::Missing };
-        let files = (&project, &mut converted);
-        let uploads = Outgoing::prepare(
-            (&master, &role),
-            files,
-            (client.as_ref().ok(), &state.views),
-            (building, service),
-        )
-        .await?;
-        let mut apps = std::mem::take(&mut converted.apps);
-        args.run_as.apply(&mut apps, &state, &project);
-        images::use_deployed(&mut apps, &state);
-        state.warn_about_links(&project, &apps);
-        let app = apps.into_iter().next();
-        let mut app = app.context("the file has no such service")?;
-        app.validate()?;
-        app.leave_volumes_of_instances(args.no_volumes);
-        let apps = (&project, std::slice::from_ref(&app));
-        let allowed = volumes::Allowed { new_volumes: args.new_volumes, orphans: true };
-        let options = volumes::check((&master, &role), apps, (&state, target), allowed).await?;
-        let attachments = args.attachments();
-        let mut work = work(&args, &app, &attachments)?;
-        if !args.no_deps {
-            note_complete_needs(&app, &state);
-            let is_optional = |need: &String| {
-                let mut conditions = app.start_conditions.iter();
-                conditions.any(|(id, it)| it.optional && id.as_str() == project.app_of(need))
-            };
-            let needs = unready_needs(&args, &app, &project, &state);
-            let (optional, required): (Vec<_>, Vec<_>) = needs.into_iter().partition(is_optional);
-            let start = async |needs| {
-                let client = client.as_ref().map_err(|error| anyhow!("{error:#}"))?;
-                up::up_services(client, flags, needs, (&args.scheduler, &args.run_as)).await
-            };
-            if !required.is_empty() {
-                start(required).await?;
-            }
-            if !optional.is_empty()
-                && let Err(error) = start(optional).await
-            {
-                output::note(&format!(
-                    "warning: the command runs without an optional dependency: {error:#}"
-                ));
-            }
-        }
-        if app.has_named_volumes() {
-            let claimed = claim(client.as_ref().ok(), (&master, &role), &app, options).await?;
-            print_notes(&claimed.notes);
-            app.pin(&claimed.digest.unwrap_or_default());
-            work.spec.image = app.task_spec().image;
-            mount(&mut work.spec, &app, &claimed.volumes)?;
-        }
-        volumes::make_directories(&converted)?;
-        uploads.send().await?;
-        secrets::store(&master, &converted.files).await?;
-        start(master, role, work, attachments).await
+        Box::pin(execute(&args.scheduler, &project, &options, &attachments, &describe)).await
     }))
 }
 
-impl Args {
-    fn attachments(&self) -> Attachments {
-        let is_terminal = io::stdin().is_terminal() && io::stdout().is_terminal();
-        let terminal = is_terminal && !self.no_tty;
-        Attachments { files: Vec::new(), input: has_input(), terminal }
+/// Runs a task of a service to its end. `describe`: returns the task for the definition of the service.
+pub(super) async fn execute(
+    flag: &ServicesFlag,
+    project: &Project,
+    options: &RunOptions,
+    attachments: &Attachments,
+    describe: &dyn Fn(&App) -> Result<RunSpec>,
+) -> Result<ExitCode> {
+    let cluster = Master::patient(flag.master(), MASTER_LOST).await?;
+    let scheduler = Client::new(flag).await;
+    let plan = compose::run(&cluster, &scheduler, &Here, project, options).await?;
+    let mut work = describe(&plan.app)?;
+    let role = Box::pin(plan.carry_out(&mut work.spec)).await?;
+    let mut info = FrameworkInfo::new(format!("run {}", work.name)).role(role);
+    info.user = work.spec.run_as.clone().or_else(|| cluster.submitter());
+    info.principal = cluster.principal();
+    info.failover_timeout = FAILOVER;
+    if !work.spec.need.total_gpus().is_zero() {
+        info.capabilities.insert(FrameworkCapability::GpuResources);
+    }
+    let session = CommandRun::start(cluster.clone(), cluster.line(), work, info, Style::Plain)?;
+    session.attachments(attachments.clone()).run(false).await
+}
+
+/// Names the directories whose new files do not arrive on this machine.
+fn note_directories(project: &Project, service: &str, app: &App) {
+    for (mount, volume) in app.externals().filter(|(mount, _)| mount.mode != "RO") {
+        let (path, name) = (&mount.container_path, &volume.name);
+        if project.is_volume_of_path(name) {
+            output::note(&format!(
+                "files in {path} are kept in the volume {name}: `tepui compose cp {service}:{path} .` fetches them"
+            ));
+        }
     }
 }
 
@@ -198,87 +159,20 @@ fn has_input() -> bool {
     stdin.is_terminal() || is_stream && !has_ended
 }
 
-/// Returns the services that a service depends on, or none if all of them are ready, and meet its conditions.
-fn unready_needs(
-    args: &Args,
-    waiting: &App,
-    project: &Project,
-    state: &deployed::State,
-) -> Vec<String> {
-    let mut services = project.services().filter(|(name, _)| **name == args.service);
-    let needs = services.find_map(|(_, service)| service.get("depends_on")?.as_object());
-    let needs: Vec<String> = needs.into_iter().flat_map(|it| it.keys().cloned()).collect();
-    let is_ready = |need: &String| {
-        let app = project.app_of(need);
-        let mut views = state.views.iter().filter(|view| view.app.id.as_str() == app);
-        views.any(|view| {
-            let condition = waiting.start_conditions.get(&view.app.id);
-            let state = condition.map_or(AwaitedState::Started, |it| it.state);
-            let is_met = state != AwaitedState::Complete || view.complete >= view.app.instances;
-            view.app.instances > 0
-                && !view.lacks_instances()
-                && view.app.can_be_awaited(state)
-                && is_met
-        })
-    };
-    // A complete migration does not show that its database runs.
-    let ids = Vec::from_iter(needs.iter().filter_map(|it| project.app_of(it).parse().ok()));
-    match needs.iter().all(is_ready)
-        && super::stop::stopped_with_needs(&state.views, &ids).is_empty()
-    {
-        true => Vec::new(),
-        false => needs,
+/// Describes a task of a service that only waits.
+pub(super) fn waiting(service: &str, app: &App) -> RunSpec {
+    RunSpec {
+        name: format!("{service}-run"),
+        spec: app.task_spec(),
+        command: holding(),
+        wanted: holding(),
+        uses_entrypoint: false,
+        typed: Default::default(),
+        files: app.files(),
+        instances: 1,
+        mark: format!("{:06x}", env::rng().random_range(0..1 << 24)),
+        service: Some(app.id.to_string()),
     }
-}
-
-/// Names the dependencies that have completed earlier. They may have changed in the file since, which only `up` applies.
-fn note_complete_needs(app: &App, state: &deployed::State) {
-    let needs = state.views.iter().filter(|view| app.start_conditions.contains_key(&view.app.id));
-    for view in needs.filter(|view| view.complete >= view.app.instances.max(1)) {
-        let name = super::stop::name(view);
-        output::note(&format!(
-            "{name} has completed earlier: if it has changed since, `tepui compose up {name}` runs it again"
-        ));
-    }
-}
-
-/// Claims the named volumes of a service. `client`: its scheduler, which knows the volumes of earlier releases, and looks up
-/// images.
-async fn claim(
-    client: Option<&Client>,
-    (master, role): (&Master, &Role),
-    app: &App,
-    options: VolumeOptions,
-) -> Result<Claimed> {
-    let (dependencies, start_conditions) = Default::default();
-    let app = App { instances: 1, dependencies, start_conditions, ..app.clone() };
-    if let Some(client) = client {
-        let json = for_submitter(client, app.to_json().to_string()).await;
-        return Ok(client.ask(ClaimVolumes { json, options }).await?);
-    }
-    let mut wanted = claim_for(role, &[&app]);
-    wanted.user = app.user.or_else(|| master.submitter());
-    wanted.allows_new_volumes = options.allows_new;
-    options.complete(&mut wanted);
-    let mut claimed = Claimed::default();
-    claimed.volumes = master.ask(Claim { wanted }).await??;
-    Ok(claimed)
-}
-
-/// Mounts the named volumes of a service in a task, and places it on their machine.
-fn mount(spec: &mut TaskSpec, app: &App, claimed: &[NamedVolume]) -> Result<()> {
-    for mut mount in app.named_mounts(1) {
-        let volume = claimed.iter().find(|it| it.name() == mount.name);
-        let volume =
-            volume.with_context(|| format!("the master has not granted {}", mount.name))?;
-        volume.check_ready()?;
-        if !spec.constraints.contains(&volume.constraint()) {
-            spec.constraints.push(volume.constraint());
-        }
-        mount.id = Some(volume.id.clone());
-        spec.options.volumes.push(mount);
-    }
-    Ok(())
 }
 
 /// Describes the task.
@@ -307,7 +201,6 @@ fn work(args: &Args, app: &App, attachments: &Attachments) -> Result<RunSpec> {
     }
     spec.validate(&command)?;
     Ok(RunSpec {
-        name: format!("{}-run", args.service),
         spec,
         command: match attachments.is_nothing() {
             true => command.clone(),
@@ -316,30 +209,8 @@ fn work(args: &Args, app: &App, attachments: &Attachments) -> Result<RunSpec> {
         uses_entrypoint: matches!(&command, Command::Image(words) if !words.is_empty()),
         wanted: command,
         typed: (args.command.clone(), Vec::new()),
-        files: app.files(),
-        instances: 1,
-        mark: format!("{:06x}", env::rng().random_range(0..1 << 24)),
-        service: Some(app.id.to_string()),
+        ..waiting(&args.service, app)
     })
-}
-
-/// Runs the task to its end.
-async fn start(
-    client: Master,
-    role: Role,
-    work: RunSpec,
-    attachments: Attachments,
-) -> Result<ExitCode> {
-    let mut info = FrameworkInfo::new(format!("run {}", work.name)).role(role);
-    info.user = work.spec.run_as.clone().or_else(|| client.submitter());
-    info.principal = client.principal();
-    info.failover_timeout = FAILOVER;
-    if !work.spec.need.total_gpus().is_zero() {
-        info.capabilities.insert(FrameworkCapability::GpuResources);
-    }
-    let master = client.line();
-    let session = CommandRun::start(client, master, work, info, Style::Plain)?;
-    session.attachments(attachments).run(false).await
 }
 
 #[cfg(test)]

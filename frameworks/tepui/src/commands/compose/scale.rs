@@ -2,14 +2,13 @@
 
 use std::process::ExitCode;
 
-use anyhow::{Result, bail};
-use services::protocol::Scale;
+use anyhow::Result;
+use deploy::compose::{self, WaitOptions};
 
-use super::deployed;
 use super::project::ProjectFlags;
-use super::waiting::{Deploying, WaitFlags, wait};
 use crate::commands;
 use crate::commands::services::{Client, ServicesFlag};
+use crate::workstation::Here;
 
 /// Sets the number of instances of services until the next `up`, and waits until they are ready.
 #[derive(Debug, clap::Args)]
@@ -37,25 +36,11 @@ pub(super) fn parse(text: &str) -> Result<(String, u32), String> {
 
 pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
     let names: Vec<String> = args.counts.iter().map(|(name, _)| name.clone()).collect();
-    let (project, ids) = flags.paths(&names)?;
+    let (project, _) = flags.paths(&names)?;
     commands::alone(async {
         let client = Client::new(&args.scheduler).await?;
-        let views = deployed::views(&client, &project, &ids).await?;
-        for (id, (name, count)) in ids.iter().zip(&args.counts) {
-            if !views.iter().any(|it| it.app.id == *id) {
-                bail!(
-                    "{name} does not exist on the cluster: `tepui compose up --scale={name}={count}` starts it"
-                );
-            }
-        }
-        let mut started = Vec::new();
-        for (app, (_, instances)) in ids.into_iter().zip(&args.counts) {
-            let (group, apps) = (project.group().parse()?, [app.to_string()].into());
-            let last = client.ask(Scale { app, instances: *instances, force: true }).await?;
-            started.push(Deploying { group, apps, last, own: None });
-        }
-        for deploying in &started {
-            wait((&client, &args.scheduler), deploying, &WaitFlags::default()).await?;
+        for deploying in compose::scale(&client, &project, &args.counts).await? {
+            compose::wait(&client, &Here, &deploying, WaitOptions::default()).await?;
         }
         Ok(ExitCode::SUCCESS)
     })

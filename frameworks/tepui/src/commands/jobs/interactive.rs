@@ -126,7 +126,7 @@ impl Session {
             job.spec.redirected(&self.command, RunId { job: id, place }, 0, job.submitted_ms);
         let command = redirected.as_ref().unwrap_or(&self.command);
         let attachments =
-            Attachments { files: Vec::new(), input: true, terminal: self.has_terminal };
+            Attachments { input: true, terminal: self.has_terminal, ..Attachments::default() };
         let uses_entrypoint = !command.words().is_empty();
         let code = attachments.connect(command, uses_entrypoint, &sandbox, stop).await;
         let is_code = |number: &u8| code.as_ref().is_ok_and(|it| *it == ExitCode::from(*number));

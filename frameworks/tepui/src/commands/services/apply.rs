@@ -181,7 +181,7 @@ pub(super) fn apply(
 }
 
 /// Sets the user who submits in all apps that have none, if the scheduler needs to know.
-pub(in crate::commands) async fn for_submitter(client: &Client, json: String) -> String {
+pub(super) async fn for_submitter(client: &Client, json: String) -> String {
     match client.submitter().await {
         Some(user) => named(&json, &user),
         None => json,

@@ -41,9 +41,6 @@ pub(super) async fn rehearse(client: &Client, request: Request) -> Result<Previe
 }
 
 /// Prints the remarks of the scheduler.
-pub(in crate::commands) fn print_notes(notes: &[Note]) {
-    for Note { app, is_warning, text, .. } in notes {
-        let prefix = if *is_warning { "warning: " } else { "" };
-        output::note(&format!("{prefix}{app}: {text}"));
-    }
+fn print_notes(notes: &[Note]) {
+    notes.iter().for_each(|note| output::note(&deploy::compose::worded(note)));
 }

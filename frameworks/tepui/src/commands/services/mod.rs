@@ -19,13 +19,12 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::Subcommand;
 
-pub(super) use apply::for_submitter;
 pub(super) use change::{ChangeFlags, finish_apps};
 pub(super) use client::{Client, ServicesFlag};
-pub(super) use deploying::print_notes;
+pub(super) use deploy::published::{closed, url};
 pub(crate) use explain::explain;
 pub(super) use preview::print as print_preview;
-pub(super) use published::{address_of, closed, url};
+
 pub(super) use show::{json_of, state_of};
 
 /// Examples at the end of the help.

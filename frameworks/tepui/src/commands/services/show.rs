@@ -14,7 +14,6 @@ use services::protocol::{Deployments, List, Show};
 use services::view::{AppView, DeploymentView};
 
 use super::client::{Client, ServicesFlag};
-use super::published;
 use crate::table::{self, StatusColor};
 use crate::{commands, exit, flags, format, hints, job_files, output};
 
@@ -176,7 +175,7 @@ fn shown(view: &AppView, now_ms: u64) -> String {
     // Long names have a shorter form in DNS.
     let whole = app.id.reversed("-").replace('.', "-");
     let name = Some(name_of(&app.id)).filter(|name| *name != whole);
-    let published = view.published.iter().map(published::described).collect();
+    let published = view.published.iter().map(deploy::published::described).collect();
     let failed = view.failure.as_ref().filter(|_| view.ready() == 0);
     let has_image = app.container.as_ref().is_some_and(|it| it.docker.is_some());
     let hint = failed.and_then(|failure| hints::later(&command(view), has_image, &failure.message));

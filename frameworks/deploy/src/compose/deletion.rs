@@ -1,24 +1,21 @@
-//! `tepui compose down -v`: deletes the volumes that the file covers, and names the others.
+//! `down -v`: deletes the volumes that the file covers, and names the others.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use api::claims::{NamedVolume, VolumeState};
-use services::compose::{Deletion, Project, name_file};
+use client::ClusterClient;
+use services::compose::{Deletion, Project, Target, name_file};
 use services::path::PathId;
 use services::protocol::Remove;
 use services::scheduler::{AppVolume, LeftVolumes, Unused};
-use types::Role;
 use types::small_code::Collect;
 
-use super::deployed::State;
-use super::project::target;
+use super::state::State;
 use super::volumes;
-use crate::client::Client as Master;
-use crate::commands::services::Client;
-use crate::output;
+use crate::{Code, Refusal, Scheduler, Workstation};
 
 /// The volumes in the group of a project, divided into those to delete and those to keep.
 #[derive(Debug, Default)]
@@ -43,20 +40,18 @@ fn follows_app(volume: &&AppVolume) -> bool {
 }
 
 impl Plan {
-    /// Divides the volumes. `is_all`: also deletes those of the project that the file does not declare.
-    ///
-    /// # Errors
-    /// Fails if only some volumes of an app would be deleted, or the machine of one is away.
-    pub(super) async fn new(
-        (master, role): (&Master, &Role),
+    /// Divides the volumes. `away`: IDs of the agents that are away. `is_all`: also deletes the volumes of the project
+    /// that the file does not declare.
+    pub(super) fn new(
         project: &Project,
+        group: &PathId,
         state: &State,
+        away: &[String],
         is_all: bool,
-    ) -> Result<Plan> {
-        let group: PathId = project.group().parse()?;
+    ) -> Result<Plan, Refusal> {
         let deletion = Deletion::new(project, is_all);
         let is_covered = |volume: &AppVolume| {
-            let view = state.views.iter().find(|it| it.app.id == volume.app);
+            let view = state.view(volume.app.as_str());
             // Schedulers of earlier versions report neither the agent nor the labels.
             let reported = volume.agent_id.as_ref().map(|_| &volume.labels);
             let labels = reported.or(view.map(|it| &it.app.labels));
@@ -67,7 +62,7 @@ impl Plan {
         let external = mounted.filter(|(_, it)| it.must_exist && !deletion.declares(&it.name));
         let external = external.map(|(_, it)| it.name.as_str()).collect_set();
         let mut plan = Plan::default();
-        for volume in volumes::named(master, role).await? {
+        for volume in &state.named {
             if volume.label.project.as_ref() != Some(&project.name) {
                 let reason = match &volume.label.project {
                     Some(owner) => format!("belongs to the project {owner}"),
@@ -78,45 +73,57 @@ impl Plan {
                 continue;
             }
             let mut mounts = state.volumes.iter().filter(|it| it.id == volume.id);
-            let other = mounts.find(|it| it.unused.is_none() && !it.app.is_in(&group));
+            let other = mounts.find(|it| it.unused.is_none() && !it.app.is_in(group));
             let reason = other.map(|it| format!("{} mounts", it.app));
             let kept = external.contains(volume.name()).then_some("is external");
-            match kept.or(deletion.keeps_volume(&volume)).map(str::to_owned).or(reason) {
+            match kept.or(deletion.keeps_volume(volume)).map(str::to_owned).or(reason) {
                 Some(reason) => plan.kept_named.push((volume.name().to_owned(), reason)),
-                None if volume.state == VolumeState::Away => bail!(
-                    "nothing was changed: {} has the volume {}, and is away. Repeat this when it has returned, or leave out -v",
-                    volume.hostname,
-                    volume.name()
-                ),
-                None => plan.deleted_named.push(volume),
+                None if volume.state == VolumeState::Away => {
+                    return Err(Code::MachineAway.unchanged(format!(
+                        "{} has the volume {}, and is away. Repeat this when it has returned, or leave out -v",
+                        volume.hostname,
+                        volume.name()
+                    )));
+                }
+                None => plan.deleted_named.push(volume.clone()),
             }
         }
-        let inside = state.volumes.iter().filter(|it| it.app.is_in(&group) && !it.is_named);
+        let inside = state.volumes.iter().filter(|it| it.app.is_in(group) && !it.is_named);
         (plan.deleted, plan.kept) = inside.cloned().partition(is_covered);
         let apps = plan.apps();
         for kept in plan.kept.iter().filter(follows_app) {
             if let Some(app) = apps.iter().find(|app| kept.app.is_in(app)) {
-                bail!(
-                    "nothing was changed: the volumes of {app} can only be deleted together, and the file does not declare {}. \
-                     `tepui services remove {app} --delete-volumes` deletes all of them",
+                return Err(Code::PartialDeletion.unchanged(format!(
+                    "the volumes of {app} can only be deleted together, and the file does not declare {}. `tepui \
+                     services remove {app} --delete-volumes` deletes all of them",
                     kept.id
-                );
+                )));
             }
         }
-        let views = state.views.iter().filter(|it| apps.contains(&it.app.id));
-        volumes::check_machines(master, &views.collect::<Vec<_>>()).await?;
-        // On other clusters, the directory belongs to a project of the same name on this machine.
-        if target(master).await?.is_local {
-            plan.directory = project.volumes_directory();
-        }
-        let directories = plan.directory.as_deref().map(volumes::directories_of);
-        for (path, name) in directories.unwrap_or_default() {
-            match deletion.covers_directory(&path, name.as_deref()) {
-                true => plan.deleted_directories.push(path),
-                false => plan.kept_directories.push(path),
-            }
+        let mut tasks =
+            state.views.iter().flat_map(|view| &view.tasks).filter(|task| apps.contains(&task.app));
+        if let Some(task) =
+            tasks.find(|task| away.contains(&task.agent_id) && !task.volumes.is_empty())
+        {
+            let (host, app) = (&task.host, &task.app);
+            return Err(Code::MachineAway.unchanged(format!(
+                "{host} has volumes of {app}, and is away. Repeat this when it has returned, or run `tepui services \
+                 remove {app} --delete-volumes`, which deletes them then"
+            )));
         }
         Ok(plan)
+    }
+
+    /// Divides the directories in which earlier releases have stored volumes.
+    pub(super) fn add_directories(&mut self, project: &Project, target: Target, is_all: bool) {
+        self.directory = project.volumes_directory().filter(|_| target.is_local);
+        let deletion = Deletion::new(project, is_all);
+        for (path, name) in volumes::earlier_directories(project, target) {
+            match deletion.covers_directory(&path, name.as_deref()) {
+                true => self.deleted_directories.push(path),
+                false => self.kept_directories.push(path),
+            }
+        }
     }
 
     /// Returns the apps whose volumes are deleted.
@@ -136,28 +143,26 @@ impl Plan {
     }
 
     /// Deletes the volumes after the group was removed, and prints what is deleted and what is kept.
-    ///
-    /// # Errors
-    /// Fails if a volume cannot be deleted.
-    pub(super) async fn finish(
+    pub(super) async fn carry_out(
         &self,
-        client: &Client,
-        master: &Master,
+        scheduler: &Scheduler,
+        cluster: &ClusterClient,
+        here: &dyn Workstation,
         project: &Project,
     ) -> Result<()> {
         for path in self.apps().into_iter().filter(|_| !self.covers_group()) {
             let remove = Remove { path, force: true, volumes: Some(LeftVolumes::Deleted) };
-            client.ask(remove).await?;
+            scheduler.ask(remove).await?;
         }
         let mut kept_named = [&self.kept_named[..], &self.foreign].concat();
         for volume in &self.deleted_named {
-            match volumes::delete(master, volume).await? {
-                true => output::line(&format!("deleted the volume {}", volume.name()))?,
+            match volumes::delete(cluster, volume).await? {
+                true => here.line(&format!("deleted the volume {}", volume.name()))?,
                 false => kept_named.push((volume.name().to_owned(), "a task mounts".to_owned())),
             }
         }
         for (name, reason) in &kept_named {
-            output::note(&format!(
+            here.note(&format!(
                 "kept the volume {name}, which {reason}: `tepui volumes {name} --destroy` deletes it"
             ));
         }
@@ -165,7 +170,7 @@ impl Plan {
             agent::sandbox::remove(path)?;
             // Earlier versions have not written this file.
             let _ = fs::remove_file(name_file(path));
-            output::line(&format!("deleted the volume {}", path.display()))?;
+            here.line(&format!("deleted the volume {}", path.display()))?;
         }
         if let Some(directory) = &self.directory
             && self.kept_directories.is_empty()
@@ -178,23 +183,62 @@ impl Plan {
                 true => format!("services remove {app} --delete-volumes"),
                 false => format!("volumes {id} --destroy"),
             };
-            output::note(&format!(
+            here.note(&format!(
                 "kept the volume {id}, which belongs to another file, profile or app: `tepui {command}` deletes it"
             ));
         }
         for path in &self.kept_directories {
-            output::note(&format!(
-                "kept the volume {}, which belongs to another file or profile: `tepui compose -p {} down -v --remove-orphans` \
-                 deletes all volumes of the project",
+            here.note(&format!(
+                "kept the volume {}, which belongs to another file or profile: `tepui compose -p {} down -v \
+                 --remove-orphans` deletes all volumes of the project",
                 path.display(),
                 project.name
             ));
         }
         let group: PathId = project.group().parse()?;
-        volumes::await_deletion(client, master, &group, &self.deleted).await?;
+        volumes::await_deletion(scheduler, cluster, here, &group, &self.deleted).await?;
         if kept_named.is_empty() && self.kept.is_empty() && self.kept_directories.is_empty() {
-            output::line(&format!("{group} has no volumes left"))?;
+            here.line(&format!("{group} has no volumes left"))?;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use services::compose::PROJECT;
+
+    use super::super::fixtures::{facts, volume};
+    use super::*;
+
+    fn plan(state: &State) -> Result<Plan, Code> {
+        let project = facts(json!({"db": {"volumes": ["data:/data"]}})).project;
+        Plan::new(&project, &"/shop".parse().unwrap(), state, &[], false)
+            .map_err(|refusal| refusal.code)
+    }
+
+    #[test]
+    fn machine_of_a_deleted_volume_must_be_connected() {
+        let mut state =
+            State { named: vec![volume("shop_data"), volume("shop_other")], ..State::default() };
+        state.named[1].state = VolumeState::Away;
+        assert_eq!(plan(&state).unwrap().deleted_named, state.named[..1]);
+        state.named[0].state = VolumeState::Away;
+        assert_eq!(plan(&state).err(), Some(Code::MachineAway));
+    }
+
+    #[test]
+    fn volumes_of_an_earlier_app_are_only_deleted_together() {
+        let earlier = |key: &str| {
+            let id = format!("shop_db.1.{key}-6b2c");
+            let volume =
+                json!({"id": id, "app": "/shop/db", "agent_id": "a", "labels": {PROJECT: "shop"}});
+            serde_json::from_value(volume).unwrap()
+        };
+        let mut state = State { volumes: vec![earlier("data")], ..State::default() };
+        assert!(plan(&state).unwrap().covers_group());
+        state.volumes.push(earlier("logs"));
+        assert_eq!(plan(&state).err(), Some(Code::PartialDeletion));
     }
 }

@@ -1,11 +1,15 @@
 //! The programs that build images on this machine: docker, podman and buildah.
 
+use std::collections::BTreeSet;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, bail};
-use services::compose::{Build, BuildSecret, Dockerfile};
+use images::manifest::architecture_of;
+use services::compose::{Build, BuildSecret, Dockerfile, Project};
+
+use crate::Workstation;
 
 /// Variable with the name or path of the builder.
 const VARIABLE: &str = "TEPUI_BUILDER";
@@ -23,17 +27,14 @@ const KINDS: [(&str, Kind); 3] =
 
 /// A program that builds images.
 #[derive(Debug)]
-pub(super) struct Builder {
+pub struct Builder {
     program: PathBuf,
     kind: Kind,
 }
 
 impl Builder {
-    /// Returns the builder of [`VARIABLE`], or the first one that works.
-    ///
-    /// # Errors
-    /// Fails if none works.
-    pub(super) fn find() -> Result<Builder> {
+    /// Returns the builder that `TEPUI_BUILDER` names, or the first one that works.
+    pub fn find() -> Result<Builder> {
         if let Some(program) = std::env::var_os(VARIABLE).filter(|it| !it.is_empty()) {
             let program = PathBuf::from(program);
             let shown = program.display().to_string();
@@ -56,8 +57,8 @@ impl Builder {
             }
         }
         bail!(
-            "`build` needs docker, podman or buildah on this machine: install one of the packages docker.io, podman and \
-             buildah{reasons}"
+            "`build` needs docker, podman or buildah on this machine: install one of the packages docker.io, podman \
+             and buildah{reasons}"
         )
     }
 
@@ -104,12 +105,31 @@ impl Builder {
         Some(id.ok()?.trim().trim_start_matches("sha256:").to_owned())
     }
 
-    /// Builds an image for a processor, which has the name that images use. The output goes to standard error.
-    ///
-    /// # Errors
-    /// Fails if the context is missing, or the builder fails.
-    pub(super) fn build(&self, build: &Build, architecture: &str, project: &Path) -> Result<()> {
+    /// Builds images for one of these processors: that of this machine if possible, since others need an emulator.
+    pub fn build_all(
+        &self,
+        here: &dyn Workstation,
+        project: &Project,
+        builds: &[Build],
+        processors: &BTreeSet<String>,
+    ) -> Result<()> {
+        let own = std::env::consts::ARCH;
+        let other = processors.first().filter(|_| !processors.contains(own));
+        let architecture = architecture_of(other.map_or(own, String::as_str));
+        builds
+            .iter()
+            .try_for_each(|build| self.build(here, build, architecture, &project.directory))
+    }
+
+    fn build(
+        &self,
+        here: &dyn Workstation,
+        build: &Build,
+        architecture: &str,
+        project: &Path,
+    ) -> Result<()> {
         let Build { service, context, .. } = build;
+        here.note(&format!("building {service} with {}", self.name()));
         if Path::new(context).is_absolute() && !Path::new(context).is_dir() {
             bail!("services/{service}/build/context: {context} is not a directory");
         }
@@ -118,9 +138,13 @@ impl Builder {
             inline.write_all(text.as_bytes()).context("could not write the Dockerfile")?;
         }
         let mut command = self.command(build, architecture, inline.path());
+        command
+            .current_dir(project)
+            .stdin(Stdio::null())
+            .stdout(here.build_output())
+            .stderr(here.build_output());
         let status =
-            command.current_dir(project).stdin(Stdio::null()).stdout(io::stderr()).status();
-        let status = status.with_context(|| format!("could not start {}", self.name()))?;
+            command.status().with_context(|| format!("could not start {}", self.name()))?;
         if !status.success() {
             bail!("could not build {service}: {} has failed ({status})", self.name());
         }
@@ -140,12 +164,15 @@ impl Builder {
         if is_docker || architecture != images::manifest::architecture() {
             command.arg(format!("--platform=linux/{architecture}"));
         }
+        let usual = Path::new(&build.context).join("Dockerfile");
         match &build.dockerfile {
             Some(Dockerfile::Path(path)) if Path::new(&build.context).is_absolute() => {
                 command.arg("--file").arg(Path::new(&build.context).join(path))
             }
             Some(Dockerfile::Path(path)) => command.arg("--file").arg(path),
             Some(_) => command.arg("--file").arg(inline),
+            // Podman and Buildah would prefer a Containerfile.
+            None if usual.is_absolute() && usual.exists() => command.arg("--file").arg(usual),
             None => &mut command,
         };
         command.args(build.options.iter().map(|(name, value)| format!("--{name}={value}")));
@@ -169,9 +196,6 @@ impl Builder {
     }
 
     /// Writes an image to a new file, in the format of `docker save`.
-    ///
-    /// # Errors
-    /// Fails if the builder fails.
     pub(super) fn save(&self, tag: &str, to: &Path) -> Result<()> {
         let (name, to) = (self.stored_name(tag), to.display().to_string());
         let saved = match self.kind {
@@ -205,7 +229,8 @@ mod tests {
             let words: Vec<_> = command.get_args().map(|word| word.to_string_lossy()).collect();
             words.join(" ")
         };
-        let common = "--platform=linux/s390x --file /shop/web/ci/Dockerfile --build-arg=A=b c --build-context=base=docker-image://";
+        let common = "--platform=linux/s390x --file /shop/web/ci/Dockerfile --build-arg=A=b c \
+            --build-context=base=docker-image://";
         let secret = "--secret=id=token,env=TEPUI_BUILD_SECRET_0";
         assert_eq!(
             line(Kind::Docker),
@@ -214,8 +239,25 @@ mod tests {
         assert_eq!(
             line(Kind::Buildah),
             format!(
-                "build --tag=shop-web --layers --format=docker {common}localhost/shop-base {secret} --pull=always /shop/web"
+                "build --tag=shop-web --layers --format=docker {common}localhost/shop-base {secret} --pull=always \
+                 /shop/web"
             )
         );
+    }
+
+    #[test]
+    fn dockerfile_precedes_a_containerfile() {
+        let context = tempfile::tempdir().unwrap();
+        let mut build = Build::default();
+        build.context = context.path().display().to_string();
+        let builder = Builder { program: "buildah".into(), kind: Kind::Buildah };
+        for (file, is_named) in [("Containerfile", false), ("Dockerfile", true)] {
+            std::fs::write(context.path().join(file), "").unwrap();
+            let command = builder.command(&build, "s390x", Path::new(""));
+            assert_eq!(
+                command.get_args().any(|word| word == context.path().join("Dockerfile")),
+                is_named
+            );
+        }
     }
 }

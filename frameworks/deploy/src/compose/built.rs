@@ -1,35 +1,37 @@
 //! Gives apps their built images. The config and each layer of an image are uploads, which the app fetches.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::BufWriter;
 
 use anyhow::{Context as _, Result, bail};
 use api::images::ImageFacts;
+use client::ClusterClient;
 use images::Digest;
 use images::built::{Part, Saved, is_built};
 use images::manifest::architecture_of;
 use sdk::uploads::Content;
-use services::app::App;
+use services::app::{App, Flaws};
 use services::compose::{Buildable, Project};
-use services::view::AppView;
-use types::{ARCH, Ability, Constraint, UploadDigest};
+use types::small_code::Collect;
+use types::{ARCH, Ability, Constraint, Platform, UploadDigest};
 
-use super::build::{build_all, planned, processors};
 use super::builder::Builder;
-use super::uploads::{Outgoing, temporary_failed};
-use crate::commands::services::Client;
-use crate::output;
+use super::facts::{Facts, Site};
+use super::logins::{Lookup, look_up};
+use super::uploads::{Outgoing, missing, temporary_failed};
 
 /// Label of an app with a built image: its [`Summary`] as JSON.
 const BUILT: &str = "tepui.compose.built";
 
 /// Which images a command builds.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Building {
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Building {
     /// All that have a `build`.
     All,
     /// Images that no registry can have, and those that the cluster runs as built images.
+    #[default]
     Usual,
     /// Only those that no registry can have.
     Unpullable,
@@ -102,58 +104,70 @@ impl Image {
     }
 }
 
-/// Returns the running apps outside of `apps` that have another build of one of their images.
-pub(super) fn left_behind<'a>(apps: &[App], views: &'a [AppView]) -> Vec<&'a AppView> {
-    let new: Vec<Image> = apps.iter().filter_map(Image::of).collect();
-    let is_outdated =
-        |old: Image| new.iter().any(|it| it.summary.tag == old.summary.tag && it.name != old.name);
-    let others = views.iter().filter(|view| apps.iter().all(|app| app.id != view.app.id));
-    others
-        .filter(|view| !view.tasks.is_empty() && Image::of(&view.app).is_some_and(is_outdated))
-        .collect()
+/// Returns whether an app has another build of an image of `apps`.
+pub(super) fn is_outdated(app: &App, apps: &[App]) -> bool {
+    let mut new = apps.iter().filter_map(Image::of);
+    Image::of(app).is_some_and(|old| {
+        new.any(|new| new.summary.tag == old.summary.tag && new.name != old.name)
+    })
 }
 
-/// Builds images, and gives them to the apps that use them. `deployed`: the apps of the project in the cluster.
-/// `named`: the services on the command line. Returns the facts of each image by its name.
-///
-/// # Errors
-/// Fails if a build fails, an image is missing, or the master does not answer.
+/// Returns the processors of the agents, as their attribute names them. Earlier agents report none.
+pub async fn processors(cluster: &ClusterClient) -> Result<BTreeSet<String>> {
+    let agents = cluster.agents().await?;
+    let platforms = agents.iter().filter_map(|agent| Platform::in_attributes(&agent.attributes));
+    Ok(platforms.map(|platform| platform.arch).collect_set())
+}
+
+/// Builds images, and gives them to the apps that use them. `named`: the services on the command line.
 pub(super) async fn complete(
-    (project, apps): (&Project, &mut [App]),
-    (client, deployed): (Option<&Client>, &[&App]),
-    (building, named): (Building, &[String]),
-    outgoing: &mut Outgoing<'_>,
-) -> Result<BTreeMap<String, ImageFacts>> {
-    let mut earlier: Vec<Image> = deployed.iter().filter_map(|app| Image::of(app)).collect();
+    site: Site<'_>,
+    facts: &mut Facts,
+    building: Building,
+    named: &[String],
+) -> Result<()> {
+    let Facts { project, state, .. } = &*facts;
+    let mut earlier = Vec::from_iter(state.views.iter().filter_map(|view| Image::of(&view.app)));
     let named: Vec<String> = named.iter().map(|name| project.app_of(name)).collect();
     let is_spared = |tag: &str| {
-        let mut users = apps.iter().filter(|app| app.docker().is_some_and(|it| it.image == tag));
+        let mut users = facts
+            .converted
+            .apps
+            .iter()
+            .filter(|app| app.docker().is_some_and(|it| it.image == tag));
         !named.is_empty()
             && !users.clone().any(|app| named.iter().any(|id| id == app.id.as_str()))
-            && users.any(|app| deployed.iter().any(|it| it.id == app.id && it.has_data()))
+            && users.any(|app| state.view(app.id.as_str()).is_some_and(|view| view.app.has_data()))
     };
     let (mut wanted, mut pulled): (Vec<_>, Vec<_>) =
         project.buildable().into_iter().partition(|image| {
             let building = if is_spared(&image.tag) { building.for_dependency() } else { building };
             building.replaces(image, earlier.iter().any(|it| it.summary.tag == image.tag))
         });
-    if let Some(client) = client.filter(|_| !pulled.is_empty()) {
-        let absent = super::pull::absent(client, project, &pulled).await;
-        wanted.extend(pulled.extract_if(.., |it| absent.contains(&it.tag)));
+    let lookup = |image: &Buildable| Lookup {
+        app: project.app_of(&image.service),
+        image: image.tag.clone(),
+        secret: None,
+    };
+    for (tag, answer) in look_up(site, facts, &Vec::from_iter(pulled.iter().map(lookup))).await {
+        // Neither the registry nor an agent has the image.
+        if answer.is_err_and(|problem| problem.is_final && problem.pulled.is_none()) {
+            wanted.extend(pulled.extract_if(.., |image| image.tag == tag));
+        }
     }
     for Buildable { service, tag, .. } in pulled.iter().filter(|_| building == Building::Usual) {
-        output::note(&format!(
+        site.here.note(&format!(
             "{service}: {tag} is pulled. `tepui compose up --build` builds it here"
         ));
     }
     if wanted.is_empty() {
-        return Ok(BTreeMap::new());
+        return Ok(());
     }
     let parts = earlier.iter().flat_map(|it| &it.parts).map(|(_, digest)| *digest);
-    let lost = outgoing.missing(&parts.collect::<Vec<_>>()).await?;
+    let lost = missing(site.cluster, &facts.role, &parts.collect::<Vec<_>>()).await?;
     earlier.retain(|image| image.parts.iter().all(|(_, digest)| !lost.contains(digest)));
     let earlier_with = |tag: &str| earlier.iter().find(|it| it.summary.tag == tag);
-    let (builder, processors) = (Builder::find(), processors(outgoing.master).await?);
+    let (builder, processors) = (Builder::find(), processors(site.cluster).await?);
     let stored = |tag: &str| builder.as_ref().ok()?.id_of(tag);
     let mut due = wanted.clone();
     if matches!(building, Building::Missing | Building::Nothing) {
@@ -162,10 +176,12 @@ pub(super) async fn complete(
     match (due.first(), &builder) {
         (None, _) => {}
         (Some(Buildable { service, tag, .. }), _) if building == Building::Nothing => bail!(
-            "neither this machine nor the cluster has the image {tag}: run `tepui compose build {service}`, or remove --no-build"
+            "neither this machine nor the cluster has the image {tag}: run `tepui compose build {service}`, or remove \
+             --no-build"
         ),
         (Some(_), Ok(builder)) => {
-            build_all(builder, project, &planned(project, &due)?, &processors)?
+            let builds = project.builds(&due).map_err(|flaw| Flaws(vec![flaw]))?;
+            builder.build_all(site.here, project, &builds, &processors)?;
         }
         (Some(image), Err(error)) => match earlier_with(&image.tag) {
             Some(_) => bail!("{error}\n--no-build keeps the images that the cluster runs"),
@@ -173,32 +189,38 @@ pub(super) async fn complete(
         },
     }
     let mut known: Vec<_> = earlier.iter().flat_map(|it| it.parts.clone()).collect();
-    let mut all = BTreeMap::new();
     for wanted in &wanted {
         let id = stored(&wanted.tag).map(|id| format!("@sha256:{id}"));
         let same = earlier_with(&wanted.tag);
         let same = same.filter(|it| id.as_ref().is_none_or(|id| it.name.ends_with(id)));
         let image = match (same, &builder) {
             (Some(image), _) => image.clone(),
-            (None, Ok(builder)) => {
-                export(builder, (project, wanted), &processors, &mut known, outgoing)?
-            }
+            (None, Ok(builder)) => export(
+                builder,
+                &facts.project,
+                wanted,
+                &processors,
+                &mut known,
+                &mut facts.uploads,
+            )?,
             (None, Err(error)) => bail!("{error}"),
         };
         let uses = |app: &&mut App| app.docker().is_some_and(|it| it.image == wanted.tag);
-        apps.iter_mut().filter(uses).try_for_each(|app| image.give_to(app))?;
-        all.insert(image.name, image.summary.facts);
+        facts.converted.apps.iter_mut().filter(uses).try_for_each(|app| image.give_to(app))?;
+        facts.images.insert(image.name, Ok(image.summary.facts));
     }
-    Ok(all)
+    Ok(())
 }
 
-/// Reads an image from the builder, and adds its parts to the uploads. `known`: parts that need not be compressed again.
+/// Reads an image from the builder, and adds its parts to the uploads. `known`: parts that need not be compressed
+/// again.
 fn export(
     builder: &Builder,
-    (project, Buildable { service, tag, .. }): (&Project, &Buildable),
+    project: &Project,
+    Buildable { service, tag, .. }: &Buildable,
     processors: &BTreeSet<String>,
     known: &mut Vec<(Part, UploadDigest)>,
-    outgoing: &mut Outgoing<'_>,
+    outgoing: &mut Outgoing,
 ) -> Result<Image> {
     let directory = tempfile::tempdir().with_context(temporary_failed)?;
     let archive = directory.path().join("image.tar");

@@ -7,10 +7,11 @@ use anyhow::{Result, anyhow, bail};
 use api::master::AgentState;
 use api::work::Wait;
 use client::earlier;
+use futures_util::future::LocalBoxFuture;
 use libproc::env::Instant;
 use serde_json::Value;
 use services::app::{App, AwaitedState, HealthCheck, Variable};
-use services::compose::{CHECK_VARIABLES, IMAGE_CHECK};
+use services::compose::{CHECK_VARIABLES, IMAGE_CHECK, Project};
 use services::outcome::{Observer, Outcome, mark_away};
 use services::path::PathId;
 use services::protocol::{Deployments, List};
@@ -19,53 +20,59 @@ use services::version::Version;
 use services::view::AppView;
 use types::small_code::Collect;
 
-use crate::client::Client as Master;
-use crate::commands::services::{Client, ServicesFlag, closed, url};
-use crate::output;
-use crate::schedulers::SchedulerFlag as _;
+use crate::published::{closed, url};
+use crate::{Scheduler, Workstation};
 
-/// Interval at which the services are checked.
-const LOOK: Duration = Duration::from_millis(200);
+/// Interval at which a change is checked.
+pub(super) const LOOK: Duration = Duration::from_millis(200);
 /// Time after which it is printed what services wait for.
 const PATIENCE: Duration = Duration::from_secs(3);
 /// Maximum time to wait until machines listen on published ports.
 const LISTEN: Duration = Duration::from_secs(20);
 /// Maximum time for the master to list its agents.
 const LIST: Duration = Duration::from_secs(2);
-/// Advice after [`LISTEN`] for services that never open this port.
-const UNCHECKED: &str = "the program has to listen on 0.0.0.0, not on 127.0.0.1. If it does not use that port, add `healthcheck: {disable: true}`";
+/// Advice after [`LISTEN`] for services whose port is closed.
+const UNCHECKED: &str = "the program may still be starting. If it has started, check that it listens on 0.0.0.0, not \
+    on 127.0.0.1. If it does not use that port, add `healthcheck: {disable: true}`";
 
 /// The last deployment of a change, and the apps that it contains.
-pub(super) struct Deploying {
-    pub(super) group: PathId,
+#[derive(Debug)]
+pub struct Deploying {
+    /// Group of the project.
+    pub group: PathId,
     pub(super) apps: BTreeSet<String>,
-    pub(super) last: Deployed,
-    /// Latest version that the definitions of the command can have. `None`: it has sent none.
+    /// The deployment.
+    pub last: Deployed,
+    /// Latest version that the definitions of the change can have. `None`: it has sent none.
     pub(super) own: Option<Version>,
 }
 
-/// Options for waiting.
-#[derive(Debug, Clone, Default, clap::Args)]
-pub(super) struct WaitFlags {
-    /// Wait for the services. This is the default, unless -d is set
-    #[arg(long)]
-    pub(super) wait: bool,
-    /// Fail if the services are not ready after this time. They continue to start [default: no limit]
-    #[arg(long, value_name = "SECONDS", value_parser = seconds)]
-    wait_timeout: Option<Duration>,
-    /// Do not print the progress of downloads
-    #[arg(long)]
-    quiet_pull: bool,
+impl Deploying {
+    /// Describes a change without new definitions.
+    pub(super) fn of(project: &Project, apps: &[PathId], last: Deployed) -> Result<Deploying> {
+        let apps = apps.iter().map(PathId::to_string).collect_set();
+        Ok(Deploying { group: project.group().parse()?, apps, last, own: None })
+    }
+
+    /// Returns the IDs of the apps.
+    pub fn ids(&self) -> BTreeSet<PathId> {
+        self.apps.iter().filter_map(|id| id.parse().ok()).collect_set()
+    }
 }
 
-/// Parses a number of seconds, or a duration with a unit.
-pub(super) fn seconds(text: &str) -> Result<Duration, String> {
-    text.parse().map(Duration::from_secs).or_else(|_| crate::flags::duration(text))
+/// Options of [`wait`].
+#[derive(Debug, Clone, Copy, Default)]
+#[non_exhaustive]
+pub struct WaitOptions {
+    /// Maximum time to wait. `None`, or zero as in Docker: no limit.
+    pub timeout: Option<Duration>,
+    /// Leaves out the progress of downloads.
+    pub quiet_pull: bool,
 }
 
 /// Returns the IDs of the agents that are away. Empty without a master: services also run while none leads.
-async fn away_agents(flag: &ServicesFlag) -> BTreeSet<String> {
-    let listed = async { Master::new(flag.master()).await.ok()?.agents().await.ok() };
+async fn away_agents(scheduler: &Scheduler) -> BTreeSet<String> {
+    let listed = async { scheduler.cluster().await.ok()?.agents().await.ok() };
     let agents = tokio::time::timeout(LIST, listed).await.ok().flatten().into_iter().flatten();
     let away =
         agents.filter(|it| matches!(it.state, AgentState::Disconnected | AgentState::Unreachable));
@@ -73,13 +80,20 @@ async fn away_agents(flag: &ServicesFlag) -> BTreeSet<String> {
 }
 
 /// Waits until all services work, and prints each one when it does.
-///
-/// # Errors
-/// Fails if a service does not work, or is not ready in time.
-pub(super) async fn wait(
-    (client, scheduler): (&Client, &ServicesFlag),
+pub fn wait<'a>(
+    scheduler: &'a Scheduler,
+    here: &'a dyn Workstation,
+    started: &'a Deploying,
+    options: WaitOptions,
+) -> LocalBoxFuture<'a, Result<()>> {
+    Box::pin(observe(scheduler, here, started, options))
+}
+
+async fn observe(
+    scheduler: &Scheduler,
+    here: &dyn Workstation,
     started: &Deploying,
-    flags: &WaitFlags,
+    options: WaitOptions,
 ) -> Result<()> {
     let Deploying { group, apps, last, own } = started;
     let (since, mut observer) = (Instant::now(), Observer::default());
@@ -87,12 +101,12 @@ pub(super) async fn wait(
     let names = apps.iter().map(|id| short(id, group).len());
     let width = names.max().unwrap_or(0);
     let mut away = away_agents(scheduler).await;
-    warn_about_absent_needs(client, group, |id| apps.contains(id.as_str())).await?;
+    warn_about_absent_needs(scheduler, here, started).await?;
     loop {
-        let deployments = client.ask_patiently(Deployments {}).await?;
+        let deployments = scheduler.ask_patiently(Deployments {}).await?;
         let is_complete = !deployments.iter().any(|deployment| deployment.id == last.id);
         let all = List { group: group.clone() };
-        let mut views = client.ask_patiently(all).await?;
+        let mut views = scheduler.ask_patiently(all).await?;
         // A deployment never gets past a service that is not started again.
         let steps = deployments.iter().filter(|it| it.id == last.id).flat_map(|it| &it.reasons);
         let others =
@@ -102,8 +116,8 @@ pub(super) async fn wait(
         if let Some(view) = views.iter().find(is_failed) {
             let name = short(view.app.id.as_str(), group);
             bail!(
-                "the last change of these services waits for {name}, which has failed: `tepui compose logs {name}` prints its \
-                 output, and `tepui compose up` runs it again"
+                "the last change of these services waits for {name}, which has failed: `tepui compose logs {name}` \
+                 prints its output, and `tepui compose up` runs it again"
             );
         }
         views.retain(|view| apps.contains(view.app.id.as_str()));
@@ -111,8 +125,8 @@ pub(super) async fn wait(
         if let Some(view) = views.iter().find(is_newer) {
             let name = short(view.app.id.as_str(), group);
             bail!(
-                "another command has changed {name} meanwhile, so it may not run as this file defines it: `tepui compose up \
-                 --dry-run` shows the differences"
+                "another command has changed {name} meanwhile, so it may not run as this file defines it: `tepui \
+                 compose up --dry-run` shows the differences"
             );
         }
         if let Some(id) = ended(apps, &views, own.unwrap_or(last.version)) {
@@ -127,8 +141,8 @@ pub(super) async fn wait(
         let judged = views.iter().filter(|view| view.version <= last.version);
         let outcome = observer.look(judged, last.version, is_complete, since.elapsed());
         let (works, is_late) = (outcome == Outcome::Works, since.elapsed() > LISTEN);
-        // A wait for a dependency is usually not printed, because that dependency reports its own problem. If all remaining
-        // services wait like this, the dependency is not among them.
+        // A wait for a dependency is usually not printed, because that dependency reports its own problem. If all
+        // remaining services wait like this, the dependency is not among them.
         let mut open = views.iter().filter(|it| !printed.contains(it.app.id.as_str()));
         let is_blocked = open.all(|it| it.reasons.iter().any(|it| it.code == Wait::TURN));
         for view in &views {
@@ -138,7 +152,7 @@ pub(super) async fn wait(
                 continue;
             }
             if let Some(state) = state(view, works, is_late) {
-                output::line(&format!("{name:width$}  {state}"))?;
+                here.line(&format!("{name:width$}  {state}"))?;
                 printed.insert(id.to_owned());
                 continue;
             }
@@ -146,12 +160,12 @@ pub(super) async fn wait(
                 bail!("{name} is unhealthy: {cause}. `tepui compose logs {name}` prints its output")
             }
             let mut reasons = earlier::reasons(&view.reasons, &view.waits);
-            reasons.retain(|it| !flags.quiet_pull || it.code != Wait::STARTING);
+            reasons.retain(|it| !options.quiet_pull || it.code != Wait::STARTING);
             let has_failed = view.failure.as_ref().is_some_and(|it| it.config == view.config);
             for note in notes(&reasons, since.elapsed(), has_failed, is_blocked) {
                 let line = format!("{name:width$}  {note}");
                 if told.insert(line.clone()) {
-                    output::note(&line);
+                    here.note(&line);
                 }
             }
         }
@@ -167,9 +181,7 @@ pub(super) async fn wait(
             }
             _ => {}
         }
-        // As in Docker, 0 means no limit.
-        if let Some(limit) = flags.wait_timeout.filter(|it| !it.is_zero() && since.elapsed() > *it)
-        {
+        if let Some(limit) = options.timeout.filter(|it| !it.is_zero() && since.elapsed() > *it) {
             let late = apps.difference(&printed).map(|id| short(id, group));
             let late = late.collect::<Vec<_>>().join(", ");
             if !late.is_empty() {
@@ -192,20 +204,20 @@ fn ended<'a>(apps: &'a BTreeSet<String>, views: &[AppView], own: Version) -> Opt
     apps.iter().find(|id| !intact.contains(id.as_str()))
 }
 
-/// Warns about started services that do not wait for the health or completion of a dependency, because it has no instances.
-///
-/// # Errors
-/// Fails if the scheduler does not answer.
+/// Warns about started services that do not wait for the health or completion of a dependency, because it has no
+/// instances.
 pub(super) async fn warn_about_absent_needs(
-    client: &Client,
-    group: &PathId,
-    is_started: impl Fn(&PathId) -> bool,
+    scheduler: &Scheduler,
+    here: &dyn Workstation,
+    Deploying { group, apps: started, .. }: &Deploying,
 ) -> Result<()> {
-    let views = client.ask_patiently(List { group: group.clone() }).await?;
+    let views = scheduler.ask_patiently(List { group: group.clone() }).await?;
     let apps = Vec::from_iter(views.iter().map(|view| &view.app));
-    for (app, need) in absent_needs(&apps).into_iter().filter(|(app, _)| is_started(app)) {
+    for (app, need) in
+        absent_needs(&apps).into_iter().filter(|(app, _)| started.contains(app.as_str()))
+    {
         let [app, need] = [app, need].map(|id| short(id.as_str(), group));
-        output::note(&format!(
+        here.note(&format!(
             "warning: {app} does not wait for {need}, which has no instances: `tepui compose up {need}` starts it"
         ));
     }
@@ -223,8 +235,8 @@ fn absent_needs<'a>(apps: &[&'a App]) -> Vec<(&'a PathId, &'a PathId)> {
     absent.map(|(app, (need, _))| (app, need)).collect()
 }
 
-/// Returns why a new instance has failed all retries of the health check in the file. Its agent ends it only minutes later,
-/// because it may be starting slowly.
+/// Returns why a new instance has failed all retries of the health check in the file. Its agent ends it only minutes
+/// later, because it may be starting slowly.
 fn unhealthy(view: &AppView) -> Option<&str> {
     let Variable::Text(config) = view.app.env.get(CHECK_VARIABLES[1])? else { return None };
     let retries = serde_json::from_str::<Value>(config).ok()?["Retries"].as_u64();
@@ -254,8 +266,8 @@ fn short<'a>(id: &'a str, group: &PathId) -> &'a str {
     inner.map_or(id, |inner| inner.trim_start_matches('/'))
 }
 
-/// Describes a service that works. `None`: it does not yet, or no machine listens on its port. `works`: all services have run
-/// for a while. `is_late`: machines should listen by now.
+/// Describes a service that works. `None`: it does not yet, or no machine listens on its port. `works`: all services
+/// have run for a while. `is_late`: machines should listen by now.
 fn state(view: &AppView, works: bool, is_late: bool) -> Option<String> {
     let instances = view.app.instances;
     let mut reachable = view.tasks.iter().filter(|task| task.state != "TASK_UNREACHABLE");

@@ -1,41 +1,39 @@
 //! The users as whom the services of a project run.
 //!
-//! A task has a user of the machines. Its program runs as the user of the image, in a container whose root is that user of the
-//! machines. Only services with files from before that was possible keep running as the user of the machines itself.
+//! A task has a user of the machines. Its program runs as the user of the image, in a container whose root is that user
+//! of the machines. Only services with files from before that was possible keep running as the user of the machines
+//! itself.
 
 use std::collections::BTreeMap;
 
-use anyhow::{Result, bail};
 use services::app::App;
 use services::compose::{Project, SERVICE};
 use services::scheduler::{AppVolume, Unused};
 use services::view::AppView;
 
-use super::deployed::State;
-use super::stop::name;
-use crate::output;
+use super::state::{State, name_of};
+use crate::{Code, Refusal, Workstation};
 
 /// Label of an app whose user was chosen with --run-as.
 const RUN_AS: &str = "tepui.compose.run-as";
-/// Label with `true` if an app runs as the user of its image, or `false` if --image-user=false was chosen. Volumes keep it.
+/// Label with `true` if an app runs as the user of its image, or `false` if --image-user=false was chosen. Volumes keep
+/// it.
 const IMAGE_USER: &str = "tepui.compose.image-user";
 const ROOT: &str = "root";
 
-/// The options for the user.
-#[derive(Debug, Clone, Default, clap::Args)]
-pub(super) struct RunAsFlag {
-    /// User of the machines whose rights the containers have [default: the last choice for this project, or else you]
-    #[arg(long, value_name = "NAME")]
-    run_as: Option<String>,
-    /// Run as the users of the images. With false, as the user of the machines [default: the last choice, or else true, except
-    /// for services that have written files as the user of the machines]
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    image_user: Option<bool>,
+/// The user of services.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct UserChoice {
+    /// User of the machines. `None`: the last choice for the project, or else the submitter.
+    pub run_as: Option<String>,
+    /// Whether programs run as the users of their images. `None`: the last choice, or else if their files allow it.
+    pub image_user: Option<bool>,
 }
 
-impl RunAsFlag {
-    /// Sets the user of apps. An earlier choice holds as long as the project has services or volumes, because their files
-    /// belong to that user.
+impl UserChoice {
+    /// Sets the user of apps. An earlier choice holds as long as the project has services or volumes, because their
+    /// files belong to that user.
     pub(super) fn apply(&self, apps: &mut [App], state: &State, project: &Project) {
         let chosen = |labels: &BTreeMap<String, String>, user: &Option<String>| {
             // The scheduler has checked the right to be this user, but not the label.
@@ -57,7 +55,7 @@ impl RunAsFlag {
                 app.labels.insert(RUN_AS.to_owned(), user.clone());
                 app.user = Some(user);
             }
-            let present = state.views.iter().map(|it| &it.app).find(|it| it.id == app.id);
+            let present = state.view(app.id.as_str()).map(|view| &view.app);
             self.choose_image_user(app, present, state);
         }
     }
@@ -79,8 +77,8 @@ impl RunAsFlag {
     }
 }
 
-/// Returns whether the volumes that a service gets, and does not mount at present, have files that were written as the user of
-/// the machines. `None`: there are no such volumes with data, or they do not record it.
+/// Returns whether the volumes that a service gets, and does not mount at present, have files that were written as the
+/// user of the machines. `None`: there are no such volumes with data, or they do not record it.
 fn recorded(app: &App, present: Option<&App>, state: &State) -> Option<bool> {
     let written = &state.written;
     let mounted: Vec<_> = present.into_iter().flat_map(|it| written.mounted_by(it)).collect();
@@ -89,8 +87,8 @@ fn recorded(app: &App, present: Option<&App>, state: &State) -> Option<bool> {
     new.filter_map(|it| app.finds_files_of_submitter(it)).max()
 }
 
-/// Returns whether a service has files that it wrote as the user of the machines, and that the user of its image may be unable
-/// to read. `present`: its stored definition.
+/// Returns whether a service has files that it wrote as the user of the machines, and that the user of its image may be
+/// unable to read. `present`: its stored definition.
 fn has_files_of_submitter(app: &App, present: Option<&App>, state: &State) -> bool {
     let record = state.record.as_ref();
     let mut written = state.volumes.iter().filter(|it| {
@@ -117,20 +115,16 @@ fn has_files_of_submitter(app: &App, present: Option<&App>, state: &State) -> bo
 
 /// Checks that the new definition of an app runs as the user who has written its volumes. `default`: the user of the
 /// scheduler, if known.
-///
-/// # Errors
-/// Fails if the user changes, so that the service may be unable to read its files.
 pub(super) fn check(
     app: &App,
     state: &State,
     project: &Project,
     default: Option<&str>,
-) -> Result<()> {
+) -> Result<(), Refusal> {
     let Some(service) = app.labels.get(SERVICE) else {
         return Ok(());
     };
-    let mut present = state.views.iter().map(|it| &it.app);
-    let present = present.find(|it| it.id == app.id);
+    let present = state.view(app.id.as_str()).map(|view| &view.app);
     let mounted = app.data_volumes();
     let volumes = state.volumes.iter().filter(|it| {
         let is_mounted = match it.is_named {
@@ -159,11 +153,12 @@ pub(super) fn check(
     if let Some(now) = app.user.as_deref().or(default)
         && let Some(before) = owners.find(|before| *before != now)
     {
-        bail!(
-            "nothing was changed: {service} has written its volumes as {before}, and may be unable to read them as {now}. Keep \
-             the user with `tepui compose up --run-as={before}`. To change it, first give the new user access, with `tepui \
-             compose exec {service} chmod -R a+rwX PATH` or, as root, with `chown -R`, and then add --force to `tepui compose up`"
-        );
+        return Err(Code::UserChanged.unchanged(format!(
+            "{service} has written its volumes as {before}, and may be unable to read them as {now}. Keep \
+             the user with `tepui compose up --run-as={before}`. To change it, first give the new user access, with \
+             `tepui compose exec {service} chmod -R a+rwX PATH` or, as root, with `chown -R`, and then add --force to \
+             `tepui compose up`"
+        )));
     }
     let is_root = app.user.as_deref().or(default) == Some(ROOT);
     let mut volumes = state.written.mounted_by(app);
@@ -174,29 +169,30 @@ pub(super) fn check(
     };
     let is_chosen = app.labels.contains_key(IMAGE_USER);
     if is_chosen && app.writes_as_submitter() && has_files_of_image && !is_root {
-        bail!(
-            "nothing was changed: the volumes of {service} were written as the user of an image, and it may be unable to read \
-             them as the user of the machines. Remove --image-user=false, or add --image-user. To change the user, first give all \
-             users access with `tepui compose exec {service} chmod -R a+rwX PATH`, and then add --force to `tepui compose up`"
-        );
+        return Err(Code::UserChanged.unchanged(format!(
+            "the volumes of {service} were written as the user of an image, and it may be unable to read \
+             them as the user of the machines. Remove --image-user=false, or add --image-user. To change the user, \
+             first give all users access with `tepui compose exec {service} chmod -R a+rwX PATH`, and then add --force \
+             to `tepui compose up`"
+        )));
     }
     Ok(())
 }
 
 /// Warns about services that do not run as the users of their images, unless that was chosen.
-pub(super) fn warn<'a>(views: impl Iterator<Item = &'a AppView>) {
-    let mut services: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+pub(super) fn warn<'a>(here: &dyn Workstation, views: impl Iterator<Item = &'a AppView>) {
+    let mut services: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for view in
         views.filter(|it| !it.app.has_image_user() && !it.app.labels.contains_key(IMAGE_USER))
     {
         if let Some(user) = view.app.user.as_deref().filter(|user| *user != ROOT) {
-            services.entry(user).or_default().push(name(view));
+            services.entry(user).or_default().push(name_of(view));
         }
     }
     for (user, services) in services {
-        output::note(&format!(
-            "warning: {}: agents that run as root still start these as {user}, who has written their files. `tepui compose up \
-             --image-user` starts them as the users of their images, for whom those files belong to root. \
+        here.note(&format!(
+            "warning: {}: agents that run as root still start these as {user}, who has written their files. `tepui \
+             compose up --image-user` starts them as the users of their images, for whom those files belong to root. \
              --image-user=false omits this warning",
             services.join(", ")
         ));
@@ -230,7 +226,8 @@ mod tests {
         });
         let state =
             State { volumes: vec![serde_json::from_value(volume).unwrap()], ..State::default() };
-        check(&app, &state, &Project::default(), Some("tepui")).is_ok()
+        let checked = check(&app, &state, &Project::default(), Some("tepui"));
+        checked.inspect_err(|refusal| assert_eq!(refusal.code, Code::UserChanged)).is_ok()
     }
 
     #[test]
@@ -244,7 +241,7 @@ mod tests {
             (app(json!([])), app(json!([{"containerPath": "/a", "hostPath": "/b", "mode": "RW"}])));
         let next = |image_user, present: Option<&App>, state: &State| {
             let mut app = with_data.clone();
-            RunAsFlag { run_as: None, image_user }.choose_image_user(&mut app, present, state);
+            UserChoice { run_as: None, image_user }.choose_image_user(&mut app, present, state);
             app
         };
         let mut state = State::default();
@@ -270,10 +267,11 @@ mod tests {
             let state = State { written: Written::new([&volume]), ..State::default() };
             let next = |image_user| {
                 let container = json!({"type": "MESOS", "docker": {"image": "db"}});
-                let app = json!({"id": "/shop/db", "user": "shop", "labels": {SERVICE: "db"}, "container": container});
+                let labels = json!({SERVICE: "db"});
+                let app = json!({"id": "/shop/db", "user": "shop", "labels": labels, "container": container});
                 let mut app = read_app(app, &PathId::root()).unwrap();
                 app.add_external(External::named("data"), "/db", false);
-                RunAsFlag { run_as: None, image_user }.choose_image_user(&mut app, None, &state);
+                UserChoice { run_as: None, image_user }.choose_image_user(&mut app, None, &state);
                 check(&app, &state, &Project::default(), None).map(|()| app.has_image_user())
             };
             assert_eq!(next(None).unwrap(), !as_submitter);
