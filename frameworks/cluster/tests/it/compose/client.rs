@@ -1,22 +1,34 @@
-//! The commands of `tepui compose`, as the messages that they send to a scheduler and the master.
+//! A user of `tepui compose`. It calls the same operations as the program, and repeats those that fail for a while.
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::future::poll_fn;
 use std::io;
+use std::net::SocketAddr;
 use std::path::Path;
+use std::pin::pin;
+use std::process::Stdio;
+use std::task::Poll;
 use std::time::Duration;
 
-use api::claims::{NamedVolume, Refusal, VolumeChange};
+use api::claims::{NamedVolume, VolumeChange};
 use api::master::{ChangeVolume, GetVolumes};
+use client::{ClusterClient, ErrorKind};
 use cluster_sim::Cluster;
+use deploy::compose::{self, Deploying, DownOptions, RunOptions, UpOptions, WaitOptions};
+use deploy::{Code, Disk, Refusal, Scheduler, Workstation};
+use election::{Detector, HostPort};
+use libproc::sim::turmoil;
 use libproc::{Accepts, Pid, Wire};
+use rand::Rng as _;
+use rand::rngs::StdRng;
 use sdk::prelude::*;
+use sdk::server::CodedError;
 use serde_json::Value;
-use services::app::{App, DataVolume, DiskChoice};
-use services::compose::{Deletion, Files, PROJECT, Project, Target};
-use services::path::PathId;
-use services::protocol::{Apply, ClaimVolumes, Deploy, Deployments, ForgetProject, List, Rehearse};
-use services::protocol::{Remove, Resume, Scale, Serving, ShowProject, Volumes};
-use services::request::Request;
-use services::scheduler::{Impossibles, LeftVolumes, ServiceScheduler};
+use services::app::{App, DataVolume, DiskChoice, Flaws};
+use services::compose::{Converted, Files, Project, Target};
+use services::protocol::{Apply, SERVICES, Serving};
+use services::scheduler::{Impossibles, ServiceScheduler};
 use state::{MemoryStorage, State};
 use tokio::sync::watch;
 
@@ -33,6 +45,8 @@ pub(super) enum Planted {
     AlwaysDeletes,
     /// All services get the same volume for a path.
     MixesVolumes,
+    /// Files are converted as if the role had no volumes.
+    ForgetsVolumes,
 }
 
 /// Options of `up`.
@@ -42,7 +56,7 @@ pub(super) struct Up {
     pub(super) remove_orphans: bool,
 }
 
-/// A Compose file at `/project/compose.yaml`.
+/// A Compose file at `/nonexistent/compose.yaml`.
 struct Text(String);
 
 impl Files for Text {
@@ -52,7 +66,7 @@ impl Files for Text {
     }
 
     fn exists(&self, path: &Path) -> bool {
-        path == Path::new("/project/compose.yaml")
+        path == Path::new("/nonexistent/compose.yaml")
     }
 
     fn is_directory(&self, _: &Path) -> bool {
@@ -60,25 +74,9 @@ impl Files for Text {
     }
 }
 
-/// Converts a file. Simulated agents run no images, so the apps are commands with volumes in their sandboxes.
-fn convert(file: &File) -> (Project, Vec<App>) {
-    let files = Text(file.json().to_string());
-    let request = services::compose::Request { here: "/project".into(), ..Default::default() };
-    let mut project = Project::load(&request, &files).unwrap();
-    project.select(&[], false).unwrap();
-    let mut apps = project.convert(Target::default(), &files).unwrap().apps;
-    for app in &mut apps {
-        (app.cmd, app.cpus, app.mem) = (Some("sleep 1000000".to_owned()), 0.1, 32.0);
-        app.resource_limits = None;
-        let container = app.container.as_mut().unwrap();
-        container.docker = None;
-        container.volumes.iter_mut().for_each(|it| _ = it.container_path.remove(0));
-    }
-    (project, apps)
-}
-
-fn json_of(apps: &[App]) -> String {
-    apps.iter().map(App::to_json).collect::<Value>().to_string()
+pub(super) fn load(file: &Value) -> Project {
+    let request = services::compose::Request { here: "/nonexistent".into(), ..Default::default() };
+    Project::load(&request, &Text(file.to_string())).unwrap()
 }
 
 /// A scheduler of services, and the user of its role.
@@ -86,7 +84,93 @@ pub(super) struct Client {
     cluster: Cluster,
     pub(super) role: &'static str,
     scheduler: watch::Receiver<Option<Pid<Serving>>>,
+    detector: Detector,
     pub(super) planted: Option<Planted>,
+    /// Chooses the request after which a command is interrupted, before it is repeated. `None`: none is.
+    pub(super) interruptions: Option<RefCell<StdRng>>,
+    /// True if `up` and `start` wait until the services are ready.
+    pub(super) waits: bool,
+}
+
+impl Workstation for Client {
+    fn note(&self, _: &str) {}
+
+    fn line(&self, _: &str) -> anyhow::Result<()> {
+        Ok(())
+    }
+
+    fn confirm(&self, _: &str) -> anyhow::Result<bool> {
+        Ok(true)
+    }
+
+    fn build_output(&self) -> Stdio {
+        Stdio::null()
+    }
+
+    fn is_local(&self, _: SocketAddr) -> bool {
+        false
+    }
+
+    fn is_temporary(&self, _: SocketAddr) -> bool {
+        false
+    }
+
+    /// Simulated agents run no images, so the apps are commands with volumes in their sandboxes.
+    fn convert(
+        &self,
+        project: &Project,
+        target: Target,
+        volumes: &BTreeSet<String>,
+    ) -> Result<Converted, Flaws> {
+        let mut volumes = volumes.clone();
+        volumes.retain(|_| self.planted != Some(Planted::ForgetsVolumes));
+        let mut converted = project.convert_for_volumes(target, &Disk, &volumes)?;
+        for app in &mut converted.apps {
+            let words = app.args.take().filter(|words| !words.is_empty());
+            app.cmd = Some(words.map_or("sleep 1000000".to_owned(), |words| words.join(" ")));
+            (app.cpus, app.mem, app.resource_limits) = (0.1, 32.0, None);
+            let container = app.container.as_mut().unwrap();
+            container.docker = None;
+            for mount in &mut container.volumes {
+                mount.container_path.remove(0);
+                if self.planted == Some(Planted::MixesVolumes) {
+                    mount.external.as_mut().unwrap().name.clone_from(&mount.container_path);
+                }
+            }
+        }
+        Ok(converted)
+    }
+}
+
+/// A failure that repeating the command would hide.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct BrokenPromise(String);
+
+/// Returns whether a user would repeat a command after this error.
+fn may_pass(error: &anyhow::Error) -> bool {
+    match (error.downcast_ref::<Refusal>(), error.downcast_ref::<client::Error>()) {
+        (Some(refusal), _) => refusal.code == Code::MachineAway,
+        (_, Some(error)) => match error.code() {
+            Some(code) => [CodedError::TRY_AGAIN, CodedError::ENDING].contains(&code),
+            None => error.kind() != &ErrorKind::Failed,
+        },
+        (None, None) => !error.is::<BrokenPromise>(),
+    }
+}
+
+/// Runs a future until it has waited this number of times, mostly for the answer to a request.
+async fn interrupt(future: impl Future, mut waits: u32) {
+    let mut future = pin!(future);
+    poll_fn(|context| {
+        waits -= 1;
+        if future.as_mut().poll(context).is_ready() || waits == 0 {
+            Poll::Ready(())
+        } else {
+            Poll::Pending
+        }
+    })
+    .await;
 }
 
 impl Client {
@@ -97,8 +181,13 @@ impl Client {
         cluster.machine(role, move |node, master| {
             let role = Role::new(role).unwrap();
             let info = FrameworkInfo::new("marathon").role(role.clone());
-            let info =
-                FrameworkInfo { failover_timeout: 100_000 * SECOND, checkpoint: true, ..info };
+            let labels = info.labels.clone().with(sdk::server::LABEL, SERVICES);
+            let info = FrameworkInfo {
+                failover_timeout: 100_000 * SECOND,
+                checkpoint: true,
+                labels,
+                ..info
+            };
             let starting = sdk::Starting { state: Some(state.clone()), ..Default::default() };
             let started =
                 sdk::start_with(&node, master, ServiceScheduler::new(role), info, starting);
@@ -107,7 +196,74 @@ impl Client {
             address.send_replace(format!("services@{}", node.address()).parse().ok());
             async move { panic!("the scheduler has ended: {:?}", handle.ended().await) }
         });
-        Client { cluster: cluster.clone(), role, scheduler, planted: None }
+        let hosts = cluster.shape().master_hosts();
+        let addresses = hosts
+            .iter()
+            .map(|host| SocketAddr::new(turmoil::lookup(host.as_str()), api::MASTER_PORT));
+        let detector = match Vec::from_iter(addresses)[..] {
+            [master] => Detector::fixed(client::addresses::pid_at(api::MASTER, master)),
+            ref masters => Detector::of_list(
+                masters.iter().copied().map(HostPort::from).collect(),
+                cluster.node(),
+            ),
+        };
+        let cluster = cluster.clone();
+        Client {
+            cluster,
+            role,
+            scheduler,
+            detector,
+            planted: None,
+            interruptions: None,
+            waits: false,
+        }
+    }
+
+    /// Finds the leading master and the scheduler, as each start of the program does.
+    pub(super) async fn connect(&self) -> client::Result<Scheduler> {
+        let mut options = client::Options::default();
+        (options.role, options.requires_role) = (Some(self.role.to_owned()), true);
+        let cluster =
+            ClusterClient::following(self.cluster.node().clone(), self.detector.clone(), options)
+                .await?;
+        cluster.scheduler().await
+    }
+
+    /// Runs a command until it succeeds or is refused.
+    pub(super) async fn command<T>(
+        &self,
+        run: impl AsyncFn(Scheduler) -> anyhow::Result<T>,
+    ) -> anyhow::Result<T> {
+        let waits =
+            self.interruptions.as_ref().map_or(0, |rng| rng.borrow_mut().random_range(0..24));
+        if waits > 0
+            && let Ok(scheduler) = Box::pin(self.connect()).await
+        {
+            interrupt(Box::pin(run(scheduler)), waits).await;
+        }
+        for attempt in 0.. {
+            let done = match Box::pin(self.connect()).await {
+                Ok(scheduler) => Box::pin(run(scheduler)).await,
+                Err(error) => Err(error.into()),
+            };
+            match done {
+                Err(error) if may_pass(&error) && attempt < 100 => self.cluster.sleep(SECOND).await,
+                done => return done,
+            }
+        }
+        unreachable!("the last attempt returns")
+    }
+
+    async fn wait(&self, scheduler: &Scheduler, started: Option<Deploying>) -> anyhow::Result<()> {
+        let Some(started) = started.filter(|_| self.waits) else { return Ok(()) };
+        let mut options = WaitOptions::default();
+        options.timeout = Some(300 * SECOND);
+        match compose::wait(scheduler, self, &started, options).await {
+            Err(error) if !error.is::<client::Error>() => {
+                Err(BrokenPromise(error.to_string()).into())
+            }
+            waited => waited,
+        }
     }
 
     /// Repeats a request until the scheduler answers, as users do.
@@ -141,22 +297,10 @@ impl Client {
         }
     }
 
-    /// Returns the apps of a project, unless another one has its group.
-    async fn present(&self, project: &Project) -> Result<Vec<App>, String> {
-        let group: PathId = project.group().parse().unwrap();
-        let record = self.ask(ShowProject { group: group.clone() }).await?;
-        let apps: Vec<App> = self.ask(List { group }).await?.into_iter().map(|it| it.app).collect();
-        let mut owners =
-            apps.iter().map(|it| &it.labels[PROJECT]).chain(record.as_ref().map(|it| &it.name));
-        match owners.find(|owner| **owner != project.name) {
-            Some(owner) => Err(format!("the group belongs to {owner}")),
-            None => Ok(apps),
-        }
-    }
-
     /// Deploys a file as the release `d9303896` did: each volume is a persistent one of its app.
     pub(super) async fn up_as_released(&self, file: &File) -> Result<(), String> {
-        let (_, mut apps) = convert(file);
+        let mut apps =
+            self.convert(&load(&file.json()), Target::default(), &BTreeSet::new()).unwrap().apps;
         for (app, service) in apps.iter_mut().zip(file.services.values()) {
             app.container.as_mut().unwrap().volumes.clear();
             app.labels.retain(|name, _| name.starts_with("com.docker."));
@@ -165,51 +309,52 @@ impl Client {
                 app.add_data(&DataVolume { name, path, size_mib: 10, disk: DiskChoice::default() });
             }
         }
-        let apply = Apply { json: json_of(&apps), force: true, impossible: Impossibles::Wait };
+        let json = Value::from_iter(apps.iter().map(App::to_json)).to_string();
+        let apply = Apply { json, force: true, impossible: Impossibles::Wait };
         self.ask(apply).await.map(drop)
     }
 
     pub(super) async fn up(&self, file: &File, up: Up, is_dry: bool) -> Result<(), String> {
-        let (project, mut apps) = convert(file);
-        let present = self.present(&project).await?;
-        if self.planted == Some(Planted::MixesVolumes) {
-            for mount in
-                apps.iter_mut().flat_map(|it| &mut it.container).flat_map(|it| &mut it.volumes)
-            {
-                mount.external.as_mut().unwrap().name.clone_from(&mount.container_path);
-            }
-        }
-        let mut request = Request::new(json_of(&apps), true, Impossibles::Wait);
-        request.project = Some(project.name.clone());
-        request.volumes.allows_new =
-            up.new_volumes || self.planted == Some(Planted::IgnoresLeftData);
-        let orphans = present.iter().filter(|it| !project.has_app(it.id.as_str()));
-        request.volumes.orphans = orphans.map(|it| it.id.clone()).collect();
-        match up.remove_orphans {
-            true => request.remove.clone_from(&request.volumes.orphans),
-            false => project
-                .check_orphans(&apps, &Vec::from_iter(&present))
-                .map_err(|it| it.to_string())?,
-        }
-        match is_dry {
-            true => self.ask(Rehearse { request }).await.map(drop),
-            false => self.ask(Deploy { request }).await.map(drop),
-        }
+        let mut options = UpOptions::default();
+        options.new_volumes = up.new_volumes || self.planted == Some(Planted::IgnoresLeftData);
+        (options.remove_orphans, options.dry_run) = (up.remove_orphans, is_dry);
+        self.up_with(&load(&file.json()), &options).await.map_err(in_words)
+    }
+
+    pub(super) async fn up_with(
+        &self,
+        project: &Project,
+        options: &UpOptions,
+    ) -> anyhow::Result<()> {
+        let up = async |scheduler| {
+            let started = compose::up(&scheduler, self, project, options).await?;
+            self.wait(&scheduler, started.deploying).await
+        };
+        self.command(up).await
     }
 
     /// Returns the volumes that `run` mounts for a service.
     pub(super) async fn run(&self, file: &File, service: &str) -> Result<Vec<NamedVolume>, String> {
-        let (mut project, mut apps) = convert(file);
-        self.present(&project).await?;
-        apps.retain(|app| app.id.as_str() == project.app_of(service));
-        apps[0].leave_volumes_of_instances(false);
-        project.select(&[service.to_owned()], true).unwrap();
-        let existing = self.volumes().await.iter().map(|it| it.name().to_owned()).collect();
-        let files = Text(file.json().to_string());
-        let mut options = project.volume_options(Target::default(), &files, &existing);
-        // The apps have relative paths.
-        options.missing.iter_mut().flat_map(|it| &mut it.paths).for_each(|it| _ = it.remove(0));
-        Ok(self.ask(ClaimVolumes { json: json_of(&apps), options }).await?.volumes)
+        self.run_in(&load(&file.json()), service).await.map_err(in_words)
+    }
+
+    pub(super) async fn run_in(
+        &self,
+        project: &Project,
+        service: &str,
+    ) -> anyhow::Result<Vec<NamedVolume>> {
+        let mut options = RunOptions::default();
+        options.service = service.to_owned();
+        let run = async |scheduler: Scheduler| {
+            let (cluster, scheduler) = (scheduler.cluster().await?, Ok(scheduler));
+            let plan = compose::run(&cluster, &scheduler, self, project, &options).await?;
+            let mut spec = plan.app.task_spec();
+            plan.carry_out(&mut spec).await?;
+            Ok(spec.options.volumes)
+        };
+        let (mounts, mut volumes) = (self.command(run).await?, self.volumes().await);
+        volumes.retain(|volume| mounts.iter().any(|mount| mount.id.as_ref() == Some(&volume.id)));
+        Ok(volumes)
     }
 
     pub(super) async fn rename(&self, name: &str, new: &str) {
@@ -223,51 +368,49 @@ impl Client {
     }
 
     pub(super) async fn set_running(&self, file: &File, is_running: bool) -> Result<(), String> {
-        let apps = self.present(&convert(file).0).await?;
-        let apps = apps.into_iter().filter(|it| (it.instances > 0) != is_running).map(|it| it.id);
-        for app in apps {
-            match is_running {
-                true => {
-                    self.ask(Resume { apps: vec![app], restarted: Vec::new(), force: true }).await?
-                }
-                false => self.ask(Scale { app, instances: 0, force: true }).await?,
-            };
-        }
-        Ok(())
+        let project = load(&file.json());
+        if is_running { self.resume(&project).await } else { self.stop(&project).await }
+            .map_err(in_words)
+    }
+
+    pub(super) async fn resume(&self, project: &Project) -> anyhow::Result<()> {
+        let start = async |scheduler| {
+            self.wait(&scheduler, compose::start(&scheduler, self, project, &[]).await?).await
+        };
+        self.command(start).await
+    }
+
+    pub(super) async fn stop(&self, project: &Project) -> anyhow::Result<()> {
+        let stop = async |scheduler| {
+            compose::stop(&scheduler, self, project, &[], None).await?;
+            has_ended(&scheduler, project).await
+        };
+        self.command(stop).await
     }
 
     pub(super) async fn down(&self, file: &File, deletes: bool) -> Result<(), String> {
-        let (project, _) = convert(file);
-        self.present(&project).await?;
-        let group: PathId = project.group().parse().unwrap();
-        let volumes = Some(if deletes { LeftVolumes::Deleted } else { LeftVolumes::Kept });
-        // The group may not exist.
-        drop(self.ask(Remove { path: group.clone(), force: true, volumes }).await);
-        while !self.ask(Deployments {}).await?.is_empty() {
-            self.cluster.sleep(SECOND).await;
-        }
-        if !deletes && self.planted != Some(Planted::AlwaysDeletes) {
-            return Ok(());
-        }
-        let (deletion, mounted) = (Deletion::new(&project, false), self.ask(Volumes {}).await?);
-        for volume in self.volumes().await {
-            let is_used = mounted.iter().any(|it| it.id == volume.id && it.unused.is_none());
-            if is_used || deletion.keeps_volume(&volume).is_some() {
-                continue;
-            }
-            let change = VolumeChange::Delete { project: Some(project.name.clone()) };
-            let delete =
-                ChangeVolume { role: volume.role.clone(), name: volume.name().to_owned(), change };
-            for attempt in 0.. {
-                match self.cluster.ask(delete.clone()).await {
-                    Ok(Ok(_) | Err(Refusal::Unknown { .. } | Refusal::OtherProject { .. })) => {
-                        break;
-                    }
-                    answer => assert!(attempt < 200, "{answer:?}"),
-                }
-                self.cluster.sleep(SECOND).await;
-            }
-        }
-        self.ask(ForgetProject { group }).await
+        let (project, mut options) = (load(&file.json()), DownOptions::default());
+        options.volumes = deletes || self.planted == Some(Planted::AlwaysDeletes);
+        let down = async |scheduler| {
+            compose::down(&scheduler, self, &project, options).await?;
+            has_ended(&scheduler, &project).await
+        };
+        self.command(down).await.map_err(in_words)
     }
+}
+
+/// Checks that a project has no instances left.
+async fn has_ended(scheduler: &Scheduler, project: &Project) -> anyhow::Result<()> {
+    let views = compose::views(scheduler, project, &[]).await?;
+    match views.iter().flat_map(|view| &view.tasks).next() {
+        Some(task) => {
+            Err(BrokenPromise(format!("the command has returned before the end of {}", task.id))
+                .into())
+        }
+        None => Ok(()),
+    }
+}
+
+fn in_words(error: anyhow::Error) -> String {
+    format!("{error:#}")
 }

@@ -212,8 +212,6 @@ async fn history(cluster: &Cluster) -> Result<(), String> {
         let names = |all: &[NamedVolume]| Vec::from_iter(all.iter().map(|it| it.name().to_owned()));
         match done {
             Ok(()) => model.apply(&command, &before, &after),
-            // `start` is a request for each app.
-            Err(_) if matches!(command, Command::SetRunning(..)) => {}
             Err(_) if names(&before) == names(&after) => {}
             Err(_) => return Err(format!("{steps}volumes have changed in spite of the refusal")),
         }

@@ -1,9 +1,11 @@
 //! Seeded sequences of edits, Compose commands and crashes. After each command, every task has the data that it would have with
 //! Docker, or the command was refused for a reason that the model confirms, and has changed nothing.
+//! Each command is interrupted after a random request, and then repeated.
 
 mod client;
 mod docker;
 mod histories;
+mod operations;
 mod scenarios;
 
 use std::cell::RefCell;
@@ -281,6 +283,10 @@ async fn sequence(cluster: &Cluster, planted: Option<Planted>) -> Result<(), Str
         Team::new(cluster, "ads", &["blog"]),
     ];
     teams[0].client.planted = planted;
+    for team in teams.iter_mut().filter(|_| planted.is_none()) {
+        team.client.interruptions = Some(RefCell::new(StdRng::seed_from_u64(rng.random())));
+        team.client.waits = true;
+    }
     for step in 0..if planted.is_some() { 400 } else { 40 } {
         let team = &mut teams[usize::from(rng.random_bool(0.15))];
         let file = [0, 0, 0, 1, 1, 2][rng.random_range(0..6)] % team.files.len();
