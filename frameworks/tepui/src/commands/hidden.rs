@@ -22,7 +22,7 @@ pub(crate) fn executor() -> Result<ExitCode> {
     bail!("executors are started by `tepui agent`, not by hand")
 }
 
-/// Ends the tasks that have outlived an agent. The unit tepui-tasks runs this when the machine shuts down.
+/// Ends the tasks that have outlived an agent. The unit end-tepui-tasks runs this when the machine shuts down.
 #[derive(Debug, clap::Args)]
 pub(crate) struct EndTasks {
     /// Work directory of the agent

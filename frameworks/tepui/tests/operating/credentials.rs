@@ -31,7 +31,7 @@ fn secrets_and_certificates_are_replaced_while_tasks_run() {
     // Release 0.1.5 wrote the settings into the file of the operator.
     cluster.on(2).sh(
         "cat /etc/default/tepui-cluster >> /etc/default/tepui; rm /etc/default/tepui-cluster; \
-                      tepui agents",
+         tepui agents",
     );
     // There is no user of Prometheus here.
     let token = manual::block("MONITORING.md", "install -m 640");

@@ -79,12 +79,13 @@ fn tasks_outlast_an_upgrade_and_end_before_the_network_at_a_reboot() {
 
     script(machine, "prerm upgrade 2");
     script(machine, "postinst configure 1");
-    assert_ne!(machine.try_sh("systemctl restart tepui-tasks").code, Some(0));
+    machine.sh("systemctl restart 'tepui*'");
+    assert_ne!(machine.try_sh("systemctl restart end-tepui-tasks").code, Some(0));
     machine.eventually("tepui status", |_| true);
     assert_eq!(machine.sh(OUTPUT), started);
 
     // The journal knows the priority of each line.
-    machine.sh("systemd-run --wait --unit=wrong tepui master --ip=10.9.9.9 || true");
+    machine.sh("systemd-run --unit=wrong tepui master --ip=10.9.9.9");
     machine.eventually("journalctl --priority=err --unit=wrong --output=cat", |text| {
         text.contains("error: could not listen")
     });

@@ -239,8 +239,7 @@ fn check_same(path: &Path, present: &str, wanted: &str) -> Result<()> {
     ensure!(
         present.trim() == wanted.trim(),
         "{} belongs to another cluster, or has changed since the file was printed: {PRINT_AGAIN}. To use this \
-         file anyway, \
-         move it away",
+         file anyway, move it away",
         path.display()
     );
     Ok(())

@@ -76,8 +76,7 @@ impl Join {
             ensure!(
                 installed.is_alone,
                 "this machine is part of a cluster, and its settings name no secret: set TEPUI_SECRET_FILE, or \
-                 give all \
-                 machines new credentials with --new-secret or --tls"
+                 give all machines new credentials with --new-secret or --tls"
             );
             secrets.push(new_key() + "\n");
         }

@@ -128,8 +128,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
 
 /// Printed when a machine of a cluster changes its kind of credentials. It cannot wait for the others then.
 const SWITCHED: &str = "restarted the daemons with the new credentials. They only reach machines that have them \
-                        too: run \
-                        `tepui setup FILE` on all others now, and then `tepui status`";
+                        too: run `tepui setup FILE` on all others now, and then `tepui status`";
 
 /// Everything that changes on this machine.
 struct Change {

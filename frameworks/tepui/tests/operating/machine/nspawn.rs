@@ -54,6 +54,8 @@ impl Container {
 impl Drop for Container {
     fn drop(&mut self) {
         self.remove_groups();
+        // systemd-nspawn leaves this directory if /run is on a disk.
+        let _ = fs::remove_dir(Path::new("/run/systemd/nspawn/propagate").join(&self.name));
     }
 }
 
