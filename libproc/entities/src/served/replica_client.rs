@@ -46,8 +46,8 @@ impl ReplicaClient {
         *self.given.lock() = Some(addresses);
     }
 
-    /// Sends a request once. It times out after `within` if another replica leads, and else after [`SLOW_ANSWER`] at the
-    /// earliest.
+    /// Sends a request once. It times out after `within` if another replica leads, and else after [`SLOW_ANSWER`]
+    /// at the earliest.
     pub(super) async fn ask<M, T>(
         &self,
         server: Upid,
