@@ -328,11 +328,18 @@ fn reachable(bound: SocketAddr) -> SocketAddr {
     SocketAddr::new(ip, bound.port())
 }
 
+/// Returns the source address that the kernel chooses for connections to `other`. Sends nothing.
+///
+/// # Errors
+/// Fails if there is no route to it.
+pub fn source_ip(other: SocketAddr) -> io::Result<IpAddr> {
+    let socket = UdpSocket::bind(if other.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" })?;
+    socket.connect(other)?;
+    Ok(socket.local_addr()?.ip())
+}
+
 /// Returns this machine's address on the default route, if there is one.
 pub(crate) fn outward() -> Option<IpAddr> {
-    // Connecting a datagram socket sends nothing. It only selects the interface.
-    let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;
-    socket.connect((Ipv4Addr::new(192, 0, 2, 1), 9)).ok()?;
-    let ip = socket.local_addr().ok()?.ip();
+    let ip = source_ip((Ipv4Addr::new(192, 0, 2, 1), 9).into()).ok()?;
     (!ip.is_unspecified()).then_some(ip)
 }

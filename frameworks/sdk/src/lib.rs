@@ -178,6 +178,7 @@ pub use keeping::{
     BadPlace, ForeignState, ForgottenState, Kept, KeptIn, RestoreError, clear_state, fill_state,
     is_used,
 };
+pub use libproc::source_ip;
 pub use libproc::{Node, Security};
 pub use master_client::MasterClient;
 pub use master_connection::Master;
@@ -187,7 +188,6 @@ pub use needed_uploads::NeededUploads;
 pub use order::in_order;
 pub use pool::OfferPool;
 pub use post_mortem::{FailedTask, last_line, reason, with_last_line};
-pub use prepare::source_ip;
 pub use process::SchedulerProcess;
 pub use published_port::{BRIDGE, BadPort, PublishedPort};
 pub use publishing::NotPublished;

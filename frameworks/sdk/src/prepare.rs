@@ -1,7 +1,7 @@
 //! Steps before a program's framework can subscribe.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::ControlFlow;
 use std::pin::Pin;
 use std::str::FromStr as _;
@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use api::master::Mastering;
 use election::{Candidacy, Detector, Masters};
-use libproc::{Node, Pid, Security, Upid};
+use libproc::{Node, Pid, Security, Upid, source_ip};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use types::{DEFAULT_FAILOVER_TIMEOUT, FrameworkInfo};
 
@@ -243,21 +243,6 @@ async fn bind(options: &Options, master: SocketAddr, security: Security) -> Resu
     let builder = Node::builder().workers(1).security(security).local_users();
     let bound = builder.bind(&address).await;
     bound.map_err(|source| Error::Bind { address, source })
-}
-
-/// Returns the source address that the kernel chooses for connections to `other`.
-///
-/// # Errors
-/// Fails if there is no route to it.
-pub fn source_ip(other: SocketAddr) -> io::Result<IpAddr> {
-    let any: IpAddr = match other {
-        SocketAddr::V4(_) => [0, 0, 0, 0].into(),
-        SocketAddr::V6(_) => [0u16; 8].into(),
-    };
-    // Connecting a UDP socket sends nothing, but chooses the address.
-    let socket = UdpSocket::bind((any, 0))?;
-    socket.connect(other)?;
-    Ok(socket.local_addr()?.ip())
 }
 
 /// Signals that end a program.

@@ -1,7 +1,7 @@
 //! The client side of the benchmark between two libproc nodes.
 
 use std::io;
-use std::net::{SocketAddr, UdpSocket};
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use libproc::prelude::*;
@@ -55,10 +55,7 @@ where
 
 /// Returns the local address for connections to `address`. With TLS, the certificate must contain it.
 fn beside(address: SocketAddr) -> io::Result<SocketAddr> {
-    // Connecting a UDP socket sends nothing, but chooses the address.
-    let socket = UdpSocket::bind(if address.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" })?;
-    socket.connect(address)?;
-    Ok(SocketAddr::new(socket.local_addr()?.ip(), 0))
+    Ok(SocketAddr::new(libproc::source_ip(address)?, 0))
 }
 
 /// Measures `case` with the nodes at `addresses`, one for each of its servers, from a new node with this number of

@@ -1,6 +1,6 @@
 //! Sends a request of the page of a program to the first of its tasks that answers.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use api::programs::ProgramKey;
@@ -112,19 +112,10 @@ impl ProgramRequest {
         target: &str,
         body: Option<Bytes>,
     ) -> Result<hyper::Response<Incoming>, Failure> {
-        let own_ip = self.is_tls.then(|| ip_towards(task)).transpose()?;
+        let own_ip = self.is_tls.then(|| libproc::source_ip(task)).transpose()?;
         let upstream = Upstream::with(task, derive_security(self.key.as_ref(), own_ip)?);
         let method = if body.is_some() { Method::POST } else { Method::GET };
         let request = hyper::Request::builder().method(method).uri(target);
         upstream.ask(request.body(Body::Full(body.unwrap_or_default()))?).await
     }
-}
-
-/// Returns the address from which this machine connects to another one. Its certificate must contain it. Sends nothing.
-fn ip_towards(other: SocketAddr) -> std::io::Result<IpAddr> {
-    let any: IpAddr =
-        if other.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    let socket = UdpSocket::bind((any, 0))?;
-    socket.connect(other)?;
-    Ok(socket.local_addr()?.ip())
 }
