@@ -35,8 +35,8 @@ impl Handler<SetAccess> for Agent {
 }
 
 impl Agent {
-    /// Returns whether grants let others than operators run tasks. The agent does not know who has submitted a task, so all tasks then get only
-    /// the rights of their users.
+    /// Returns whether grants let others than operators run tasks. The agent does not know who has submitted a task, so
+    /// all tasks then get only the rights of their users.
     pub(crate) fn has_members(&self) -> bool {
         let rules = self.options.grants.rules();
         let mut levels = rules.grants.iter().map(|grant| grant.level);
@@ -88,8 +88,8 @@ impl Agent {
         !sees_sandbox(&self.in_sandbox(client.clone(), sandbox), sandbox)
     }
 
-    /// Removes the sandboxes that a client may not see from a list. Unlike [`hides_sandbox`](Agent::hides_sandbox), this does
-    /// not search all executors for each sandbox.
+    /// Removes the sandboxes that a client may not see from a list. Unlike [`hides_sandbox`](Agent::hides_sandbox),
+    /// this does not search all executors for each sandbox.
     pub(crate) fn without_hidden<'s>(
         &self,
         client: &Requester,

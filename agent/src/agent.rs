@@ -360,8 +360,8 @@ impl Agent {
         ctx.defer(asked, Self::registration_processed);
     }
 
-    /// Handles that the master has processed a registration, or cannot be reached. It confirms or refuses registrations in
-    /// separate messages.
+    /// Handles that the master has processed a registration, or cannot be reached. It confirms or refuses registrations
+    /// in separate messages.
     fn registration_processed(&mut self, _: Result<(), AskError>, ctx: &mut Context<Self>) {
         self.registration.processed(self.now_ms());
         self.set_alarm(ctx);

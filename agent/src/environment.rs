@@ -108,7 +108,8 @@ pub(crate) fn own_user() -> String {
     user.map_or_else(|| geteuid().to_string(), |user| user.name)
 }
 
-/// Adds the name of a user, unless the task or its image has set it. `None`: the agent's user, whose variables are inherited.
+/// Adds the name of a user, unless the task or its image has set it. `None`: the agent's user, whose variables are
+/// inherited.
 pub(crate) fn add_name(variables: &mut BTreeMap<String, String>, user: Option<&str>) {
     for (name, user) in ours::USER_NAMES.into_iter().filter_map(|name| Some((name, user?))) {
         variables.entry(name.to_owned()).or_insert_with(|| user.to_owned());

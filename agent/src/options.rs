@@ -148,8 +148,8 @@ pub struct ForwarderOptions {
     pub ip: IpAddr,
     /// Addresses of services for containers on the bridge.
     pub services: ServiceRange,
-    /// File of the machine to which the names of services are added, such as `/etc/hosts`. `None`: programs outside of tasks
-    /// do not find services by name.
+    /// File of the machine to which the names of services are added, such as `/etc/hosts`. `None`: programs outside of
+    /// tasks do not find services by name.
     pub machine_names: Option<PathBuf>,
 }
 
@@ -321,8 +321,8 @@ impl Options {
         }
     }
 
-    /// Returns whether the agent can publish ports of containers: with firewall rules if it runs as root, and otherwise with
-    /// its forwarder.
+    /// Returns whether the agent can publish ports of containers: with firewall rules if it runs as root, and otherwise
+    /// with its forwarder.
     fn publishes_ports(&self) -> bool {
         let abilities = self.containerizer.abilities();
         match abilities.bridge {

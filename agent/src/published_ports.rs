@@ -63,8 +63,8 @@ fn protocol_of(port: &ServicePort) -> forwarder::Protocol {
     }
 }
 
-/// Returns the listed ports of services at their addresses, on which only programs of this machine connect. `within`: the
-/// container whose network has the addresses.
+/// Returns the listed ports of services at their addresses, on which only programs of this machine connect. `within`:
+/// the container whose network has the addresses.
 pub(crate) fn at_names<'a>(
     services: impl IntoIterator<Item = &'a Service>,
     range: ServiceRange,
@@ -100,8 +100,8 @@ pub(crate) fn at_entry(range: ServiceRange, within: Option<&SocketServer>) -> [P
     })
 }
 
-/// Returns whether the program in a container needs a port itself, which a socket of the forwarder in its network would keep
-/// it from binding. `own`: the service of the container.
+/// Returns whether the program in a container needs a port itself, which a socket of the forwarder in its network would
+/// keep it from binding. `own`: the service of the container.
 pub(crate) fn is_needed_inside(port: &Published, own: Option<&Service>, network: &Network) -> bool {
     let wanted = (Protocol::from(port.protocol), port.port);
     let mut listed = own.into_iter().flat_map(|service| &service.info.ports);
@@ -109,8 +109,8 @@ pub(crate) fn is_needed_inside(port: &Published, own: Option<&Service>, network:
         || listed.any(|it| (protocol_of(it), it.port) == (port.protocol, port.port))
 }
 
-/// Returns the published ports of a container that the forwarder has to open. Those of a container on the bridge work with
-/// firewall rules for IPv4, and need the forwarder only for clients with IPv6.
+/// Returns the published ports of a container that the forwarder has to open. Those of a container on the bridge work
+/// with firewall rules for IPv4, and need the forwarder only for clients with IPv6.
 pub(crate) fn published_by(network: &Network) -> Vec<Published> {
     let ips = |port: &PublishedPort| match (port.host_ip, &network.sockets) {
         (Some(ip), Some(_)) => vec![ip.into()],
@@ -211,8 +211,8 @@ pub(crate) fn report(state: &PortOfMachine) -> Option<PortReport> {
 pub(crate) struct ReadyTasks(BTreeSet<TaskOf>);
 
 impl ReadyTasks {
-    /// Returns the tasks of this machine that serve services, with the networks of their containers. `ip`: address of the
-    /// agent.
+    /// Returns the tasks of this machine that serve services, with the networks of their containers. `ip`: address of
+    /// the agent.
     pub(crate) fn instances<'a>(
         &mut self,
         tasks: impl IntoIterator<Item = (&'a Task, Option<&'a Network>)>,

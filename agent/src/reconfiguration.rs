@@ -34,8 +34,8 @@ pub struct Uncovered {
     pub missing: String,
 }
 
-/// Percentage of the memory and of the disk that may be missing for existing reservations. The size of the memory depends on
-/// the version of the kernel, and the size of some file systems on their use.
+/// Percentage of the memory and of the disk that may be missing for existing reservations. The size of the memory
+/// depends on the version of the kernel, and the size of some file systems on their use.
 const SHRINKING_PERCENT: u64 = 1;
 
 /// Returns the configured resources of an agent with the reservations and volumes of the previous one.

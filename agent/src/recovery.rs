@@ -116,8 +116,8 @@ impl Recovery {
         self.ending.extend(ended);
     }
 
-    /// Keeps the keys of executors that the agent has started at another `address`, as long as they run. `key` is the one
-    /// from which the keys of executors are derived.
+    /// Keeps the keys of executors that the agent has started at another `address`, as long as they run. `key` is the
+    /// one from which the keys of executors are derived.
     ///
     /// # Errors
     /// The key is too short.

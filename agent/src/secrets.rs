@@ -13,7 +13,8 @@ use types::{TaskId, TaskInfo};
 use crate::containerizer::{ImageRequest, remedy};
 use crate::launcher::LaunchRequest;
 
-/// Secrets of the tasks in the groups of a container, until their executor receives them. Lost if the agent is restarted.
+/// Secrets of the tasks in the groups of a container, until their executor receives them. Lost if the agent is
+/// restarted.
 #[derive(Debug, Default)]
 pub(crate) struct GroupSecrets(BTreeMap<TaskId, SecretValues>);
 

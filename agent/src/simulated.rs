@@ -1,9 +1,9 @@
 //! A launcher for simulations. Executors are actors of a node, and commands are simulated. Executors of frameworks run
 //! if they were [added](OwnExecutors::add).
 //!
-//! A command is a sequence of steps, separated by `;` or `&&`: `sleep N` (in simulated seconds),
-//! `true`, `false`, `exit N`, `crash` (the executor vanishes), `answer N` (the number is the data of the last update, as
-//! from an executor of a framework). Other steps succeed at once. The command ends with the first failing step.
+//! A command is a sequence of steps, separated by `;` or `&&`: `sleep N` (in simulated seconds), `true`, `false`,
+//! `exit N`, `crash` (the executor vanishes), `answer N` (the number is the data of the last update, as from an
+//! executor of a framework). Other steps succeed at once. The command ends with the first failing step.
 
 mod own_executors;
 
@@ -49,7 +49,8 @@ pub enum Happening<'a> {
     Ended(&'a FrameworkId, &'a TaskId, Option<i32>),
     /// The executor of a framework reports the end of a task.
     Reported(&'a FrameworkId, &'a TaskStatus),
-    /// Before the command starts, it adds its id to a file in each of its persistent volumes. This was the content before.
+    /// Before the command starts, it adds its id to a file in each of its persistent volumes. This was the content
+    /// before.
     Read(&'a TaskInfo, &'a Resource, &'a str),
 }
 

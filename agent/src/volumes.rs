@@ -1,8 +1,8 @@
 //! Directories of persistent volumes: in the work directory, or on a disk of its own.
 //!
-//! The directory of a volume is made for the first task that uses it. It is never made again: if it is missing later, the
-//! data is lost, or its disk is not mounted. Only [`Volumes::discard`] removes data. It moves the directory away first, so
-//! that the agent can undo it until the removal is recorded.
+//! The directory of a volume is made for the first task that uses it. It is never made again: if it is missing later,
+//! the data is lost, or its disk is not mounted. Only [`Volumes::discard`] removes data. It moves the directory away
+//! first, so that the agent can undo it until the removal is recorded.
 
 mod attach;
 mod problems;
@@ -127,8 +127,8 @@ impl Volumes {
         root.as_ref().unwrap_or(&self.work_dir).join(VOLUMES)
     }
 
-    /// Returns the root directory of the disk of a volume if it is missing: it does not exist, or nothing is mounted there
-    /// although the disk has the type MOUNT.
+    /// Returns the root directory of the disk of a volume if it is missing: it does not exist, or nothing is mounted
+    /// there although the disk has the type MOUNT.
     fn missing_disk(&self, volume: &Resource) -> Option<PathBuf> {
         let root = root_of(volume, &self.work_dir)?;
         let is_mount = volume.disk.as_ref().is_some_and(|disk| disk.is_mount());
@@ -293,8 +293,8 @@ impl Volumes {
         all.clone()
     }
 
-    /// Moves volumes back whose removal was not recorded, and deletes all others that were moved away. Does not wait for the
-    /// latter. `total`: all resources of the agent.
+    /// Moves volumes back whose removal was not recorded, and deletes all others that were moved away. Does not wait
+    /// for the latter. `total`: all resources of the agent.
     pub(crate) fn empty_trash(&self, holdings: &[Holding], total: &Resources) {
         let mut disks = volume_directories(total, &self.work_dir);
         disks.insert(self.work_dir.join(VOLUMES));
@@ -308,8 +308,8 @@ impl Volumes {
         }
     }
 
-    /// Moves volumes back whose removal was not recorded. Returns the directories to delete. `None`: a volume could not be
-    /// moved back, so nothing in this trash may be deleted.
+    /// Moves volumes back whose removal was not recorded. Returns the directories to delete. `None`: a volume could not
+    /// be moved back, so nothing in this trash may be deleted.
     fn restore(&self, trash: &Path, holdings: &[Holding]) -> Option<Vec<PathBuf>> {
         let attempts = fs::read_dir(trash).into_iter().flatten().flatten();
         let attempts: Vec<PathBuf> = attempts.map(|attempt| attempt.path()).collect();
@@ -388,8 +388,8 @@ impl Discarded {
     }
 }
 
-/// Moves the directory of a volume. This needs the permission to write to it, which an agent without root only has in a user
-/// namespace if the directory belongs to another user of a container.
+/// Moves the directory of a volume. This needs the permission to write to it, which an agent without root only has in a
+/// user namespace if the directory belongs to another user of a container.
 fn rename(from: &Path, to: &Path) -> io::Result<()> {
     match fs::rename(from, to) {
         Err(denied) if denied.kind() == ErrorKind::PermissionDenied => {

@@ -77,8 +77,9 @@ impl Daemon<'_> {
         }
     }
 
-    /// Returns the key of the credentials that a node at `address` with this [key](Daemon::delegation_key) has delegated
-    /// with this label. Pass it to [`accept_delegate`](Daemon::accept_delegate) when the address of the node has changed.
+    /// Returns the key of the credentials that a node at `address` with this [key](Daemon::delegation_key) has
+    /// delegated with this label. Pass it to [`accept_delegate`](Daemon::accept_delegate) when the address of the node
+    /// has changed.
     ///
     /// # Errors
     /// If the key is shorter than 16 bytes or longer than 4 KiB.
@@ -134,8 +135,8 @@ impl NodeBuilder {
     }
 
     /// Reserves the first worker for connections, cluster membership and processes that are
-    /// [pinned](Node::spawn_pinned) to it. Peers then do not lose this node while its handlers block. In return, each message
-    /// from the network has to wake another thread. No effect on a node with one worker.
+    /// [pinned](Node::spawn_pinned) to it. Peers then do not lose this node while its handlers block. In return, each
+    /// message from the network has to wake another thread. No effect on a node with one worker.
     #[must_use]
     pub fn reserve_worker(mut self) -> NodeBuilder {
         self.reserves_worker = true;

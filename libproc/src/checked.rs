@@ -1,5 +1,5 @@
-//! Lets the code of `#[actor]` and `#[entity]` compile for any type, so that a type which cannot be sent causes one error and
-//! not one for each use.
+//! Lets the code of `#[actor]` and `#[entity]` compile for any type, so that a type which cannot be sent causes one
+//! error and not one for each use.
 
 use std::fmt;
 use std::marker::PhantomData;

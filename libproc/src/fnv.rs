@@ -1,4 +1,5 @@
-//! The hash function FNV-1a with 64 bits. Its values must never change: they are stored, and nodes of all versions compare them.
+//! The hash function FNV-1a with 64 bits. Its values must never change: they are stored, and nodes of all versions
+//! compare them.
 
 /// Returns the hash of a text.
 #[must_use]

@@ -46,8 +46,8 @@ pub(crate) enum GroupExecutor {
     Reuse(Box<ExecutorInfo>),
 }
 
-/// Plans each operation on resources that were offered for a role. `ids` are those of the operations. Returns the steps, and
-/// the rest of `offered`.
+/// Plans each operation on resources that were offered for a role. `ids` are those of the operations. Returns the
+/// steps, and the rest of `offered`.
 pub(crate) fn plan(
     (framework, agent, uploads, volumes): (&Framework, &Agent, &Catalog, &dyn NamedVolumes),
     (role, rules, offered, conditions): (&Role, &RoleRules, Resources, Conditions),

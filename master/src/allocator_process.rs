@@ -19,8 +19,8 @@ use crate::Options;
 use crate::allocator_client::Apply;
 use crate::process::MasterProcess;
 
-/// Maximum number of allocations that the master handles at once. With 100,000, it would lose its leadership meanwhile, and
-/// the offers to a framework would exceed the maximum size of a message.
+/// Maximum number of allocations that the master handles at once. With 100,000, it would lose its leadership meanwhile,
+/// and the offers to a framework would exceed the maximum size of a message.
 const PART: usize = 1_000;
 
 protocol! {

@@ -17,8 +17,8 @@ use crate::Options;
 /// Percentage of agents that must have returned before the others are given up early.
 const RETURNED_PERCENT: usize = 50;
 
-/// Time after the start, or after an agent has returned, in which further agents are expected. An agent doubles the pauses
-/// between its attempts, so its return can take as long as the outage of the master.
+/// Time after the start, or after an agent has returned, in which further agents are expected. An agent doubles the
+/// pauses between its attempts, so its return can take as long as the outage of the master.
 const NEXT_RETURN: Duration = Duration::from_secs(10);
 
 /// Agents that were registered with the previous master. Times are relative to the start of this

@@ -77,8 +77,8 @@ pub(crate) enum ConversionError {
 /// Maximum size of the resources of an agent as JSON, in bytes. They have to fit into its record in the registry.
 const MAX_RESOURCES_BYTES: usize = 512 << 10;
 
-/// Checks an operation on an agent whose resources are `total` at present. Returns how it changes them. The caller has to
-/// check that the consumed resources are available.
+/// Checks an operation on an agent whose resources are `total` at present. Returns how it changes them. The caller has
+/// to check that the consumed resources are available.
 pub(crate) fn check(
     operation: &Operation,
     requested: Requested<'_>,

@@ -127,8 +127,8 @@ impl MasterProcess {
         }
     }
 
-    /// Takes over what a reregistering agent reports about operations. It is asked about others, which can have arrived since
-    /// then.
+    /// Takes over what a reregistering agent reports about operations. It is asked about others, which can have arrived
+    /// since then.
     pub(crate) fn settle_conversions(
         &mut self,
         agent_id: &AgentId,

@@ -83,8 +83,8 @@ impl MasterProcess {
     }
 }
 
-/// Adds to an error about something unknown that agents may still report it, after the master has changed. `awaited`: the
-/// number of these agents.
+/// Adds to an error about something unknown that agents may still report it, after the master has changed. `awaited`:
+/// the number of these agents.
 pub(crate) fn so_far(error: String, awaited: usize) -> String {
     match awaited {
         0 => error,

@@ -143,7 +143,8 @@ impl Snapshot {
         Ok(Planned { steps, offers, raised })
     }
 
-    /// Returns what counts for the quota of a role, including its reservations on agents that a new master still awaits.
+    /// Returns what counts for the quota of a role, including its reservations on agents that a new master still
+    /// awaits.
     pub(crate) fn used_by(&self, role: &Role) -> ResourceQuantities {
         let known = self.known_roles();
         let mut used = known.get(role).map(|it| it.consumed()).unwrap_or_default();
@@ -237,8 +238,8 @@ impl ClusterState {
         agent.tasks().filter_map(of).collect()
     }
 
-    /// Returns as few open offers of an agent as possible that contain `needed`, together with its free resources. `None`:
-    /// tasks use a part, or the agent does not have it.
+    /// Returns as few open offers of an agent as possible that contain `needed`, together with its free resources.
+    /// `None`: tasks use a part, or the agent does not have it.
     pub(crate) fn offers_with(
         &self,
         agent: &Agent,

@@ -191,8 +191,8 @@ fn spawn(node: &Node, master: process::MasterProcess) -> Pid<Mastering> {
     master
 }
 
-/// Answers HTTP requests with 503 until a master is started on the node. Otherwise the node would reject valid access tokens
-/// while the registry, which has their key, is being opened.
+/// Answers HTTP requests with 503 until a master is started on the node. Otherwise the node would reject valid access
+/// tokens while the registry, which has their key, is being opened.
 pub fn announce_start(node: &Node) {
     use libproc::http::{Admission, Target};
     node.daemon().guard_http(std::sync::Arc::new(|parts, target| match target {

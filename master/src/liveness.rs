@@ -8,8 +8,8 @@ use types::AgentId;
 use crate::process::MasterProcess;
 use crate::registry::Operation;
 
-/// If the master receives at least this number of reregistrations during a ping, a timeout does not count: the answer may be
-/// queued behind them.
+/// If the master receives at least this number of reregistrations during a ping, a timeout does not count: the answer
+/// may be queued behind them.
 const REPORTS_MANY: u64 = 1_000;
 
 impl MasterProcess {
@@ -62,8 +62,8 @@ impl MasterProcess {
         }
     }
 
-    /// Pings an agent again after the timeout of a ping, or marks it unreachable. `reports`: number of reregistrations that
-    /// the master received during the ping.
+    /// Pings an agent again after the timeout of a ping, or marks it unreachable. `reports`: number of reregistrations
+    /// that the master received during the ping.
     fn ping_is_over(&mut self, id: AgentId, session: u64, reports: u64, ctx: &mut Context<Self>) {
         let agent = self.cluster.agent_mut(&id);
         let Some(agent) = agent.filter(|agent| agent.session == session && !agent.leaving) else {

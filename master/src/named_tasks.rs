@@ -15,8 +15,8 @@ pub(crate) fn names_in(requests: &[TaskRequest]) -> impl Iterator<Item = &str> {
 }
 
 impl MasterProcess {
-    /// Updates the names that constraints of requests contain, after a framework has changed its requests. Counts the tasks
-    /// with new names on all agents.
+    /// Updates the names that constraints of requests contain, after a framework has changed its requests. Counts the
+    /// tasks with new names on all agents.
     pub(crate) fn update_task_names(&mut self) {
         let frameworks = self.cluster.frameworks();
         let requests = frameworks.filter_map(|framework| framework.requests.as_deref());

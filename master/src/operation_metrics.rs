@@ -1,4 +1,5 @@
-//! Metrics of operations that change reservations and volumes, under the names of Apache Mesos: `operations/KIND/STATE`.
+//! Metrics of operations that change reservations and volumes, under the names of Apache Mesos:
+//! `operations/KIND/STATE`.
 
 use std::collections::BTreeMap;
 

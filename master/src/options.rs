@@ -51,10 +51,11 @@ pub struct Options {
     /// Offer agents with GPUs only to frameworks with the capability `GPU_RESOURCES` (default:
     /// true).
     pub gpus_for_gpu_frameworks: bool,
-    /// Time for which a request keeps a booking whose time is unknown, before others get a turn (default: 30 min). It doubles
-    /// each time that the tasks have not started. Zero: only room with a known time is booked.
+    /// Time for which a request keeps a booking whose time is unknown, before others get a turn (default: 30 min). It
+    /// doubles each time that the tasks have not started. Zero: only room with a known time is booked.
     pub gang_hold: Duration,
-    /// Half-life of the past use that counts for the order of requests (default: 2 h). Zero: only the present use counts.
+    /// Half-life of the past use that counts for the order of requests (default: 2 h). Zero: only the present use
+    /// counts.
     pub share_memory: Duration,
     /// Weights of roles (default: 1).
     pub weights: BTreeMap<Role, Weight>,

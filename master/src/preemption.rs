@@ -1,6 +1,7 @@
 //! Tells the allocator which tasks run, and stops those that it has chosen to make room for others.
 //!
-//! The framework of a stopped task receives TASK_KILLED with the reason `CONTAINER_PREEMPTED`, and can start it again elsewhere.
+//! The framework of a stopped task receives TASK_KILLED with the reason `CONTAINER_PREEMPTED`, and can start it again
+//! elsewhere.
 
 use std::collections::BTreeMap;
 

@@ -228,8 +228,8 @@ impl MasterProcess {
         Requester::of_message(ctx, &self.options.grants)
     }
 
-    /// Stores an operation in the registry, lets `apply` change the state of the master when that has succeeded, and reports
-    /// the result to `done`.
+    /// Stores an operation in the registry, lets `apply` change the state of the master when that has succeeded, and
+    /// reports the result to `done`.
     pub(crate) fn store(
         &mut self,
         operation: Operation,

@@ -1,6 +1,7 @@
 //! Queries of operators and schedulers about the cluster.
 //!
-//! In a large cluster, another thread reads a snapshot for them: the master has to answer agents and frameworks meanwhile.
+//! In a large cluster, another thread reads a snapshot for them: the master has to answer agents and frameworks
+//! meanwhile.
 
 use api::authority::Requester;
 use libproc::Soon;

@@ -1,7 +1,7 @@
 //! Reconciliation: frameworks request the states of their tasks.
 //!
-//! Answers are sent in portions. Those to a framework with 100,000 tasks would otherwise keep the master from other work,
-//! and overflow the event stream of the scheduler.
+//! Answers are sent in portions. Those to a framework with 100,000 tasks would otherwise keep the master from other
+//! work, and overflow the event stream of the scheduler.
 
 use std::time::Duration;
 use std::vec;
@@ -112,8 +112,8 @@ impl MasterProcess {
         false
     }
 
-    /// Sends the state of a task to its framework, now or when its agent has reregistered. Returns true if the answer is
-    /// an update that the agent has to repeat.
+    /// Sends the state of a task to its framework, now or when its agent has reregistered. Returns true if the answer
+    /// is an update that the agent has to repeat.
     pub(crate) fn reconcile_one(
         &mut self,
         id: &FrameworkId,

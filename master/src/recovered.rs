@@ -224,8 +224,8 @@ impl MasterProcess {
         self.agent_is_back(ctx); // offers may have waited for it
     }
 
-    /// Returns whether agents or schedulers of the previous master are about to reconnect. Until then, lists of tasks are
-    /// incomplete.
+    /// Returns whether agents or schedulers of the previous master are about to reconnect. Until then, lists of tasks
+    /// are incomplete.
     pub(crate) fn is_settling(&self) -> bool {
         let mut frameworks = self.registrar.registry().frameworks();
         // Schedulers that were already disconnected from the previous master are not expected soon.

@@ -116,8 +116,8 @@ impl MasterProcess {
         all
     }
 
-    /// Rescinds offers. With `filters`, the frameworks are not offered the resources again for some time, as if they had
-    /// declined them.
+    /// Rescinds offers. With `filters`, the frameworks are not offered the resources again for some time, as if they
+    /// had declined them.
     pub(crate) fn rescind_for(
         &mut self,
         ids: &BTreeSet<OfferId>,

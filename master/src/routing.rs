@@ -1,7 +1,8 @@
 //! Published ports of services: keeps the routes of all agents up to date, also while schedulers are away.
 //!
-//! Changes of services are sent to all agents at once, so that names exist before the tasks that use them. Changes of tasks are
-//! collected for a moment. Agents report a digest of their routes regularly, and get all routes if it differs.
+//! Changes of services are sent to all agents at once, so that names exist before the tasks that use them. Changes of
+//! tasks are collected for a moment. Agents report a digest of their routes regularly, and get all routes if it
+//! differs.
 //!
 //! A master does not remove routes that it may not know yet: see [`Terms`].
 
@@ -33,12 +34,13 @@ use ports::Ports;
 const REVIEW: Duration = Duration::from_secs(1);
 /// Number of reviews after which the routes are computed again, even if no change was noticed.
 const REVIEWS_PER_REFRESH: u64 = 60;
-/// Maximum number of agents whose terms a review checks. The others get theirs later, at the latest with their next report.
+/// Maximum number of agents whose terms a review checks. The others get theirs later, at the latest with their next
+/// report.
 const REVIEWED_MAX: usize = 1_000;
 /// Time for which changes are collected.
 const COLLECT: Duration = Duration::from_millis(100);
-/// Changes are collected for at least this many times as long as the last update took. So updates use less than a tenth of
-/// the master's time, even if services have very many instances.
+/// Changes are collected for at least this many times as long as the last update took. So updates use less than a tenth
+/// of the master's time, even if services have very many instances.
 const PART: u32 = 10;
 /// Maximum number of published ports that an agent reports.
 const PORTS_MAX: usize = 60_000;
@@ -313,8 +315,8 @@ impl MasterProcess {
         terms
     }
 
-    /// Returns whether a framework may have services of which this master has no record, as between the loss of the registry
-    /// and its restoration.
+    /// Returns whether a framework may have services of which this master has no record, as between the loss of the
+    /// registry and its restoration.
     fn may_have_lost(&self, id: &FrameworkId) -> bool {
         if self.routing.described.contains(id) || self.cluster.is_completed(id) {
             return false;
@@ -451,8 +453,8 @@ impl MasterProcess {
         Routes::new(services.map(ServiceRecord::routed), backends)
     }
 
-    /// Returns the previous routes to unreachable tasks, for services that have no other task. Clients may still reach these
-    /// tasks, even if the master does not.
+    /// Returns the previous routes to unreachable tasks, for services that have no other task. Clients may still reach
+    /// these tasks, even if the master does not.
     fn last_backends(&self, backends: &[Backend]) -> Vec<Backend> {
         let services = self.routing.services.iter();
         let mut unserved = services.map(|it| it.service.number).collect_set();
@@ -494,8 +496,8 @@ impl MasterProcess {
         ServiceSummary { service: service.clone(), ports: published.map(summary).collect() }
     }
 
-    /// Returns whether connected machines listen on a port: the first `listed_max` machines in each state, and the number of
-    /// the others.
+    /// Returns whether connected machines listen on a port: the first `listed_max` machines in each state, and the
+    /// number of the others.
     fn machines_with(
         &self,
         port: PortOfMachines,

@@ -1,4 +1,5 @@
-//! Checks the address, the disk and the keys of a master, whether or not it leads. The leader asks for that in each survey.
+//! Checks the address, the disk and the keys of a master, whether or not it leads. The leader asks for that in each
+//! survey.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;

@@ -31,8 +31,8 @@ pub(crate) struct Snapshot {
     pub(crate) quotas: BTreeMap<Role, Quota>,
 }
 
-/// State of the master for one client. Records that the client may not see are removed later, when a page or query reads
-/// the state, because this takes long in a large cluster.
+/// State of the master for one client. Records that the client may not see are removed later, when a page or query
+/// reads the state, because this takes long in a large cluster.
 #[derive(Debug, Clone)]
 pub(crate) struct ClientSnapshot {
     whole: Snapshot,

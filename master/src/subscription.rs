@@ -159,8 +159,8 @@ impl MasterProcess {
         let requester =
             requester.in_role(info.roles.first().cloned()).as_framework(info.principal.clone());
         check_roles(&requester, &info)?;
-        // Tasks without a user run as the user of the agent, which is usually root.
-        // Clients with grants have to ask for that, unless the framework already runs that way: its files belong to root.
+        // Tasks without a user run as the user of the agent, which is usually root. Clients with grants have to ask for
+        // that, unless the framework already runs that way: its files belong to root.
         let before = self.cluster.framework(&id).map(|it| it.info.user.clone());
         let was_root = before.is_some_and(|user| user.as_deref().is_none_or(str::is_empty));
         let may_be_root = || {

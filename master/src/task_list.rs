@@ -19,8 +19,8 @@ impl Handler<GetTasks> for MasterProcess {
     }
 }
 
-/// Returns the newest tasks that a query selects and a client may see. `cluster` contains all tasks: copying what the client
-/// may see would take longer than reading one page.
+/// Returns the newest tasks that a query selects and a client may see. `cluster` contains all tasks: copying what the
+/// client may see would take longer than reading one page.
 fn page(cluster: &ClusterState, viewer: &Requester, query: &GetTasks) -> Vec<TaskSummary> {
     let completed = cluster.completed_frameworks().filter(|_| query.ended);
     let id = query.framework_id.as_ref();

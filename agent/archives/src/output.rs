@@ -33,9 +33,9 @@ pub enum Access {
 
 /// A file that a user has named as the place for a result.
 ///
-/// An ordinary file is replaced when the new content is complete, and keeps its owner, mode and access control list. Before
-/// that, and after an error, it has its old content. Symbolic links are followed. Devices, pipes and terminals are written to.
-/// The path `-` is standard output.
+/// An ordinary file is replaced when the new content is complete, and keeps its owner, mode and access control list.
+/// Before that, and after an error, it has its old content. Symbolic links are followed. Devices, pipes and terminals
+/// are written to. The path `-` is standard output.
 ///
 /// ```
 /// use std::io::Write as _;
@@ -137,8 +137,8 @@ impl OutputFile {
         matches!(self.0, Target::Stream { is_stdout, .. } if is_stdout)
     }
 
-    /// Sets the permissions and the time of the last change that an ordinary file gets. `None`: those of the existing file,
-    /// or of a new one.
+    /// Sets the permissions and the time of the last change that an ordinary file gets. `None`: those of the existing
+    /// file, or of a new one.
     pub(crate) fn set_attributes(&mut self, mode: Option<u32>, modified: Option<SystemTime>) {
         if let Target::File(file) = &mut self.0 {
             (file.mode, file.modified) = (mode, modified);

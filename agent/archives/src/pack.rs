@@ -72,8 +72,8 @@ impl<W: Write> Packer<W> {
         Packer { sparse: true, ..self }
     }
 
-    /// Leaves out times and owners, so that equal files give equal archives on every machine. [`untar`](crate::untar) then
-    /// gives files the time of unpacking: with a fixed time, web servers would report changed files as unchanged.
+    /// Leaves out times and owners, so that equal files give equal archives on every machine. [`untar`](crate::untar)
+    /// then gives files the time of unpacking: with a fixed time, web servers would report changed files as unchanged.
     #[must_use]
     pub fn content_only(self) -> Packer<W> {
         Packer { content_only: true, ..self }

@@ -24,8 +24,8 @@ pub enum MissingDirectories {
     Created,
 }
 
-/// Returns the name under which a file or directory is packed to be copied. Paths such as `dir/.` stand for the content of a
-/// directory, which is packed as `.`.
+/// Returns the name under which a file or directory is packed to be copied. Paths such as `dir/.` stand for the content
+/// of a directory, which is packed as `.`.
 pub fn name_of(path: &Path) -> PathBuf {
     let text = path.as_os_str().as_bytes();
     let mut parts = text.rsplit(|byte| *byte == b'/');
@@ -35,8 +35,8 @@ pub fn name_of(path: &Path) -> PathBuf {
     }
 }
 
-/// Copies a file or directory to `to`, or into this directory. `from` is an archive that a [`Packer`](crate::Packer) has
-/// written, with a name of [`name_of`].
+/// Copies a file or directory to `to`, or into this directory. `from` is an archive that a [`Packer`](crate::Packer)
+/// has written, with a name of [`name_of`].
 ///
 /// | copied | `to` does not exist | is a file | is a directory |
 /// | --- | --- | --- | --- |

@@ -34,7 +34,8 @@ pub struct Settings<'a> {
     pub mode_mask: u32,
     /// Lets a later file replace a directory together with its content.
     pub replace_directories: bool,
-    /// Gives files their names when they are complete. Before that, and after an error, existing files stay as they are.
+    /// Gives files their names when they are complete. Before that, and after an error, existing files stay as they
+    /// are.
     pub whole_files: bool,
     /// Number of leading directories that are removed from all names in the archive.
     pub strip_components: usize,

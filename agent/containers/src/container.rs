@@ -31,9 +31,9 @@ impl ProcessPlacement {
         }
     }
 
-    /// Returns the container for a command. As in other container engines, the program of an image is the first process,
-    /// and starts in `/` if the image names no directory. Programs of a task are started by an init process, in the
-    /// sandbox, where the files of the task are.
+    /// Returns the container for a command. As in other container engines, the program of an image is the first
+    /// process, and starts in `/` if the image names no directory. Programs of a task are started by an init process,
+    /// in the sandbox, where the files of the task are.
     pub fn for_command(&self, shell: bool, value: &str) -> Cow<'_, ProcessPlacement> {
         if let ProcessPlacement::New(container) = self
             && let Some(image) = &container.image
@@ -55,8 +55,8 @@ impl ProcessPlacement {
         matches!(self, ProcessPlacement::New(container) if container.program_is_first)
     }
 
-    /// Returns whether this is a new container that hides files of the machine. Some containers have a mount namespace only
-    /// for the names of services.
+    /// Returns whether this is a new container that hides files of the machine. Some containers have a mount namespace
+    /// only for the names of services.
     pub fn hides_files(&self) -> bool {
         matches!(self, ProcessPlacement::New(container) if container.namespaces.mount && !container.hidden.is_empty())
     }
@@ -89,8 +89,8 @@ pub struct Container {
     /// User namespace, for containers of ordinary users. `None`: that of the machine.
     #[serde(default)]
     pub user_namespace: Option<UserNamespace>,
-    /// Ids for the users of the image, if root creates the container for [`Container::user`]. `None`: the program runs as
-    /// that user.
+    /// Ids for the users of the image, if root creates the container for [`Container::user`]. `None`: the program runs
+    /// as that user.
     #[serde(default)]
     pub mapped_ids: Option<MappedIds>,
     /// Host name. `None`: that of the machine.
@@ -115,8 +115,8 @@ pub struct Container {
     /// User, in the syntax of [`Image::user`]. `None`: that of the image, or of the process that
     /// starts the container.
     pub user: Option<String>,
-    /// Whether paths of the machine are opened and created with the rights of [`Container::user`], not with those of root.
-    /// Implied by [`Container::mapped_ids`].
+    /// Whether paths of the machine are opened and created with the rights of [`Container::user`], not with those of
+    /// root. Implied by [`Container::mapped_ids`].
     #[serde(default)]
     pub is_confined: bool,
     /// Privileges of processes in the container.
@@ -145,16 +145,16 @@ pub struct Container {
 }
 
 impl Container {
-    /// Returns the user that the image or the task names, unless the task runs as a user of the machine. `None`: the user
-    /// of the process that starts the container.
+    /// Returns the user that the image or the task names, unless the task runs as a user of the machine. `None`: the
+    /// user of the process that starts the container.
     pub(crate) fn image_user(&self) -> Option<&String> {
         let image =
             self.image.as_ref().filter(|_| self.user.is_none() || self.mapped_ids.is_some())?;
         self.changes.user.as_ref().or(image.user.as_ref())
     }
 
-    /// Returns a container with the network, its kernel parameters and the host name that several containers like this one
-    /// share. `None`: they use those of the machine.
+    /// Returns a container with the network, its kernel parameters and the host name that several containers like this
+    /// one share. `None`: they use those of the machine.
     #[must_use]
     pub fn common(&self) -> Option<Container> {
         let Namespaces { uts, net, .. } = self.namespaces;
@@ -289,12 +289,13 @@ pub struct NamedMount {
     pub subpath: Option<PathBuf>,
     /// True if an empty volume only gets the owner and the mode of the image's directory, and not its files.
     pub no_copy: bool,
-    /// Directory in the sandbox whose files the whole volume gets if it is [marked](crate::mark_unfilled). `None`: the image provides them.
+    /// Directory in the sandbox whose files the whole volume gets if it is [marked](crate::mark_unfilled). `None`: the
+    /// image provides them.
     pub fill_from: Option<PathBuf>,
 }
 
-/// A file with a secret. Only the user of the container can read it, or all users in the container if that has an image. The
-/// file is in memory, not on a disk.
+/// A file with a secret. Only the user of the container can read it, or all users in the container if that has an
+/// image. The file is in memory, not on a disk.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SecretFile {
     /// Path in the container. Relative paths start at the sandbox.

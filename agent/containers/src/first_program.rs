@@ -82,7 +82,8 @@ impl FirstProgram<'_> {
     }
 }
 
-/// Writes to standard error why systemd is about to exit. It would report that only to a console, which containers lack.
+/// Writes to standard error why systemd is about to exit. It would report that only to a console, which containers
+/// lack.
 fn explain_systemd(command: &Command) {
     let program = fs::canonicalize(command.get_program());
     if program.is_ok_and(|path| path.file_name() == Some("systemd".as_ref())) {

@@ -1,8 +1,8 @@
 //! Keeps files of the machine hidden from running containers when they are replaced.
 //!
-//! A mount hides each file. It belongs to the entry in the directory, so the kernel removes it when another file is renamed to
-//! that name, as most programs do to replace a key. [`HiddenFiles`] notices this, and hides the new file in all containers in
-//! which it is visible: at its own path and in volumes.
+//! A mount hides each file. It belongs to the entry in the directory, so the kernel removes it when another file is
+//! renamed to that name, as most programs do to replace a key. [`HiddenFiles`] notices this, and hides the new file in
+//! all containers in which it is visible: at its own path and in volumes.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -114,8 +114,8 @@ impl HiddenFiles {
         replaced
     }
 
-    /// Hides the files in the containers of these processes, where they are visible. The calling process must have a single
-    /// thread.
+    /// Hides the files in the containers of these processes, where they are visible. The calling process must have a
+    /// single thread.
     pub fn hide_in(&self, processes: impl IntoIterator<Item = u32>) {
         let own = mounts_of("self");
         let objects = self.paths.iter().filter_map(|path| Object::find(path, &own));
@@ -246,8 +246,8 @@ fn unescaped(text: &[u8]) -> PathBuf {
     OsString::from_vec(path).into()
 }
 
-/// Returns each directory in which the kernel looks up a name to find an absolute path, with the name. Includes those behind
-/// symbolic links.
+/// Returns each directory in which the kernel looks up a name to find an absolute path, with the name. Includes those
+/// behind symbolic links.
 fn lookups(path: &Path) -> Vec<(PathBuf, OsString)> {
     let (mut lookups, mut at, mut links) = (Vec::new(), PathBuf::from("/"), 0);
     let mut left: Vec<PathBuf> = vec![path.to_owned()];

@@ -233,8 +233,8 @@ impl Joining {
         self.privileges.after_user()
     }
 
-    /// Becomes the root of a container with mapped ids, with the pipes and the groups of the user that follows. They are set
-    /// from outside, because the container has neither the owner of the pipes nor the groups for devices.
+    /// Becomes the root of a container with mapped ids, with the pipes and the groups of the user that follows. They
+    /// are set from outside, because the container has neither the owner of the pipes nor the groups for devices.
     fn enter_mapped(&self, mapped: MappedIds, ids: Option<&Ids>) -> Result<(), String> {
         let (Some(ids), Some(holder)) = (ids, self.holder_of_ids) else {
             return Err("the users of an image require a container with that image".to_owned());
@@ -284,8 +284,8 @@ pub(crate) fn as_user(
     })
 }
 
-/// Returns the user with whose rights a container gets files of the machine. `None`: it has those of this process. Must be
-/// called outside of the container.
+/// Returns the user with whose rights a container gets files of the machine. `None`: it has those of this process. Must
+/// be called outside of the container.
 pub(crate) fn confining_user(container: &Container) -> Option<Ids> {
     let user = container.user.as_deref().filter(|_| is_confined(container))?;
     let ids = known(user).and_then(|it| it.ids()).ok().flatten();
@@ -340,8 +340,8 @@ fn by_number(user: &str) -> Result<String, String> {
 
 #[expect(unsafe_code, reason = "a closure for a child process cannot borrow from its parent")]
 fn borrowed<'a>(descriptor: i32) -> BorrowedFd<'a> {
-    // SAFETY: `Room::spawn` borrows the init process, and `FirstProgram::execute` the user namespace, until the program is
-    // executed, and nothing closes the standard input and output of the child.
+    // SAFETY: `Room::spawn` borrows the init process, and `FirstProgram::execute` the user namespace, until the program
+    // is executed, and nothing closes the standard input and output of the child.
     unsafe { BorrowedFd::borrow_raw(descriptor) }
 }
 

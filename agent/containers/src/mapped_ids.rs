@@ -1,7 +1,7 @@
 //! Users of an image, for a task of an ordinary user on an agent that runs as root.
 //!
-//! The processes of such a container are in a user namespace whose root is the user of the task. All its other ids are a
-//! range that no user of the machine has. They enter it last, so it owns neither their mounts nor their network.
+//! The processes of such a container are in a user namespace whose root is the user of the task. All its other ids are
+//! a range that no user of the machine has. They enter it last, so it owns neither their mounts nor their network.
 
 use std::{
     fs::{self, File},

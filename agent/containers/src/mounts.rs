@@ -215,8 +215,8 @@ fn with_root(container: &Container, image: &Image, owner: &Owner) -> Result<(), 
     }
 }
 
-/// Creates the targets of all mounts while no directory of the machine is mounted, because the user may not write to the image.
-/// Targets that are missing later are inside volumes, where the user creates them. Errors are reported then.
+/// Creates the targets of all mounts while no directory of the machine is mounted, because the user may not write to
+/// the image. Targets that are missing later are inside volumes, where the user creates them. Errors are reported then.
 fn make_points_as_root(container: &Container, image: &Image, sources: &[Source]) {
     let volumes = container.volumes.iter().zip(sources);
     let volumes = volumes.map(|(it, source)| {
@@ -267,8 +267,8 @@ fn mount_root(root: &Root, owner: &Owner) -> Result<(), String> {
     mapped.map_or(Ok(()), |mapped| mapped_image::give_files(at, mapped.ids(), is_mapped))
 }
 
-/// Creates the directory, relative to the root of the image, that has the files of the machine until all mounts are made. Its
-/// name is random, so that no link of the image leads there. On top of the root, a link with `..` would.
+/// Creates the directory, relative to the root of the image, that has the files of the machine until all mounts are
+/// made. Its name is random, so that no link of the image leads there. On top of the root, a link with `..` would.
 fn make_point_for_old_root() -> Result<PathBuf, String> {
     let make = || {
         let mut random = [0; 16];
@@ -279,7 +279,8 @@ fn make_point_for_old_root() -> Result<PathBuf, String> {
     make().map_err(|error| format!("could not make a directory in the image: {error}"))
 }
 
-/// Mounts the volumes and the directories in memory of a container whose root is its image. `sources` belong to the volumes.
+/// Mounts the volumes and the directories in memory of a container whose root is its image. `sources` belong to the
+/// volumes.
 fn mount_in_image(
     container: &Container,
     image: &Image,

@@ -8,7 +8,8 @@ use nix::sched::{CloneFlags, setns};
 use crate::ProcessPlacement;
 
 impl ProcessPlacement {
-    /// Returns the server that creates sockets in the network of the container. `None`: [`ProcessPlacement::enter_network`] allows that.
+    /// Returns the server that creates sockets in the network of the container. `None`:
+    /// [`ProcessPlacement::enter_network`] allows that.
     pub fn socket_server(&self) -> Option<&SocketServer> {
         let container = match self {
             ProcessPlacement::Here => return None,
@@ -19,7 +20,8 @@ impl ProcessPlacement {
         container.network.as_ref()?.socket_server()
     }
 
-    /// Returns the addresses at which a program in the container can listen by its names. Empty in the network of the machine.
+    /// Returns the addresses at which a program in the container can listen by its names. Empty in the network of the
+    /// machine.
     pub fn own_addresses(&self) -> Vec<IpAddr> {
         let network = match self {
             ProcessPlacement::Here => None,

@@ -80,8 +80,8 @@ impl Capabilities {
         other.0 & !self.0 == 0
     }
 
-    /// Returns the name of a capability that is not a default one, and that only the root of the machine can use. `None`: all
-    /// of them also apply in a user namespace that owns no other namespaces.
+    /// Returns the name of a capability that is not a default one, and that only the root of the machine can use.
+    /// `None`: all of them also apply in a user namespace that owns no other namespaces.
     pub fn first_of_machine(self) -> Option<String> {
         let own = Capability::CAP_DAC_READ_SEARCH.bitmask() | Capability::CAP_SYS_PTRACE.bitmask();
         let others = Capabilities(self.0 & !Capabilities::usual().0 & !own).set();

@@ -124,8 +124,8 @@ impl Room {
         self.init.as_ref().map(Init::pid)
     }
 
-    /// Starts `command` in the container, with its working directory, user and umask. Returns the id of the child process to
-    /// wait for.
+    /// Starts `command` in the container, with its working directory, user and umask. Returns the id of the child
+    /// process to wait for.
     ///
     /// # Errors
     /// The program could not be started.
@@ -165,8 +165,8 @@ impl Room {
         }
     }
 
-    /// Moves the calling process into the container, with its working directory and user. The process must have a single
-    /// thread.
+    /// Moves the calling process into the container, with its working directory and user. The process must have a
+    /// single thread.
     ///
     /// # Errors
     /// The container has exited, or its user does not exist.
@@ -226,14 +226,14 @@ impl Room {
         members.any(|pid| pid != group.as_raw() as u32)
     }
 
-    /// Kills the init process without waiting. Returns a file descriptor that becomes readable when it has exited. `None`: the
-    /// container has no such process.
+    /// Kills the init process without waiting. Returns a file descriptor that becomes readable when it has exited.
+    /// `None`: the container has no such process.
     pub fn kill_init(&self) -> Option<OwnedFd> {
         self.init.as_ref().filter(|it| it.kill())?.as_fd().try_clone_to_owned().ok()
     }
 
-    /// Kills all processes in a container that has its own process namespace. Blocks until their parents have reaped them, so a
-    /// caller with other children in it has to await [`Room::kill_init`] first.
+    /// Kills all processes in a container that has its own process namespace. Blocks until their parents have reaped
+    /// them, so a caller with other children in it has to await [`Room::kill_init`] first.
     pub fn end(&mut self) {
         self.init = None;
         self.connection = None;

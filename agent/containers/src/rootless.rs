@@ -88,8 +88,8 @@ pub(crate) fn hold_in(
     exit(1)
 }
 
-/// Starts the process that creates sockets in the network of the container, and ends with the calling process. `None`: the
-/// container does not need it.
+/// Starts the process that creates sockets in the network of the container, and ends with the calling process. `None`:
+/// the container does not need it.
 fn start_socket_server(container: &Container) -> Result<Option<ServerLink>, String> {
     // The other container has started it already.
     let network = container.network.as_ref().filter(|_| container.beside.is_none());

@@ -40,8 +40,8 @@ pub fn signal_number(text: &str) -> Option<i32> {
 /// Name of the first process of the machine while systemd ends all others. The kernel keeps 15 bytes of it.
 const SHUTDOWN: &[u8] = b"systemd-shutdow";
 
-/// Returns whether systemd has sent this signal to all processes, because the machine shuts down. It is not sent again then,
-/// since many programs exit at once if they are asked twice.
+/// Returns whether systemd has sent this signal to all processes, because the machine shuts down. It is not sent again
+/// then, since many programs exit at once if they are asked twice.
 pub fn was_sent_to_all(signal: i32) -> bool {
     signal == libc::SIGTERM && fs::read("/proc/1/comm").is_ok_and(|name| is_shutdown(&name))
 }
@@ -50,7 +50,8 @@ fn is_shutdown(first_process: &[u8]) -> bool {
     first_process.starts_with(SHUTDOWN)
 }
 
-/// Sends a signal, which may be a real-time one, to a process group. No effect if it [was sent to all](was_sent_to_all).
+/// Sends a signal, which may be a real-time one, to a process group. No effect if it [was sent to
+/// all](was_sent_to_all).
 ///
 /// # Errors
 /// The group does not exist.

@@ -2,7 +2,8 @@
 
 use std::{fs, io, path::Path};
 
-/// Reads a text file. Bytes that are not valid UTF-8 are replaced: names of processes, mounts and users can contain any.
+/// Reads a text file. Bytes that are not valid UTF-8 are replaced: names of processes, mounts and users can contain
+/// any.
 ///
 /// # Errors
 /// The file cannot be read.

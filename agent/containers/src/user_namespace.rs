@@ -218,8 +218,9 @@ fn own_ranges() -> [Vec<IdRange>; 2] {
     SUBORDINATES.map(|file| subordinate(&read_text(file).unwrap_or_default(), &name, uid.as_raw()))
 }
 
-/// Returns the ranges of a user in the content of `/etc/subuid` or `/etc/subgid`, until they have all ids of a usual image. The
-/// largest is the first, because earlier releases have used only that one for their files. The kernel refuses overlapping ones.
+/// Returns the ranges of a user in the content of `/etc/subuid` or `/etc/subgid`, until they have all ids of a usual
+/// image. The largest is the first, because earlier releases have used only that one for their files. The kernel
+/// refuses overlapping ones.
 fn subordinate(text: &str, name: &str, uid: u32) -> Vec<IdRange> {
     let ranges = text.lines().filter_map(|line| {
         let mut fields = line.trim().split(':');

@@ -74,8 +74,8 @@ impl Ends {
         Ends::open_in(terminal, None)
     }
 
-    /// [`open`](Ends::open) for a process in the container of another one. Its terminal belongs to the container if that
-    /// has terminals, so that programs find its name.
+    /// [`open`](Ends::open) for a process in the container of another one. Its terminal belongs to the container if
+    /// that has terminals, so that programs find its name.
     ///
     /// # Errors
     /// The system has no terminals or file descriptors left.
@@ -121,8 +121,8 @@ fn terminal_here() -> io::Result<(OwnedFd, OwnedFd, PathBuf)> {
     Ok((near, far, path.into()))
 }
 
-/// Opens a terminal of the container that a process is in. Tasks could replace its files, so links are resolved within the
-/// container, and the far end is opened through the near one.
+/// Opens a terminal of the container that a process is in. Tasks could replace its files, so links are resolved within
+/// the container, and the far end is opened through the near one.
 fn terminal_in(pid: u32) -> io::Result<(OwnedFd, OwnedFd, PathBuf)> {
     let root = File::open(format!("/proc/{pid}/root"))?;
     let flags = OFlag::O_NOCTTY | OFlag::O_RDWR | OFlag::O_CLOEXEC | OFlag::O_NONBLOCK;

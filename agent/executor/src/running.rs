@@ -10,9 +10,9 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::task_process::{Ended, TaskProcess};
 
-/// Waits for `process` to end. The first grace period received from `kills` asks the process to end. When the shortest one
-/// is over, its process group is killed. The process is asked only once, since many programs exit at once if they are asked
-/// again.
+/// Waits for `process` to end. The first grace period received from `kills` asks the process to end. When the shortest
+/// one is over, its process group is killed. The process is asked only once, since many programs exit at once if they
+/// are asked again.
 pub(crate) async fn watch(
     mut process: TaskProcess,
     mut kills: UnboundedReceiver<Duration>,

@@ -241,7 +241,8 @@ impl TaskProcess {
             return Ok(ended);
         }
         let ended = self.reap_leader().await?;
-        // The init process only exits after this thread has reaped its other children in the container, such as a health check.
+        // The init process only exits after this thread has reaped its other children in the container, such as a
+        // health check.
         if let Some(Ok(init)) = self.room.as_ref().and_then(Room::kill_init).map(watch) {
             let _ = init.readable().await; // fails only if the runtime is ending
         }

@@ -14,8 +14,8 @@ use crate::socket_options;
 /// Maximum number of connections that wait to be accepted.
 const BACKLOG: i32 = 4096;
 
-/// Protocol of a port. Encoded differently than [`networks::Protocol`]: an agent that was started before an upgrade may start
-/// the forwarder of the new version.
+/// Protocol of a port. Encoded differently than [`networks::Protocol`]: an agent that was started before an upgrade may
+/// start the forwarder of the new version.
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]

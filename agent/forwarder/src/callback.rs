@@ -1,7 +1,8 @@
 //! Finds published TCP ports of this machine that other machines cannot reach, usually because of its firewall.
 //!
-//! The forwarder asks that of another machine to connect to these ports. That one first announces the address from which it
-//! connects, so that the connections are closed here and never reach a program. It only connects to the machine that asks.
+//! The forwarder asks that of another machine to connect to these ports. That one first announces the address from
+//! which it connects, so that the connections are closed here and never reach a program. It only connects to the
+//! machine that asks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

@@ -1,7 +1,8 @@
-//! Serves the sockets inside the networks of containers at which their DNS queries and their connections to services arrive.
+//! Serves the sockets inside the networks of containers at which their DNS queries and their connections to services
+//! arrive.
 //!
-//! The socket server of each container keeps these sockets. So a forwarder can fetch them after the program has started, and
-//! its successor needs no handover.
+//! The socket server of each container keeps these sockets. So a forwarder can fetch them after the program has
+//! started, and its successor needs no handover.
 
 use std::collections::{HashMap, HashSet};
 use std::io::{self, ErrorKind};

@@ -50,8 +50,8 @@ pub enum Destination {
         /// Port that its instances serve.
         port: u16,
     },
-    /// The service and the port that the client has requested, before a firewall rule has led it to this port. The last two
-    /// bytes of the original address are the number of the service.
+    /// The service and the port that the client has requested, before a firewall rule has led it to this port. The last
+    /// two bytes of the original address are the number of the service.
     AnyService,
     /// A program on this machine.
     Program(Program),
@@ -80,8 +80,8 @@ pub struct Instance {
     pub running: bool,
     /// Its program for each port that it serves.
     pub ports: BTreeMap<(Protocol, u16), Program>,
-    /// Its program for ports that are not in `ports`: the requested port replaces that of the addresses. `None`: connections
-    /// to other ports are refused, because these may belong to other programs.
+    /// Its program for ports that are not in `ports`: the requested port replaces that of the addresses. `None`:
+    /// connections to other ports are refused, because these may belong to other programs.
     pub others: Option<Program>,
 }
 
@@ -144,8 +144,8 @@ pub enum Event {
     Full(bool),
     /// All threads of the forwarder have run since the last [`Command::Ping`].
     Pong,
-    /// Forwarders of other machines that have not answered for some time. Repeated every few seconds while there are any, and
-    /// sent once more when there are none.
+    /// Forwarders of other machines that have not answered for some time. Repeated every few seconds while there are
+    /// any, and sent once more when there are none.
     Unreachable(Vec<Unreachable>),
     /// Published ports that other machines cannot reach, after a change. `None`: there are none any more.
     Blocked(Option<BlockedPorts>),

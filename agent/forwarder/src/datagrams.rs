@@ -1,7 +1,7 @@
 //! Leads datagrams to programs, and their answers back.
 //!
-//! Each client has a socket of its own on the machine of the program, so the program can tell clients apart by their address.
-//! The datagrams of all clients of an instance share a connection between forwarders, their *tunnel*.
+//! Each client has a socket of its own on the machine of the program, so the program can tell clients apart by their
+//! address. The datagrams of all clients of an instance share a connection between forwarders, their *tunnel*.
 
 use std::collections::HashMap;
 use std::io::{self, ErrorKind};
@@ -29,7 +29,8 @@ use crate::{Program, Protocol};
 const IDLE: Duration = Duration::from_secs(60);
 /// Time for which programs can still answer after the forwarder of the clients has closed a tunnel.
 const LAST_ANSWERS: Duration = Duration::from_secs(2);
-/// Maximum number of clients of a program or a published port. Those that have been idle for the longest time are forgotten.
+/// Maximum number of clients of a program or a published port. Those that have been idle for the longest time are
+/// forgotten.
 const CLIENTS_MAX: usize = 4_096;
 /// Maximum number of tunnels of a socket, each to one port of an instance. Datagrams that need another one are dropped.
 const TUNNELS_MAX: usize = 4_096;
@@ -117,8 +118,8 @@ struct Route {
 /// Datagrams for which another instance is searched, with their destination.
 type Returned = mpsc::Sender<(Wanted, Datagram)>;
 
-/// Returns a function that finds the destination of a datagram that a firewall rule has led to `entry`. It asks the kernel
-/// for each datagram, because a client can reuse its port for another destination.
+/// Returns a function that finds the destination of a datagram that a firewall rule has led to `entry`. It asks the
+/// kernel for each datagram, because a client can reuse its port for another destination.
 pub(crate) fn redirected(
     mut table: ConnectionTable,
     entry: SocketAddr,
@@ -142,8 +143,9 @@ pub(crate) fn redirected(
     }
 }
 
-/// Leads the datagrams that arrive at a socket to instances of services, until the future is dropped. `destination` returns
-/// the service and port for the datagram of a client. A client stays with its instance while that accepts datagrams.
+/// Leads the datagrams that arrive at a socket to instances of services, until the future is dropped. `destination`
+/// returns the service and port for the datagram of a client. A client stays with its instance while that accepts
+/// datagrams.
 pub(crate) async fn forward_to_services(
     socket: Arc<UdpSocket>,
     shared: Arc<Shared>,
@@ -239,8 +241,8 @@ fn forget_idle<K, T>(clients: &mut HashMap<K, T>, last_ms: impl Fn(&T) -> u64) {
     clients.retain(|_, client| last_ms(client) > middle);
 }
 
-/// Exchanges datagrams with an instance, until there are none for some time or the instance ends. `returned`: receives those
-/// that the instance does not accept.
+/// Exchanges datagrams with an instance, until there are none for some time or the instance ends. `returned`: receives
+/// those that the instance does not accept.
 async fn run_tunnel(
     shared: Arc<Shared>,
     (target, wanted): (Arc<Target>, Wanted),

@@ -1,4 +1,5 @@
-//! Frames: they mark the end of a client's data, so that the connection between two forwarders can serve another client.
+//! Frames: they mark the end of a client's data, so that the connection between two forwarders can serve another
+//! client.
 //!
 //! Each frame consists of its length in four bytes and of data. An empty frame is the end.
 

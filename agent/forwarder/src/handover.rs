@@ -1,5 +1,5 @@
-//! Hands listening sockets from a forwarder to its successor, so that no connection is refused meanwhile. The successor finds
-//! its predecessor through a socket in the directory of the forwarder, to which only its user has access.
+//! Hands listening sockets from a forwarder to its successor, so that no connection is refused meanwhile. The successor
+//! finds its predecessor through a socket in the directory of the forwarder, to which only its user has access.
 //!
 //! A retired forwarder listens on another socket there, to which all later ones connect. It therefore receives
 //! commands without the forwarders in between, and these end with their last connection.
@@ -102,8 +102,8 @@ pub(crate) fn take_over(directory: &Path) -> Option<(UnixStream, Sockets)> {
     }
 }
 
-/// Kills a predecessor that has not answered in time, unless it is busy, and waits until its ports are free. No agent watches
-/// it any more, so it would keep them forever.
+/// Kills a predecessor that has not answered in time, unless it is busy, and waits until its ports are free. No agent
+/// watches it any more, so it would keep them forever.
 fn kill_if_hung(stream: UnixStream) {
     let find = || {
         stream.set_nonblocking(true).ok()?;

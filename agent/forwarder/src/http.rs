@@ -1,9 +1,9 @@
 //! Recognizes the moments between two requests on an HTTP/1 connection. When an instance ends, its connections move to
 //! another instance at such a moment, and clients do not notice.
 //!
-//! Connections are followed only while their instance is ending, so this costs nothing otherwise, and can begin between any
-//! two messages. Everything that is not clearly a sequence of simple requests and responses counts as something else, and such
-//! connections never move.
+//! Connections are followed only while their instance is ending, so this costs nothing otherwise, and can begin between
+//! any two messages. Everything that is not clearly a sequence of simple requests and responses counts as something
+//! else, and such connections never move.
 
 /// Longest method name that is recognized, in bytes.
 const METHOD_MAX: usize = 16;

@@ -1,5 +1,5 @@
-//! The instances on this machine, as the far side of a connection sees them: whether they accept connections, and whether
-//! these are idle.
+//! The instances on this machine, as the far side of a connection sees them: whether they accept connections, and
+//! whether these are idle.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -13,8 +13,8 @@ use crate::{Instance, Program, Protocol};
 /// Time without data after which a connection to a draining instance counts as idle, in milliseconds.
 const IDLE_MS: u64 = 2_000;
 
-/// Time for which an instance that is not ready gets the datagrams of a tunnel, in milliseconds. Then its clients look for a
-/// ready one again.
+/// Time for which an instance that is not ready gets the datagrams of a tunnel, in milliseconds. Then its clients look
+/// for a ready one again.
 const WAIVED_MS: u64 = 10_000;
 
 /// The instances on this machine.

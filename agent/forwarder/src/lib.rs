@@ -6,8 +6,8 @@
 //! client ──▶ forwarder of any machine ──▶ forwarder of the instance's machine ──▶ program
 //! ```
 //!
-//! The first one selects an instance. The second one knows from its agent whether the instance is ready, connects to the
-//! program, and confirms. Only then does data flow. Without a confirmation, the first one tries another instance.
+//! The first one selects an instance. The second one knows from its agent whether the instance is ready, connects to
+//! the program, and confirms. Only then does data flow. Without a confirmation, the first one tries another instance.
 //!
 //! Before an instance ends, its forwarder refuses new connections to it, and reports when the others have ended. HTTP/1
 //! connections move to another instance between two requests.

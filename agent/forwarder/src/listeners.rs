@@ -24,7 +24,8 @@ use crate::{Destination, Listening, PortState, Published};
 
 /// Pause after which connections are accepted again, if there were no free file descriptors.
 const FULL_PAUSE: Duration = Duration::from_millis(100);
-/// Maximum time for which the program that uses a port is remembered. Finding it takes a look at all open files of the machine.
+/// Maximum time for which the program that uses a port is remembered. Finding it takes a look at all open files of the
+/// machine.
 const HOLDER: Duration = Duration::from_secs(300);
 
 /// A port at one address of the machine, or of a container with its own network.
@@ -122,8 +123,8 @@ impl Listeners {
         }
     }
 
-    /// Listens for other forwarders. If another program uses the port, any free one is used. Returns the port. `former` is
-    /// the socket of the predecessor.
+    /// Listens for other forwarders. If another program uses the port, any free one is used. Returns the port. `former`
+    /// is the socket of the predecessor.
     pub(crate) fn open_for_peers(
         &mut self,
         address: SocketAddr,
@@ -292,8 +293,8 @@ impl Listeners {
         Ok(())
     }
 
-    /// Binds a socket. The address of a service has ports of its own, also if a container has published the same port at all
-    /// addresses.
+    /// Binds a socket. The address of a service has ports of its own, also if a container has published the same port
+    /// at all addresses.
     fn bind(&self, endpoint: &Endpoint, published: &Published) -> io::Result<Bound> {
         let (protocol, address, within) = endpoint;
         let error = match Bound::open(*protocol, *address) {

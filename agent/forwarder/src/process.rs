@@ -23,8 +23,8 @@ pub struct Forwarder {
 }
 
 impl Forwarder {
-    /// Starts `program`, which has to call [`run`](crate::run) with its standard input. The receiver ends when the process
-    /// has exited.
+    /// Starts `program`, which has to call [`run`](crate::run) with its standard input. The receiver ends when the
+    /// process has exited.
     ///
     /// # Errors
     /// The program cannot be started.

@@ -22,8 +22,8 @@ pub struct Program {
     /// reaches them.
     #[serde(default)]
     pub network: Option<SocketServer>,
-    /// Creates sockets with the addresses of clients, so that the program knows these. `None`: it sees an address of its
-    /// machine.
+    /// Creates sockets with the addresses of clients, so that the program knows these. `None`: it sees an address of
+    /// its machine.
     #[serde(default)]
     pub clients: Option<SocketServer>,
     /// Address of its service, which only sockets of `clients` reach. It is tried last, with the port of the others.
@@ -52,8 +52,8 @@ impl Program {
         usual.chain(own()).collect()
     }
 
-    /// Creates a socket that can have the address of a client, and returns it with this address. `None`: the program sees
-    /// another one.
+    /// Creates a socket that can have the address of a client, and returns it with this address. `None`: the program
+    /// sees another one.
     async fn socket_of(&self, client: SocketAddr, kind: SocketKind) -> Option<(OwnedFd, Ipv4Addr)> {
         match client.ip().to_canonical() {
             // Programs often trust loopback addresses, so clients outside of the container do not get one.
@@ -91,8 +91,8 @@ impl Program {
         Err(last)
     }
 
-    /// Sends the first datagram of a client to the first address that does not refuse it, and returns the socket for further
-    /// ones. Within a machine, the kernel reports a refusal at once.
+    /// Sends the first datagram of a client to the first address that does not refuse it, and returns the socket for
+    /// further ones. Within a machine, the kernel reports a refusal at once.
     pub(crate) async fn send_first(
         &self,
         client: SocketAddr,

@@ -1,7 +1,7 @@
 //! Finds the forwarders of other machines that this one cannot reach, also while no client uses them.
 //!
-//! Machines with instances are probed in turn. One that has failed, for a probe or a client, is probed in every round until it
-//! answers. Only a probe that keeps failing is reported, so a restart or a busy moment is not.
+//! Machines with instances are probed in turn. One that has failed, for a probe or a client, is probed in every round
+//! until it answers. Only a probe that keeps failing is reported, so a restart or a busy moment is not.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -17,7 +17,8 @@ use crate::session::Shared;
 
 /// Pause between two rounds of probes.
 const ROUND: Duration = Duration::from_secs(2);
-/// Number of rounds after which the next machine has its turn. Limits the probes that one machine of a large cluster receives.
+/// Number of rounds after which the next machine has its turn. Limits the probes that one machine of a large cluster
+/// receives.
 const ROUNDS_PER_TURN: u64 = 5;
 /// Maximum number of failing machines that are followed.
 const SUSPECTS_MAX: usize = 16;
@@ -68,7 +69,8 @@ impl Reachability {
         }
     }
 
-    /// Begins a round, and returns the forwarders to probe. `offset` differs between machines, which spreads their probes.
+    /// Begins a round, and returns the forwarders to probe. `offset` differs between machines, which spreads their
+    /// probes.
     fn next_round(&mut self, peers: &BTreeSet<SocketAddr>, offset: u64) -> BTreeSet<SocketAddr> {
         self.suspects.retain(|peer, _| peers.contains(peer));
         let mut due: BTreeSet<SocketAddr> = self.suspects.keys().copied().collect();

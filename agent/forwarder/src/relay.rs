@@ -142,8 +142,8 @@ impl Watch {
     }
 }
 
-/// Copies data in both directions until both sides have closed the connection. If one side fails, the other one is reset when
-/// it is dropped, so that it does not take a part of the data for the whole.
+/// Copies data in both directions until both sides have closed the connection. If one side fails, the other one is
+/// reset when it is dropped, so that it does not take a part of the data for the whole.
 pub(crate) async fn relay(client: &mut Link, server: &mut Link, watch: &Watch) -> Result<(), Stop> {
     // For the client and the server: true once it was sent the end of its data.
     let mut is_complete = [false; 2];

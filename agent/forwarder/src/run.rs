@@ -310,7 +310,8 @@ impl Process {
     }
 }
 
-/// Returns whether other machines should reach the port of a service on the machine whose forwarder has the address `own`.
+/// Returns whether other machines should reach the port of a service on the machine whose forwarder has the address
+/// `own`.
 fn is_public(PortState { published, listening }: &PortState, own: SocketAddr) -> bool {
     let mut ips = published.ips.iter();
     matches!(published.to, Destination::Service { .. })

@@ -276,8 +276,8 @@ impl Shared {
         Ok(Server { link, watch: Watch::new(open), peer: None, chosen: None })
     }
 
-    /// Forwards data until the connection ends. If the instance ends before, another one takes over between two requests.
-    /// Returns the client's end of a connection that has ended regularly.
+    /// Forwards data until the connection ends. If the instance ends before, another one takes over between two
+    /// requests. Returns the client's end of a connection that has ended regularly.
     async fn forward(&self, wanted: Wanted, mut client: Link, mut server: Server) -> Option<Link> {
         loop {
             let stop = relay(&mut client, &mut server.link, &server.watch).await;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use rustix::net::sockopt;
 
-/// Silence after which a connection is checked, interval of the checks, and number of failed ones after which it breaks:
-/// 60 s in total.
+/// Silence after which a connection is checked, interval of the checks, and number of failed ones after which it
+/// breaks: 60 s in total.
 const KEEPALIVE: (Duration, Duration, u32) = (Duration::from_secs(30), Duration::from_secs(10), 3);
 /// Maximum time until the other side confirms data, in milliseconds.
 const UNCONFIRMED_MS: u32 = 60_000;
@@ -25,8 +25,8 @@ pub(crate) fn set(socket: &impl AsFd) {
     let _ = sockopt::set_tcp_user_timeout(socket, UNCONFIRMED_MS);
 }
 
-/// Like [`set`], for a connection to `to`. A connection to a loopback address needs no checks: the kernel closes it when
-/// the other process exits.
+/// Like [`set`], for a connection to `to`. A connection to a loopback address needs no checks: the kernel closes it
+/// when the other process exits.
 pub(crate) fn set_outgoing(socket: &impl AsFd, to: SocketAddr) {
     if to.ip().is_loopback() {
         let _ = sockopt::set_tcp_nodelay(socket, true);

@@ -49,8 +49,8 @@ impl Target {
         Chosen(self.clone())
     }
 
-    /// Lets connections try other instances first for a moment, because this one has refused one. `is_ready`: its program
-    /// has refused it, and not its forwarder.
+    /// Lets connections try other instances first for a moment, because this one has refused one. `is_ready`: its
+    /// program has refused it, and not its forwarder.
     pub(crate) fn avoid_after_refusal(&self, is_ready: bool, now_ms: u64) {
         self.avoided_until_ms.store(now_ms + REFUSED_MS, Relaxed);
         if !is_ready {
@@ -157,8 +157,8 @@ impl Targets {
     }
 }
 
-/// Returns the order in which instances are tried: the one with fewer connections of two random ones, then others. Those
-/// that have just failed come last.
+/// Returns the order in which instances are tried: the one with fewer connections of two random ones, then others.
+/// Those that have just failed come last.
 fn order(targets: &[Arc<Target>], now_ms: u64, random: u64) -> Vec<Arc<Target>> {
     let count = targets.len();
     if count == 0 {

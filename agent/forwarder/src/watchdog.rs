@@ -1,7 +1,7 @@
 //! Decides when an agent replaces a forwarder that does not answer. Pure.
 //!
-//! Replacing it breaks all of its connections. So the watchdog counts its own checks instead of time, which also passes while
-//! the whole machine is paused, and it waits longer for a process that lacks CPU time or waits for a disk.
+//! Replacing it breaks all of its connections. So the watchdog counts its own checks instead of time, which also passes
+//! while the whole machine is paused, and it waits longer for a process that lacks CPU time or waits for a disk.
 
 use std::time::Duration;
 

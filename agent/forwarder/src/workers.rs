@@ -1,7 +1,7 @@
 //! The threads that serve connections, and the choice of a thread for each new connection.
 //!
-//! A connection stays on the thread that has accepted it, unless that thread has many more than another one. Otherwise one
-//! thread would serve all connections that a client opens at once, for as long as they stay open.
+//! A connection stays on the thread that has accepted it, unless that thread has many more than another one. Otherwise
+//! one thread would serve all connections that a client opens at once, for as long as they stay open.
 
 use std::io;
 use std::sync::Arc;

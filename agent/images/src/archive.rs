@@ -183,8 +183,8 @@ impl Archive {
         Err(ImageError::Lists)
     }
 
-    /// Returns the config, and the paths of the layers, of an archive of `docker save` with one image. Unlike the OCI layout
-    /// in the same archive, its `manifest.json` leaves no choice of a platform.
+    /// Returns the config, and the paths of the layers, of an archive of `docker save` with one image. Unlike the OCI
+    /// layout in the same archive, its `manifest.json` leaves no choice of a platform.
     pub(crate) fn only_image(&self) -> Result<(Vec<u8>, Vec<String>), ImageError> {
         let bytes = read_small(self.open("manifest.json")?, MANIFEST_BYTES_MAX, None)?;
         let saved: Vec<Saved> = serde_json::from_slice(&bytes).map_err(ImageError::Manifest)?;
@@ -217,8 +217,8 @@ impl Archive {
     }
 }
 
-/// Checks the digest of a reference, if it has one. `found`: digests of the image's lists and manifest, and of its config,
-/// which Docker shows as the id of the image.
+/// Checks the digest of a reference, if it has one. `found`: digests of the image's lists and manifest, and of its
+/// config, which Docker shows as the id of the image.
 fn check_digest(reference: &Reference, found: &[Digest]) -> Result<(), ImageError> {
     match (&reference.digest, found.first()) {
         (Some(wanted), Some(first)) if !found.contains(wanted) => {

@@ -1,7 +1,7 @@
 //! Images that a user has built, and that reach agents without a registry.
 //!
-//! Such an image has the name `built.invalid/NAME@ID`, where `ID` is the digest of its config. Its [parts](Part) are files
-//! that the task fetches into its sandbox: the config, and then the layers from the lowest up.
+//! Such an image has the name `built.invalid/NAME@ID`, where `ID` is the digest of its config. Its [parts](Part) are
+//! files that the task fetches into its sandbox: the config, and then the layers from the lowest up.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -103,8 +103,8 @@ impl Unpacked<'_> {
     }
 }
 
-/// Unpacks the layers that the role lacks. The config is read even if the image is known: the master has checked that the
-/// role of the task may fetch it.
+/// Unpacks the layers that the role lacks. The config is read even if the image is known: the master has checked that
+/// the role of the task may fetch it.
 pub(crate) fn unpack(
     (access, reference): (&Access, &Reference),
     sandbox: &Path,

@@ -38,8 +38,8 @@ struct Answer {
     secret: String,
 }
 
-/// Asks the program `docker-credential-NAME` for the credentials of a registry. `None`: it has none. It is searched for in
-/// `path`.
+/// Asks the program `docker-credential-NAME` for the credentials of a registry. `None`: it has none. It is searched for
+/// in `path`.
 ///
 /// # Errors
 /// The program does not exist, fails, takes too long, or prints something else.

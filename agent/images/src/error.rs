@@ -26,7 +26,8 @@ pub enum ImageError {
         "'{0}' is not a valid digest: expected sha256: and 64 hexadecimal digits, or sha512: and 128"
     )]
     Digest(String),
-    /// The credentials cannot be parsed. Contains the line and the column, but nothing of the text, which has passwords.
+    /// The credentials cannot be parsed. Contains the line and the column, but nothing of the text, which has
+    /// passwords.
     #[error(
         "the credentials for registries are not a valid docker configuration: see line {0}, column {1}"
     )]

@@ -18,7 +18,8 @@ const ATTEMPTS: u32 = 2;
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub struct Inspected {
-    /// Digest that selects this image in its source. `None`: an earlier version has pulled it, and the source has another.
+    /// Digest that selects this image in its source. `None`: an earlier version has pulled it, and the source has
+    /// another.
     pub digest: Option<Digest>,
     /// Default settings for containers.
     pub run: Run,
@@ -41,8 +42,8 @@ impl From<Record> for Inspected {
     }
 }
 
-/// Returns the image that a name refers to in its source. If the request allows a `cached` image, one that was pulled under
-/// this name takes precedence. Blocks.
+/// Returns the image that a name refers to in its source. If the request allows a `cached` image, one that was pulled
+/// under this name takes precedence. Blocks.
 ///
 /// # Errors
 /// The source does not answer, or does not have the image.

@@ -1,7 +1,7 @@
 //! Decides to whom a stored image or layer belongs.
 //!
-//! A name or a digest is not a proof of access: clients can read them in the definitions of other roles, and list any digest
-//! in an image of their own. So a role gets a stored layer only after it has delivered the same bytes once.
+//! A name or a digest is not a proof of access: clients can read them in the definitions of other roles, and list any
+//! digest in an image of their own. So a role gets a stored layer only after it has delivered the same bytes once.
 
 use crate::{Digest, Reference, Request};
 

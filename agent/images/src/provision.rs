@@ -108,8 +108,8 @@ fn make_container(
     Ok(provisioned)
 }
 
-/// Returns the image that 0.1.5 or earlier has pulled under a name, and gives it to the request's owner. Its registry has
-/// to accept the request, but the tag may have moved. `None`: there is no such image.
+/// Returns the image that 0.1.5 or earlier has pulled under a name, and gives it to the request's owner. Its registry
+/// has to accept the request, but the tag may have moved. `None`: there is no such image.
 pub(crate) fn claim(
     request: &Request,
     (access, reference): (&Access, &Reference),

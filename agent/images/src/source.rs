@@ -65,8 +65,8 @@ impl Source {
         Ok(Source::Registry(Box::new(registry)))
     }
 
-    /// Returns the digest that a registry reports for a name, without a download that counts for its limits. `None`: the
-    /// source does not report it.
+    /// Returns the digest that a registry reports for a name, without a download that counts for its limits. `None`:
+    /// the source does not report it.
     pub(crate) fn current(
         &mut self,
         reference: &Reference,

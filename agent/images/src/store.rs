@@ -195,15 +195,16 @@ impl Store {
         fs::write(owners.join(owner.file_name()), "").map_err(ImageError::Write)
     }
 
-    /// Returns whether a layer exists with all of its content. After a power failure, files of a layer that was not yet on
-    /// disk can be empty.
+    /// Returns whether a layer exists with all of its content. After a power failure, files of a layer that was not yet
+    /// on disk can be empty.
     fn is_whole(&self, name: &str) -> bool {
         let unpacked = fs::read(self.directory.join(UNSYNCED).join(name)).ok();
         self.layer(name).exists() && unpacked.is_none_or(|boot| boot == boot_id())
     }
 
-    /// Removes layers, and the temporary files of interrupted processes. No image may be pulled at the same time. Each layer
-    /// is moved before it is deleted, so that no image uses a partly deleted layer if this process is interrupted.
+    /// Removes layers, and the temporary files of interrupted processes. No image may be pulled at the same time. Each
+    /// layer is moved before it is deleted, so that no image uses a partly deleted layer if this process is
+    /// interrupted.
     pub(crate) fn remove_layers(&self, names: &[String]) -> Result<(), ImageError> {
         let staging = self.make("staging")?;
         let clear = || {

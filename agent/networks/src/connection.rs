@@ -134,8 +134,8 @@ impl BridgePort {
     }
 }
 
-/// Settings of new network namespaces. Images expect that every user can listen on ports below 1024 and use `ping`, as with
-/// Docker.
+/// Settings of new network namespaces. Images expect that every user can listen on ports below 1024 and use `ping`, as
+/// with Docker.
 const SETTINGS: [(&str, &str); 2] = [
     ("/proc/sys/net/ipv4/ip_unprivileged_port_start", "0"),
     ("/proc/sys/net/ipv4/ping_group_range", "0 2147483647"),

@@ -1,5 +1,5 @@
-//! Reads the original destination of datagrams that a firewall rule has redirected. The kernel has a socket option for that
-//! only for TCP, so this queries its table of connections through netlink.
+//! Reads the original destination of datagrams that a firewall rule has redirected. The kernel has a socket option for
+//! that only for TCP, so this queries its table of connections through netlink.
 
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -53,8 +53,8 @@ impl ConnectionTable {
         Ok(socket(family, SockType::Raw, SockFlag::SOCK_CLOEXEC, protocol)?)
     }
 
-    /// Returns the address to which `client` has sent a datagram that arrived at `local`. The kernel gives each destination
-    /// of a client another source port, so the answer is unique. Does not block.
+    /// Returns the address to which `client` has sent a datagram that arrived at `local`. The kernel gives each
+    /// destination of a client another source port, so the answer is unique. Does not block.
     ///
     /// # Errors
     /// [`ErrorKind::NotFound`] if the entry has expired. Other errors if the kernel lacks `nf_conntrack_netlink`.

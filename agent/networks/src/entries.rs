@@ -1,8 +1,9 @@
-//! The way from a container to the name server and to services. It lies inside the network of the container, so it needs no
-//! root, and the firewall of the machine does not apply.
+//! The way from a container to the name server and to services. It lies inside the network of the container, so it
+//! needs no root, and the firewall of the machine does not apply.
 //!
-//! Rules in that network lead queries and connections to sockets there, the *entries*. They are opened before the program
-//! starts, and the [socket server](crate::SocketServer) keeps them. So clients wait while no forwarder serves them.
+//! Rules in that network lead queries and connections to sockets there, the *entries*. They are opened before the
+//! program starts, and the [socket server](crate::SocketServer) keeps them. So clients wait while no forwarder serves
+//! them.
 
 use std::fmt::Write as _;
 use std::io;
@@ -35,8 +36,8 @@ pub struct Resolver {
     pub nft: Option<PathBuf>,
 }
 
-/// The address of a service in one of its instances, where it belongs to the loopback interface. So the program can listen at
-/// its name, and other services reach the address that it announces.
+/// The address of a service in one of its instances, where it belongs to the loopback interface. So the program can
+/// listen at its name, and other services reach the address that it announces.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct OwnService {
     /// Address of the service.
@@ -74,8 +75,8 @@ pub(crate) struct Entries {
 }
 
 impl Entries {
-    /// Loads the rules into the network of the calling thread, and opens its entries. `outward`: address of the interface
-    /// with the default route. `None`: the network has only the loopback interface.
+    /// Loads the rules into the network of the calling thread, and opens its entries. `outward`: address of the
+    /// interface with the default route. `None`: the network has only the loopback interface.
     ///
     /// # Errors
     /// `nft` is missing, or the kernel refuses. The text contains the reason.
@@ -150,8 +151,8 @@ fn rules(resolver: &Resolver, outward: Option<Ipv4Addr>) -> String {
     text + "}\n"
 }
 
-/// Returns rules that lead clients of the address `outward` to a program that only listens at `own`, the address of its service.
-/// The firewall of the machine sends clients of published ports to `outward`.
+/// Returns rules that lead clients of the address `outward` to a program that only listens at `own`, the address of its
+/// service. The firewall of the machine sends clients of published ports to `outward`.
 ///
 /// `socket` searches by the destination of a packet, so that is changed for the search, and then restored.
 fn rules_for_arrivals(own: Ipv4Addr, outward: Ipv4Addr) -> String {

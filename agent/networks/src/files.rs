@@ -35,8 +35,8 @@ impl Network {
     }
 }
 
-/// Returns the content of `/etc/resolv.conf` for a container of an ordinary user without a resolver. If only the machine can reach its name
-/// servers, `pasta` passes requests on to them.
+/// Returns the content of `/etc/resolv.conf` for a container of an ordinary user without a resolver. If only the
+/// machine can reach its name servers, `pasta` passes requests on to them.
 pub fn resolv_conf_of_user(conf: String) -> String {
     match servers(&conf).is_empty() {
         true => format!("nameserver {}\n{conf}", pasta::NAME_SERVER),
@@ -102,7 +102,8 @@ fn servers(text: &str) -> Vec<IpAddr> {
     text.lines().filter_map(server).collect()
 }
 
-/// Returns the name server in a line, if containers can reach it. Link-local addresses belong to an interface of the machine.
+/// Returns the name server in a line, if containers can reach it. Link-local addresses belong to an interface of the
+/// machine.
 fn server(line: &str) -> Option<IpAddr> {
     match listed(line)?.parse::<IpAddr>().ok()? {
         IpAddr::V6(ip) if ip.is_unicast_link_local() => None,

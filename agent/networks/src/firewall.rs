@@ -1,5 +1,5 @@
-//! The firewall of a machine: which paths of containers it blocks, and the commands that open them. Agents never run these
-//! commands themselves.
+//! The firewall of a machine: which paths of containers it blocks, and the commands that open them. Agents never run
+//! these commands themselves.
 
 use serde::{Deserialize, Serialize};
 
@@ -30,8 +30,8 @@ impl Blocked {
         self != Blocked::default()
     }
 
-    /// Returns whether containers are refused: they cannot be reached, or can reach nothing. An operator may block only the
-    /// outbound path on purpose, but with firewalld that is the default.
+    /// Returns whether containers are refused: they cannot be reached, or can reach nothing. An operator may block only
+    /// the outbound path on purpose, but with firewalld that is the default.
     pub fn prevents_containers(self, ruleset: &Ruleset) -> bool {
         self.inbound || self.outbound && (self.services || ruleset.has_firewalld())
     }
@@ -49,7 +49,8 @@ impl Blocked {
     }
 }
 
-/// The paths that are open although the rules of the agent should close them. See [`Bridge::probe`](crate::Bridge::probe).
+/// The paths that are open although the rules of the agent should close them. See
+/// [`Bridge::probe`](crate::Bridge::probe).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Leaks {
@@ -87,8 +88,8 @@ pub enum Firewall {
     Firewalld,
 }
 
-/// Returns a sentence that ends with the commands that open TCP ports of a machine, also after a reboot. `firewall` is `None`
-/// if it is unknown, as without root.
+/// Returns a sentence that ends with the commands that open TCP ports of a machine, also after a reboot. `firewall` is
+/// `None` if it is unknown, as without root.
 pub fn advice_for_ports(ports: &[u16], firewall: Option<Firewall>) -> String {
     let numbers: Vec<String> = ports.iter().map(ToString::to_string).collect();
     let ufw = format!("ufw allow {}/tcp", numbers.join(","));
@@ -183,7 +184,8 @@ impl Ruleset {
         self.chains == other.chains
     }
 
-    /// Returns whether the table of an agent has the same rules for forwarded packets. They do not depend on its containers.
+    /// Returns whether the table of an agent has the same rules for forwarded packets. They do not depend on its
+    /// containers.
     pub fn has_same_filter(&self, other: &Ruleset, names: &Names) -> bool {
         let table = format!("ip {}", names.table());
         let [own, other] =
@@ -201,8 +203,8 @@ impl Ruleset {
         self.chains.iter().any(|chain| chain.table == FIREWALLD)
     }
 
-    /// Returns the commands that open the blocked paths of a bridge. Every table can drop a packet, so each firewall gets its
-    /// own. Those of ufw and firewalld last across a reboot.
+    /// Returns the commands that open the blocked paths of a bridge. Every table can drop a packet, so each firewall
+    /// gets its own. Those of ufw and firewalld last across a reboot.
     fn commands(&self, blocked: Blocked, bridge: &str) -> Vec<String> {
         let forward = blocked.inbound || blocked.outbound;
         let mut commands = Vec::new();

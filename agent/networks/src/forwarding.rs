@@ -1,8 +1,9 @@
-//! The kernel's setting `net.ipv4.ip_forward`, which bridges need, and which also connects all other networks of a machine.
+//! The kernel's setting `net.ipv4.ip_forward`, which bridges need, and which also connects all other networks of a
+//! machine.
 //!
 //! If an agent enables the setting, the bridges of all agents are *exclusive*: their tables drop the packets that are
-//! forwarded between other networks, and the last agent disables the setting again. The mark for that is the setting `tag` of
-//! each bridge. Like `ip_forward`, it outlasts the agent and `nft flush ruleset`, but not a reboot.
+//! forwarded between other networks, and the last agent disables the setting again. The mark for that is the setting
+//! `tag` of each bridge. Like `ip_forward`, it outlasts the agent and `nft flush ruleset`, but not a reboot.
 
 use std::fs;
 
@@ -12,8 +13,8 @@ use crate::{Bridge, Names, nft};
 const FORWARD: &str = "net/ipv4/ip_forward";
 /// Directory with the settings of each interface.
 const INTERFACES: &str = "net/ipv4/conf";
-/// Prefixes of the bridges of Docker, Podman, libvirt, LXC, LXD and Incus. These programs enable forwarding on demand, and
-/// have to work if an agent has done that before them.
+/// Prefixes of the bridges of Docker, Podman, libvirt, LXC, LXD and Incus. These programs enable forwarding on demand,
+/// and have to work if an agent has done that before them.
 const OTHER_BRIDGES: [&str; 8] =
     ["docker", "br-", "podman", "cni", "virbr", "lxcbr", "lxdbr", "incusbr"];
 
@@ -43,7 +44,8 @@ impl Bridge {
         self.settings().into_iter().find(|it| !is_on(it)).map(|it| it.replace('/', "."))
     }
 
-    /// Returns the settings that the bridge needs. The last one lets programs of the machine reach published ports at 127.0.0.1.
+    /// Returns the settings that the bridge needs. The last one lets programs of the machine reach published ports at
+    /// 127.0.0.1.
     fn settings(&self) -> [String; 3] {
         let own = |name| format!("{INTERFACES}/{}/{name}", self.names.bridge());
         [FORWARD.to_owned(), own("forwarding"), own("route_localnet")]

@@ -85,8 +85,8 @@ pub fn update_services(path: &Path, services: &str) -> io::Result<()> {
     update(file, |text| with_services(text, services))
 }
 
-/// Replaces the services of one agent in the file of a machine. `own`: the addresses of its services. Lines of agents that
-/// do not exist anymore are removed.
+/// Replaces the services of one agent in the file of a machine. `own`: the addresses of its services. Lines of agents
+/// that do not exist anymore are removed.
 ///
 /// # Errors
 /// The file does not exist, or cannot be written.

@@ -7,7 +7,8 @@
 //! An ordinary user has no bridge. Each container then has a [`SocketServer`], through which the forwarder of the agent
 //! leads published ports to it, and the program `pasta` for its connections to other machines.
 //!
-//! In both cases, the way to the name server and to services lies inside the network of the container: see [`Resolver`].
+//! In both cases, the way to the name server and to services lies inside the network of the container: see
+//! [`Resolver`].
 
 #![cfg_attr(test, allow(clippy::unwrap_used, reason = "a test may panic"))]
 
@@ -63,11 +64,12 @@ use cni::PluginNetwork;
 pub struct Network {
     /// Connection to the bridge of the agent.
     pub bridge: Option<BridgePort>,
-    /// Server that creates sockets in the network of an ordinary user's container. The machine cannot reach it otherwise.
+    /// Server that creates sockets in the network of an ordinary user's container. The machine cannot reach it
+    /// otherwise.
     #[serde(default)]
     pub sockets: Option<SocketServer>,
-    /// Server that creates sockets in a network that the machine reaches without it, or that has no connection. It is used
-    /// for the [`Resolver`], for connections with the address of a client, and for health checks.
+    /// Server that creates sockets in a network that the machine reaches without it, or that has no connection. It is
+    /// used for the [`Resolver`], for connections with the address of a client, and for health checks.
     #[serde(default)]
     pub inner: Option<SocketServer>,
     /// Connection to a network that plugins provide. Without any connection, the container has only a
@@ -81,8 +83,8 @@ pub struct Network {
     /// Address that plugins have assigned. `None`: not known yet.
     #[serde(default)]
     pub assigned: Option<IpAddr>,
-    /// Name server of the container. `None`: it asks those in `resolv_conf` itself, and finds services in `/etc/hosts`, as
-    /// the containers of earlier agents do.
+    /// Name server of the container. `None`: it asks those in `resolv_conf` itself, and finds services in `/etc/hosts`,
+    /// as the containers of earlier agents do.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resolver: Option<Resolver>,
 }

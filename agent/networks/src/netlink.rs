@@ -162,8 +162,8 @@ impl Netlink {
         self.ask(libc::RTM_NEWROUTE, libc::NLM_F_CREATE, &header, &attributes)
     }
 
-    /// Delivers packets with this mark to programs in the network, whatever their address is. `table`: number of a routing
-    /// table that nothing else uses.
+    /// Delivers packets with this mark to programs in the network, whatever their address is. `table`: number of a
+    /// routing table that nothing else uses.
     pub(crate) fn deliver_marked(&self, mark: u32, table: u8) -> nix::Result<()> {
         let loopback = if_nametoindex("lo")?;
         // struct rtmsg, as for the default route
@@ -183,7 +183,8 @@ impl Netlink {
         ];
         let attributes = Attributes::default().number(libc::RTA_OIF, loopback);
         self.ask(libc::RTM_NEWROUTE, libc::NLM_F_CREATE, &route, &attributes)?;
-        // struct fib_rule_hdr: family, lengths of destination and source, type of service, table, reserved, action, flags
+        // struct fib_rule_hdr: family, lengths of destination and source, type of service, table, reserved, action,
+        // flags
         let mut rule = [0; 12];
         (rule[0], rule[4], rule[7]) = (libc::AF_INET as u8, table, FR_ACT_TO_TBL);
         let attributes = Attributes::default().number(FRA_FWMARK, mark);

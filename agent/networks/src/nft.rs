@@ -54,7 +54,8 @@ pub(crate) fn load_rules_with(program: Option<&Path>, commands: &str) -> Result<
     Err(format!("{PROGRAM} could not load the firewall rules: {said}"))
 }
 
-/// Returns the firewall rules of this machine, without counters and the elements of sets. `None`: `nft` is missing or fails.
+/// Returns the firewall rules of this machine, without counters and the elements of sets. `None`: `nft` is missing or
+/// fails.
 pub(crate) fn list_rules() -> Option<String> {
     let mut nft = Command::new(find(PROGRAM)?);
     let listed = nft.args(["-s", "-t", "list", "ruleset"]).output().ok()?;
@@ -67,7 +68,8 @@ pub(crate) fn delete_table(table: &str) -> String {
     format!("table ip {table}\ndelete table ip {table}\n")
 }
 
-/// Removes the bridge and the firewall table of an agent, and disables the forwarding that only they needed. No effect if they do not exist.
+/// Removes the bridge and the firewall table of an agent, and disables the forwarding that only they needed. No effect
+/// if they do not exist.
 ///
 /// # Errors
 /// The kernel refuses it. The text contains the reason.

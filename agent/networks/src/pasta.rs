@@ -1,5 +1,5 @@
-//! Connects the network of a container to those that its machine reaches, with the program `pasta`. It needs no privilege:
-//! it translates between a virtual interface of the container and ordinary sockets of its own.
+//! Connects the network of a container to those that its machine reaches, with the program `pasta`. It needs no
+//! privilege: it translates between a virtual interface of the container and ordinary sockets of its own.
 
 use std::io::{self, Read as _};
 use std::net::Ipv4Addr;
@@ -27,10 +27,10 @@ pub(crate) fn subnet() -> Subnet {
     Subnet::of(ADDRESS, 24)
 }
 
-/// Starts `pasta` for the network of a process, and waits until the network is connected. `reaches_machine`: the gateway
-/// leads to the loopback interface of the machine. `forwards_names`: [`NAME_SERVER`] leads to the name server of the machine.
-/// `pasta` ends with the calling thread. Returns its standard error, which
-/// must be read: a full pipe would block the program.
+/// Starts `pasta` for the network of a process, and waits until the network is connected. `reaches_machine`: the
+/// gateway leads to the loopback interface of the machine. `forwards_names`: [`NAME_SERVER`] leads to the name server
+/// of the machine. `pasta` ends with the calling thread. Returns its standard error, which must be read: a full pipe
+/// would block the program.
 ///
 /// # Errors
 /// The program is missing, or has failed. The text contains the reason.

@@ -75,7 +75,8 @@ impl PublishedPort {
         same_ip && (self.host_port, self.protocol) == (other.host_port, other.protocol)
     }
 
-    /// Returns whether a program listens on the port of the machine. The forwarder does not count, because it may close the port.
+    /// Returns whether a program listens on the port of the machine. The forwarder does not count, because it may close
+    /// the port.
     pub fn has_listener(&self) -> bool {
         let ip = self.host_ip.unwrap_or(Ipv4Addr::UNSPECIFIED);
         !is_closing(holder_of(self.protocol, ip.into(), self.host_port).as_ref())
@@ -144,8 +145,8 @@ fn is_closing(holder: Option<&Holder>) -> bool {
     holder.is_none_or(Holder::is_forwarder)
 }
 
-/// Binds a TCP socket without listening, so that it accepts no connections. Closed connections of an ended server do not
-/// prevent it.
+/// Binds a TCP socket without listening, so that it accepts no connections. Closed connections of an ended server do
+/// not prevent it.
 fn reserve_tcp(address: SocketAddrV4) -> io::Result<OwnedFd> {
     let flags = SockFlag::SOCK_CLOEXEC;
     let reserved = socket(AddressFamily::Inet, SockType::Stream, flags, None)?;

@@ -1,4 +1,5 @@
-//! Finds out whether a firewall of the machine lets containers communicate, and whether the paths that must be closed are.
+//! Finds out whether a firewall of the machine lets containers communicate, and whether the paths that must be closed
+//! are.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -14,8 +15,8 @@ use crate::connection::INTERFACE;
 use crate::netlink::{Netlink, Pair};
 use crate::{Blocked, Bridge, BridgePort, Connection, Leaks, Network, Subnet, nft};
 
-/// Maximum time until a connection succeeds. The first packets are often lost, because the kernel enables new interfaces
-/// after a moment, which takes seconds on a busy machine.
+/// Maximum time until a connection succeeds. The first packets are often lost, because the kernel enables new
+/// interfaces after a moment, which takes seconds on a busy machine.
 const WAIT: Duration = Duration::from_secs(8);
 /// Time after which a connection is attempted again. The kernel itself would only repeat a lost packet after a second.
 const ATTEMPT: Duration = Duration::from_millis(250);
@@ -23,7 +24,8 @@ const ATTEMPT: Duration = Duration::from_millis(250);
 const UNUSED: [u8; 3] = [192, 0, 2];
 /// A second such range (TEST-NET-2), for another network of the machine.
 const SECOND_UNUSED: [u8; 3] = [198, 51, 100];
-/// Time after which a path counts as closed. Between working interfaces of one machine, a connection takes microseconds.
+/// Time after which a path counts as closed. Between working interfaces of one machine, a connection takes
+/// microseconds.
 const CLOSED: Duration = Duration::from_millis(50);
 
 impl Bridge {
@@ -35,8 +37,9 @@ impl Bridge {
         self.probe(has_earlier_containers).map(|(blocked, _)| blocked)
     }
 
-    /// Opens a connection on each path that crosses the firewall, with a container that only exists for this test. Takes
-    /// some seconds if a path fails. `has_earlier_containers`: whether the path for [`Blocked::services`] is in use.
+    /// Opens a connection on each path that crosses the firewall, with a container that only exists for this test.
+    /// Takes some seconds if a path fails. `has_earlier_containers`: whether the path for [`Blocked::services`] is in
+    /// use.
     ///
     /// # Errors
     /// The kernel refuses the interfaces or rules of the test. The text contains the reason.

@@ -8,7 +8,8 @@ use crate::{Names, Network, PublishedPort, ServiceRange, Subnet};
 /// Addresses of services on a machine. All connections to them arrive at the [entry](ServiceRange::entry) of `machine`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ServiceRanges {
-    /// Addresses for containers on the bridge without a [`Resolver`](crate::Resolver), which earlier agents have started.
+    /// Addresses for containers on the bridge without a [`Resolver`](crate::Resolver), which earlier agents have
+    /// started.
     pub bridge: ServiceRange,
     /// Addresses for programs in the network of the machine.
     pub machine: ServiceRange,
@@ -73,8 +74,8 @@ impl PortMaps {
 /// - The machine answers for containers (masquerading): other machines do not know their addresses.
 ///   This also applies to requests from 127.0.0.1, and from a container to its own published port.
 /// - Containers cannot reach services that listen on the loopback interface of the machine.
-/// - Connections to services of the cluster lead to the forwarder: see [`ServiceRange`]. This includes those of programs in
-///   the network of the machine, because a container can have published the same port.
+/// - Connections to services of the cluster lead to the forwarder: see [`ServiceRange`]. This includes those of
+///   programs in the network of the machine, because a container can have published the same port.
 pub fn rules<'a>(
     names: &Names,
     subnet: Subnet,

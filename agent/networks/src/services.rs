@@ -1,8 +1,9 @@
 //! Addresses of services.
 //!
-//! Each service has a number, and with it an address in a [`ServiceRange`]. Nothing listens on most ports of these addresses.
-//! Instead, a firewall rule leads all connections and datagrams to one port of the forwarder, the *entry*, which reads their
-//! original destination from the kernel. Without `nft`, the forwarder listens on the ports that services list.
+//! Each service has a number, and with it an address in a [`ServiceRange`]. Nothing listens on most ports of these
+//! addresses. Instead, a firewall rule leads all connections and datagrams to one port of the forwarder, the *entry*,
+//! which reads their original destination from the kernel. Without `nft`, the forwarder listens on the ports that
+//! services list.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -32,17 +33,17 @@ const CLAIMED: RangeInclusive<u8> = 32..=239;
 pub struct ServiceRange(Ipv4Addr);
 
 impl ServiceRange {
-    /// Range on the loopback interface of a container. It has the entries of the container, and without `nft` the addresses
-    /// of services.
+    /// Range on the loopback interface of a container. It has the entries of the container, and without `nft` the
+    /// addresses of services.
     pub const OF_CONTAINER: ServiceRange = ServiceRange(Ipv4Addr::new(127, 18, 0, 0));
 
-    /// Usual range for containers with a network of their own. It is reserved for benchmarks, so company networks rarely use
-    /// it.
+    /// Usual range for containers with a network of their own. It is reserved for benchmarks, so company networks
+    /// rarely use it.
     pub const ON_BRIDGE: ServiceRange = ServiceRange(Ipv4Addr::new(198, 18, 0, 0));
 
-    /// Chooses a range for programs that use the network of their machine, which no other agent there has. It is claimed
-    /// until the returned socket is closed. Agents begin with different ranges, and usually get the same one again.
-    /// `None`: all ranges are claimed.
+    /// Chooses a range for programs that use the network of their machine, which no other agent there has. It is
+    /// claimed until the returned socket is closed. Agents begin with different ranges, and usually get the same one
+    /// again. `None`: all ranges are claimed.
     pub fn claim(agent: &Names) -> Option<(ServiceRange, UnixListener)> {
         let count = CLAIMED.len();
         let first = agent.seed() as usize % count;
@@ -76,8 +77,8 @@ impl ServiceRange {
         self.0.to_bits() >> 16 == address.to_bits() >> 16
     }
 
-    /// Returns the range with these addresses, for containers with a network of their own. `None`: the subnet does not have
-    /// 65,536 addresses.
+    /// Returns the range with these addresses, for containers with a network of their own. `None`: the subnet does not
+    /// have 65,536 addresses.
     pub fn of_subnet(subnet: Subnet) -> Option<ServiceRange> {
         let first = Ipv4Addr::from_bits(subnet.gateway().to_bits() - 1);
         (subnet.bits() == 16).then_some(ServiceRange(first))
@@ -103,8 +104,8 @@ impl ServiceRange {
         SocketAddrV4::new(self.address(ENTRY), NAMES_PORT)
     }
 
-    /// Returns the condition of a firewall rule that excludes the ranges of all agents for programs in the network of the
-    /// machine.
+    /// Returns the condition of a firewall rule that excludes the ranges of all agents for programs in the network of
+    /// the machine.
     pub(crate) fn not_claimed() -> String {
         let (first, last) = CLAIMED.into_inner();
         format!("ip daddr != 127.{first}.0.0-127.{last}.255.255")

@@ -1,11 +1,12 @@
 //! Sockets in the network of a container, for programs outside of it.
 //!
-//! The *socket server* of a container creates them: for the forwarder, which leads connections to the container, and for health
-//! checks. A socket keeps the network in which it was created. If the container belongs to an ordinary user, the server is a
-//! process, because only processes in its user namespace can create sockets there. Otherwise it is a thread.
+//! The *socket server* of a container creates them: for the forwarder, which leads connections to the container, and
+//! for health checks. A socket keeps the network in which it was created. If the container belongs to an ordinary user,
+//! the server is a process, because only processes in its user namespace can create sockets there. Otherwise it is a
+//! thread.
 //!
-//! Sockets for the forwarder can have the address of a client, which the network does not have. Their packets are marked, and a
-//! routing rule delivers the answers to them. The network of the machine does not need to know that.
+//! Sockets for the forwarder can have the address of a client, which the network does not have. Their packets are
+//! marked, and a routing rule delivers the answers to them. The network of the machine does not need to know that.
 
 use std::convert::Infallible;
 use std::fs::{self, DirBuilder, File};
@@ -94,7 +95,8 @@ pub enum SocketKind {
     Udp = b'u',
     /// UDP over IPv4, with any address: that of the sender of a datagram. Missing if answers would not reach it.
     ClientDatagrams = b'C',
-    /// The socket at which DNS queries of the container arrive over TCP. It listens already. Missing without a [`Resolver`].
+    /// The socket at which DNS queries of the container arrive over TCP. It listens already. Missing without a
+    /// [`Resolver`].
     Names = b'n',
     /// The socket at which they arrive over UDP. It is bound already.
     NameDatagrams = b'N',

@@ -56,7 +56,8 @@ impl Checkpoints {
         self.store.is_some()
     }
 
-    /// Returns whether the records of running tasks were deleted, so that the agent cannot recover them after a restart.
+    /// Returns whether the records of running tasks were deleted, so that the agent cannot recover them after a
+    /// restart.
     pub(crate) fn are_deleted(&self) -> bool {
         self.store.as_ref().is_some_and(Store::is_deleted)
     }

@@ -16,8 +16,8 @@ use crate::volumes::Discarded;
 
 /// Maximum number of outcomes that are remembered.
 const OUTCOMES_MAX: usize = 256;
-/// Pause after a report, for each [`HOLDINGS_PER_PAUSE`] holdings in it. Without it, the master's work for creating many
-/// volumes would grow with the square of their number.
+/// Pause after a report, for each [`HOLDINGS_PER_PAUSE`] holdings in it. Without it, the master's work for creating
+/// many volumes would grow with the square of their number.
 const PAUSE: Duration = Duration::from_millis(100);
 const HOLDINGS_PER_PAUSE: usize = 16;
 /// Maximum pause after a report.

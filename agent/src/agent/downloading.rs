@@ -18,8 +18,8 @@ const ANSWER: Duration = Duration::from_secs(10);
 const RETRY: Duration = Duration::from_secs(1);
 
 impl Agent {
-    /// Asks the master where the next upload of a job is, until it answers or the job ends. `failing`: since when downloads
-    /// have failed. `None`: none has.
+    /// Asks the master where the next upload of a job is, until it answers or the job ends. `failing`: since when
+    /// downloads have failed. `None`: none has.
     pub(super) fn locate_upload(
         &mut self,
         id: JobId,

@@ -44,7 +44,8 @@ fn uris<'a>(tasks: impl IntoIterator<Item = &'a TaskInfo>) -> Vec<Uri> {
     commands.flat_map(|command| command.uris.iter().cloned()).collect()
 }
 
-/// Leaves out the uploads that would only fill volumes which have their files: a database would be unpacked at each start.
+/// Leaves out the uploads that would only fill volumes which have their files: a database would be unpacked at each
+/// start.
 fn skip_filled_volumes(request: &LaunchRequest, uris: &mut Vec<Uri>) {
     let ProcessPlacement::New(container) = &request.place else {
         return;

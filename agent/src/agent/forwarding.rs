@@ -1,4 +1,5 @@
-//! Starts the forwarder when it is needed, and carries out the [`Action`]s that follow from its events and from new routes.
+//! Starts the forwarder when it is needed, and carries out the [`Action`]s that follow from its events and from new
+//! routes.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -129,8 +130,8 @@ impl Agent {
         self.forwarding.update_containers(&self.state);
     }
 
-    /// Opens the published ports of a container that is being launched, and returns a receiver for the result. `None`: the
-    /// container has no published ports.
+    /// Opens the published ports of a container that is being launched, and returns a receiver for the result. `None`:
+    /// the container has no published ports.
     pub(super) fn open_ports(
         &mut self,
         ports: Vec<Published>,

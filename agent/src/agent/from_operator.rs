@@ -42,8 +42,8 @@ impl Agent {
                 let files = files_of(executor.info.kind, &executor.sandbox, of);
                 Ok((files, true))
             }
-            // A command's executor has the id of its task. The agent forgets ended tasks when it restarts, and their files
-            // stay.
+            // A command's executor has the id of its task. The agent forgets ended tasks when it restarts, and their
+            // files stay.
             None => {
                 let (framework, task) = (of.framework_id.as_str(), of.task_id.as_str());
                 let found = Sandbox::latest(&self.options.work_dir, framework, task);
@@ -53,8 +53,8 @@ impl Agent {
         }
     }
 
-    /// Finds the sandbox of a task, as [`sandbox_of`](Self::sandbox_of) does, for the sender of the current message. `name`
-    /// and `path`: the access, for the audit log.
+    /// Finds the sandbox of a task, as [`sandbox_of`](Self::sandbox_of) does, for the sender of the current message.
+    /// `name` and `path`: the access, for the audit log.
     fn open_sandbox(
         &self,
         name: &'static str,

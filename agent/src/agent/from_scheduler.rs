@@ -1,5 +1,5 @@
-//! Questions of schedulers that check a change before they store it. They need no permission: anyone who may run a task can
-//! learn the same from it.
+//! Questions of schedulers that check a change before they store it. They need no permission: anyone who may run a task
+//! can learn the same from it.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -165,7 +165,8 @@ impl Agent {
         verdict
     }
 
-    /// Returns why a container could not publish a port now. Does not name the holder, which may belong to another team.
+    /// Returns why a container could not publish a port now. Does not name the holder, which may belong to another
+    /// team.
     fn port_in_use(&self, host_ip: Option<Ipv4Addr>, port: PortOfMachines) -> Option<String> {
         let protocol = match port.protocol {
             Protocol::Tcp => networks::Protocol::Tcp,

@@ -14,8 +14,8 @@ use crate::network::firewall;
 use crate::published_ports::published_by;
 
 impl Agent {
-    /// Publishes the ports of a container that is being launched, and returns a receiver for the result. `None`: the container
-    /// can start at once.
+    /// Publishes the ports of a container that is being launched, and returns a receiver for the result. `None`: the
+    /// container can start at once.
     pub(crate) fn publish_ports(
         &mut self,
         container_id: &ContainerId,

@@ -288,8 +288,8 @@ impl Agent {
         }
     }
 
-    /// Returns the grace period of an executor. If its framework has not set one, it is long enough for the kill policies of
-    /// the running tasks.
+    /// Returns the grace period of an executor. If its framework has not set one, it is long enough for the kill
+    /// policies of the running tasks.
     pub(crate) fn grace(&self, executor: &Executor) -> Duration {
         let default = self.options.executor_shutdown_grace_period;
         let running = executor.tasks.values();

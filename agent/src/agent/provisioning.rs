@@ -26,7 +26,8 @@ use crate::secrets::add_credentials;
 
 /// Prefix of its log lines.
 const WHO: &str = "image";
-/// Delay before a new image is written to disk. By then, the system has usually done that, so other programs need not wait.
+/// Delay before a new image is written to disk. By then, the system has usually done that, so other programs need not
+/// wait.
 const SYNC: Duration = Duration::from_secs(60);
 /// Delay before unused images are removed, if an image is being pulled.
 const AGAIN: Duration = Duration::from_secs(60);
@@ -285,8 +286,8 @@ impl Agent {
         }
     }
 
-    /// Gives the images that an earlier version has pulled to the roles that use them. Call it before the containers that
-    /// have ended with the previous agent are forgotten.
+    /// Gives the images that an earlier version has pulled to the roles that use them. Call it before the containers
+    /// that have ended with the previous agent are forgotten.
     pub(crate) fn adopt_images(&self) {
         let with_role = self.images.containers().into_iter().filter_map(|own_id| {
             let executor = self.state.executor_in(&ContainerId::new(outermost(&own_id)).ok()?)?;

@@ -104,8 +104,8 @@ impl Agent {
         if !self.state.are_new(framework_id, tasks) {
             return Ok(());
         }
-        // The master offers nothing once it has the report of a full disk. A task with data that it has launched before can
-        // run nowhere else, and its scheduler has usually ended its predecessor for it.
+        // The master offers nothing once it has the report of a full disk. A task with data that it has launched before
+        // can run nowhere else, and its scheduler has usually ended its predecessor for it.
         let has_data = |task: &TaskInfo| {
             task.resources.iter().any(Resource::is_persistent_volume)
                 || TaskMount::of_task(&task.opaque).is_ok_and(|mounts| !mounts.is_empty())

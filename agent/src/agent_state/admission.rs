@@ -265,9 +265,9 @@ impl AgentState {
         admission
     }
 
-    /// Checks that the resources are free, with the same reservations and volumes: an operation before the task may not have
-    /// reached the agent. Amounts and ports are compared, too, because running tasks can have reservations that the agent had
-    /// before its last restart.
+    /// Checks that the resources are free, with the same reservations and volumes: an operation before the task may not
+    /// have reached the agent. Amounts and ports are compared, too, because running tasks can have reservations that
+    /// the agent had before its last restart.
     fn check_free(&self, needed: &Resources) -> Result<(), RejectReason> {
         let free = &self.total - &self.used;
         let mut wanted = ResourceQuantities::from(&self.used);

@@ -93,7 +93,8 @@ impl AgentState {
         }
     }
 
-    /// Returns whether a framework or an operator has requested to kill a task. False if only the stopping agent ends it.
+    /// Returns whether a framework or an operator has requested to kill a task. False if only the stopping agent ends
+    /// it.
     pub(crate) fn was_killed(&self, of: &TaskOf) -> bool {
         let executor = self.executor_of(of);
         executor.is_some_and(|(_, executor)| executor.killed.contains(&of.task_id))

@@ -56,8 +56,8 @@ pub(crate) struct Executor {
     pub(crate) queued: VecDeque<(u64, Batch)>,
     /// Numbers of batches that wait for files or images.
     pub(crate) held: BTreeSet<u64>,
-    /// Tasks that a framework or an operator has requested to kill, until their final status is acknowledged. Needed only
-    /// while the agent stops, so it is not stored.
+    /// Tasks that a framework or an operator has requested to kill, until their final status is acknowledged. Needed
+    /// only while the agent stops, so it is not stored.
     pub(crate) killed: BTreeSet<TaskId>,
     /// Most recent tasks that have ended and been acknowledged.
     pub(crate) ended: VecDeque<Task>,
@@ -69,8 +69,8 @@ impl Executor {
         self.life.phase()
     }
 
-    /// Returns the network whose ports the container uses on the machine. `None`: it uses none. The port of a task is free
-    /// as soon as the task has ended, because its replacement may start before the built-in executor has exited.
+    /// Returns the network whose ports the container uses on the machine. `None`: it uses none. The port of a task is
+    /// free as soon as the task has ended, because its replacement may start before the built-in executor has exited.
     pub(crate) fn publishing(&self) -> Option<&Network> {
         let network = self.network.as_ref()?;
         let mut tasks = self.tasks.values();
@@ -122,8 +122,8 @@ impl Executor {
         self.phase() != Phase::Gone && all.any(|resources| volume.is_used_by(resources))
     }
 
-    /// Returns whether its container mounts a named volume for a task that has not ended. A client that has seen the end of
-    /// the last task may delete the volume at once.
+    /// Returns whether its container mounts a named volume for a task that has not ended. A client that has seen the
+    /// end of the last task may delete the volume at once.
     pub(super) fn mounts(&self, volume: &Holding) -> bool {
         let mut mounts = self.settings.all().flat_map(|request| &request.named_volumes);
         let has_task = self.tasks.values().any(|task| !task.state.is_terminal());

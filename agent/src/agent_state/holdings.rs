@@ -122,8 +122,8 @@ impl AgentState {
         Some(mounted.label.as_ref()?.name.clone())
     }
 
-    /// Returns the name of a slot in these resources that another container than `own` may still use. Its named volumes can
-    /// have several containers, but two servers of one instance would damage their data.
+    /// Returns the name of a slot in these resources that another container than `own` may still use. Its named volumes
+    /// can have several containers, but two servers of one instance would damage their data.
     fn slot_in_use(&self, resources: &Resources, own: Option<&ContainerId>) -> Option<String> {
         let slot =
             resources.iter().find_map(|it| it.reservations.last()?.labels.get(SLOT_LABEL))?;
@@ -230,8 +230,8 @@ impl AgentState {
         Ok(())
     }
 
-    /// Records the time at which a task with these resources has started or ended. Returns whether it uses reservations or
-    /// volumes.
+    /// Records the time at which a task with these resources has started or ended. Returns whether it uses reservations
+    /// or volumes.
     pub(crate) fn note_use(&mut self, resources: &Resources, now_ms: u64) -> bool {
         let holdings = self.holdings.iter_mut();
         let mut is_used = false;

@@ -131,8 +131,8 @@ impl Store {
         Store { inner: Inner::Memory(Arc::default()), anew: false }
     }
 
-    /// Creates a store in memory for simulations, whose changes are on disk after this time. A crash before that loses them.
-    /// Can only be used within a `LocalSet`.
+    /// Creates a store in memory for simulations, whose changes are on disk after this time. A crash before that loses
+    /// them. Can only be used within a `LocalSet`.
     #[must_use]
     pub fn slow(delay: Duration) -> Store {
         Store { inner: Inner::Slow(Arc::new(SlowStore::new(delay))), anew: false }

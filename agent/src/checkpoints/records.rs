@@ -30,8 +30,8 @@ use crate::life::{CommandOnly, Outcome, Phase};
 /// misinterpret them.
 pub(crate) const FORMAT: u32 = 4;
 
-/// Format of checkpoints with reservations or volumes, and without named volumes and containers that have a name server.
-/// Earlier versions would forget the names, and leave the lookups unanswered.
+/// Format of checkpoints with reservations or volumes, and without named volumes and containers that have a name
+/// server. Earlier versions would forget the names, and leave the lookups unanswered.
 pub(crate) const FORMAT_WITH_HOLDINGS: u32 = 3;
 
 /// Format of checkpoints with devices, and without reservations and volumes, which earlier versions
@@ -92,7 +92,8 @@ impl AgentRecord {
         self.registered_at.clone().unwrap_or_else(of_earlier_version)
     }
 
-    /// Returns the record for an agent with a new id, which keeps only the reservations and volumes. `None`: there are none.
+    /// Returns the record for an agent with a new id, which keeps only the reservations and volumes. `None`: there are
+    /// none.
     pub(crate) fn for_new_id(self) -> Option<AgentRecord> {
         let info = AgentInfo { id: None, ..self.info };
         (!self.holdings.is_empty()).then_some(AgentRecord {

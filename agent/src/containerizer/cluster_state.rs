@@ -1,7 +1,8 @@
 //! Finds the state that masters and schedulers keep on the machine of an agent, so that it can be hidden in containers.
 //!
-//! A registry contains the key that signs access tokens, and the state of a scheduler the definitions of its team. These daemons
-//! start independently of the agent, so their files are recognized by content, each time a container is created.
+//! A registry contains the key that signs access tokens, and the state of a scheduler the definitions of its team.
+//! These daemons start independently of the agent, so their files are recognized by content, each time a container is
+//! created.
 
 use std::fs::{self, File};
 use std::io::Read as _;
@@ -19,7 +20,8 @@ const NAMES: [&str; 3] = ["registry", "log", "state"];
 /// First bytes of a file with variables, such as the registry of a single master: those of a redb database.
 const DATABASE: &[u8; 9] = b"redb\x1a\n\xa9\r\n";
 
-/// Returns the state of masters and schedulers: in the directory of the package, and in and beside the work directory of the agent.
+/// Returns the state of masters and schedulers: in the directory of the package, and in and beside the work directory
+/// of the agent.
 pub(super) fn find(work_dir: &Path) -> Vec<PathBuf> {
     let package = Path::new(PACKAGE);
     let units = UNITS.iter().map(|unit| package.join(unit));

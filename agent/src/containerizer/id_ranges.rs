@@ -1,7 +1,7 @@
 //! Assigns each user of the machine a range of ids for the users of images.
 //!
-//! Files in volumes have these ids, so a range is never changed, and is stored beside the volumes. It follows from the id of the user
-//! unless that range is taken. So machines usually agree, and a volume can be copied to another one.
+//! Files in volumes have these ids, so a range is never changed, and is stored beside the volumes. It follows from the
+//! id of the user unless that range is taken. So machines usually agree, and a volume can be copied to another one.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -15,7 +15,8 @@ use serde::{Deserialize, Serialize};
 
 /// First id of all ranges. It is above the ids that useradd, SSSD and systemd assign by default.
 const FIRST: u32 = 0x7800_0000;
-/// Number of ranges. They end below the ids that systemd reserves for foreign files, and that some programs take as negative.
+/// Number of ranges. They end below the ids that systemd reserves for foreign files, and that some programs take as
+/// negative.
 const RANGES: u32 = 2046;
 /// Version of the file's format.
 const FORMAT: u32 = 1;

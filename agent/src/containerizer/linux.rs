@@ -274,8 +274,8 @@ impl Linux {
             ..namespaces
         };
         let mut privileges = self.privileges(&request)?;
-        // Volumes can replace files that setuid programs trust, and images can contain such programs. With mapped ids, they
-        // only switch between users of the container.
+        // Volumes can replace files that setuid programs trust, and images can contain such programs. With mapped ids,
+        // they only switch between users of the container.
         privileges.no_new |= (self.options.on_request || asked.is_confined)
             && asked.user.is_some()
             && mapped_ids.is_none();
@@ -304,8 +304,8 @@ impl Linux {
         })
     }
 
-    /// Returns the ids for the users of an image. `None`: the task does not request them, or runs as the user of the agent,
-    /// who is the root of containers anyway.
+    /// Returns the ids for the users of an image. `None`: the task does not request them, or runs as the user of the
+    /// agent, who is the root of containers anyway.
     fn ids_for_image(
         &self,
         user: Option<&str>,

@@ -80,7 +80,8 @@ pub struct ContainerSpec<'a> {
     pub sandbox: &'a Path,
     /// User of its processes. `None`: the agent's own user.
     pub user: Option<&'a str>,
-    /// Whether it must not get more on the machine than its user has. Otherwise the agent mounts volumes as root, as Mesos does.
+    /// Whether it must not get more on the machine than its user has. Otherwise the agent mounts volumes as root, as
+    /// Mesos does.
     pub is_confined: bool,
     /// Resources that it needs.
     pub demand: Demand,
@@ -170,7 +171,8 @@ pub trait Containerizer: fmt::Debug + Send + Sync {
         None
     }
 
-    /// Returns the ids that the users of images have in the containers of a user. `None`: the user has had no such container.
+    /// Returns the ids that the users of images have in the containers of a user. `None`: the user has had no such
+    /// container.
     fn mapped_ids(&self, _uid: u32) -> Option<MappedIds> {
         None
     }

@@ -35,8 +35,8 @@ fn children(pid: u32) -> Vec<u32> {
     children
 }
 
-/// Returns one of these processes that is in the namespaces of a container: the first process there, which lives as long as
-/// the container, or else any. `None`: none has entered them.
+/// Returns one of these processes that is in the namespaces of a container: the first process there, which lives as
+/// long as the container, or else any. `None`: none has entered them.
 pub(super) fn process_inside(
     processes: impl IntoIterator<Item = u32>,
     namespaces: Namespaces,

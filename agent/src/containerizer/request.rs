@@ -19,7 +19,8 @@ pub struct ContainerRequest {
     pub(crate) network: Option<NetworkRequest>,
     /// Host name. `None`: that of the machine, or a generated one if the container has its own network.
     pub(crate) hostname: Option<String>,
-    /// Files and directories of the machine that are mounted in the container. A relative source is a path in the sandbox.
+    /// Files and directories of the machine that are mounted in the container. A relative source is a path in the
+    /// sandbox.
     pub(crate) volumes: Vec<Volume>,
     /// Named volumes, with the roles and ids that the master has set.
     pub(crate) named_volumes: Vec<TaskMount>,

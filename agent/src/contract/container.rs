@@ -59,8 +59,8 @@ decide! {
     }
 }
 
-/// Checks the settings of a nested container, which an operator or an executor requests. It can have a terminal, and inherits
-/// everything else from the container around it. Fields that are not listed here are rejected.
+/// Checks the settings of a nested container, which an operator or an executor requests. It can have a terminal, and
+/// inherits everything else from the container around it. Fields that are not listed here are rejected.
 ///
 /// # Errors
 /// A field is not supported.

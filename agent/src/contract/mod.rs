@@ -5,7 +5,8 @@
 //! decided. The decisions are also available as data ([`decisions`]), so that a test can compare
 //! them with the documentation.
 //!
-//! Accepted settings become a [`ContainerRequest`](crate::containerizer::ContainerRequest). The other modules use this type.
+//! Accepted settings become a [`ContainerRequest`](crate::containerizer::ContainerRequest). The other modules use this
+//! type.
 
 #[macro_use]
 mod macros;

@@ -24,8 +24,8 @@ impl ContainerRequest {
     }
 }
 
-/// Reads the fields that the agent supports, and skips invalid ones. Tasks with them were rejected before, unless the field
-/// has no effect, such as the published ports of a task that shares the network of its executor.
+/// Reads the fields that the agent supports, and skips invalid ones. Tasks with them were rejected before, unless the
+/// field has no effect, such as the published ports of a task that shares the network of its executor.
 fn read(info: Option<ContainerInfo>, secrets: UsedSecrets) -> Option<ContainerRequest> {
     let Some(info) = info else {
         let request = ContainerRequest { secrets, ..ContainerRequest::default() };

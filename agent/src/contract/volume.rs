@@ -68,8 +68,8 @@ fn driver(asked: &Option<v1::DockerVolume>, setting: &Setting<'_>) -> Result<(),
     }
 }
 
-/// Checks the mount of a named volume. Returns whether a link in the sandbox can take the place of the mount. `None`: the
-/// volume is of another type.
+/// Checks the mount of a named volume. Returns whether a link in the sandbox can take the place of the mount. `None`:
+/// the volume is of another type.
 pub(super) fn named(
     volume: &v1::Volume,
     setting: &Setting<'_>,

@@ -284,7 +284,8 @@ impl Fetching {
     }
 }
 
-/// All users share an upload: the master has checked that the role of the task may use it, and its name does not matter.
+/// All users share an upload: the master has checked that the role of the task may use it, and its name does not
+/// matter.
 fn key_of_upload(upload: &WantedUpload) -> Key {
     Key { user: None, uri: upload.digest.uri(""), executable: upload.executable }
 }

@@ -1,7 +1,7 @@
 //! Downloads an upload from the masters into a sandbox, under its [temporary name](super::kept_name).
 //!
-//! The owner of a sandbox can change it at any time. So the agent creates a new file that belongs to itself, and uses only its
-//! descriptor from then on.
+//! The owner of a sandbox can change it at any time. So the agent creates a new file that belongs to itself, and uses
+//! only its descriptor from then on.
 
 use std::fs::{File, Permissions};
 use std::io::{self, Write as _};
@@ -34,8 +34,8 @@ pub(crate) enum UploadError {
     Write(#[from] io::Error),
 }
 
-/// Downloads an upload. Returns its file, which is closed for writing, and its size in bytes. Other users can read it only after
-/// its digest was checked.
+/// Downloads an upload. Returns its file, which is closed for writing, and its size in bytes. Other users can read it
+/// only after its digest was checked.
 pub(crate) async fn fetch(
     mut download: Download,
     upload: WantedUpload,

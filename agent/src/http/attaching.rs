@@ -105,8 +105,8 @@ impl Agent {
         }
     }
 
-    /// Checks whether a client may use a container. If the container exists, `check` decides. It receives the client and the
-    /// user whose processes run in the container, or `None` for the user of the agent.
+    /// Checks whether a client may use a container. If the container exists, `check` decides. It receives the client
+    /// and the user whose processes run in the container, or `None` for the user of the agent.
     ///
     /// # Errors
     /// Fails if `check` fails, or if the client may not see the container.
@@ -127,8 +127,8 @@ impl Agent {
         permit(client, action, checked)
     }
 
-    /// Returns the user whose processes run in a container: `Some(None)` is the user of the agent. Returns `None` if the
-    /// container does not exist.
+    /// Returns the user whose processes run in a container: `Some(None)` is the user of the agent. Returns `None` if
+    /// the container does not exist.
     fn user_in(&self, name: &Name) -> Option<Option<String>> {
         if let Some(record) = self.nested(name) {
             return Some(record.user.clone());

@@ -1,5 +1,5 @@
-//! Restores output files that a task has deleted, for example with `rm -rf *`. The task still writes to them, and readers
-//! of its output would miss the rest.
+//! Restores output files that a task has deleted, for example with `rm -rf *`. The task still writes to them, and
+//! readers of its output would miss the rest.
 
 use std::{
     fs::{self, File},
@@ -10,7 +10,8 @@ use std::{
 /// Maximum size of a restored file in bytes. Tasks may delete larger ones to free disk space.
 const SIZE_MAX: u64 = 64 << 20;
 
-/// Restores the files with the standard output and the standard error of this process, whose working directory is the sandbox.
+/// Restores the files with the standard output and the standard error of this process, whose working directory is the
+/// sandbox.
 pub(super) fn restore() {
     for (descriptor, name) in [(1, "stdout"), (2, "stderr")] {
         let _ = restore_file(descriptor, name); // fails if the whole sandbox was deleted

@@ -68,8 +68,8 @@ struct Executor {
     was_asked: bool,
     /// Supervises a program and must be notified (SIGPWR) before that is asked to end.
     attended: bool,
-    /// True if its process group receives the signal to end, and not every descendant: a built-in executor ends its tasks, and
-    /// the supervisor of a container's first process passes the signal on.
+    /// True if its process group receives the signal to end, and not every descendant: a built-in executor ends its
+    /// tasks, and the supervisor of a container's first process passes the signal on.
     passes_signals: bool,
     /// True if the program could not be executed. Its exit is then not reported.
     refused: bool,
@@ -88,7 +88,8 @@ struct ExitedExecutor {
 }
 
 struct Starting {
-    /// Token of the launch. `None`: the agent that asked for it has exited, and the next one was told that the executor runs.
+    /// Token of the launch. `None`: the agent that asked for it has exited, and the next one was told that the executor
+    /// runs.
     token: Option<u64>,
     answer: File,
 }
@@ -194,8 +195,8 @@ impl Executors {
         self.executors.is_empty() && self.leaving.is_empty()
     }
 
-    /// Returns the ids of all processes in containers that hide files of the machine. Commands outside of containers need
-    /// these files, such as their sandbox, even if they have a mount namespace for the names of services.
+    /// Returns the ids of all processes in containers that hide files of the machine. Commands outside of containers
+    /// need these files, such as their sandbox, even if they have a mount namespace for the names of services.
     pub(super) fn processes_with_hidden_files(&self) -> Vec<u32> {
         let isolated = self.executors.iter().filter(|(_, it)| it.hides_files);
         let roots = isolated.map(|(pid, _)| *pid).collect_set();

@@ -60,8 +60,8 @@ pub struct LaunchRequest {
     /// Whether the executor continues without its agent and waits for the next one. Requires a
     /// launcher with [`Survival`].
     pub outlives_agent: bool,
-    /// Time between SIGTERM and SIGKILL when the machine shuts down. `None`: the longest possible one, because the executor
-    /// ends its tasks itself.
+    /// Time between SIGTERM and SIGKILL when the machine shuts down. `None`: the longest possible one, because the
+    /// executor ends its tasks itself.
     #[serde(default)]
     pub grace: Option<Duration>,
     /// Requested memory in MiB. When the machine runs out of memory, the process that exceeds this most is killed.
@@ -78,8 +78,8 @@ pub struct LaunchRequest {
 }
 
 impl LaunchRequest {
-    /// Returns a request for a built-in helper, outside of containers and as the user of the agent. The caller sets its id and
-    /// its parameters.
+    /// Returns a request for a built-in helper, outside of containers and as the user of the agent. The caller sets its
+    /// id and its parameters.
     pub(crate) fn helper(sandbox: &Path, environment: &BTreeMap<String, String>) -> Self {
         LaunchRequest {
             container_id: String::new(),

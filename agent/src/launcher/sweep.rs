@@ -13,8 +13,8 @@ use super::processes::{self, Process};
 
 /// Maximum number of searches. Each finds processes that were forked during the previous one.
 const ROUNDS_MAX: u32 = 50;
-/// Maximum number of searches for which executors stay stopped. The first process of a pid namespace only exits when all
-/// others are reaped, which a stopped parent does not do.
+/// Maximum number of searches for which executors stay stopped. The first process of a pid namespace only exits when
+/// all others are reaped, which a stopped parent does not do.
 const ROUNDS_STOPPED: u32 = 25;
 /// Pause between two searches.
 const PAUSE: Duration = Duration::from_millis(20);

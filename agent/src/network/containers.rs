@@ -1,9 +1,9 @@
 //! Networks of containers: addresses on the bridge of the agent, and ports that are published on the
 //! machine.
 //!
-//! The network of a container is part of the record of its executor. The firewall rules are computed
-//! from these records, and `nft` loads them. The kernel applies them while no agent runs. Without root there are neither
-//! bridge nor rules: the forwarder opens the ports, also while no agent runs.
+//! The network of a container is part of the record of its executor. The firewall rules are computed from these
+//! records, and `nft` loads them. The kernel applies them while no agent runs. Without root there are neither bridge
+//! nor rules: the forwarder opens the ports, also while no agent runs.
 
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr};
@@ -82,13 +82,14 @@ impl ContainerNetworks {
         }
     }
 
-    /// Returns whether ended containers are being disconnected from CNI networks, or firewall rules loaded or tested. Rules
-    /// that are loaded after the agent has removed its table would create it again.
+    /// Returns whether ended containers are being disconnected from CNI networks, or firewall rules loaded or tested.
+    /// Rules that are loaded after the agent has removed its table would create it again.
     pub(crate) fn is_busy(&self) -> bool {
         self.disconnecting > 0 || self.rules == RuleState::Loading || self.firewall.is_checking()
     }
 
-    /// Returns a network for the container of an executor, on the agent with this host name and address. `None`: it requests none.
+    /// Returns a network for the container of an executor, on the agent with this host name and address. `None`: it
+    /// requests none.
     ///
     /// # Errors
     /// A port is in use, or the bridge cannot be created.
@@ -161,7 +162,8 @@ impl ContainerNetworks {
         Ok(Some(network))
     }
 
-    /// Returns the content of `/etc/resolv.conf` that the operator has set for a network. `None`: that of the machine applies.
+    /// Returns the content of `/etc/resolv.conf` that the operator has set for a network. `None`: that of the machine
+    /// applies.
     fn configured_dns(&self, network: &str) -> Option<String> {
         let options = self.options.as_ref();
         let entries = options.map_or(&[][..], |options| &options.dns);
@@ -258,7 +260,8 @@ impl ContainerNetworks {
         })
     }
 
-    /// Records that the rules have changed. Returns true if the caller has to schedule [`load_rules`](Self::load_rules).
+    /// Records that the rules have changed. Returns true if the caller has to schedule
+    /// [`load_rules`](Self::load_rules).
     pub(crate) fn invalidate_rules(&mut self) -> bool {
         let was_loading =
             std::mem::replace(&mut self.rules, RuleState::Loading) == RuleState::Loading;
@@ -271,7 +274,8 @@ impl ContainerNetworks {
         self.table = None;
     }
 
-    /// Returns a future that loads the rules, and tests the bridge if that was not done yet. `None`: there is no bridge.
+    /// Returns a future that loads the rules, and tests the bridge if that was not done yet. `None`: there is no
+    /// bridge.
     pub(crate) fn load_rules(
         &mut self,
         state: &AgentState,
@@ -349,8 +353,8 @@ impl ContainerNetworks {
         Bridge::exists(&names).then(|| libproc::blocking(move || report(networks::remove(&names))))
     }
 
-    /// Returns a future that disconnects ended containers with these directories from CNI networks, and returns those whose
-    /// plugin has failed. Call [`disconnected`](Self::disconnected) after it.
+    /// Returns a future that disconnects ended containers with these directories from CNI networks, and returns those
+    /// whose plugin has failed. Call [`disconnected`](Self::disconnected) after it.
     pub(crate) fn disconnect(
         &mut self,
         mut directories: Vec<PathBuf>,

@@ -1,7 +1,8 @@
 //! Follows the firewall of the machine while the bridge exists: reports the paths that are blocked or wrongly open, and
 //! restores the rules and kernel settings of the agent if another program has changed them.
 //!
-//! A test creates interfaces, which other programs notice. So it is only repeated if the firewall has changed or blocks a path.
+//! A test creates interfaces, which other programs notice. So it is only repeated if the firewall has changed or blocks
+//! a path.
 
 use std::time::Duration;
 
@@ -27,9 +28,9 @@ pub(crate) struct Tested {
 }
 
 impl Tested {
-    /// Tests a bridge for the first time, which blocks for some seconds if a path fails. `refuses` is false if containers of
-    /// the previous agent run already: they keep their rules, and the problem is only reported. `has_earlier`: as for
-    /// [`Bridge::probe`].
+    /// Tests a bridge for the first time, which blocks for some seconds if a path fails. `refuses` is false if
+    /// containers of the previous agent run already: they keep their rules, and the problem is only reported.
+    /// `has_earlier`: as for [`Bridge::probe`].
     ///
     /// # Errors
     /// Containers cannot use the bridge. The text contains the reason and the solution.
@@ -114,8 +115,8 @@ struct Occasion {
     is_restored: bool,
 }
 
-/// Compares the rules with those of the last test, and repeats the test if needed. A change to the agent's own rules is first
-/// repaired, and then tested by the next check, so only a lasting one is reported.
+/// Compares the rules with those of the last test, and repeats the test if needed. A change to the agent's own rules is
+/// first repaired, and then tested by the next check, so only a lasting one is reported.
 fn check(bridge: &Bridge, last: &Tested, occasion: Occasion) -> Finding {
     let Some(ruleset) = Ruleset::read() else {
         return Finding::default();

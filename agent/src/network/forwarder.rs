@@ -1,8 +1,8 @@
-//! Published ports of services and containers: tells the forwarder of this machine where connections lead, lets connections
-//! end before their task does, and replaces a forwarder that hangs.
+//! Published ports of services and containers: tells the forwarder of this machine where connections lead, lets
+//! connections end before their task does, and replaces a forwarder that hangs.
 //!
-//! The forwarder is started when there is a service, a published port or a container with a network for the first time. It is a process of its own, which
-//! continues while the agent restarts.
+//! The forwarder is started when there is a service, a published port or a container with a network for the first time.
+//! It is a process of its own, which continues while the agent restarts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -353,8 +353,8 @@ impl Forwarding {
             return ports;
         }
         if let Some(range) = names.local_services() {
-            // With firewall rules, one socket receives the connections to all services. A socket for each port would prevent
-            // containers from publishing the same port.
+            // With firewall rules, one socket receives the connections to all services. A socket for each port would
+            // prevent containers from publishing the same port.
             match networks.has_rules() {
                 true => ports.extend(at_entry(range, None)),
                 false => ports.extend(at_names(self.services(), range, None)),

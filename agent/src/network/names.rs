@@ -1,8 +1,9 @@
-//! Names of services: tells programs in containers, and on the machine if an operator wants that, at which addresses they
-//! find them.
+//! Names of services: tells programs in containers, and on the machine if an operator wants that, at which addresses
+//! they find them.
 //!
-//! A container with a network of its own asks a name server, which the forwarder serves. Other containers have a file of their
-//! own for `/etc/hosts`, which the agent creates before the launch, and updates when services are added or removed.
+//! A container with a network of its own asks a name server, which the forwarder serves. Other containers have a file
+//! of their own for `/etc/hosts`, which the agent creates before the launch, and updates when services are added or
+//! removed.
 
 use std::cell::{Cell, LazyCell};
 use std::fs::{self, DirBuilder};
@@ -40,7 +41,8 @@ pub(crate) struct ServiceNames {
     directory: PathBuf,
     /// Identifies this agent when it claims `local`.
     agent: Names,
-    /// Addresses for containers with a network of their own. `None`: the agent has no forwarder, so services have no addresses.
+    /// Addresses for containers with a network of their own. `None`: the agent has no forwarder, so services have no
+    /// addresses.
     on_bridge: Option<ServiceRange>,
     /// Path of `--machine-names`. `None`: only containers get the names.
     machine_file: Option<PathBuf>,
@@ -81,8 +83,8 @@ impl ServiceNames {
         Some(ServiceRanges { bridge, machine })
     }
 
-    /// Returns the resolver for the connected network of a new container, without other name servers. `None`: the container
-    /// gets a file for `/etc/hosts` instead.
+    /// Returns the resolver for the connected network of a new container, without other name servers. `None`: the
+    /// container gets a file for `/etc/hosts` instead.
     pub(super) fn resolver(
         &self,
         executor: &Executor,
@@ -115,7 +117,8 @@ impl ServiceNames {
         SocketServer::at(self.directory.join(container_id))
     }
 
-    /// Returns the addresses of services in `/etc/hosts` of a container. `None`: it asks a name server, or cannot reach them.
+    /// Returns the addresses of services in `/etc/hosts` of a container. `None`: it asks a name server, or cannot reach
+    /// them.
     fn services_for(&self, network: Option<&Network>) -> Option<ServiceRange> {
         match network {
             None => self.local_services(),
@@ -155,7 +158,8 @@ impl ServiceNames {
         Some(HostsFile { path, services })
     }
 
-    /// Writes the file of a container that is being launched, so that it gets all later updates, also while its image is pulled.
+    /// Writes the file of a container that is being launched, so that it gets all later updates, also while its image
+    /// is pulled.
     ///
     /// # Errors
     /// The file cannot be written.
@@ -190,8 +194,8 @@ impl ServiceNames {
         let _ = fs::remove_file(self.hosts_path(container_id)); // most containers have none
     }
 
-    /// Returns a future that updates the files of all containers, and that of the machine, after a change of services. Call
-    /// [`end_update`](Self::end_update) after it. `None`: there are no files, or an update is running.
+    /// Returns a future that updates the files of all containers, and that of the machine, after a change of services.
+    /// Call [`end_update`](Self::end_update) after it. `None`: there are no files, or an update is running.
     pub(crate) fn begin_update(
         &mut self,
         state: &AgentState,
@@ -241,7 +245,8 @@ impl ServiceNames {
         self.is_outdated.take()
     }
 
-    /// Removes the names of services from the `--machine-names` file of the previous agent, unless this agent uses the same.
+    /// Removes the names of services from the `--machine-names` file of the previous agent, unless this agent uses the
+    /// same.
     pub(crate) fn replace_machine_file(&self) {
         let file = self.machine_file.as_ref();
         let file = file.map(|path| std::path::absolute(path).unwrap_or_else(|_| path.clone()));

@@ -1,8 +1,8 @@
 //! Copies files between a task and the client of a session, as `docker cp` does.
 //!
-//! A forked process enters the container, becomes the user of the task, and packs or unpacks an archive there. So it sees
-//! the files that the task sees, with the same rights, and the image needs no programs for it. If the task is not running,
-//! the process is confined to its sandbox.
+//! A forked process enters the container, becomes the user of the task, and packs or unpacks an archive there. So it
+//! sees the files that the task sees, with the same rights, and the image needs no programs for it. If the task is not
+//! running, the process is confined to its sandbox.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};

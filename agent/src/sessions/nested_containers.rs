@@ -24,8 +24,8 @@ pub(super) struct Outer {
 }
 
 impl Agent {
-    /// Returns the id of the executor around a container, which is that of the task for commands, or else the name of the
-    /// container.
+    /// Returns the id of the executor around a container, which is that of the task for commands, or else the name of
+    /// the container.
     pub(crate) fn task_in(&self, name: &Name) -> String {
         let outermost = ContainerId::new(name.outermost()).ok();
         let executor = outermost.and_then(|id| self.state.executor_in(&id));

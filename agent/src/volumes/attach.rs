@@ -14,9 +14,10 @@ use super::Volumes;
 use crate::sandbox::Sandbox;
 
 impl Volumes {
-    /// Prepares the persistent volumes in `resources` for a task of `user`, and returns their mounts. If containers have no
-    /// mounts, `links` is a sandbox that no task uses yet, in which the volumes become links instead. `has_image`: the
-    /// owner of a volume follows from the image. Otherwise it is the user of each task, as in Apache Mesos.
+    /// Prepares the persistent volumes in `resources` for a task of `user`, and returns their mounts. If containers
+    /// have no mounts, `links` is a sandbox that no task uses yet, in which the volumes become links instead.
+    /// `has_image`: the owner of a volume follows from the image. Otherwise it is the user of each task, as in Apache
+    /// Mesos.
     ///
     /// # Errors
     /// The files of a volume are missing, or it cannot be made available at the requested path.

@@ -10,8 +10,8 @@ use super::Volumes;
 const FULL_PERCENT: u64 = 95;
 
 impl Volumes {
-    /// Returns a problem for each disk that is missing, and for each volume that is missing, full, or could not be deleted.
-    /// `total`: all resources of the agent.
+    /// Returns a problem for each disk that is missing, and for each volume that is missing, full, or could not be
+    /// deleted. `total`: all resources of the agent.
     pub(crate) fn problems(&self, total: &Resources, holdings: &[Holding]) -> Vec<AgentProblem> {
         let mut problems = Vec::new();
         let mut add = |code: &str, text| {
@@ -63,7 +63,8 @@ impl Volumes {
     }
 }
 
-/// Returns the description of the problem if a volume is full. If the file system has no quotas, files can exceed the size.
+/// Returns the description of the problem if a volume is full. If the file system has no quotas, files can exceed the
+/// size.
 fn full(volume: &Resource, files: &VolumeFiles) -> Option<String> {
     let VolumeFiles::Present(Some(bytes)) = files else {
         return None;

@@ -82,7 +82,8 @@ fn executor_without_remaining_tasks_is_shut_down() {
     });
 }
 
-/// Without its grace period, the launcher would wait 80 s for an executor that ignores SIGTERM when the machine shuts down.
+/// Without its grace period, the launcher would wait 80 s for an executor that ignores SIGTERM when the machine shuts
+/// down.
 #[test]
 fn launcher_gets_the_grace_period_of_each_executor() {
     paused(async {

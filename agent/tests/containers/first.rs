@@ -15,7 +15,8 @@ use crate::saved;
 /// Longer than any test.
 const ENDLESS: Duration = Duration::from_secs(100_000);
 
-/// Writes an image whose entrypoint runs the argument of a task as a script. Returns false if this machine has no busybox.
+/// Writes an image whose entrypoint runs the argument of a task as a script. Returns false if this machine has no
+/// busybox.
 pub(crate) fn save_shell(archives: &Path) -> bool {
     let Some(base) = saved::base() else {
         return false;

@@ -129,7 +129,8 @@ pub(crate) async fn containers_have_networks_of_their_own(cluster: &mut Cluster)
         cluster.kill_within(name, Duration::ZERO);
         assert_eq!(cluster.ends(1).await[name].state, TaskState::Killed);
     }
-    // A check that only decides about clients fails for a server that they cannot reach. The server starts before the check.
+    // A check that only decides about clients fails for a server that they cannot reach. The server starts before the
+    // check.
     for (name, ip, is_healthy) in [("open", "0.0.0.0", true), ("local", "127.0.0.1", false)] {
         let script = format!("exec busybox httpd -f -p {ip}:80");
         let check = json!({

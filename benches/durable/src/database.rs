@@ -1,7 +1,7 @@
 //! Entities in PostgreSQL: three hosts with 256 MB each, first with 10,000 entities and then with many more.
 //!
-//! Needs `psql` and `pgbench`, and a URL with which they log in without a question. Creates the schema `durable_bench`, and drops
-//! it at the end. Ten million entities take about 4 GB.
+//! Needs `psql` and `pgbench`, and a URL with which they log in without a question. Creates the schema `durable_bench`,
+//! and drops it at the end. Ten million entities take about 4 GB.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::Ipv4Addr;
@@ -23,7 +23,8 @@ use crate::rates::{ROUNDS, calls, summary};
 pub(crate) const HOST: &str = "DURABLE_BENCH_HOST";
 const NAME: &str = "durable_bench";
 const FEW: usize = 10_000;
-/// Number of entities that are started one after the other, to fill the memory of the hosts. Several times as many as fit.
+/// Number of entities that are started one after the other, to fill the memory of the hosts. Several times as many as
+/// fit.
 const VISITED: usize = 150_000;
 
 pub(crate) fn app() -> App {
@@ -125,8 +126,8 @@ impl Bench<'_> {
         Ok((node, client))
     }
 
-    /// Returns the times in milliseconds of each round: of a host's start, of a request to a stopped entity, and of the searches
-    /// that a host repeats.
+    /// Returns the times in milliseconds of each round: of a host's start, of a request to a stopped entity, and of the
+    /// searches that a host repeats.
     async fn costs(&self, client: &Client, entities: usize) -> Result<[Vec<f64>; 3]> {
         let mut times = [const { Vec::new() }; 3];
         let mut hosts = Vec::new();

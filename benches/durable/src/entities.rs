@@ -88,7 +88,8 @@ pub(crate) async fn start() -> Result<(Client, Vec<Node>, TempDir)> {
     Ok((client, nodes, directory))
 }
 
-/// Makes `count` calls, `at_once` at a time, and returns their rate per second. `call` gets the number of its caller, and its own.
+/// Makes `count` calls, `at_once` at a time, and returns their rate per second. `call` gets the number of its caller,
+/// and its own.
 pub(crate) async fn rate(
     count: usize,
     at_once: usize,

@@ -1,4 +1,5 @@
-//! Measures what methods cost: `cargo run --release -p durable-bench [rates | calls | states | delays | page | instructions]`.
+//! Measures what methods cost: `cargo run --release -p durable-bench [rates | calls | states | delays | page |
+//! instructions]`.
 //!
 //! Entities use three replicas of the log in this process, with their files in a temporary directory.
 //! `durable-bench database URL [ENTITIES]` uses three hosts and PostgreSQL instead.

@@ -10,7 +10,8 @@ pub mod remote;
 
 pub use command::Benchmark;
 
-/// Names of the benchmarks that only the program `tepui-bench` has. `tepui` checks a name before it builds that program.
+/// Names of the benchmarks that only the program `tepui-bench` has. `tepui` checks a name before it builds that
+/// program.
 pub const SEPARATE: [&str; 15] = [
     "tasks",
     "agent",

@@ -33,8 +33,8 @@ fn make(made: Made, here: &Path, target: &Path) -> Result<(), String> {
             cargo.args(["build", "--release", "--locked", "--package", package]);
             cargo.arg("--manifest-path").arg(here.join("Cargo.toml"));
             cargo.arg("--target-dir").arg(target);
-            // `cargo run` has set these for this program. The build script of ring watches them, so a build that inherits
-            // them and one that does not would invalidate each other.
+            // `cargo run` has set these for this program. The build script of ring watches them, so a build that
+            // inherits them and one that does not would invalidate each other.
             for (name, _) in std::env::vars_os() {
                 if name.to_str().is_some_and(describes_a_package) {
                     cargo.env_remove(name);

@@ -75,8 +75,8 @@ impl Crowd {
         Crowd::gather_at(vec![any; size.machines.max(1)], to, size, cycling, || {})
     }
 
-    /// Starts simulated agents on machines with given addresses, so that the registry recognizes them. Calls `registered`
-    /// for each agent that the master has confirmed.
+    /// Starts simulated agents on machines with given addresses, so that the registry recognizes them. Calls
+    /// `registered` for each agent that the master has confirmed.
     pub(crate) fn gather_at(
         addresses: Vec<SocketAddr>,
         to: &Upid,

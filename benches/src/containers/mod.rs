@@ -45,8 +45,8 @@ pub struct Report {
     pub publishing_p50_ms: f64,
     /// See `publishing_p50_ms`.
     pub publishing_p99_ms: f64,
-    /// Time until a CNI plugin has connected a network to a bridge, and `runc run --detach` returns. `None`: the plugins
-    /// are not installed.
+    /// Time until a CNI plugin has connected a network to a bridge, and `runc run --detach` returns. `None`: the
+    /// plugins are not installed.
     pub runc_bridge_p50_ms: Option<f64>,
     /// See `runc_bridge_p50_ms`.
     pub runc_bridge_p99_ms: Option<f64>,

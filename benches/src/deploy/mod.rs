@@ -53,8 +53,8 @@ pub struct Args {
     /// Number of replicas of the store, and of Restate's nodes
     #[arg(long, default_value = "3", value_parser = PossibleValuesParser::new(["1", "3"]).try_map(|it| it.parse::<u16>()))]
     replicas: u16,
-    /// Compare with Restate: the directory benches/peers/restate, after `npm install` in it with Node 22 or later. Everything then runs in a
-    /// network namespace without a route, which requires `unshare` and `ip`
+    /// Compare with Restate: the directory benches/peers/restate, after `npm install` in it with Node 22 or later.
+    /// Everything then runs in a network namespace without a route, which requires `unshare` and `ip`
     #[arg(long, value_name = "DIRECTORY")]
     restate: Option<PathBuf>,
     /// Set when this program has entered the namespace

@@ -1,5 +1,5 @@
-//! Measures published ports: requests that fail while all instances restart, and the cost of forwarding compared with a direct
-//! connection and HAProxy.
+//! Measures published ports: requests that fail while all instances restart, and the cost of forwarding compared with a
+//! direct connection and HAProxy.
 
 mod load;
 mod proxies;

@@ -1,4 +1,5 @@
-//! Ways from a client to a server: directly, through HAProxy, and through one or two forwarders, also with TLS between them.
+//! Ways from a client to a server: directly, through HAProxy, and through one or two forwarders, also with TLS between
+//! them.
 
 use std::fs::{self, File};
 use std::io::Write as _;

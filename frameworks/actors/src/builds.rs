@@ -23,7 +23,8 @@ impl Build {
 pub(crate) struct BuildCheck {
     /// `None`: unknown, and all hosts are accepted.
     own: Option<Build>,
-    /// Path from which hosts are started. `None`: the user has chosen their executable, which may be another build on purpose.
+    /// Path from which hosts are started. `None`: the user has chosen their executable, which may be another build on
+    /// purpose.
     path: Option<String>,
     /// The other builds that were accepted.
     others: Vec<Option<Build>>,

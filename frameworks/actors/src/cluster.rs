@@ -30,10 +30,11 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Returns a handle with which an actor reaches other actors of its program, also after their restarts. `node` is the
-    /// node of its context.
+    /// Returns a handle with which an actor reaches other actors of its program, also after their restarts. `node` is
+    /// the node of its context.
     ///
-    /// `ctx.ask` and `ctx.tell` also reach a restarted actor, but do not wait for its restart, and never repeat a request.
+    /// `ctx.ask` and `ctx.tell` also reach a restarted actor, but do not wait for its restart, and never repeat a
+    /// request.
     ///
     /// ```
     /// use actors::prelude::*;

@@ -1,8 +1,8 @@
 //! The two apps of a deployed program, in the JSON of `tepui services`. Pure.
 //!
-//! `/NAME/store` runs the replicas of the store, and no code of the program. `/NAME/hosts` runs its executable, and is the only app if the
-//! data is in PostgreSQL. An update
-//! starts from the deployed definition, so it keeps all settings that it does not name.
+//! `/NAME/store` runs the replicas of the store, and no code of the program. `/NAME/hosts` runs its executable, and is
+//! the only app if the data is in PostgreSQL. An update starts from the deployed definition, so it keeps all settings
+//! that it does not name.
 
 use std::collections::BTreeMap;
 
@@ -199,14 +199,15 @@ impl Deployment {
         })
     }
 
-    /// Gives the hosts the URL of a PostgreSQL database, without a password. `None`: they use the replicas of the store.
+    /// Gives the hosts the URL of a PostgreSQL database, without a password. `None`: they use the replicas of the
+    /// store.
     #[must_use]
     pub fn with_database(self, database: Option<String>) -> Deployment {
         Deployment { database, ..self }
     }
 
-    /// Returns the app of the store. `before`: its deployed definition. `constraints` replace the deployed ones, if there
-    /// are any.
+    /// Returns the app of the store. `before`: its deployed definition. `constraints` replace the deployed ones, if
+    /// there are any.
     pub fn store(
         &self,
         before: Option<Value>,

@@ -137,8 +137,8 @@ impl Directory {
         answers.into_iter().next().ok_or(SpawnError::Ending)
     }
 
-    /// Sends all requests before waiting for the first answer: see [`ask`](Directory::ask). The answers are in the order of
-    /// the requests.
+    /// Sends all requests before waiting for the first answer: see [`ask`](Directory::ask). The answers are in the
+    /// order of the requests.
     ///
     /// # Errors
     /// Returns a [`SpawnError`] if one of the requests has failed.
@@ -253,8 +253,8 @@ impl Directory {
         Box::pin(async move { Ok(this.locate(&upid).await?.upid) })
     }
 
-    /// Returns the address of the actor that replaces the one to which a request was `sent` before the connection broke.
-    /// Until then, the request may still be at work. Fails if the program does not lose the actor too.
+    /// Returns the address of the actor that replaces the one to which a request was `sent` before the connection
+    /// broke. Until then, the request may still be at work. Fails if the program does not lose the actor too.
     fn successor(&self, used: Upid, sent: Instant) -> Boxed<Result<Upid, SpawnError>> {
         let (this, broken, mut wait) = (self.clone(), Instant::now(), AGAIN);
         Box::pin(async move {
@@ -293,8 +293,8 @@ async fn pause(wait: &mut Duration) {
     *wait = (2 * *wait).min(AGAIN_MAX);
 }
 
-/// Returns true if an attempt is certainly not at work, and should be repeated. Counts in `dropped` how often the actor lost
-/// the request.
+/// Returns true if an attempt is certainly not at work, and should be repeated. Counts in `dropped` how often the actor
+/// lost the request.
 fn has_ended(error: &AskError, dropped: &mut u32) -> bool {
     match error {
         AskError::Lost => {

@@ -5,8 +5,8 @@ use entities::{Entities, Entity, Single};
 use crate::cluster::Cluster;
 
 /// # Entities
-/// Reach the entities of the deployed program. Inside an actor, use [`Entities::of`] and [`Single::of`] with the node of its
-/// context.
+/// Reach the entities of the deployed program. Inside an actor, use [`Entities::of`] and [`Single::of`] with the node
+/// of its context.
 impl Cluster {
     /// Returns a client for the methods of the program's entities. Keep it: it remembers where they run.
     pub fn client(&self) -> durable::Client {

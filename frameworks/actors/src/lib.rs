@@ -35,8 +35,8 @@
 //! }
 //! ```
 //!
-//! Actors end with `main`. *Entities* keep their state: see the crate [`durable`]. `Program::from(app)` gives such a program a
-//! `main` with actors.
+//! Actors end with `main`. *Entities* keep their state: see the crate [`durable`]. `Program::from(app)` gives such a
+//! program a `main` with actors.
 //!
 //! The module `fleet` makes all decisions and does no I/O. `README.md` is the user's guide.
 

@@ -130,16 +130,16 @@ impl Program {
         self
     }
 
-    /// Registers a type of entities. They run on the hosts that `tepui actors deploy` starts, and keep their state. A program with
-    /// entities must be deployed before it is [run](Program::run).
+    /// Registers a type of entities. They run on the hosts that `tepui actors deploy` starts, and keep their state. A
+    /// program with entities must be deployed before it is [run](Program::run).
     #[must_use]
     pub fn entity<A: Entity>(mut self) -> Program {
         self.kinds.entities.add::<A>(None);
         self
     }
 
-    /// Registers a single: the only entity of its type, with the key `name`. It always runs on one of the deployed hosts, even
-    /// if it receives no messages.
+    /// Registers a single: the only entity of its type, with the key `name`. It always runs on one of the deployed
+    /// hosts, even if it receives no messages.
     #[must_use]
     pub fn single<A: Entity>(mut self, name: impl Into<String>) -> Program {
         self.kinds.entities.add::<A>(Some(name.into()));
@@ -488,7 +488,8 @@ impl Program {
     }
 }
 
-/// Lets the actors of a host answer their requests. The program starts no more actors there, and restarts these elsewhere.
+/// Lets the actors of a host answer their requests. The program starts no more actors there, and restarts these
+/// elsewhere.
 async fn drain_host(node: &Node, silence: Duration) {
     // The host has to end before the program starts its actors elsewhere.
     let stop = STOP.min(silence);

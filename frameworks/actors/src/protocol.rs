@@ -37,7 +37,8 @@ protocol! {
     pub(crate) protocol Overseeing {
         /// Registers a host. If the result is false, the host must end.
         message Join { host: HostNumber, pid: Pid<Hosting>, #[serde(default)] build: Option<Build> } -> bool;
-        /// Reports starts of actors, with the reason for those that failed, and then ends. One message keeps their order.
+        /// Reports starts of actors, with the reason for those that failed, and then ends. One message keeps their
+        /// order.
         message Report {
             host: HostNumber,
             started: Vec<(ActorNumber, Option<String>)>,

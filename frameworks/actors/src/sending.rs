@@ -1,7 +1,7 @@
 //! Brings the executable of a run to its hosts.
 //!
-//! A run uploads `/proc/self/exe`, so a later `cargo build` cannot mix versions. If that is not possible, its hosts start from
-//! the same path on their agents.
+//! A run uploads `/proc/self/exe`, so a later `cargo build` cannot mix versions. If that is not possible, its hosts
+//! start from the same path on their agents.
 
 use std::path::Path;
 use std::time::Duration;
@@ -60,8 +60,8 @@ impl Source {
         Source { words, origin }
     }
 
-    /// Uploads this executable for the tasks of a framework, unless the user has chosen another one. Returns the check for the
-    /// builds of hosts.
+    /// Uploads this executable for the tasks of a framework, unless the user has chosen another one. Returns the check
+    /// for the builds of hosts.
     ///
     /// # Errors
     /// No agent can run the executable, or the master does not answer.

@@ -14,7 +14,8 @@ use crate::error::SpawnError;
 /// A message to a team crosses the network once per host. Dropping a team does not stop its members: use
 /// [`Cluster::stop`](crate::Cluster::stop) for each of its [`pids`](Team::pids).
 ///
-/// In an `async` handler, a message fails with [`Deadlock`](libproc::AskError::Deadlock) if a member waits for that handler.
+/// In an `async` handler, a message fails with [`Deadlock`](libproc::AskError::Deadlock) if a member waits for that
+/// handler.
 pub struct Team<P> {
     directory: Directory,
     pids: Arc<[Pid<P>]>,

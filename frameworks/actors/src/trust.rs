@@ -1,5 +1,5 @@
-//! Authentication between a run and its hosts, without the credentials of the cluster, which never reach a task. A program with
-//! entities uses the key of its deployment. Other programs create keys for each run.
+//! Authentication between a run and its hosts, without the credentials of the cluster, which never reach a task. A
+//! program with entities uses the key of its deployment. Other programs create keys for each run.
 
 use std::net::IpAddr;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! Runs the actors of one thread of a host.
 //!
-//! Actors are pinned to threads other than the first one, which serves the connections. So a constructor or handler that
-//! blocks delays the actors of its thread, but not the heartbeats of the host.
+//! Actors are pinned to threads other than the first one, which serves the connections. So a constructor or handler
+//! that blocks delays the actors of its thread, but not the heartbeats of the host.
 
 use std::collections::BTreeMap;
 

@@ -26,7 +26,8 @@ use crate::route::{Route, To};
 pub(crate) const OTHER_MASTER: &str = "start one with `tepui up`, or name another with --master";
 /// Maximum time for the master to answer.
 pub(crate) const ANSWER: Duration = Duration::from_secs(3);
-/// Maximum time that clients with running tasks should wait for a master that does not answer. Masters wait as long for agents.
+/// Maximum time that clients with running tasks should wait for a master that does not answer. Masters wait as long for
+/// agents.
 pub const MASTER_LOST: Duration = Duration::from_secs(75);
 /// Maximum time to wait for agents and schedulers that reconnect to a new master.
 const SETTLING: Duration = Duration::from_secs(15);
@@ -38,8 +39,8 @@ pub(crate) const DETECTION: Duration = Duration::from_secs(5);
 /// The client of a cluster. Clones share its connections.
 #[derive(Clone)]
 pub struct ClusterClient {
-    /// Hosts the processes of this client, such as those that receive the output of sessions. With an access token, it is not a
-    /// node of the cluster.
+    /// Hosts the processes of this client, such as those that receive the output of sessions. With an access token, it
+    /// is not a node of the cluster.
     pub node: Node,
     pub(crate) route: Route,
     shared: Arc<Shared>,
@@ -239,8 +240,8 @@ impl ClusterClient {
         })
     }
 
-    /// Waits while agents and schedulers reconnect to a new master, which does not know their tasks yet. Sends a note if some
-    /// agents are still missing. Later calls do nothing.
+    /// Waits while agents and schedulers reconnect to a new master, which does not know their tasks yet. Sends a note
+    /// if some agents are still missing. Later calls do nothing.
     ///
     /// # Errors
     /// Fails if the master does not answer in time.
@@ -280,8 +281,8 @@ impl ClusterClient {
         }
     }
 
-    /// Returns the user as whom the tasks of this client run by default. `None`: the master determines it, because the users of
-    /// this machine have no meaning there.
+    /// Returns the user as whom the tasks of this client run by default. `None`: the master determines it, because the
+    /// users of this machine have no meaning there.
     pub fn submitter(&self) -> Option<String> {
         sdk::submitter().filter(|_| self.route.relay.is_none())
     }
@@ -321,7 +322,8 @@ impl ClusterClient {
         Ok(detector.iter().cloned().fold(master, HttpMaster::following))
     }
 
-    /// Returns the value of the `Authorization` header for the master. `None`: there is neither an access token nor a secret.
+    /// Returns the value of the `Authorization` header for the master. `None`: there is neither an access token nor a
+    /// secret.
     ///
     /// Fails if a secret is set, but the server does not prove that it knows the secret. It could misuse the token.
     pub(crate) async fn authorization(&self) -> Result<Option<String>> {
@@ -356,8 +358,8 @@ fn connect(options: Options, patience: Duration) -> LocalBoxFuture<'static, Resu
     })
 }
 
-/// Looks for the leader for [`DETECTION`]. If that fails with an error that `may_pass`, sends a note, and continues until
-/// `patience` is over.
+/// Looks for the leader for [`DETECTION`]. If that fails with an error that `may_pass`, sends a note, and continues
+/// until `patience` is over.
 pub(crate) async fn patiently<T>(
     options: &Options,
     patience: Duration,

@@ -88,7 +88,8 @@ impl Error {
         self.kind == ErrorKind::Unsupported
     }
 
-    /// Explains a refused connection, and names the options that may help. `who`: the node, such as `the agent at n1:5051`.
+    /// Explains a refused connection, and names the options that may help. `who`: the node, such as
+    /// `the agent at n1:5051`.
     pub fn denied(who: &str, why: Denied) -> Error {
         let flags = match why {
             Denied::SecretWanted | Denied::NoSecretThere | Denied::WrongSecret => {

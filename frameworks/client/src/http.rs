@@ -33,8 +33,9 @@ where
     Ok(sender)
 }
 
-/// Returns the value of the `Authorization` header for the node at an address that a user has named. `None`: no secret is set,
-/// or the node has not proved that it knows the secret. Another server could use the token to control the cluster.
+/// Returns the value of the `Authorization` header for the node at an address that a user has named. `None`: no secret
+/// is set, or the node has not proved that it knows the secret. Another server could use the token to control the
+/// cluster.
 pub(crate) async fn authorization_for(address: SocketAddr, security: &Security) -> Option<String> {
     let authorization = security.http_authorization()?;
     let node = Route::direct(address, security.clone()).await.ok()?.node;

@@ -26,13 +26,13 @@
 //! ```
 //!
 //! # Credentials
-//! The same code works with all [credentials](Options). With a secret or a certificate, the client is a node of the cluster, and
-//! connects to agents and schedulers itself. With an access token, it sends all requests over HTTP to the leading master, which
-//! forwards them.
+//! The same code works with all [credentials](Options). With a secret or a certificate, the client is a node of the
+//! cluster, and connects to agents and schedulers itself. With an access token, it sends all requests over HTTP to the
+//! leading master, which forwards them.
 //!
 //! # Errors
-//! An [`Error`] has a text for users, and a [kind](ErrorKind) by which programs decide. The client prints nothing: it passes
-//! notes about delays to [`Options::on_note`].
+//! An [`Error`] has a text for users, and a [kind](ErrorKind) by which programs decide. The client prints nothing: it
+//! passes notes about delays to [`Options::on_note`].
 //!
 //! # Runtime
 //! The client spawns local tasks, so it needs the runtime of `libproc::run` or `libproc::run_alone`.

@@ -95,7 +95,8 @@ impl ClusterClient {
         Ok(tasks.find(|one| one.task.task_id == *task_id))
     }
 
-    /// Reads a list that is too large for one answer page after page. `page` requests up to a number of records after an id.
+    /// Reads a list that is too large for one answer page after page. `page` requests up to a number of records after
+    /// an id.
     async fn all_pages<T, K, M: Wire<Result = Vec<T>>>(
         &self,
         id: impl Fn(&T) -> K,

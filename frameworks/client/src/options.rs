@@ -11,7 +11,8 @@ use sdk::security::TOKEN_FILE;
 use crate::error::ErrorKind::Invalid;
 use crate::error::Result;
 
-/// The cluster that a client uses, and its credentials. By default that is the master on this machine, without credentials.
+/// The cluster that a client uses, and its credentials. By default that is the master on this machine, without
+/// credentials.
 #[derive(Clone, Default)]
 #[non_exhaustive]
 pub struct Options {
@@ -21,7 +22,8 @@ pub struct Options {
     pub security: SecurityFiles,
     /// File with an access token. `None`: the client is a node of the cluster.
     pub token_file: Option<PathBuf>,
-    /// The role whose scheduler is used if there are several. `None`: that in which the client may run tasks, or else `*`.
+    /// The role whose scheduler is used if there are several. `None`: that in which the client may run tasks, or else
+    /// `*`.
     pub role: Option<String>,
     /// Whether a scheduler of another role is refused, even if it is the only one.
     pub requires_role: bool,

@@ -39,7 +39,8 @@ pub struct NodePages {
 }
 
 impl NodePages {
-    /// Prepares to read the node at an address that a user has named, or else the master. Of several masters, that is the leader.
+    /// Prepares to read the node at an address that a user has named, or else the master. Of several masters, that is
+    /// the leader.
     ///
     /// # Errors
     /// Fails if the address is invalid, or if there is an access token and the node does not belong to its cluster.

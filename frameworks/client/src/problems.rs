@@ -1,5 +1,5 @@
-//! Asks for the problems of a cluster. Where masters or schedulers of earlier versions do not report them, the client collects
-//! the facts and applies the same rules.
+//! Asks for the problems of a cluster. Where masters or schedulers of earlier versions do not report them, the client
+//! collects the facts and applies the same rules.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! The masters of a client with an access token. Such a client is not a node of the cluster: it sends all messages over HTTP
-//! to the leading master, which forwards those for agents and schedulers.
+//! The masters of a client with an access token. Such a client is not a node of the cluster: it sends all messages over
+//! HTTP to the leading master, which forwards those for agents and schedulers.
 
 use std::net::SocketAddr;
 use std::path::Path;

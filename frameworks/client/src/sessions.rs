@@ -1,5 +1,5 @@
-//! Opens sessions with tasks. Clients with an access token only reach the master, which forwards the messages. They use a
-//! local process, [`StandIn`], in place of the session on the agent.
+//! Opens sessions with tasks. Clients with an access token only reach the master, which forwards the messages. They use
+//! a local process, [`StandIn`], in place of the session on the agent.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -30,7 +30,8 @@ const OPENING: Duration = Duration::from_secs(10);
 const RENEWAL: Duration = Duration::from_secs(1);
 
 impl ClusterClient {
-    /// Returns why the master no longer accepts the access token. `None`: it does, does not answer, or there is no token.
+    /// Returns why the master no longer accepts the access token. `None`: it does, does not answer, or there is no
+    /// token.
     pub async fn token_refusal(&self) -> Option<crate::Error> {
         let relay = self.route.relay.as_ref()?;
         let error = relay.masters.ask("", GetMaster {}, RENEWAL).await.err()?;

@@ -100,10 +100,11 @@ impl Default for Shape {
 }
 
 impl Shape {
-    /// Adds an executor that agents run for frameworks. `id` is the one that tasks name. `make` is called for each start.
+    /// Adds an executor that agents run for frameworks. `id` is the one that tasks name. `make` is called for each
+    /// start.
     ///
-    /// Work of [`Calls::run`](executor::Calls::run) is done at once, on the thread of the simulation, and takes up to two
-    /// seconds of virtual time. Programs are not simulated: do not use `run_program`.
+    /// Work of [`Calls::run`](executor::Calls::run) is done at once, on the thread of the simulation, and takes up to
+    /// two seconds of virtual time. Programs are not simulated: do not use `run_program`.
     #[must_use]
     pub fn executor<E: Executor>(
         mut self,

@@ -29,12 +29,13 @@
 //! - the master does not allocate resources twice
 //! - nothing panics
 //!
-//! After [`Cluster::settle`]: master and agents agree on all tasks, every update is acknowledged, and frameworks know the
-//! final state of each of their tasks.
+//! After [`Cluster::settle`]: master and agents agree on all tasks, every update is acknowledged, and frameworks know
+//! the final state of each of their tasks.
 //!
 //! # Reproducing a failure
-//! Everything depends on the seed, including faults ([`faults`]). A failed simulation prints its seed and the command that
-//! repeats it. `TEPUI_SEED=n` runs a single seed, `TEPUI_SEEDS=n` sets the number of seeds, and `RUST_LOG` enables logs.
+//! Everything depends on the seed, including faults ([`faults`]). A failed simulation prints its seed and the command
+//! that repeats it. `TEPUI_SEED=n` runs a single seed, `TEPUI_SEEDS=n` sets the number of seeds, and `RUST_LOG` enables
+//! logs.
 
 #![cfg_attr(test, allow(clippy::unwrap_used, reason = "a test may panic"))]
 

@@ -168,8 +168,8 @@ impl Truth {
         self.ended.get(key).copied()
     }
 
-    /// Returns the final state and the result that the executor of a framework has reported. `None`: the task was a command,
-    /// or has not ended by itself.
+    /// Returns the final state and the result that the executor of a framework has reported. `None`: the task was a
+    /// command, or has not ended by itself.
     pub(crate) fn reported(&self, key: &Key) -> Option<&(TaskState, Vec<u8>)> {
         self.reported.get(key)
     }

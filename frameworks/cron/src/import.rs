@@ -243,7 +243,8 @@ fn variable(text: &str) -> Option<(String, String)> {
     Some((name, value))
 }
 
-/// Gives a command the input that stands after its first `%`, where each further `%` ends a line. `\%` is a percent sign.
+/// Gives a command the input that stands after its first `%`, where each further `%` ends a line. `\%` is a percent
+/// sign.
 fn with_input(command: &str) -> String {
     let (mut parts, mut escaped) = (vec![String::new()], false);
     for c in command.chars() {

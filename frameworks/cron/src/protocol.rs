@@ -37,8 +37,8 @@ protocol! {
         message Remove { name: String } -> Result<(), String>;
         /// Kills the runs of a job. Returns their number.
         message Kill { name: String } -> Result<u64, String>;
-        /// Returns the latest [format](sdk::TaskSpec::format) of tasks that the scheduler supports. Those with format 1 do not
-        /// accept this message.
+        /// Returns the latest [format](sdk::TaskSpec::format) of tasks that the scheduler supports. Those with format 1
+        /// do not accept this message.
         message TaskFormat {} -> Result<u32, String>;
     }
 }

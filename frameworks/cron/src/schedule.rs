@@ -115,8 +115,8 @@ impl Schedule {
         Ok(Schedule(Times::Interval(Interval { repeat, start, period })))
     }
 
-    /// Parses the schedule of a new job. Unlike [`parse`](Schedule::parse), refuses crontabs that earlier releases accepted
-    /// although they do not run when they seem to: `*/90 * * * *`.
+    /// Parses the schedule of a new job. Unlike [`parse`](Schedule::parse), refuses crontabs that earlier releases
+    /// accepted although they do not run when they seem to: `*/90 * * * *`.
     ///
     /// # Errors
     /// Fails if the text is invalid, and names the invalid part.

@@ -1,7 +1,7 @@
 //! `libmesos.so`: runs unmodified Java and Scala frameworks for Apache Mesos on tepui.
 //!
-//! The classes of `org.apache.mesos` load this library and call it through JNI. The library uses the v1 HTTP API of masters
-//! and agents.
+//! The classes of `org.apache.mesos` load this library and call it through JNI. The library uses the v1 HTTP API of
+//! masters and agents.
 //!
 //! | module | contents |
 //! | --- | --- |

@@ -184,8 +184,8 @@ impl Run {
         Some((attempts, launched))
     }
 
-    /// Applies the end of the job's other runs: a waiting run has ended in this way, and a launched one is being killed.
-    /// Returns false if that changes nothing.
+    /// Applies the end of the job's other runs: a waiting run has ended in this way, and a launched one is being
+    /// killed. Returns false if that changes nothing.
     pub(crate) fn end_with_rest(&mut self, over: &Arc<Over>) -> bool {
         match &mut self.state {
             RunState::Queued | RunState::Retrying(_) => self.state = RunState::Over(over.clone()),

@@ -45,15 +45,16 @@ protocol! {
         message RemoveApp { id: String } -> Result<bool, String>;
         /// Returns the job with a key.
         message Find { key: String } -> Result<JobId, String>;
-        /// Returns the latest [format](sdk::TaskSpec::format) of tasks that the scheduler supports. Those with format 1 do not
-        /// accept this message.
+        /// Returns the latest [format](sdk::TaskSpec::format) of tasks that the scheduler supports. Those with format 1
+        /// do not accept this message.
         message TaskFormat {} -> Result<u32, String>;
         /// Holds, releases or changes the waiting runs of a job. Returns their number.
         message Update { job: JobId, change: Change } -> Result<u32, String>;
-        /// Returns what the runs of each user have held since the beginning of a day in UTC. `since_ms`: a time on that day.
+        /// Returns what the runs of each user have held since the beginning of a day in UTC. `since_ms`: a time on that
+        /// day.
         message GetUsage { since_ms: u64 } -> Result<Vec<Usage>, String>;
-        /// Returns what the client may submit in a role, or in its default one. Queues that would ignore the role of a job do not
-        /// accept this message.
+        /// Returns what the client may submit in a role, or in its default one. Queues that would ignore the role of a
+        /// job do not accept this message.
         message GetTerms { role: Option<Role> } -> Result<Terms, String>;
         /// Returns what a job or a run waits for, and the runs ahead of it.
         message GetStanding { target: Target } -> Result<Standing, String>;

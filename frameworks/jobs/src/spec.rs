@@ -36,8 +36,8 @@ pub struct Spec {
     /// The application that the job belongs to.
     #[serde(default = "default_app")]
     pub app: String,
-    /// The user whose share of the cluster the job uses. The queue replaces it by the name of the submitter, unless that one
-    /// manages the role.
+    /// The user whose share of the cluster the job uses. The queue replaces it by the name of the submitter, unless
+    /// that one manages the role.
     #[serde(default = "default_user")]
     pub user: String,
     /// True if the submitter has not chosen `user`. The queue then prefers the authenticated name, and stores false.
@@ -79,8 +79,8 @@ pub struct Spec {
     /// Maximum number of runs of the array at a time. 0: unlimited.
     #[serde(default)]
     pub at_once: u32,
-    /// Number of machines on which the runs of the array start together, the same number on each. 0: each run starts alone,
-    /// wherever there is room.
+    /// Number of machines on which the runs of the array start together, the same number on each. 0: each run starts
+    /// alone, wherever there is room.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub nodes: u32,
     /// More files to download, with the options of the agents.
@@ -89,8 +89,8 @@ pub struct Spec {
     /// Absolute path of the directory in which the command starts. `None`: the sandbox, or the directory of the image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub chdir: Option<String>,
-    /// File for standard output and standard error: an absolute path, or one that is relative to `chdir`. `%j` stands for the
-    /// id of the job, `%a` for the index of the run, and `%%` for `%`. `None`: the files of the sandbox.
+    /// File for standard output and standard error: an absolute path, or one that is relative to `chdir`. `%j` stands
+    /// for the id of the job, `%a` for the index of the run, and `%%` for `%`. `None`: the files of the sandbox.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub output: Option<String>,
     /// True if no run starts until the job is released.
@@ -212,8 +212,8 @@ impl Spec {
         }
     }
 
-    /// Returns the earliest [format](TaskSpec::format) that can hold the job. Queues with format 1 would ignore its directory,
-    /// its output, its role and a hold.
+    /// Returns the earliest [format](TaskSpec::format) that can hold the job. Queues with format 1 would ignore its
+    /// directory, its output, its role and a hold.
     pub fn format(&self) -> u32 {
         let is_plain =
             self.chdir.is_none() && self.output.is_none() && self.role.is_none() && !self.held;

@@ -57,8 +57,8 @@ pub struct JobView {
     /// The outcome that all runs have, or else [`Outcome::Failed`]. `None`: the job has not ended.
     #[serde(default)]
     pub outcome: Option<Outcome>,
-    /// When its next run starts. Places and bookings are only in lists. `None`: no run waits for resources, or the master has not
-    /// said.
+    /// When its next run starts. Places and bookings are only in lists. `None`: no run waits for resources, or the
+    /// master has not said.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub turn: Option<Turn>,
 }

@@ -64,8 +64,8 @@ impl Verdict {
 
     /// Judges the end of a program whose tasks have ended, one of them `first`.
     ///
-    /// When one task ends, the others fail without it. The cause is a limit of the cluster, a lost or drained agent, a task
-    /// that an operator killed, the rank that failed first, or what the launcher reports, in this order.
+    /// When one task ends, the others fail without it. The cause is a limit of the cluster, a lost or drained agent, a
+    /// task that an operator killed, the rank that failed first, or what the launcher reports, in this order.
     pub(crate) fn of(members: &[Member], first: Option<usize>, evidence: &Evidence) -> Verdict {
         for member in members {
             if let Some(status) = member.status.as_ref().filter(|status| is_limit(status)) {

@@ -136,8 +136,8 @@ impl Calls {
         self.other_roles = roles.iter().skip(1).cloned().collect();
     }
 
-    /// Returns a client with the present rules, for something in the role of the framework. `None`: the framework does not
-    /// exist for it. `in_all_roles`: the framework also serves clients who only see one of its other roles.
+    /// Returns a client with the present rules, for something in the role of the framework. `None`: the framework does
+    /// not exist for it. `in_all_roles`: the framework also serves clients who only see one of its other roles.
     pub(crate) fn admit(&self, client: Requester, in_all_roles: bool) -> Option<Requester> {
         client.set_rules(&self.rules);
         let mut others = self.other_roles.iter().filter(|_| in_all_roles);

@@ -1,5 +1,5 @@
-//! Ids of executors: an agent runs one executor for each id, and the master refuses tasks whose executor differs from the
-//! running one. So a changed executor gets an id of its own while the earlier one runs. Pure.
+//! Ids of executors: an agent runs one executor for each id, and the master refuses tasks whose executor differs from
+//! the running one. So a changed executor gets an id of its own while the earlier one runs. Pure.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};

@@ -42,16 +42,17 @@ pub trait Framework: Send + Unpin + 'static {
     /// and nothing while none waits. Users see why they wait with `tepui explain`.
     ///
     /// The SDK reads the list after turns, at most every 50 ms. Requests for equal tasks are merged under the first
-    /// name, and up to 100 are sent. An offer can have room for other tasks than the one that was requested, so each has to be checked.
+    /// name, and up to 100 are sent. An offer can have room for other tasks than the one that was requested, so each
+    /// has to be checked.
     ///
     /// `None`: the framework is offered whole agents. It then returns `None` each time.
     fn requests(&self, _calls: &Calls) -> Option<Vec<TaskRequest>> {
         None
     }
 
-    /// Returns the number of tasks that wait for offers, for frameworks without [requests](Framework::requests). The SDK suppresses offers while it is 0,
-    /// and revives them when it grows. It is read after each event. `None`: the framework controls
-    /// offers itself.
+    /// Returns the number of tasks that wait for offers, for frameworks without [requests](Framework::requests). The
+    /// SDK suppresses offers while it is 0, and revives them when it grows. It is read after each event. `None`: the
+    /// framework controls offers itself.
     fn demand(&self) -> Option<u64> {
         None
     }
@@ -62,14 +63,16 @@ pub trait Framework: Send + Unpin + 'static {
         Vec::new()
     }
 
-    /// Returns the work that needs attention, the most important first. `tepui status`, the console and the metrics of the
-    /// master show it. Only frameworks with an [API](crate::server) are asked, at most every two seconds for consoles.
+    /// Returns the work that needs attention, the most important first. `tepui status`, the console and the metrics of
+    /// the master show it. Only frameworks with an [API](crate::server) are asked, at most every two seconds for
+    /// consoles.
     fn work_status(&self, _calls: &Calls) -> Vec<WorkStatus> {
         Vec::new()
     }
 
-    /// Returns the services whose ports all machines publish. It is read after each event, and compared by its pointer, so
-    /// return the same one until a service changes. `None`: the framework publishes no ports. Not available over HTTP.
+    /// Returns the services whose ports all machines publish. It is read after each event, and compared by its pointer,
+    /// so return the same one until a service changes. `None`: the framework publishes no ports. Not available over
+    /// HTTP.
     ///
     /// A task belongs to a service if its discovery information has the label [`SERVICE`](api::services::SERVICE).
     fn services(&self) -> Option<Arc<[ServiceInfo]>> {
@@ -82,13 +85,13 @@ pub trait Framework: Send + Unpin + 'static {
     /// Receives the published ports of the framework, and which machines listen on them, every two seconds.
     fn on_services(&mut self, _services: Vec<ServiceSummary>, _calls: &mut Calls) {}
 
-    /// Receives the ports that the master would refuse to the [services](Framework::services), after each subscription and
-    /// whenever they change.
+    /// Receives the ports that the master would refuse to the [services](Framework::services), after each subscription
+    /// and whenever they change.
     fn on_taken_ports(&mut self, _ports: TakenPorts, _calls: &mut Calls) {}
 
-    /// Returns the [uploads](crate::uploads) that later tasks may need, which the masters then keep until the framework ends. It is
-    /// read after each event, and compared by its pointer, so return the same one until it changes. `None`: the list is left as
-    /// it is. Not available over HTTP.
+    /// Returns the [uploads](crate::uploads) that later tasks may need, which the masters then keep until the framework
+    /// ends. It is read after each event, and compared by its pointer, so return the same one until it changes. `None`:
+    /// the list is left as it is. Not available over HTTP.
     fn uploads(&self) -> Option<Arc<[types::UploadDigest]>> {
         None
     }
@@ -131,8 +134,8 @@ pub trait Framework: Send + Unpin + 'static {
     /// disconnections and changes of the master.
     fn on_operation(&mut self, _status: OperationStatus, _calls: &mut Calls) {}
 
-    /// The master has sent the rules for what each client may do: after subscribing and before the first offer, and after each
-    /// change. Only for frameworks that serve clients: see [`Calls::check_author`].
+    /// The master has sent the rules for what each client may do: after subscribing and before the first offer, and
+    /// after each change. Only for frameworks that serve clients: see [`Calls::check_author`].
     fn on_access_changed(&mut self, _calls: &mut Calls) {}
 
     /// Returns the interval of [`on_agents`](Framework::on_agents). `None`: it is not called.
@@ -162,7 +165,8 @@ pub trait Framework: Send + Unpin + 'static {
     /// Receives the named volumes that the framework may see. Masters of earlier versions have none.
     fn on_volumes(&mut self, _volumes: Vec<NamedVolume>, _calls: &mut Calls) {}
 
-    /// Receives the answer to [`Calls::claim_volumes`]. This is called once for each claim, also if the master does not answer.
+    /// Receives the answer to [`Calls::claim_volumes`]. This is called once for each claim, also if the master does not
+    /// answer.
     fn on_claimed(
         &mut self,
         _wanted: Wanted,

@@ -73,8 +73,8 @@
 //!
 //! # Data that stays on its machine
 //! [`Calls::operate`] reserves resources for a role and creates persistent volumes, also together with the task that
-//! uses them. Offers show both, and [`on_operation`](Framework::on_operation) gets the outcome. The manual has an example
-//! under "Reservations and volumes".
+//! uses them. Offers show both, and [`on_operation`](Framework::on_operation) gets the outcome. The manual has an
+//! example under "Reservations and volumes".
 //!
 //! # Connections
 //! A framework exchanges messages with the master, or uses the v1 HTTP API like schedulers in other languages:
@@ -84,8 +84,8 @@
 //! A framework with an API of its own, for messages or HTTP requests, implements [`server::Served`].
 //!
 //! # Signals
-//! After SIGTERM or Ctrl-C, the tasks of a framework with a state continue, and its next start takes them over. Those of
-//! others end. [`Framework::on_interrupted`] changes that.
+//! After SIGTERM or Ctrl-C, the tasks of a framework with a state continue, and its next start takes them over. Those
+//! of others end. [`Framework::on_interrupted`] changes that.
 //!
 //! # Entry points
 //! [`run`] is for a whole program. [`run_with`] and [`run_async`] take [`Options`]. [`start`] starts a framework

@@ -30,9 +30,9 @@ const LIFE: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 impl Options {
     /// Applies `TEPUI_ROLE` and `TEPUI_TOKEN_FILE`, as the commands of `tepui` do.
     ///
-    /// A framework in the role `*` gets the role in `TEPUI_ROLE`. The token is used unless a secret or a certificate is set.
-    /// The framework then uses the HTTP API, and the master chooses the user of its tasks. If the grants of the client allow
-    /// only one role, that is the default.
+    /// A framework in the role `*` gets the role in `TEPUI_ROLE`. The token is used unless a secret or a certificate is
+    /// set. The framework then uses the HTTP API, and the master chooses the user of its tasks. If the grants of the
+    /// client allow only one role, that is the default.
     ///
     /// # Errors
     /// The token cannot be read, the master does not answer or refuses it, or the role is invalid or ambiguous.
@@ -132,8 +132,8 @@ async fn access(master: &HttpMaster) -> Result<AccessSummary> {
     }
 }
 
-/// Returns new credentials for the node of a member, as strong as those of the cluster. Without any, its port would be open
-/// to everyone.
+/// Returns new credentials for the node of a member, as strong as those of the cluster. Without any, its port would be
+/// open to everyone.
 fn like(cluster: &Security) -> std::result::Result<Security, SecurityError> {
     if !cluster.is_tls() {
         let mut key = [0; 32];

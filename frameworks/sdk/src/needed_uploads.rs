@@ -18,8 +18,9 @@ impl NeededUploads {
         self.replace(uris.into_iter().filter_map(UploadDigest::in_uri).collect());
     }
 
-    /// Like [`set`](NeededUploads::set), for a framework with several roles. Each URI has the role of the task that will
-    /// fetch it, so that other roles can remove their uploads with the same content. `None`: any role of the framework.
+    /// Like [`set`](NeededUploads::set), for a framework with several roles. Each URI has the role of the task that
+    /// will fetch it, so that other roles can remove their uploads with the same content. `None`: any role of the
+    /// framework.
     pub fn set_by_role<'a>(&mut self, uris: impl IntoIterator<Item = (&'a str, Option<&'a Role>)>) {
         let named =
             uris.into_iter().filter_map(|(uri, role)| Some((UploadDigest::in_uri(uri)?, role)));
@@ -42,8 +43,8 @@ impl NeededUploads {
         }
     }
 
-    /// Adds the uploads that these URIs name, so that users cannot remove them before the next [`set`](NeededUploads::set). No
-    /// effect before the first one.
+    /// Adds the uploads that these URIs name, so that users cannot remove them before the next
+    /// [`set`](NeededUploads::set). No effect before the first one.
     pub fn add<'a>(&mut self, uris: impl IntoIterator<Item = &'a str>) {
         self.insert(uris.into_iter().filter_map(UploadDigest::in_uri));
     }

@@ -51,8 +51,8 @@ impl FailedTask {
     }
 }
 
-/// Returns the last line of an output that is not empty, up to 200 characters. If the output ends with the panic of a Rust
-/// program, returns its location and message instead of the advice that follows them.
+/// Returns the last line of an output that is not empty, up to 200 characters. If the output ends with the panic of a
+/// Rust program, returns its location and message instead of the advice that follows them.
 pub fn last_line(output: &str) -> Option<String> {
     let output = &without_sequences(output);
     let lines = output.lines().map(str::trim);

@@ -1,7 +1,7 @@
 //! Creates, opens and removes the keys of deployed programs.
 //!
-//! The processes of a program authenticate each other with its key. Tasks with the role and the user of the program receive
-//! it as the secret [`key_secret`]. All functions need the permission to run such tasks.
+//! The processes of a program authenticate each other with its key. Tasks with the role and the user of the program
+//! receive it as the secret [`key_secret`]. All functions need the permission to run such tasks.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -25,8 +25,8 @@ pub struct Opened {
     pub key: ProgramKey,
     /// User whose tasks receive the key.
     pub user: String,
-    /// Up to 64 running tasks that have the key and a port, those with volumes first. A new master learns them within a few
-    /// seconds.
+    /// Up to 64 running tasks that have the key and a port, those with volumes first. A new master learns them within a
+    /// few seconds.
     pub tasks: Vec<ProgramTask>,
 }
 
@@ -67,8 +67,8 @@ impl From<AskError> for ProgramError {
     }
 }
 
-/// Opens a program, and creates its key if it has none. `user`: the user of its tasks. `None`: its present one, or else the
-/// default user of the client.
+/// Opens a program, and creates its key if it has none. `user`: the user of its tasks. `None`: its present one, or else
+/// the default user of the client.
 ///
 /// # Errors
 /// The client lacks the permission, the program has another user, or the master does not answer.
@@ -84,7 +84,8 @@ pub async fn create(
 /// Opens an existing program.
 ///
 /// # Errors
-/// The program does not exist ([`ProgramRefusal::NotFound`]), the client lacks the permission, or the master does not answer.
+/// The program does not exist ([`ProgramRefusal::NotFound`]), the client lacks the permission, or the master does not
+/// answer.
 pub async fn open(master: &MasterClient, role: &Role, name: &str) -> Result<Opened, ProgramError> {
     request(master, role, name, false, None).await
 }

@@ -15,11 +15,11 @@ use crate::process::SchedulerProcess;
 const ANSWER: Duration = Duration::from_secs(10);
 /// Minimum interval at which the states of the published ports are requested.
 const SURVEY: Duration = Duration::from_secs(2);
-/// Minimum pause after an answer with these states, as a multiple of the time that it took. Limits the load of the master
-/// if many machines publish many ports.
+/// Minimum pause after an answer with these states, as a multiple of the time that it took. Limits the load of the
+/// master if many machines publish many ports.
 const PAUSE_FACTOR: u32 = 10;
-/// Maximum number of machines that are listed for each port and state. Each takes about 100 bytes, and an answer with more
-/// than 16 MiB does not arrive.
+/// Maximum number of machines that are listed for each port and state. Each takes about 100 bytes, and an answer with
+/// more than 16 MiB does not arrive.
 const MACHINES_MAX: u32 = 50;
 /// Maximum time for the master to report the taken ports. Without a change, it answers after 30 s.
 const WATCH: Duration = Duration::from_secs(45);
@@ -63,8 +63,8 @@ impl Publishing {
 }
 
 impl<F: Framework + ?Sized> SchedulerProcess<F> {
-    /// Sends changed services at once, also while an answer is awaited. So an agent knows a service before it starts a task
-    /// that has its address or uses its name.
+    /// Sends changed services at once, also while an answer is awaited. So an agent knows a service before it starts a
+    /// task that has its address or uses its name.
     pub(crate) fn publish_before_tasks(&mut self, ctx: &mut Context<Self>) {
         if let Some(services) = self.framework.services() {
             self.publishing.asking.take_if(|it| !Arc::ptr_eq(it, &services));
@@ -117,7 +117,8 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
         });
     }
 
-    /// Passes each new list of taken ports to the framework, until the subscription ends. `version`: that of the last list.
+    /// Passes each new list of taken ports to the framework, until the subscription ends. `version`: that of the last
+    /// list.
     fn watch_taken_ports(
         &mut self,
         subscription: u64,

@@ -104,8 +104,8 @@ impl Requests {
     }
 }
 
-/// Returns the list as it is sent: requests for equal tasks are merged under the name of the first one, unless their places
-/// depend on each other, and those that can start come first. Longer lists are cut off.
+/// Returns the list as it is sent: requests for equal tasks are merged under the name of the first one, unless their
+/// places depend on each other, and those that can start come first. Longer lists are cut off.
 pub fn merge_requests(list: Vec<TaskRequest>) -> Vec<TaskRequest> {
     let mut merged: Vec<TaskRequest> = Vec::new();
     for request in list.into_iter().filter(|request| request.count > 0) {

@@ -25,16 +25,16 @@ use crate::start::{AnyFramework, Handle, Remote, start_any};
 pub(crate) const DEFAULT_MASTER: &str = "127.0.0.1:5050";
 /// Default time limit for the first answer of the master.
 const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Default time limit with a list of masters. A master whose machine is off takes ten seconds of it, and the others may have to
-/// elect a leader.
+/// Default time limit with a list of masters. A master whose machine is off takes ten seconds of it, and the others may
+/// have to elect a leader.
 const SUBSCRIBE_TIMEOUT_OF_LIST: Duration = Duration::from_secs(20);
 /// Environment variables with the address of the master. The first one that is set counts.
 const MASTER_VARIABLES: [&str; 2] = ["TEPUI_MASTER", "MESOS_MASTER"];
 
 /// Runs a framework on this thread until it ends.
 ///
-/// The address of the master comes from the argument `--master`, `TEPUI_MASTER` or `MESOS_MASTER`. The default is
-/// this machine. With `--http`, the framework uses the HTTP API: see [`Options`]. Ctrl-C and SIGTERM ask the framework to
+/// The address of the master comes from the argument `--master`, `TEPUI_MASTER` or `MESOS_MASTER`. The default is this
+/// machine. With `--http`, the framework uses the HTTP API: see [`Options`]. Ctrl-C and SIGTERM ask the framework to
 /// stop ([`Framework::on_interrupted`]): its tasks end, unless it has a [state](Options::kept_in) with which the next
 /// start takes them over. With `--end-tasks` they end in any case. A second signal ends the program at once.
 ///
@@ -354,8 +354,8 @@ impl Options {
         self
     }
 
-    /// Sets the time limit for the first answer of the master. `None`: no limit. The default is 5 seconds, and 20 with a
-    /// list of masters.
+    /// Sets the time limit for the first answer of the master. `None`: no limit. The default is 5 seconds, and 20 with
+    /// a list of masters.
     #[must_use]
     pub fn subscribe_timeout(mut self, timeout: Option<Duration>) -> Options {
         self.subscribe_timeout = Some(timeout.unwrap_or(Duration::MAX));

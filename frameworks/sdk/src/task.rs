@@ -137,16 +137,17 @@ impl Task {
         self
     }
 
-    /// Names the [request](crate::Framework::requests) that the task belongs to. The master counts its tasks by this name,
-    /// for constraints that compare them. By default, it is the request of the offer.
+    /// Names the [request](crate::Framework::requests) that the task belongs to. The master counts its tasks by this
+    /// name, for constraints that compare them. By default, it is the request of the offer.
     #[must_use]
     pub fn request(mut self, name: impl Into<String>) -> Task {
         self.request = Some(name.into());
         self
     }
 
-    /// Prefers agents with these hostnames, for example those that have its input. A [`WorkQueue`](crate::work::WorkQueue)
-    /// launches the task elsewhere after its item has waited for this time. Without hostnames, all agents are equal.
+    /// Prefers agents with these hostnames, for example those that have its input. A
+    /// [`WorkQueue`](crate::work::WorkQueue) launches the task elsewhere after its item has waited for this time.
+    /// Without hostnames, all agents are equal.
     ///
     /// [`Calls::accept`](crate::Calls::accept) launches it on the given offer in any case.
     #[must_use]

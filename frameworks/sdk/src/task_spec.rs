@@ -62,7 +62,8 @@ pub struct TaskSpec {
     /// Names of secrets by their places: the name of a variable, or the path of a file.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub secrets: BTreeMap<String, String>,
-    /// Rules for the agents of the task. [`constraints`](TaskSpec::constraints) adds those that follow from other fields.
+    /// Rules for the agents of the task. [`constraints`](TaskSpec::constraints) adds those that follow from other
+    /// fields.
     #[serde(deserialize_with = "crate::placement::read_constraints")]
     pub constraints: Vec<Constraint>,
     /// Operating system user that runs the command. `None`: that of the agent.

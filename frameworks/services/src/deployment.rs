@@ -44,8 +44,8 @@ pub struct Deployment {
     pub version: Version,
     /// Previous definition of each changed app; `None` for a new app.
     pub before: BTreeMap<PathId, Option<Definition>>,
-    /// Definitions that apps keep until their step, in place of the previous ones, which were not deployed: another deployment
-    /// was stopped before it reached them. `None`: the app has had no instances yet.
+    /// Definitions that apps keep until their step, in place of the previous ones, which were not deployed: another
+    /// deployment was stopped before it reached them. `None`: the app has had no instances yet.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub held: BTreeMap<PathId, Option<Definition>>,
     /// Previous definition of each changed group; `None` for a new group.
@@ -138,8 +138,8 @@ impl Deployment {
         })
     }
 
-    /// Returns what is left to do if a newer deployment takes over some apps. Apps that depend on these continue to wait for
-    /// them. `layers`: all apps, in the order of their dependencies. `None`: nothing is left.
+    /// Returns what is left to do if a newer deployment takes over some apps. Apps that depend on these continue to
+    /// wait for them. `layers`: all apps, in the order of their dependencies. `None`: nothing is left.
     pub(crate) fn without(
         &self,
         is_taken: impl Fn(&PathId) -> bool,

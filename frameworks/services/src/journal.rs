@@ -21,8 +21,8 @@ use crate::view;
 const KEPT: usize = 10_000;
 /// Maximum number of events in one answer.
 const PAGE: usize = 500;
-/// Maximum number of steps of a plan that the event of each step repeats. Longer plans are only in the events of the first
-/// step and of the end, so that the events grow in proportion to the steps.
+/// Maximum number of steps of a plan that the event of each step repeats. Longer plans are only in the events of the
+/// first step and of the end, so that the events grow in proportion to the steps.
 const REPEATED_STEPS_MAX: usize = 20;
 
 /// An event.

@@ -52,8 +52,8 @@ pub fn has_away(view: &AppView) -> bool {
     view.tasks.iter().any(|it| it.state == "TASK_UNREACHABLE")
 }
 
-/// Treats the instances on agents that the master lists as away as unreachable. Their scheduler learns that only later. Returns
-/// whether there are any.
+/// Treats the instances on agents that the master lists as away as unreachable. Their scheduler learns that only later.
+/// Returns whether there are any.
 pub fn mark_away(view: &mut AppView, agents: &BTreeSet<String>) -> bool {
     let mut is_marked = false;
     for task in view.tasks.iter_mut().filter(|it| it.ready && agents.contains(&it.agent_id)) {
@@ -80,8 +80,8 @@ pub struct Observer {
 }
 
 impl Observer {
-    /// Adds a view of the apps of the change `version`. `now` is the time since the change, and `is_complete` tells whether
-    /// its deployment has ended.
+    /// Adds a view of the apps of the change `version`. `now` is the time since the change, and `is_complete` tells
+    /// whether its deployment has ended.
     pub fn look<'a>(
         &mut self,
         apps: impl IntoIterator<Item = &'a AppView>,
@@ -145,8 +145,8 @@ impl Observer {
         }
     }
 
-    /// Returns whether all instances of the current definition are ready, and those without health checks have run for a
-    /// while.
+    /// Returns whether all instances of the current definition are ready, and those without health checks have run for
+    /// a while.
     fn is_steady(&mut self, view: &AppView, is_complete: bool, now: Duration) -> bool {
         // A restart that was stopped leaves instances of earlier versions with the same definition.
         let is_current = |task: &&TaskView| is_complete || task.config == view.config;
@@ -174,8 +174,8 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// Returns a line about an app, unless it has been returned before. An app that fails again and again is reported once
-    /// for each reason.
+    /// Returns a line about an app, unless it has been returned before. An app that fails again and again is reported
+    /// once for each reason.
     pub fn news(&mut self, app: &PathId, reasons: &[Wait]) -> Option<String> {
         let failed = reasons.iter().find(|it| it.code == Wait::RETRY);
         self.has_failed |= failed.is_some();

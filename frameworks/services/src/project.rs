@@ -31,8 +31,8 @@ pub(crate) const AWAITED_HEALTHY: &str = "tepui.compose.awaited-healthy";
 pub struct Project {
     /// Exact name. Several names have the same group, such as `my-shop` and `my_shop`.
     pub name: String,
-    /// Images that the apps run, or will run after the next `up`. All entries with one name change together. They only differ after
-    /// the rollback of one app, or if 0.1.5 has stored them.
+    /// Images that the apps run, or will run after the next `up`. All entries with one name change together. They only
+    /// differ after the rollback of one app, or if 0.1.5 has stored them.
     pub images: BTreeMap<PathId, Pinned>,
     /// Apps that have written files as a user of the machines, which the user of their image may be unable to read.
     pub as_submitter: BTreeSet<PathId>,
@@ -70,7 +70,8 @@ impl Pinned {
 }
 
 impl App {
-    /// Returns what a definition shows of its image. Volumes of instances count as those of the image, so that none is dropped.
+    /// Returns what a definition shows of its image. Volumes of instances count as those of the image, so that none is
+    /// dropped.
     pub(crate) fn image_facts(&self) -> ImageFacts {
         let mut facts = ImageFacts::default();
         self.pinned_digest().unwrap_or_default().clone_into(&mut facts.digest);
@@ -89,8 +90,8 @@ impl Project {
         self.images.iter().filter(|(_, it)| app.has_image(&it.image))
     }
 
-    /// Returns the image that was chosen for the name of an app's image, and the app of that entry. If entries differ, that of the
-    /// app itself counts, and then one with data.
+    /// Returns the image that was chosen for the name of an app's image, and the app of that entry. If entries differ,
+    /// that of the app itself counts, and then one with data.
     pub fn image_for(&self, app: &App) -> Option<(&PathId, &Pinned)> {
         let all = self.with_image_of(app);
         all.max_by_key(|(id, it)| (**id == app.id, !it.facts.digest.is_empty(), it.has_data))

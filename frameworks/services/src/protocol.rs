@@ -39,8 +39,9 @@ protocol! {
         message ShowProject { group: PathId } -> Result<Option<Project>, String>;
         /// Deletes the record of a Compose project, with the digests of its images. No effect while it has apps.
         message ForgetProject { group: PathId } -> Result<(), String>;
-        /// Gives apps without instances the number that they last had. The same deployment replaces the instances of the apps in
-        /// `restarted`, so that all dependencies hold. `force`: stops deployments that are changing any of them.
+        /// Gives apps without instances the number that they last had. The same deployment replaces the instances of
+        /// the apps in `restarted`, so that all dependencies hold. `force`: stops deployments that are changing any of
+        /// them.
         message Resume { apps: Vec<PathId>, restarted: Vec<PathId>, force: bool } -> Result<Deployed, String>;
         /// Sets the time between SIGTERM and SIGKILL for the present instances of apps, which the next change will end.
         message SetStopTimeout { apps: Vec<PathId>, timeout: Duration } -> Result<(), String>;
@@ -56,7 +57,8 @@ protocol! {
         message Stranded { agent_id: AgentId } -> Result<Vec<(PathId, u32)>, String>;
         /// Returns the persistent volumes of all apps, also of those that were removed.
         message Volumes {} -> Result<Vec<AppVolume>, String>;
-        /// Claims the named volumes of the app in this JSON for a task of the client, and chooses its image, without storing the app.
+        /// Claims the named volumes of the app in this JSON for a task of the client, and chooses its image, without
+        /// storing the app.
         message ClaimVolumes { json: String, options: VolumeOptions } -> Result<Claimed, String>;
         /// Returns the addresses that a new instance in this group would find in `TEPUI_PEERS`.
         message Peers { group: PathId } -> Result<Vec<SocketAddr>, String>;
@@ -68,10 +70,11 @@ protocol! {
         message RestartAll { apps: Vec<PathId>, force: bool } -> Result<Deployed, String>;
         /// Deploys an earlier version of an app. `None`: the version before the current one.
         message RollBack { app: PathId, version: Option<Version>, force: bool } -> Result<Deployed, String>;
-        /// Like [`RollBack`] without a version, if the last change of the app still has the version `from`. Otherwise it changes
-        /// nothing and returns `None`, so that several clients can undo the same change.
+        /// Like [`RollBack`] without a version, if the last change of the app still has the version `from`. Otherwise
+        /// it changes nothing and returns `None`, so that several clients can undo the same change.
         message Revert { app: PathId, from: Version } -> Result<Option<Deployed>, String>;
-        /// Removes an app, or a group with everything in it. Without `volumes`, apps with persistent volumes are refused.
+        /// Removes an app, or a group with everything in it. Without `volumes`, apps with persistent volumes are
+        /// refused.
         message Remove {
             path: PathId,
             force: bool,
@@ -80,9 +83,10 @@ protocol! {
         } -> Result<Deployed, String>;
         /// Starts a slot without its data, on any machine. Its volumes stay where they are.
         message AbandonSlot { app: PathId, slot: u32 } -> Result<(), String>;
-        /// Starts a slot with a volume that no instance uses, or decides that it keeps its present one. `to`: the app that gets
-        /// the volume, if not the one that had it. `host`: host name or ID of the agent, if several have a copy. Schedulers
-        /// whose [`Volumes`] have no `agent_id` ignore both. Returns the name of the slot and the machine with the volume.
+        /// Starts a slot with a volume that no instance uses, or decides that it keeps its present one. `to`: the app
+        /// that gets the volume, if not the one that had it. `host`: host name or ID of the agent, if several have a
+        /// copy. Schedulers whose [`Volumes`] have no `agent_id` ignore both. Returns the name of the slot and the
+        /// machine with the volume.
         message ReattachVolume {
             volume: String,
             #[serde(default)]

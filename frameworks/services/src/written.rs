@@ -37,7 +37,8 @@ impl Written {
         names.filter_map(|name| self.0.get(&name))
     }
 
-    /// Returns the volumes of the first instance of a Compose service. Its definition lacks those of its image until that is known.
+    /// Returns the volumes of the first instance of a Compose service. Its definition lacks those of its image until
+    /// that is known.
     pub fn of_first_instance<'a>(&'a self, app: &App) -> Vec<&'a NamedVolume> {
         let Some((project, service)) = app.labels.get(PROJECT).zip(app.labels.get(SERVICE)) else {
             return Vec::new();
@@ -63,8 +64,8 @@ impl App {
         volume.label.writers.iter().find(|it| it.image == image)
     }
 
-    /// Returns whether the files that the app finds in a volume were written as the user of a task, and not as that of an image.
-    /// `None`: unknown.
+    /// Returns whether the files that the app finds in a volume were written as the user of a task, and not as that of
+    /// an image. `None`: unknown.
     pub fn finds_files_of_submitter(&self, volume: &NamedVolume) -> Option<bool> {
         let writers = &volume.label.writers;
         let own = writers.iter().find(|it| it.app == self.id.as_str());

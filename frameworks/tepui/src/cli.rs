@@ -62,8 +62,8 @@ pub(crate) struct Cli {
 }
 
 impl Cli {
-    /// Parses a [translated](crate::mesos::translate) command line and the environment variables of its flags. Exits with a
-    /// message if that fails.
+    /// Parses a [translated](crate::mesos::translate) command line and the environment variables of its flags. Exits
+    /// with a message if that fails.
     ///
     /// An empty variable counts as not set: settings files have lines such as `MESOS_HOSTNAME=`.
     pub(crate) fn read(arguments: &[OsString]) -> Cli {
@@ -96,7 +96,8 @@ impl Cli {
     }
 }
 
-/// Prints an error of clap, or the help, and exits. Clap quotes arguments as they are, so control characters are escaped here.
+/// Prints an error of clap, or the help, and exits. Clap quotes arguments as they are, so control characters are
+/// escaped here.
 fn exit_with(error: &clap::Error, arguments: &[OsString]) -> ! {
     let has_controls = |word: &OsString| {
         let word = word.to_string_lossy();

@@ -31,8 +31,8 @@ const READ_BYTES: usize = 64 << 10;
 /// Number of pieces of [`PIECE_MAX`] bytes that are read ahead.
 const AHEAD: usize = 4;
 
-/// Copies a file or directory of a task to this machine. `to` follows the rules of `docker cp`; `-` is standard output, which
-/// gets the content of a file, or a tar archive of a directory.
+/// Copies a file or directory of a task to this machine. `to` follows the rules of `docker cp`; `-` is standard output,
+/// which gets the content of a file, or a tar archive of a directory.
 ///
 /// # Errors
 /// Fails if something cannot be read or written. No file is incomplete then.
@@ -87,8 +87,8 @@ async fn download_log(sandbox: &Sandbox, path: &str, to: &Path) -> Result<()> {
     file.finish().map_err(written)
 }
 
-/// Copies a local file or directory into a task. `to` follows the rules of `docker cp`, except that missing directories in the
-/// sandbox are created. The path `-` is standard input.
+/// Copies a local file or directory into a task. `to` follows the rules of `docker cp`, except that missing directories
+/// in the sandbox are created. The path `-` is standard input.
 ///
 /// # Errors
 /// Fails if something cannot be read or written. No file is incomplete then.

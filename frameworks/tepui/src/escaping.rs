@@ -27,8 +27,8 @@ pub(crate) fn lines(text: &str, has_colours: bool) -> Cow<'_, str> {
     escape(text, |rest| rest.starts_with(['\n', '\t']) || has_colours && is_colour(rest))
 }
 
-/// Writes the escapes of JSON, so that JSON and quoted YAML keep their meaning. `keeps` receives the text from a control
-/// character on.
+/// Writes the escapes of JSON, so that JSON and quoted YAML keep their meaning. `keeps` receives the text from a
+/// control character on.
 fn escape(text: &str, keeps: impl Fn(&str) -> bool) -> Cow<'_, str> {
     let controls = |c: char| c.is_control() || DIRECTIONS.iter().any(|it| it.contains(&c));
     if !text.contains(controls) {

@@ -14,8 +14,8 @@ pub(crate) enum Writer {
     Agent,
 }
 
-/// Checks local files, each with its name in the task. The name `.` stands for the content of a directory. `mounts`: paths of
-/// the volumes in the task.
+/// Checks local files, each with its name in the task. The name `.` stands for the content of a directory. `mounts`:
+/// paths of the volumes in the task.
 ///
 /// # Errors
 /// Fails if a file would replace another one or the output of the task, or collides with a volume.
@@ -66,7 +66,8 @@ fn entries(directory: &Path) -> impl Iterator<Item = PathBuf> {
     all.map(|entry| entry.file_name().into())
 }
 
-/// Returns two different files that get the same path if `first` and `second` get the same name. Directories are merged.
+/// Returns two different files that get the same path if `first` and `second` get the same name. Directories are
+/// merged.
 fn collision(first: &Path, second: &Path) -> Option<(PathBuf, PathBuf)> {
     let both = || (first.to_owned(), second.to_owned());
     if first.canonicalize().ok() == second.canonicalize().ok() {

@@ -130,8 +130,8 @@ pub(crate) fn weights(value: &str) -> Result<Weights, String> {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Weights(pub(crate) BTreeMap<Role, Weight>);
 
-/// Parses amounts of resources, such as `cpus:4;mem:4096`. Rejects a misspelled `cpus`, `gpus`, `mem` or `disk`, which would
-/// have no effect.
+/// Parses amounts of resources, such as `cpus:4;mem:4096`. Rejects a misspelled `cpus`, `gpus`, `mem` or `disk`, which
+/// would have no effect.
 pub(crate) fn quantities(value: &str) -> Result<ResourceQuantities, String> {
     let quantities: ResourceQuantities = read(value)?;
     quantities.iter().try_for_each(|(name, _)| check_name(name))?;

@@ -34,8 +34,8 @@ pub(crate) fn warn_missing_port(command: &[String], has_ports: bool) {
     }
 }
 
-/// Prints as whom the own program of an image runs, unless that is up to the image. `user`: the submitter, and `master`:
-/// the user of the master, if that runs on this machine.
+/// Prints as whom the own program of an image runs, unless that is up to the image. `user`: the submitter, and
+/// `master`: the user of the master, if that runs on this machine.
 pub(crate) fn warn_image_user(user: &str, master: Option<LocalUser>) {
     if let Some(advice) = image_user(user, master, LocalUser::own()) {
         output::note(&format!("tepui: {advice}"));
@@ -52,7 +52,8 @@ fn image_user(user: &str, master: Option<LocalUser>, own: LocalUser) -> Option<S
     (user != "root" && master != Some(own)).then(|| not_image_user(user))
 }
 
-/// Explains the failure of a program of an image that has run as `user` of the machine. `said` is the end of its output.
+/// Explains the failure of a program of an image that has run as `user` of the machine. `said` is the end of its
+/// output.
 pub(crate) fn denied(user: &str, said: &str) -> Option<String> {
     let is_denied = said.contains("Permission denied") || said.contains("Operation not permitted");
     (is_denied && user != "root").then(|| not_image_user(user))

@@ -130,8 +130,8 @@ impl JobFiles {
         }
     }
 
-    /// Like [`unpacked_by`](JobFiles::unpacked_by), but a program with arguments becomes a single line, so that ids with
-    /// the arguments of a command stay short.
+    /// Like [`unpacked_by`](JobFiles::unpacked_by), but a program with arguments becomes a single line, so that ids
+    /// with the arguments of a command stay short.
     ///
     /// # Errors
     /// Fails if an argument contains a NUL byte.
@@ -171,7 +171,8 @@ pub(crate) fn typed(command: &str) -> &str {
     line.or_else(words).unwrap_or(command)
 }
 
-/// Returns whether a file is packed. A relative path that does not exist here may be below --frameworks-home on the agents.
+/// Returns whether a file is packed. A relative path that does not exist here may be below --frameworks-home on the
+/// agents.
 fn travels(file: &str) -> bool {
     is_relative(file) && Path::new(file).exists()
 }

@@ -20,7 +20,8 @@ use crate::output;
 
 /// Default log level of daemons.
 const DAEMON_LEVEL: &str = "info";
-/// Default log level of commands. They print errors themselves, also those of refused connections and unreachable seeds.
+/// Default log level of commands. They print errors themselves, also those of refused connections and unreachable
+/// seeds.
 const COMMAND_LEVEL: &str = "warn,libproc::security::denials=error,libproc::cluster::members=error";
 
 /// Variable with the file of the audit log.

@@ -19,8 +19,8 @@ enum Misplaced {
     Noted(String),
 }
 
-/// Refuses options of `tepui` behind a quoted command line, and notes those that may be meant for `tepui`. `line` is the
-/// whole command line.
+/// Refuses options of `tepui` behind a quoted command line, and notes those that may be meant for `tepui`. `line` is
+/// the whole command line.
 ///
 /// # Errors
 /// Fails if there is an option to refuse, and names the first one and its place.
@@ -56,8 +56,8 @@ pub(crate) fn check(
     }
 }
 
-/// Notes an option between the service and the command of `compose run`, which Docker would pass to the container. `before`: the
-/// words before the command.
+/// Notes an option between the service and the command of `compose run`, which Docker would pass to the container.
+/// `before`: the words before the command.
 fn after_service(before: &[OsString], service: &str) -> Option<String> {
     let place = before.iter().rposition(|word| word == service)?;
     let option = before.get(place + 1).filter(|word| *word != "--")?.display();

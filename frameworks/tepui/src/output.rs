@@ -1,5 +1,5 @@
-//! Output on stdout: text and JSON, with colours only on terminals. All text is escaped: only bytes of tasks and files are
-//! printed as they are.
+//! Output on stdout: text and JSON, with colours only on terminals. All text is escaped: only bytes of tasks and files
+//! are printed as they are.
 
 use std::io::{self, IsTerminal, Write};
 use std::path::Path;
@@ -16,8 +16,8 @@ static STDOUT_IS_OPEN: AtomicBool = AtomicBool::new(false);
 /// True while the last line of our stderr has no newline.
 static STDERR_IS_OPEN: AtomicBool = AtomicBool::new(false);
 
-/// An error of a write to our stdout or stderr. Distinguishes closed output, with which a command succeeds, from a closed
-/// connection, with which it fails.
+/// An error of a write to our stdout or stderr. Distinguishes closed output, with which a command succeeds, from a
+/// closed connection, with which it fails.
 #[derive(Debug)]
 pub(crate) struct OutputError(pub(crate) io::Error);
 
@@ -149,8 +149,8 @@ pub(crate) enum Existing {
     Replaced,
 }
 
-/// Writes a file that the user has named: see [`OutputFile`]. Returns true if it is standard output, where no other text may
-/// appear.
+/// Writes a file that the user has named: see [`OutputFile`]. Returns true if it is standard output, where no other
+/// text may appear.
 ///
 /// # Errors
 /// Fails if it cannot be written, or exists and is to be kept.
@@ -182,8 +182,8 @@ pub(crate) fn create(path: &Path, access: Access, existing: Existing) -> Result<
     created.map_err(|error| not_written(path, &error))
 }
 
-/// Returns an error with the name of a file. The cause is only a text: the closed end of a pipe is a success on standard output,
-/// but not here.
+/// Returns an error with the name of a file. The cause is only a text: the closed end of a pipe is a success on
+/// standard output, but not here.
 pub(crate) fn not_written(path: &Path, error: &io::Error) -> anyhow::Error {
     let path = Shown(path);
     match error.kind() {

@@ -24,8 +24,8 @@ impl ClientRights {
         Ok(ClientRights(access.client.filter(|_| !access.has_acls)))
     }
 
-    /// Returns the role that the user has chosen, or else the only one in which the client may run tasks. Without any, it is `*`,
-    /// and the master explains what the client lacks.
+    /// Returns the role that the user has chosen, or else the only one in which the client may run tasks. Without any,
+    /// it is `*`, and the master explains what the client lacks.
     ///
     /// # Errors
     /// Fails if the user has to choose between several roles.

@@ -122,7 +122,8 @@ impl SecurityFlags {
         }
     }
 
-    /// Adds to the error of a command that only uses these flags that it has not used the access token, if only that is set.
+    /// Adds to the error of a command that only uses these flags that it has not used the access token, if only that is
+    /// set.
     pub(crate) fn without_token(&self, command: &str, error: anyhow::Error) -> anyhow::Error {
         let has_token = std::env::var_os(TOKEN_FILE).is_some_and(|file| !file.is_empty());
         match has_token && self.secret_file.is_empty() && self.tls_cert.is_none() {

@@ -150,8 +150,8 @@ fn collect(command: &clap::Command, names: &mut BTreeSet<String>) {
     }
 }
 
-/// Logs a warning for each `TEPUI_`, `MESOS_` or `LIBPROCESS_` variable of this process that has no effect, or was written
-/// for a shell.
+/// Logs a warning for each `TEPUI_`, `MESOS_` or `LIBPROCESS_` variable of this process that has no effect, or was
+/// written for a shell.
 pub(crate) fn warn_unknown(command: &clap::Command) {
     let names = Names::new(command);
     let is_task = std::env::var_os("MESOS_SANDBOX").is_some();

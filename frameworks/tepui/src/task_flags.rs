@@ -127,11 +127,12 @@ pub(crate) struct TaskFlags {
     /// Operating system user to run as [default: you, or with an access token the user of your grant]
     #[arg(long, value_name = "USER")]
     pub(crate) run_as: Option<String>,
-    /// Time for a task to end before it is killed, such as 1m for a database [default: 10s with an image or a persistent
-    /// or named volume, else 3s]
+    /// Time for a task to end before it is killed, such as 1m for a database [default: 10s with an image or a
+    /// persistent or named volume, else 3s]
     #[arg(long, value_name = "TIME", value_parser = flags::duration)]
     stop_timeout: Option<Duration>,
-    /// Run as the user of the image. The root of the container is the user of the task, and has no more rights on the machine
+    /// Run as the user of the image. The root of the container is the user of the task, and has no more rights on the
+    /// machine
     #[arg(long, requires = "image", help_heading = CONTAINER)]
     pub(crate) image_user: bool,
     /// User of the image that runs the command, as a name or UID[:GID]. Implies --image-user
@@ -140,7 +141,8 @@ pub(crate) struct TaskFlags {
     /// When to pull the image: always, or only if it is missing on the agent
     #[arg(long, value_name = "always|missing", requires = "image", help_heading = CONTAINER, value_parser = ["always", "missing"])]
     pub(crate) pull: Option<String>,
-    /// Secret with the credentials for the registry, in the format of Docker's config.json [default: those of the agent]
+    /// Secret with the credentials for the registry, in the format of Docker's config.json [default: those of the
+    /// agent]
     #[arg(long, value_name = "NAME", requires = "image", help_heading = CONTAINER)]
     pull_secret: Option<String>,
     /// Directory in which the command starts [default: that of the image]

@@ -30,8 +30,8 @@ const PIECES_MAX: usize = 4;
 const READ_BYTES: usize = 16 << 10;
 /// Ctrl-D, which ends the input of a terminal.
 const END_OF_INPUT: u8 = 4;
-/// Interval at which Ctrl-D is repeated. It ends only one read, and is lost if the program changes the mode of its terminal
-/// first, as bash does.
+/// Interval at which Ctrl-D is repeated. It ends only one read, and is lost if the program changes the mode of its
+/// terminal first, as bash does.
 const END_REPEAT: Duration = Duration::from_secs(1);
 /// Ctrl-P, Ctrl-Q: detaches from a task.
 const DETACH: [u8; 2] = [16, 17];

@@ -60,7 +60,8 @@ impl RequestId {
         RequestId::from_bits(u128::from(DATED) << 96 | ms << RANDOM_BITS | u128::from(random))
     }
 
-    /// Returns when the id was created, in milliseconds since 1970. `None` for a name, and for an id of an earlier release.
+    /// Returns when the id was created, in milliseconds since 1970. `None` for a name, and for an id of an earlier
+    /// release.
     #[must_use]
     pub fn issued_ms(self) -> Option<u64> {
         let ms = (self.to_bits() % (1 << 96)) >> RANDOM_BITS;

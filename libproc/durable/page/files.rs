@@ -1,5 +1,5 @@
-//! The files of the page of a program. This module is part of two crates: `durable` serves them without a cluster, and the master
-//! for deployed programs. Hosts never do, because their scripts would get the credentials of the console.
+//! The files of the page of a program. This module is part of two crates: `durable` serves them without a cluster, and
+//! the master for deployed programs. Hosts never do, because their scripts would get the credentials of the console.
 
 pub(super) struct File {
     name: &'static str,

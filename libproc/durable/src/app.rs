@@ -45,16 +45,17 @@ impl App {
     }
 
     /// Adds a value, such as settings or the client of a payment provider. [Methods](crate::Cx::get) and
-    /// [steps](crate::Step::get) find it by its type. It replaces an earlier value of this type, so a test can pass a fake.
+    /// [steps](crate::Step::get) find it by its type. It replaces an earlier value of this type, so a test can pass a
+    /// fake.
     #[must_use]
     pub fn with<T: Send + Sync + 'static>(mut self, value: T) -> App {
         self.values.insert(TypeId::of::<T>(), Box::new(value));
         self
     }
 
-    /// Adds [routes](crate::guide::routes) to the HTTP port: an axum router, or any other service of tower. They need no token,
-    /// and get all paths except `/health`, `/metrics`, those below `/KIND/` and, without a cluster, `/_tepui/`.
-    /// Each host calls `routes` once.
+    /// Adds [routes](crate::guide::routes) to the HTTP port: an axum router, or any other service of tower. They need
+    /// no token, and get all paths except `/health`, `/metrics`, those below `/KIND/` and, without a cluster,
+    /// `/_tepui/`. Each host calls `routes` once.
     ///
     /// # Panics
     /// If the program already has routes. Combine them with axum's `Router::merge`.
@@ -73,8 +74,9 @@ impl App {
 
     /// Runs the program until it receives SIGINT or SIGTERM.
     ///
-    /// Under `tepui actors deploy`, it is one host of the deployment. Otherwise it reads [options](crate::guide::running) from the
-    /// command line, and runs alone with its data in a file, or as one of several hosts with [PostgreSQL](crate::guide::postgres).
+    /// Under `tepui actors deploy`, it is one host of the deployment. Otherwise it reads
+    /// [options](crate::guide::running) from the command line, and runs alone with its data in a file, or as one of
+    /// several hosts with [PostgreSQL](crate::guide::postgres).
     ///
     /// # Errors
     /// If an option is invalid, the port or the file is in use, or the stored entities do not fit this version.

@@ -39,8 +39,8 @@ impl Client {
         Client(Arc::new(Inner { store, entities, shared, is_ending: watch::Sender::new(false) }))
     }
 
-    /// Returns the methods of the entity with this key. Each returns a [`Call`]. An entity that does not exist yet has its
-    /// default state.
+    /// Returns the methods of the entity with this key. Each returns a [`Call`]. An entity that does not exist yet has
+    /// its default state.
     pub fn get<A: Methods>(&self, key: impl AsRef<str>) -> A::Client {
         A::__client(self.target(key.as_ref()))
     }
@@ -57,8 +57,9 @@ impl Client {
         self.target(key.as_ref()).change::<A, M, _>(message, Ok)
     }
 
-    /// Returns the stored state of an entity, and then each later one. Quick changes may be combined, but the latest state always
-    /// arrives: within milliseconds, or ten seconds after a lost connection. An entity that does not exist has its default state.
+    /// Returns the stored state of an entity, and then each later one. Quick changes may be combined, but the latest
+    /// state always arrives: within milliseconds, or ten seconds after a lost connection. An entity that does not exist
+    /// has its default state.
     ///
     /// The stream ends when this host stops. Browsers then connect again, to another host.
     pub fn watch<A: Entity>(&self, key: impl AsRef<str>) -> BoxStream<'static, A> {
@@ -175,8 +176,8 @@ impl Target {
 
 /// The [call](crate::guide::calls) of a method. Awaiting it returns the reply, or a [`Failure`].
 ///
-/// It is repeated for up to a minute if a machine fails, and takes effect once. It fails with 504 after two hosts have failed
-/// during it, because it may be the cause.
+/// It is repeated for up to a minute if a machine fails, and takes effect once. It fails with 504 after two hosts have
+/// failed during it, because it may be the cause.
 #[must_use = "a call does nothing until you `.await` it"]
 pub struct Call<T> {
     send: Sender<T>,
@@ -187,8 +188,8 @@ pub struct Call<T> {
 type Sender<T> = Box<dyn FnOnce(Option<RequestId>) -> BoxFuture<'static, Result<T>> + Send>;
 
 impl<T> Call<T> {
-    /// Adds an idempotency key, like the HTTP header `Idempotency-Key`. For a day, further calls of this method of this entity
-    /// with the same key have no effect, and return the first reply. A method that only reads ignores it.
+    /// Adds an idempotency key, like the HTTP header `Idempotency-Key`. For a day, further calls of this method of this
+    /// entity with the same key have no effect, and return the first reply. A method that only reads ignores it.
     #[doc(alias = "idempotency_key")]
     pub fn key(self, idempotency_key: impl AsRef<str>) -> Call<T>
     where

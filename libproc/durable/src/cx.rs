@@ -18,8 +18,8 @@ use crate::{Methods, log};
 
 /// The context of a method: its key, the time, and posts to other entities.
 ///
-/// Posts, steps and deletions are stored together with the new state when the method returns. After `Err` or a panic, none of
-/// them happens.
+/// Posts, steps and deletions are stored together with the new state when the method returns. After `Err` or a panic,
+/// none of them happens.
 pub struct Cx<A> {
     inner: Inner,
     of: PhantomData<fn() -> A>,
@@ -47,8 +47,8 @@ impl<A> Cx<A> {
         SystemTime::UNIX_EPOCH + Duration::from_millis(self.inner.now_ms)
     }
 
-    /// Returns the methods of another entity. Calling one [posts](crate::guide::posts) a message: it is stored with this
-    /// method's changes, and handled exactly once.
+    /// Returns the methods of another entity. Calling one [posts](crate::guide::posts) a message: it is stored with
+    /// this method's changes, and handled exactly once.
     ///
     /// If the key is empty or too long, this method stores nothing, and its call fails with status 400.
     ///
@@ -79,14 +79,14 @@ impl<A> Cx<A> {
         self.inner.recipient(B::KIND, key.as_ref()).post(M::NAME, &message)
     }
 
-    /// Removes the delayed post or the step with this [name](Post::named). No effect if there is none, or if its message was
-    /// already posted. An attempt that is running continues, and its result is discarded.
+    /// Removes the delayed post or the step with this [name](Post::named). No effect if there is none, or if its
+    /// message was already posted. An attempt that is running continues, and its result is discarded.
     pub fn cancel(&self, name: impl Into<String>) {
         self.inner.effects.borrow_mut().push(Effect::Cancel(name.into()));
     }
 
-    /// Deletes this entity when the method returns: its state, its delayed posts, its steps and the values of its stored
-    /// replies. Other posts are still delivered. The next message finds the default state.
+    /// Deletes this entity when the method returns: its state, its delayed posts, its steps and the values of its
+    /// stored replies. Other posts are still delivered. The next message finds the default state.
     pub fn delete(&self) {
         self.inner.effects.borrow_mut().push(Effect::Delete);
     }
@@ -237,15 +237,15 @@ impl Handle<'_> {
     }
 }
 
-/// A [post](crate::guide::posts) or a [step](crate::guide::steps) whose reply has the type `R`. It is stored when the method
-/// returns, without a further call.
+/// A [post](crate::guide::posts) or a [step](crate::guide::steps) whose reply has the type `R`. It is stored when the
+/// method returns, without a further call.
 pub struct Post<'a, R> {
     handle: Handle<'a>,
     of: PhantomData<fn() -> R>,
 }
 
-/// The reply of a post for which [`then`](Post::then) is not available: it already has a receiver, or its message was declared by
-/// `entity!`.
+/// The reply of a post for which [`then`](Post::then) is not available: it already has a receiver, or its message was
+/// declared by `entity!`.
 #[non_exhaustive]
 pub struct NoReply;
 
@@ -256,7 +256,8 @@ impl<'a, R> Post<'a, R> {
         self
     }
 
-    /// Names a delayed post or a step, for [`Cx::cancel`]. It replaces an earlier one of this entity with the same name.
+    /// Names a delayed post or a step, for [`Cx::cancel`]. It replaces an earlier one of this entity with the same
+    /// name.
     pub fn named(self, name: impl Into<String>) -> Self {
         let name = name.into();
         self.handle.change(|outgoing| outgoing.name = Some(name));

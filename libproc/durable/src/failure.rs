@@ -16,8 +16,8 @@ pub type Result<T = (), E = Failure> = std::result::Result<T, E>;
 
 /// An error with an HTTP status and a message.
 ///
-/// A method that returns it stores nothing, and its caller gets the same value. Over HTTP and in a handler of axum it becomes a
-/// response with this status and the body `{"error": "…"}`.
+/// A method that returns it stores nothing, and its caller gets the same value. Over HTTP and in a handler of axum it
+/// becomes a response with this status and the body `{"error": "…"}`.
 ///
 /// A call also fails if it gets no reply. The status is then 503 if the method has not run, and 504 if that is unknown.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]

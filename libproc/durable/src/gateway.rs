@@ -1,10 +1,10 @@
 //! The HTTP interface of a deployed host: messages to entities, and their states, as JSON.
 //!
-//! It has a port of its own. The node's port would take the forwarder of services for a local user, and show its status pages
-//! to every client.
+//! It has a port of its own. The node's port would take the forwarder of services for a local user, and show its status
+//! pages to every client.
 //!
-//! This file checks and routes requests. `calls` converts between JSON and the types of a kind, `headers` checks what HTTP lets a
-//! client demand, `server` handles connections, and `page` serves the page of the program.
+//! This file checks and routes requests. `calls` converts between JSON and the types of a kind, `headers` checks what
+//! HTTP lets a client demand, `server` handles connections, and `page` serves the page of the program.
 
 mod arguments;
 mod calls;
@@ -55,8 +55,8 @@ const HEALTH: &str = "/health";
 const METRICS: &str = "/metrics";
 /// Time that each worker has to answer a health check.
 const WORKER: Duration = Duration::from_secs(4);
-/// Time after which an entity's reply is not awaited any longer. A little more than the 30 seconds of `Entities::ask`, whose
-/// own error tells whether the message was handled.
+/// Time after which an entity's reply is not awaited any longer. A little more than the 30 seconds of `Entities::ask`,
+/// whose own error tells whether the message was handled.
 const REPLY: Duration = Duration::from_secs(31);
 const USAGE: &str = "use POST /KIND/KEY/MESSAGE or GET /KIND/KEY, and write / in a key as %2F";
 
@@ -276,7 +276,8 @@ impl Gateway {
         json.map(json_response)
     }
 
-    /// Succeeds if all workers run, and the host is not cut off. Does not depend on the store, because replacing hosts would not repair that.
+    /// Succeeds if all workers run, and the host is not cut off. Does not depend on the store, because replacing hosts
+    /// would not repair that.
     async fn health(&self) -> Outcome {
         let Served { node, witnesses, is_cut_off, .. } = &self.served;
         if is_cut_off.load(Ordering::Relaxed) {

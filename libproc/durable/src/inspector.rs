@@ -1,8 +1,8 @@
 //! The endpoints from which the page of a program gets its data.
 //!
-//! Each task of a deployment serves them below `/inspector/` on the port of its node. Only holders of the program's key are
-//! admitted there: the master checks the rights of a user, and forwards the request. A program without masters serves them on
-//! its HTTP port, and its hosts ask each other with a message.
+//! Each task of a deployment serves them below `/inspector/` on the port of its node. Only holders of the program's key
+//! are admitted there: the master checks the rights of a user, and forwards the request. A program without masters
+//! serves them on its HTTP port, and its hosts ask each other with a message.
 //!
 //! | endpoint | answered by | file |
 //! | --- | --- | --- |
@@ -172,8 +172,8 @@ fn response(outcome: Outcome) -> http::Response {
     http::Response::with(status, "application/json", json)
 }
 
-/// Serves the endpoints that need only the store, in a task of this thread. Replicas call this, so that the page lists keys and
-/// waiting work while hosts crash.
+/// Serves the endpoints that need only the store, in a task of this thread. Replicas call this, so that the page lists
+/// keys and waiting work while hosts crash.
 ///
 /// # Errors
 /// If the node already serves them.

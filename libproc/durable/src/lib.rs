@@ -33,7 +33,8 @@ pub use app::App;
 pub use client::{Call, Client};
 pub use cx::{Cx, NoReply, Post, ReceivesReply, Then};
 pub use failure::{Failure, Result};
-/// Makes a type an entity. Each method of the `impl` block becomes one of its messages: see [entities](guide::entities).
+/// Makes a type an entity. Each method of the `impl` block becomes one of its messages: see
+/// [entities](guide::entities).
 ///
 /// | option | meaning | default |
 /// | --- | --- | --- |

@@ -27,7 +27,8 @@ use options::{Action, Options, Place};
 
 pub use options::STORE_VARIABLE;
 
-/// Runs a program that has a `main` of its own as a host with the database in [`STORE_VARIABLE`], until it receives SIGTERM.
+/// Runs a program that has a `main` of its own as a host with the database in [`STORE_VARIABLE`], until it receives
+/// SIGTERM.
 ///
 /// # Errors
 /// Like [`App::serve`].

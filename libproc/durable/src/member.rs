@@ -113,8 +113,8 @@ impl Access {
         Access { key: key.as_ref().into(), protection }
     }
 
-    /// Returns the token that HTTP clients send as `Authorization: Bearer TOKEN`, until it is replaced for the first time. It
-    /// does not reveal the key.
+    /// Returns the token that HTTP clients send as `Authorization: Bearer TOKEN`, until it is replaced for the first
+    /// time. It does not reveal the key.
     pub fn token(&self) -> String {
         self.token_of(0)
     }
@@ -127,7 +127,8 @@ impl Access {
         }
     }
 
-    /// Returns the token of commands, which get the key from the master each time. It is never printed, and never replaced.
+    /// Returns the token of commands, which get the key from the master each time. It is never printed, and never
+    /// replaced.
     #[doc(hidden)]
     pub fn operator_token(&self) -> String {
         hex(&derive_secret(&self.key, "operator"))
@@ -213,8 +214,8 @@ impl Instance {
         })
     }
 
-    /// Returns the IP address on which the task serves HTTP. Health checks use the loopback interface, and clients that of the
-    /// agent. A cluster on one machine is not exposed to the network.
+    /// Returns the IP address on which the task serves HTTP. Health checks use the loopback interface, and clients that
+    /// of the agent. A cluster on one machine is not exposed to the network.
     pub fn http_ip(&self) -> IpAddr {
         match self.address.ip() {
             IpAddr::V4(Ipv4Addr::LOCALHOST) => Ipv4Addr::LOCALHOST.into(),

@@ -1,4 +1,5 @@
-//! How hosts that share a database find each other: by the addresses in their leases. They need neither DNS nor a list of seeds.
+//! How hosts that share a database find each other: by the addresses in their leases. They need neither DNS nor a list
+//! of seeds.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -18,7 +19,8 @@ const RUNNING: Duration = Duration::from_secs(2);
 /// Interval at which a host reports whom it cannot reach. Longer than the lease of a host that has ended lasts.
 const REPORT: Duration = Duration::from_secs(10);
 
-/// Greets the other hosts, and returns the addresses of those that are not members yet. `None`: they cannot find this host yet.
+/// Greets the other hosts, and returns the addresses of those that are not members yet. `None`: they cannot find this
+/// host yet.
 async fn meet(
     node: &Node,
     store: &Store,
@@ -66,7 +68,8 @@ pub(crate) async fn join(name: &str, node: &Node, store: &Store) -> Result {
     }
 }
 
-/// Decides whether this host is cut off from the others, although it still reaches the database and so keeps its entities.
+/// Decides whether this host is cut off from the others, although it still reaches the database and so keeps its
+/// entities.
 #[derive(Default)]
 struct Contacts(BTreeSet<SocketAddr>);
 
@@ -82,8 +85,8 @@ impl Contacts {
     }
 }
 
-/// Keeps greeting hosts that are not members, so that groups which have started apart merge, and updates `is_cut_off`. Never
-/// completes.
+/// Keeps greeting hosts that are not members, so that groups which have started apart merge, and updates `is_cut_off`.
+/// Never completes.
 pub(crate) async fn follow(node: &Node, store: &Store, is_cut_off: &AtomicBool) {
     let (mut report, mut contacts, mut since) =
         (Instant::now() + REPORT, Contacts::default(), Instant::now());

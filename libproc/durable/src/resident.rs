@@ -1,7 +1,7 @@
 //! A host. It runs the entities of its program, and serves them over HTTP.
 //!
-//! The scheduler of services starts, checks and replaces a deployed host. It has no connection to a master or to a run, and does not end
-//! when it loses contact with others: leases ensure that its entities do not run twice.
+//! The scheduler of services starts, checks and replaces a deployed host. It has no connection to a master or to a run,
+//! and does not end when it loses contact with others: leases ensure that its entities do not run twice.
 
 #[cfg(test)]
 pub(crate) mod tests;
@@ -36,8 +36,8 @@ const DRAIN: Duration = Duration::from_secs(2);
 const BALANCERS: Duration = Duration::from_secs(5);
 pub(crate) const MIB: f64 = (1 << 20) as f64;
 
-/// Runs a deployed host until it receives SIGTERM, and exits. If it cannot start, the reason is the last line of standard error,
-/// which `tepui actors deploy` shows.
+/// Runs a deployed host until it receives SIGTERM, and exits. If it cannot start, the reason is the last line of
+/// standard error, which `tepui actors deploy` shows.
 pub fn run(app: App) -> ! {
     log::install();
     let hosted = libproc::run_main(async {
@@ -160,8 +160,8 @@ impl Resident {
         self
     }
 
-    /// Hosts the entities until `stop` completes. The node has `workers` threads besides its reserved one. Calls `ready` when
-    /// the port is open.
+    /// Hosts the entities until `stop` completes. The node has `workers` threads besides its reserved one. Calls
+    /// `ready` when the port is open.
     pub(crate) async fn serve(
         mut self,
         workers: usize,

@@ -20,8 +20,8 @@ pub struct Step {
 }
 
 impl Step {
-    /// Returns the idempotency key of this step: 32 hexadecimal digits, the same in all its attempts. Send it to the outside
-    /// system, so that a repeat has no further effect.
+    /// Returns the idempotency key of this step: 32 hexadecimal digits, the same in all its attempts. Send it to the
+    /// outside system, so that a repeat has no further effect.
     #[doc(alias = "idempotency_key")]
     pub fn key(&self) -> &str {
         &self.idempotency_key

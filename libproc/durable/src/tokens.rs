@@ -1,4 +1,5 @@
-//! The tokens of the HTTP port. Those of a program with several hosts are derived from its key and a generation, which is in its store.
+//! The tokens of the HTTP port. Those of a program with several hosts are derived from its key and a generation, which
+//! is in its store.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +30,8 @@ struct Generation {
 }
 
 impl Generation {
-    /// Returns the generations whose tokens are accepted. The next one is among them, so that a new token works at once.
+    /// Returns the generations whose tokens are accepted. The next one is among them, so that a new token works at
+    /// once.
     fn accepted(self, now_ms: u64) -> impl Iterator<Item = u64> {
         let previous = self.number.checked_sub(1).filter(|_| now_ms < self.previous_until_ms);
         [self.number, self.number + 1].into_iter().chain(previous)

@@ -56,7 +56,8 @@ impl Usage {
 pub enum Condition {
     /// The store works.
     Serving(Usage),
-    /// The replicas are new, all have lost their data, or a restore was cut off. Call [`Store::create`] or [`Store::restore`].
+    /// The replicas are new, all have lost their data, or a restore was cut off. Call [`Store::create`] or
+    /// [`Store::restore`].
     Blank,
     /// Most replicas have lost their data, and one still has it. Call [`Store::recover`].
     MajorityLost,
@@ -153,8 +154,8 @@ impl Store {
         Ok(Condition::Serving(usage))
     }
 
-    /// Returns true if the store is [blank](Condition::Blank). Hosts of a store that is not a replicated log must check this
-    /// after they [have a lease](Store::ready), and before they host entities.
+    /// Returns true if the store is [blank](Condition::Blank). Hosts of a store that is not a replicated log must check
+    /// this after they [have a lease](Store::ready), and before they host entities.
     ///
     /// # Errors
     /// [`StorageError`] if the store cannot be read.
@@ -193,8 +194,8 @@ impl Store {
         }
     }
 
-    /// Continues a store that has [lost most of its replicas](Condition::MajorityLost) from the remaining one. All others
-    /// must be running, without data. Events that only they had stored are lost, even confirmed ones.
+    /// Continues a store that has [lost most of its replicas](Condition::MajorityLost) from the remaining one. All
+    /// others must be running, without data. Events that only they had stored are lost, even confirmed ones.
     ///
     /// # Errors
     /// [`AdminError::NotRecoverable`] with the reason.

@@ -1,8 +1,8 @@
 //! Counts the attempts of letters, so that one whose handler ends its host becomes a failed post.
 //!
 //! Letters are only counted after their entity was taken over from an expired lease. The first attempt is stored for a
-//! whole page at once, so the loss of a machine costs one commit per page. Later attempts run alone on their host, so that
-//! other letters do not share the count of one that crashes.
+//! whole page at once, so the loss of a machine costs one commit per page. Later attempts run alone on their host, so
+//! that other letters do not share the count of one that crashes.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

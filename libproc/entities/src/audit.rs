@@ -1,4 +1,5 @@
-//! Finds handlers that change the state without storing it. Only in debug builds, because it encodes the state twice more.
+//! Finds handlers that change the state without storing it. Only in debug builds, because it encodes the state twice
+//! more.
 
 use crate::entity::Entity;
 

@@ -51,8 +51,8 @@ impl Store {
         Ok(Snapshot { info: info_of(""), entries: self.scan().await?.entries.try_collect().await? })
     }
 
-    /// Writes the file of a [snapshot](Store::snapshot) to `output`, without holding it in memory. `program` becomes its
-    /// [`cluster`](SnapshotInfo::cluster). Blocks the thread while it writes.
+    /// Writes the file of a [snapshot](Store::snapshot) to `output`, without holding it in memory. `program` becomes
+    /// its [`cluster`](SnapshotInfo::cluster). Blocks the thread while it writes.
     ///
     /// # Errors
     /// [`AdminError`] if the store cannot be read or is blank, or `output` cannot be written.
@@ -87,8 +87,8 @@ impl Store {
         loaded(remote.load(Some(encoded.into())).await)
     }
 
-    /// Like [`restore`](Store::restore), from a file. A replicated log gets all of it at once. Other stores get it in parts,
-    /// refuse while a host is running, and are blank if this is cut off. Blocks the thread while it reads.
+    /// Like [`restore`](Store::restore), from a file. A replicated log gets all of it at once. Other stores get it in
+    /// parts, refuse while a host is running, and are blank if this is cut off. Blocks the thread while it reads.
     ///
     /// # Errors
     /// Like [`restore`](Store::restore), and [`AdminError::File`] if the file cannot be read or is damaged.

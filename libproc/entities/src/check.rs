@@ -222,8 +222,8 @@ fn check_arguments(name: &str, body: &[u8], recode: Recode) -> Result<(), String
 }
 
 impl Kind {
-    /// Returns the name of a field whose stored value this version would lose. `served` are the types that hosts of this kind
-    /// have had.
+    /// Returns the name of a field whose stored value this version would lose. `served` are the types that hosts of
+    /// this kind have had.
     fn lost_field(&self, record: &Record, past: &StoredState, served: &[u64]) -> Option<String> {
         let (own, stored) = (&self.readable.schemas, Schema::from_bytes(&record.schema));
         // Earlier releases have not recorded their types.
@@ -246,7 +246,8 @@ impl Kind {
     }
 }
 
-/// Returns a hash of a version, and of the names in its state and events. Must not change: it is part of the stored data.
+/// Returns a hash of a version, and of the names in its state and events. Must not change: it is part of the stored
+/// data.
 fn types_of(readable: &Readable) -> u64 {
     libproc::__private::fnv1a_seeded(
         readable.version.into(),
@@ -555,11 +556,11 @@ impl Store {
         self.entity_store().read_as((A::KIND, &key), &readable, replay).await
     }
 
-    /// Checks that a program with these kinds can run all stored entities and posts, and ignores none of their values. Call
-    /// this before hosting them, so that a version that does not fit takes none.
+    /// Checks that a program with these kinds can run all stored entities and posts, and ignores none of their values.
+    /// Call this before hosting them, so that a version that does not fit takes none.
     ///
-    /// A value may be ignored if [`Entity::VERSION`] was raised since it was stored. So may a field that was added after
-    /// these types have served: it remains stored.
+    /// A value may be ignored if [`Entity::VERSION`] was raised since it was stored. So may a field that was added
+    /// after these types have served: it remains stored.
     ///
     /// # Errors
     /// [`CheckError`] with the first problem. After [`CheckError::Storage`], call this again.
@@ -567,9 +568,9 @@ impl Store {
         self.checking(kinds, None).await
     }
 
-    /// Like [`check`](Store::check), for one of the hosts of a deployment, which all have the same program. The progress is
-    /// stored, so the call continues where another one has stopped, and returns at once after one has succeeded. Each
-    /// deployment needs a new name, also if it returns to an earlier version.
+    /// Like [`check`](Store::check), for one of the hosts of a deployment, which all have the same program. The
+    /// progress is stored, so the call continues where another one has stopped, and returns at once after one has
+    /// succeeded. Each deployment needs a new name, also if it returns to an earlier version.
     ///
     /// # Errors
     /// Like [`check`](Store::check).
@@ -577,8 +578,8 @@ impl Store {
         self.checking(kinds, Some(deployment)).await
     }
 
-    /// Like [`check_once`](Store::check_once), for hosts that only know a digest of their executable. A build is checked again
-    /// if another one was checked after it.
+    /// Like [`check_once`](Store::check_once), for hosts that only know a digest of their executable. A build is
+    /// checked again if another one was checked after it.
     ///
     /// # Errors
     /// Like [`check`](Store::check).

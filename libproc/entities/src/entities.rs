@@ -154,8 +154,8 @@ impl<A: Entity> Entities<A> {
     ///
     /// # Errors
     /// Like `ask_at_least_once`, and these errors in [`EntityError::Ask`]:
-    /// - [`IdReused`](AskError::IdReused): the entity has handled a different message with this id. The order of maps and
-    ///   sets does not count, nor does a field that an upgrade has added or removed.
+    /// - [`IdReused`](AskError::IdReused): the entity has handled a different message with this id. The order of maps
+    ///   and sets does not count, nor does a field that an upgrade has added or removed.
     /// - [`Expired`](AskError::Expired): the id is older than [`Entity::REPLIES`].
     /// - [`Interrupted`](AskError::Interrupted): a handler that waits for others was cut off after it had stored
     ///   something or sent an ask. It is not begun again.

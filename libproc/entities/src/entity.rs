@@ -51,8 +51,8 @@ pub trait Entity: Default + Serialize + DeserializeOwned + Send + Unpin + 'stati
     /// [`Lost`](libproc::AskError::Lost). `None`: no limit. A warning is logged after 30 seconds in any case.
     const HANDLER_LIMIT: Option<Duration> = None;
 
-    /// True if each change also stores the state as JSON. With PostgreSQL as the store, the table `states` then has a row for
-    /// each entity. Entities that exist already get theirs when they start the next time.
+    /// True if each change also stores the state as JSON. With PostgreSQL as the store, the table `states` then has a
+    /// row for each entity. Entities that exist already get theirs when they start the next time.
     const SQL: bool = false;
 
     /// The methods of an `#[entity]`. `None`: it was written in another way.

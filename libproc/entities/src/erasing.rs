@@ -1,5 +1,5 @@
-//! Erases the values of stored replies when their entity is deleted, because they are copies of its data. Their ids remain, so
-//! a repeat is not handled again.
+//! Erases the values of stored replies when their entity is deleted, because they are copies of its data. Their ids
+//! remain, so a repeat is not handled again.
 
 use futures_util::future::try_join_all;
 use state::{Storage, StorageError, Version};

@@ -1,9 +1,9 @@
 //! Fingerprints of messages. They tell a repeated request from another one with the same id.
 //!
-//! The encoded bytes of a message are not suitable: equal hash maps and sets have different orders, and the next version
-//! of a program may have another field. So a fingerprint has a digest for each field, in which the order of maps and sets
-//! does not count, and two fingerprints are compared in the fields that both have. In nested structs, a field with an empty
-//! value counts as missing, so that one with `#[serde(default)]` can be added there too.
+//! The encoded bytes of a message are not suitable: equal hash maps and sets have different orders, and the next
+//! version of a program may have another field. So a fingerprint has a digest for each field, in which the order of
+//! maps and sets does not count, and two fingerprints are compared in the fields that both have. In nested structs, a
+//! field with an empty value counts as missing, so that one with `#[serde(default)]` can be added there too.
 //!
 //! The digests must not change: they are part of the stored data.
 

@@ -24,8 +24,8 @@ use crate::shell::{Inner, Shell};
 
 /// Maximum number of letters that are read at once.
 const PAGE: usize = 64;
-/// An entity is restarted if its round makes no progress between this many notifications, which are at least `STALL` apart.
-/// Counting them, and not the time, excuses a handler that has kept the entity busy.
+/// An entity is restarted if its round makes no progress between this many notifications, which are at least `STALL`
+/// apart. Counting them, and not the time, excuses a handler that has kept the entity busy.
 const STALLS_MAX: u32 = 7;
 const STALL: Duration = Duration::from_secs(4);
 
@@ -47,10 +47,12 @@ pub(crate) struct Inbox {
     is_held_up: bool,
     /// The work of the letter or reminder whose handler or continuation is running. `None`: other code is, or none.
     pub(crate) work: Option<WorkToken>,
-    /// Names of the letters that this version of the entity cannot decode, by sender. Later letters of these senders wait too.
+    /// Names of the letters that this version of the entity cannot decode, by sender. Later letters of these senders
+    /// wait too.
     pub(crate) blocked: BTreeMap<String, String>,
     pub(crate) attempts: Attempts,
-    /// Number of notifications since the round has made progress, and the time of the last one. `None`: there were none.
+    /// Number of notifications since the round has made progress, and the time of the last one. `None`: there were
+    /// none.
     stalls: Option<(u32, Instant)>,
 }
 

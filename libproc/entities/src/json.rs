@@ -1,4 +1,5 @@
-//! The JSON copy of a state, for [queries in SQL](crate::Entity::SQL): the variable `json/KIND/KEY` with the array `[KEY, STATE]`.
+//! The JSON copy of a state, for [queries in SQL](crate::Entity::SQL): the variable `json/KIND/KEY` with the array
+//! `[KEY, STATE]`.
 
 use std::io::{self, Write};
 

@@ -30,7 +30,8 @@ pub(crate) fn escape(key: &str) -> Cow<'_, str> {
     Cow::Owned(escaped)
 }
 
-/// Returns the beginnings of the escaped keys that begin with `prefix`. The form of a `%` depends on the rest of its key.
+/// Returns the beginnings of the escaped keys that begin with `prefix`. The form of a `%` depends on the rest of its
+/// key.
 pub(crate) fn escaped_prefixes(prefix: &str) -> Vec<String> {
     let mut both = vec![escape(prefix).into_owned(), escape(&format!("/{prefix}"))[3..].to_owned()];
     both.dedup();

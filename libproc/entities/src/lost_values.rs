@@ -1,8 +1,8 @@
 //! Finds stored values that a type ignores, as after a field was renamed. Performs no I/O.
 //!
-//! The value is decoded and encoded again. A field that is then missing may still have been read, under an alias. So its
-//! value is replaced by a probe: only a type that ignores the field accepts this, and does not write it back. Unlike a
-//! deserializer that reports skipped fields, this also works with `#[serde(flatten)]` and `#[serde(tag = …)]`.
+//! The value is decoded and encoded again. A field that is then missing may still have been read, under an alias. So
+//! its value is replaced by a probe: only a type that ignores the field accepts this, and does not write it back.
+//! Unlike a deserializer that reports skipped fields, this also works with `#[serde(flatten)]` and `#[serde(tag = …)]`.
 
 use std::collections::{HashMap, HashSet};
 
@@ -60,8 +60,8 @@ pub(crate) fn lost_field(stored: &[u8], recode: Recode) -> Option<String> {
     None
 }
 
-/// Returns the fields at the top of a stored state that `state` ignores, which can be stored again beside its own. Fails with
-/// the name of a field if another value would be lost.
+/// Returns the fields at the top of a stored state that `state` ignores, which can be stored again beside its own.
+/// Fails with the name of a field if another value would be lost.
 pub(crate) fn unknown_fields(
     past: &StoredState,
     state: Recode,

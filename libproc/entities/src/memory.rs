@@ -26,8 +26,8 @@ fn bytes_in(file: &str, label: &str) -> Option<usize> {
     Some(kib.parse::<usize>().ok()? << 10)
 }
 
-/// Returns the files that may have a limit, from the text of `/proc/self/cgroup`. In a container, the own group may be mounted
-/// as the root.
+/// Returns the files that may have a limit, from the text of `/proc/self/cgroup`. In a container, the own group may be
+/// mounted as the root.
 fn limit_files(groups: &str) -> impl Iterator<Item = String> {
     let files = groups.lines().filter_map(|line| {
         let (controllers, path) = line.split_once(':')?.1.split_once(':')?;

@@ -58,7 +58,8 @@ impl<A: Entity> Inner<A> {
         self.journal.remember((request, Some(message)), reply, now_ms);
     }
 
-    /// Returns the reply to a request with an id, if it is a repeat. Ends the handler if the id belongs to another message.
+    /// Returns the reply to a request with an id, if it is a repeat. Ends the handler if the id belongs to another
+    /// message.
     pub(crate) fn repeated<R>(
         &mut self,
         request: RequestId,
@@ -176,8 +177,8 @@ impl<A: Entity> Scope<'_, A> {
     ///
     /// The limits are those of `ask_once`. Beyond them, the handler ends here and stores nothing, and the ask fails
     /// with [`Expired`](AskError::Expired) or [`Busy`](AskError::Busy). Call this before the handler changes the state:
-    /// otherwise the entity must be started again, as after a panic. Unlike `ask_once`, this does not see the message: any
-    /// request with the same id counts as a repeat.
+    /// otherwise the entity must be started again, as after a panic. Unlike `ask_once`, this does not see the message:
+    /// any request with the same id counts as a repeat.
     pub fn once<R: Serialize + DeserializeOwned>(
         &mut self,
         state: &mut A,

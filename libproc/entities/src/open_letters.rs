@@ -11,12 +11,13 @@ use crate::mail::Posted;
 /// Maximum number of open letters of an entity. Less than a page, so that each page has other letters.
 const OPEN_MAX: usize = 32;
 
-/// Held by each ask, future and `async` handler that a letter or a reminder has started. Keeps that letter or reminder open.
+/// Held by each ask, future and `async` handler that a letter or a reminder has started. Keeps that letter or reminder
+/// open.
 #[derive(Clone, Default)]
 pub(crate) struct WorkToken(Arc<()>);
 
-/// Weak [`WorkToken`] of a timer. It keeps the letter open only while its reply is missing, because an entity may have any
-/// number of long timers.
+/// Weak [`WorkToken`] of a timer. It keeps the letter open only while its reply is missing, because an entity may have
+/// any number of long timers.
 pub(crate) struct TimerToken(Weak<()>);
 
 impl WorkToken {

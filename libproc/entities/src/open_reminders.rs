@@ -56,7 +56,8 @@ impl OpenReminders {
         self.0.iter().any(|open| open.name == name)
     }
 
-    /// Returns the name and the panics of the reminder that this work belongs to. The caller removes it from the journal.
+    /// Returns the name and the panics of the reminder that this work belongs to. The caller removes it from the
+    /// journal.
     pub(crate) fn take(&mut self, work: &WorkToken) -> Option<(String, u32)> {
         let position = self.0.iter().position(|open| open.work.is_same(work))?;
         let open = self.0.remove(position);

@@ -314,7 +314,8 @@ impl EntityStore {
                 return Ok((!record.is_blank()).then_some((record, past)));
             }
             let past = self.past(names, &record).await;
-            // Each snapshot alone is a state that was stored. Entities without events may replace it faster than it is read.
+            // Each snapshot alone is a state that was stored. Entities without events may replace it faster than it is
+            // read.
             if record.events.is_empty() && record.archives == 0 && past.is_ok() {
                 return Ok(Some((record, past?.0)));
             }
@@ -411,8 +412,9 @@ impl EntityStore {
         }
     }
 
-    /// Creates the variable with the highest epoch of the removed entities of a kind, unless it exists. Each new entity checks
-    /// it, and a database can share the lock for that only on a row that exists. Returns false if this must be called again.
+    /// Creates the variable with the highest epoch of the removed entities of a kind, unless it exists. Each new entity
+    /// checks it, and a database can share the lock for that only on a row that exists. Returns false if this must be
+    /// called again.
     pub(crate) async fn create_removed(&self, kind: &str) -> Result<bool, StorageError> {
         let name = Names::new(kind, "").removed();
         if self.storage.get(&name).await?.is_some() {

@@ -1,7 +1,7 @@
 //! Keeps the running entities of a host within its memory, by stopping those that were not used recently.
 //!
-//! The order is that of the CLOCK algorithm: a message only sets a flag, and a hand that passes all entities in turn clears it,
-//! or stops the entity if it is clear. Sizes are estimates, so the real memory has the last word: while it
+//! The order is that of the CLOCK algorithm: a message only sets a flag, and a hand that passes all entities in turn
+//! clears it, or stops the entity if it is clear. Sizes are estimates, so the real memory has the last word: while it
 //! is short, no more entities run than before, and only then is a start refused.
 
 use std::collections::BTreeMap;
@@ -52,8 +52,8 @@ struct Clock {
     /// Sum of all estimates, and of those of the entities that were asked to stop.
     bytes: usize,
     leaving: usize,
-    /// The highest percentage of the memory during the present shortage, and the sum of the estimates that is allowed since.
-    /// `None`: memory is not short.
+    /// The highest percentage of the memory during the present shortage, and the sum of the estimates that is allowed
+    /// since. `None`: memory is not short.
     ceiling: Option<(usize, usize)>,
 }
 
@@ -96,7 +96,8 @@ impl Clock {
         }
     }
 
-    /// Lowers the ceiling whenever a shortage grows. The allocator keeps freed memory, so a shortage does not shrink with it.
+    /// Lowers the ceiling whenever a shortage grows. The allocator keeps freed memory, so a shortage does not shrink
+    /// with it.
     fn observe(&mut self, shortage: Option<usize>) {
         let lower = (self.bytes - self.bytes / 20).max(RESIDENTS_MIN * BASE);
         self.ceiling = shortage.map(|percent| match self.ceiling {

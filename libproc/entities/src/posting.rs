@@ -36,9 +36,9 @@ impl<A: Entity> Scope<'_, A> {
     /// Both kinds must be hosted with the same store. If the receiver's handler panics, the message is set aside:
     /// see [`Store::failed_posts`].
     ///
-    /// If the key is [too long](crate::EntityError::InvalidKey), the handler ends here and stores nothing, and its ask fails
-    /// with [`InvalidReceiver`](AskError::InvalidReceiver). A message above 64 KiB, or more than 1,000 of one handler,
-    /// end it likewise, with [`PostsTooLarge`](AskError::PostsTooLarge).
+    /// If the key is [too long](crate::EntityError::InvalidKey), the handler ends here and stores nothing, and its ask
+    /// fails with [`InvalidReceiver`](AskError::InvalidReceiver). A message above 64 KiB, or more than 1,000 of one
+    /// handler, end it likewise, with [`PostsTooLarge`](AskError::PostsTooLarge).
     ///
     /// The message is handled after the reply of this handler, and after a fault within five seconds of the time at
     /// which the receiver can start. Neither entity can be without stored state.
@@ -122,7 +122,8 @@ pub(crate) fn wake(router: Arc<Router>, key: String) -> BoxFuture<'static, ()> {
     })
 }
 
-/// A posted message whose handler has panicked, was cut off, or keeps ending its host. Returned by [`Store::failed_posts`].
+/// A posted message whose handler has panicked, was cut off, or keeps ending its host. Returned by
+/// [`Store::failed_posts`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FailedPost {

@@ -21,7 +21,8 @@ pub(crate) use encoding::encode_replies;
 /// Format of records, and of the replies and letters that belong to them. Nodes do not use later formats. Releases
 /// that do not know this number can use format 1, and ignore its batches of replies and its letters.
 pub(crate) const FORMAT: u32 = 2;
-/// Format of records without reminders, delayed posts, steps and a JSON copy, and of letters whose reply is discarded. All releases can use them.
+/// Format of records without reminders, delayed posts, steps and a JSON copy, and of letters whose reply is discarded.
+/// All releases can use them.
 pub(crate) const FIRST_FORMAT: u32 = 1;
 
 /// Beginning of the names of all records.

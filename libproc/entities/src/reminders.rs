@@ -1,8 +1,8 @@
 //! The index of reminders: which entities must be started, and when. Without it, an entity that is
 //! not running could not notice that a reminder is due.
 //!
-//! An entity with reminders has one empty variable `due/KIND/TIME/KEY`, with the time of the next one. It changes in the same
-//! commit as the record, which has the reminders themselves. Hosts list these names up to the present time.
+//! An entity with reminders has one empty variable `due/KIND/TIME/KEY`, with the time of the next one. It changes in
+//! the same commit as the record, which has the reminders themselves. Hosts list these names up to the present time.
 
 mod earlier;
 
@@ -14,8 +14,8 @@ use crate::record::Names;
 
 /// Number of entries that are listed at once.
 const PAGE: usize = 256;
-/// Time after which an entry is compared with the record of its entity, in milliseconds. A host of a release that does not know
-/// formats may have changed the record alone.
+/// Time after which an entry is compared with the record of its entity, in milliseconds. A host of a release that does
+/// not know formats may have changed the record alone.
 const OVERDUE_MS: u64 = 60_000;
 
 fn prefix_of(kind: &str) -> String {
@@ -42,8 +42,8 @@ async fn list(
     Ok(entries.take_while(|(time_ms, _)| *time_ms <= now_ms).collect())
 }
 
-/// Returns entities that must be running now and for which `is_own` returns true, from a position in the index. Also returns the
-/// next position, or `None` if no other entity is due.
+/// Returns entities that must be running now and for which `is_own` returns true, from a position in the index. Also
+/// returns the next position, or `None` if no other entity is due.
 pub(crate) async fn due(
     storage: &dyn Storage,
     (kind, after): (&str, &str),

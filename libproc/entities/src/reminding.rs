@@ -1,4 +1,5 @@
-//! Runs the reminders of a running entity. [`reminders`](crate::reminders) has the index by which hosts start the others.
+//! Runs the reminders of a running entity. [`reminders`](crate::reminders) has the index by which hosts start the
+//! others.
 
 use std::time::Duration;
 
@@ -13,7 +14,8 @@ use crate::shell::{Inner, Shell};
 use crate::stuck::Stuck;
 use crate::waiting::Work;
 
-/// A request of an operator about a reminder. It is sent as a letter, because only the owner of an entity writes its record.
+/// A request of an operator about a reminder. It is sent as a letter, because only the owner of an entity writes its
+/// record.
 #[derive(Clone, Copy)]
 pub(crate) enum Order {
     Retry,
@@ -132,8 +134,8 @@ impl<A: Entity> Shell<A> {
         })
     }
 
-    /// Stores a reminder as if it had panicked, and then runs it. So one that ends its host runs ever less often, and is
-    /// reported from its second counted attempt on.
+    /// Stores a reminder as if it had panicked, and then runs it. So one that ends its host runs ever less often, and
+    /// is reported from its second counted attempt on.
     fn count_reminder(&mut self, name: String, panics: u32, now_ms: u64, ctx: &mut Context<Self>) {
         self.inner.journal.postpone(&name, panics, now_ms);
         self.inner.counts_reminder = true;

@@ -290,13 +290,13 @@ pub(crate) async fn read(
 pub(crate) struct Swept {
     /// Position of the next step. `None`: all batches were seen.
     pub(crate) next: Option<String>,
-    /// True if at least a quarter of the batches had expired. Continuing at once only then, as Redis does with its keys, makes
-    /// the work proportional to what is removed, and not to what is stored.
+    /// True if at least a quarter of the batches had expired. Continuing at once only then, as Redis does with its
+    /// keys, makes the work proportional to what is removed, and not to what is stored.
     pub(crate) was_worthwhile: bool,
 }
 
-/// Looks at one page of the batches of a kind, and removes those that are not needed any more, of the keys for which `is_own`
-/// returns true.
+/// Looks at one page of the batches of a kind, and removes those that are not needed any more, of the keys for which
+/// `is_own` returns true.
 pub(crate) async fn sweep(
     storage: &dyn Storage,
     (kind, after): (&str, &str),

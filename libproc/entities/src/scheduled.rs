@@ -1,7 +1,8 @@
 //! Delayed posts and steps: work that an entity has stored for later, in its record.
 //!
-//! A step is a call to the outside. It starts when it is stored, runs beside the handlers of its entity, and is repeated until it
-//! succeeds. One commit then removes it and posts its result. So it runs at least once, and its result arrives exactly once.
+//! A step is a call to the outside. It starts when it is stored, runs beside the handlers of its entity, and is
+//! repeated until it succeeds. One commit then removes it and posts its result. So it runs at least once, and its
+//! result arrives exactly once.
 
 use std::any::Any;
 use std::panic::AssertUnwindSafe;
@@ -25,8 +26,8 @@ use crate::waiting::Work;
 
 /// Maximum duration of an attempt.
 const ATTEMPT: Duration = Duration::from_secs(30);
-/// Time after which another host repeats an attempt that was lost with its host, in milliseconds. The host of an attempt
-/// extends it.
+/// Time after which another host repeats an attempt that was lost with its host, in milliseconds. The host of an
+/// attempt extends it.
 const LOST_MS: u64 = 5000;
 /// Pause after the first failed attempt, in milliseconds. Doubles each time, up to the maximum.
 const PAUSE_MS: u64 = 1000;

@@ -180,8 +180,8 @@ impl<A: Entity> Scope<'_, A> {
     /// reply is sent once it is deleted. The next message starts a new entity with this key. Posted messages are
     /// still delivered.
     ///
-    /// Repeats of requests that have changed something still get their stored replies, until these expire. Other repeats fail
-    /// with [`Erased`](AskError::Erased).
+    /// Repeats of requests that have changed something still get their stored replies, until these expire. Other
+    /// repeats fail with [`Erased`](AskError::Erased).
     pub fn delete(&mut self) {
         self.inner.audit.cancel();
         if let Some(deletes) = &mut self.inner.deletes {

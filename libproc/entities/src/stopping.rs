@@ -20,8 +20,9 @@ use crate::writing::HELD_MAX;
 const CHECK: Duration = Duration::from_millis(5);
 /// Time for which a closing entity waits for asks and futures that no request depends on.
 const BACKGROUND: Duration = Duration::from_secs(2);
-/// Time after a takeover for which an entity does not move, in milliseconds. Its next instance would not know that its mail
-/// may have ended a host, and would not [count the attempts](crate::attempts). Hosts find the mail within this time.
+/// Time after a takeover for which an entity does not move, in milliseconds. Its next instance would not know that its
+/// mail may have ended a host, and would not [count the attempts](crate::attempts). Hosts find the mail within this
+/// time.
 const COUNTING_MS: u64 = 6000;
 
 /// Handles a stashed request.

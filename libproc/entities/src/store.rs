@@ -198,8 +198,8 @@ impl Store {
         }
     }
 
-    /// Like [`with`](Store::with), for a storage that no other node uses, such as a locked file. Entities start at once after a
-    /// crash, because there is no lease to wait for.
+    /// Like [`with`](Store::with), for a storage that no other node uses, such as a locked file. Entities start at once
+    /// after a crash, because there is no lease to wait for.
     ///
     /// # Errors
     /// [`StorageError`] if the leases of earlier processes cannot be removed.
@@ -227,10 +227,10 @@ impl Store {
         self
     }
 
-    /// Keeps the running entities within half of `bytes`, or of the memory limit of this process if that is lower. Each counts as
-    /// 8 KiB plus three times its stored size, and those that were not used recently stop to make room. Entities with pending timers or
-    /// asks do not: if they bring the process to 80 % of its limit, others fail to start with
-    /// [`HostFull`](crate::NotStarted::HostFull).
+    /// Keeps the running entities within half of `bytes`, or of the memory limit of this process if that is lower. Each
+    /// counts as 8 KiB plus three times its stored size, and those that were not used recently stop to make room.
+    /// Entities with pending timers or asks do not: if they bring the process to 80 % of its limit, others fail to
+    /// start with [`HostFull`](crate::NotStarted::HostFull).
     ///
     /// By default, entities stop only after [`Entity::IDLE`]. Call this before the first kind is hosted.
     #[must_use]
@@ -240,8 +240,9 @@ impl Store {
         self
     }
 
-    /// Returns the addresses of the other nodes that have a lease, for [`Node::meet`]. `None`: they cannot find this node yet.
-    /// Acquires a lease for this node, unless it has one. Of two nodes that get `Some`, at least one has found the other.
+    /// Returns the addresses of the other nodes that have a lease, for [`Node::meet`]. `None`: they cannot find this
+    /// node yet. Acquires a lease for this node, unless it has one. Of two nodes that get `Some`, at least one has
+    /// found the other.
     ///
     /// # Errors
     /// [`StorageError`] if the store cannot be read.
@@ -250,7 +251,8 @@ impl Store {
         leases::others(&self.entity_store, &own).await
     }
 
-    /// Returns the addresses of the nodes that host entities now. Takes a third of the duration of a lease, to see them renew it.
+    /// Returns the addresses of the nodes that host entities now. Takes a third of the duration of a lease, to see them
+    /// renew it.
     ///
     /// # Errors
     /// [`StorageError`] if the store cannot be read.

@@ -5,8 +5,8 @@
 //! | `stuck/KIND/KEY/start` | the entity cannot start |
 //! | `stuck/KIND/KEY/reminder/NAME` | the last attempts of a reminder or a step have failed |
 //!
-//! A note is not part of a commit of its entity, and earlier releases do not remove it. So it only counts while the record
-//! of the entity [confirms](Stuck::is_current) it. Hosts remove the others.
+//! A note is not part of a commit of its entity, and earlier releases do not remove it. So it only counts while the
+//! record of the entity [confirms](Stuck::is_current) it. Hosts remove the others.
 
 use futures_util::future::{BoxFuture, FutureExt as _};
 use serde::{Deserialize, Serialize};
@@ -20,8 +20,8 @@ use crate::waiting::Work;
 pub(crate) const STUCK: &str = "stuck/";
 /// Maximum length of a stored error, in characters.
 const ERROR_MAX: usize = 1000;
-/// Time for which a failed start counts if its entity has stored nothing, in milliseconds. Longer than the pause between
-/// starts.
+/// Time for which a failed start counts if its entity has stored nothing, in milliseconds. Longer than the pause
+/// between starts.
 const BLANK_MS: u64 = 60_000;
 
 /// The stored form of a note.

@@ -1,6 +1,8 @@
-//! Runs a method of `#[entity]` as a transaction: its new state and all its effects are stored together, or none of them.
+//! Runs a method of `#[entity]` as a transaction: its new state and all its effects are stored together, or none of
+//! them.
 //!
-//! The crate `durable` collects the effects while the method runs. Nothing reaches the journal before the method has returned.
+//! The crate `durable` collects the effects while the method runs. Nothing reaches the journal before the method has
+//! returned.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -256,7 +258,8 @@ fn continuation(outgoing: &Outgoing) -> Option<Continuation> {
     })
 }
 
-/// Returns the size in bytes of the delayed posts and steps among some effects, and the names that they replace or remove.
+/// Returns the size in bytes of the delayed posts and steps among some effects, and the names that they replace or
+/// remove.
 ///
 /// # Panics
 /// If the effects contradict each other.

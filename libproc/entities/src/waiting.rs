@@ -1,4 +1,5 @@
-//! Lists the work that waits or has failed, and retries or discards it. Needs neither hosts nor the types of the entities.
+//! Lists the work that waits or has failed, and retries or discards it. Needs neither hosts nor the types of the
+//! entities.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -195,8 +196,8 @@ impl EntityStore {
         Ok(record.reminders.iter().map(row).filter(|row| row.age >= Some(LATE)).collect())
     }
 
-    /// Lists the work of the entities whose `KIND/KEY/` begins with `scope`. `reminded` are those among them that may have a
-    /// late reminder.
+    /// Lists the work of the entities whose `KIND/KEY/` begins with `scope`. `reminded` are those among them that may
+    /// have a late reminder.
     async fn waiting(
         &self,
         scope: &str,
@@ -222,8 +223,8 @@ impl EntityStore {
 /// # Waiting work
 /// Inspect and resolve posts, reminders and starts that are late or have failed.
 impl Store {
-    /// Returns up to `most` items of work that have failed, or are at least ten seconds late: failures first, and then the
-    /// oldest first. Of the posts that wait between two entities, only the first one is returned.
+    /// Returns up to `most` items of work that have failed, or are at least ten seconds late: failures first, and then
+    /// the oldest first. Of the posts that wait between two entities, only the first one is returned.
     ///
     /// # Errors
     /// [`StorageError`] if the store cannot be read.
@@ -237,7 +238,8 @@ impl Store {
         store.waiting("", &reminded, most).await
     }
 
-    /// Returns the time until a post or a reminder is due. `None`: there is none. Reads the whole store, so it is for tests.
+    /// Returns the time until a post or a reminder is due. `None`: there is none. Reads the whole store, so it is for
+    /// tests.
     ///
     /// # Errors
     /// [`StorageError`] if the store cannot be read.
@@ -267,7 +269,8 @@ impl Store {
     }
 
     /// Posts a failed post again, or ends the pause of a reminder that has failed. The entity runs it within seconds.
-    /// Returns false if the work has changed since it was listed, and for other work, which hosts attempt by themselves.
+    /// Returns false if the work has changed since it was listed, and for other work, which hosts attempt by
+    /// themselves.
     ///
     /// # Errors
     /// [`StorageError`] if the store cannot be written. Calling this again is safe.
@@ -283,8 +286,8 @@ impl Store {
         self.entity_store().storage.commit(changes).await
     }
 
-    /// Deletes a post, or lets an entity delete its reminder within seconds. A start is no longer listed or attempted until
-    /// the entity is needed again. Returns false if the work has changed since it was listed.
+    /// Deletes a post, or lets an entity delete its reminder within seconds. A start is no longer listed or attempted
+    /// until the entity is needed again. Returns false if the work has changed since it was listed.
     ///
     /// # Errors
     /// [`StorageError`] if the store cannot be written. Calling this again is safe.

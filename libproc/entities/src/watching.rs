@@ -110,11 +110,11 @@ impl Watcher {
 }
 
 impl Store {
-    /// Returns the stored state of an entity, and then each later one. Several changes in a row may be combined. An entity that
-    /// has stored nothing, or was deleted, has its default state.
+    /// Returns the stored state of an entity, and then each later one. Several changes in a row may be combined. An
+    /// entity that has stored nothing, or was deleted, has its default state.
     ///
-    /// A change arrives within milliseconds, or within ten seconds if its report was lost. The stream ends if this program cannot
-    /// read the state, as after a later version has renamed a field, and the log says why.
+    /// A change arrives within milliseconds, or within ten seconds if its report was lost. The stream ends if this
+    /// program cannot read the state, as after a later version has renamed a field, and the log says why.
     pub fn watch<A: Entity>(&self, key: &str) -> BoxStream<'static, A> {
         let (entity_store, key) = (self.entity_store().clone(), escape(key).into_owned());
         let follow = || {

@@ -101,8 +101,8 @@ impl Method {
     }
 }
 
-/// Returns the functions of a block, and removes the attributes that only these macros know. `contexts`: the names of the
-/// types that the runtime provides.
+/// Returns the functions of a block, and removes the attributes that only these macros know. `contexts`: the names of
+/// the types that the runtime provides.
 pub(crate) fn read(block: &mut ItemImpl, contexts: &[&str]) -> Vec<Method> {
     let own = (*block.self_ty).clone();
     let functions = block.items.iter_mut().filter_map(|item| match item {

@@ -3,8 +3,8 @@
 //! Both keep the `impl` block as it was written, and add a message for each method, its handler, and a typed handle for
 //! callers. `block` reads the methods, `messages` declares their messages, and `actor` and `entity` write the rest.
 //!
-//! A mistake must cause one error, at the user's line. So the code for the other methods is always written, an invalid method
-//! still gets its place in the handle, and types are checked once, apart from the code that uses them.
+//! A mistake must cause one error, at the user's line. So the code for the other methods is always written, an invalid
+//! method still gets its place in the handle, and types are checked once, apart from the code that uses them.
 
 mod actor;
 mod block;

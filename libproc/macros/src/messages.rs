@@ -1,7 +1,7 @@
 //! Declares the messages of methods, and converts between them and the arguments.
 //!
-//! Hidden messages wrap their fields and replies in `Checked`, which compiles for any type, and a separate line reports each
-//! type that cannot be sent. Exported messages have the plain types, like those of `protocol!`.
+//! Hidden messages wrap their fields and replies in `Checked`, which compiles for any type, and a separate line reports
+//! each type that cannot be sent. Exported messages have the plain types, like those of `protocol!`.
 
 use std::collections::BTreeSet;
 
@@ -151,7 +151,8 @@ pub(crate) fn parameters<'a>(fields: impl Iterator<Item = &'a Field>) -> TokenSt
     quote! { #(#fields),* }
 }
 
-/// Returns the function of a handle for a method with a mistake, so that its callers cause no further errors. It never runs.
+/// Returns the function of a handle for a method with a mistake, so that its callers cause no further errors. It never
+/// runs.
 pub(crate) fn stand_in(method: &Method, output: &TokenStream) -> TokenStream {
     let Method { name, visibility, .. } = method;
     let fields = method.fields().filter(|field| field.reply.is_none());

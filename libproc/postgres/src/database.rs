@@ -54,11 +54,12 @@ impl std::fmt::Display for Database {
 }
 
 impl Database {
-    /// Describes the schema of `program` in the database at `url`, such as `postgres://bank@db/shop`. The schema has the
-    /// program's name in lower case, with `_` for `-` and `.`.
+    /// Describes the schema of `program` in the database at `url`, such as `postgres://bank@db/shop`. The schema has
+    /// the program's name in lower case, with `_` for `-` and `.`.
     ///
-    /// Connections use TLS, and verify the certificate and the name of the server, except with `?sslmode=disable` or a Unix
-    /// socket. `?sslrootcert=FILE` adds certificate authorities to those of the system. Of several hosts, the primary is used.
+    /// Connections use TLS, and verify the certificate and the name of the server, except with `?sslmode=disable` or a
+    /// Unix socket. `?sslrootcert=FILE` adds certificate authorities to those of the system. Of several hosts, the
+    /// primary is used.
     ///
     /// # Errors
     /// If the URL or the name is invalid.

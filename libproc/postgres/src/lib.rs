@@ -1,7 +1,7 @@
 //! A [`state::Storage`] in PostgreSQL, for more variables than fit into memory and for many writers.
 //!
-//! Each program has a schema of its own. Requests that arrive while a statement runs form the next one, so many commits share
-//! one transaction and one flush. No statement needs a session, so pgbouncer works in transaction mode.
+//! Each program has a schema of its own. Requests that arrive while a statement runs form the next one, so many commits
+//! share one transaction and one flush. No statement needs a session, so pgbouncer works in transaction mode.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), state_postgres::PostgresError> {
@@ -13,13 +13,14 @@
 //! ```
 //!
 //! # Failover
-//! With a synchronous standby, no confirmed commit is lost. With an asynchronous one, the storage may return to an earlier
-//! consistent state. Each connection numbers its batches, so a client that survives notices its missing ones within a second of
-//! reconnecting: see [`Storage::losses`](state::Storage::losses). Losses of clients that have also ended are not noticed, nor
-//! are two primaries at once.
+//! With a synchronous standby, no confirmed commit is lost. With an asynchronous one, the storage may return to an
+//! earlier consistent state. Each connection numbers its batches, so a client that survives notices its missing ones
+//! within a second of reconnecting: see [`Storage::losses`](state::Storage::losses). Losses of clients that have also
+//! ended are not noticed, nor are two primaries at once.
 //!
 //! # JSON
-//! A variable named `json/KIND/…` must contain the JSON array `[KEY, STATE]`. It is copied to the table `states`, for queries.
+//! A variable named `json/KIND/…` must contain the JSON array `[KEY, STATE]`. It is copied to the table `states`, for
+//! queries.
 
 #![cfg_attr(test, allow(clippy::unwrap_used, reason = "a test may panic"))]
 

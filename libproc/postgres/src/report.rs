@@ -11,8 +11,8 @@ use crate::storage::PostgresStorage;
 pub struct Report {
     /// The losses of the last 30 days, the latest first.
     pub losses: Vec<Loss>,
-    /// Age of the oldest open transaction, which keeps vacuum from removing deleted rows. The times of other users are only
-    /// visible with the role `pg_read_all_stats`.
+    /// Age of the oldest open transaction, which keeps vacuum from removing deleted rows. The times of other users are
+    /// only visible with the role `pg_read_all_stats`.
     pub oldest_transaction: Duration,
     /// Number of transactions since the oldest open one has begun, of any user.
     pub transactions_since: u64,
@@ -59,7 +59,8 @@ impl PostgresStorage {
         Ok(Report { losses, oldest_transaction, transactions_since, is_deployed: row.get(2) })
     }
 
-    /// Records whether the hosts run on a cluster, whose masters have their key, or use [that of the schema](PostgresStorage::key).
+    /// Records whether the hosts run on a cluster, whose masters have their key, or use [that of the
+    /// schema](PostgresStorage::key).
     ///
     /// # Errors
     /// If the database cannot be written.

@@ -8,7 +8,8 @@ use tokio_postgres::types::Type;
 use crate::database::{Connection, Database};
 use crate::error::{PostgresError, code_of};
 
-/// Format of the schema that this release creates and uses. Later formats may only add to it, or must raise `oldest_format`.
+/// Format of the schema that this release creates and uses. Later formats may only add to it, or must raise
+/// `oldest_format`.
 const FORMAT: i32 = 1;
 /// Settings with which a function keeps one plan, and finds each row by its index whatever the statistics say.
 const BY_INDEX: &str = "SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off \
@@ -24,8 +25,8 @@ const UNSAFE: [(&str, &str); 2] = [("fsync", "off"), ("synchronous_commit", "off
 pub(crate) type Key = [u8; 32];
 
 impl Database {
-    /// Creates the schema. Returns false if it exists already. The user needs the privilege `CREATE` on the database, or must
-    /// own an empty schema of this name.
+    /// Creates the schema. Returns false if it exists already. The user needs the privilege `CREATE` on the database,
+    /// or must own an empty schema of this name.
     ///
     /// # Errors
     /// If the database cannot be reached, refuses, or has a setting or a schema that does not fit.

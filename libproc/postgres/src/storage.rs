@@ -27,7 +27,8 @@ const LONG: Duration = Duration::from_secs(120);
 
 type Queue = mpsc::UnboundedSender<Request>;
 
-/// Keeps variables in PostgreSQL. Returned by [`Database::open`]. Clones share up to five connections, which open at their first use.
+/// Keeps variables in PostgreSQL. Returned by [`Database::open`]. Clones share up to five connections, which open at
+/// their first use.
 #[derive(Clone)]
 pub struct PostgresStorage {
     pub(crate) database: Arc<Database>,

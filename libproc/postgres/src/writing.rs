@@ -1,8 +1,9 @@
 //! Writes batches of commits, and keeps their outcome definite.
 //!
-//! Each batch must follow the previous one of its lane in the table `writers`. After an unknown outcome, the lane *settles*: it
-//! moves this counter on, so that the late batch is refused, and reads wait for that. Since this is a write, it also waits for
-//! synchronous standbys, which may not have the batch yet. A counter that is too low reveals lost batches.
+//! Each batch must follow the previous one of its lane in the table `writers`. After an unknown outcome, the lane
+//! *settles*: it moves this counter on, so that the late batch is refused, and reads wait for that. Since this is a
+//! write, it also waits for synchronous standbys, which may not have the batch yet. A counter that is too low reveals
+//! lost batches.
 
 use std::collections::VecDeque;
 use std::io;
@@ -148,8 +149,8 @@ impl Lane {
             .send_modify(|lanes| *lanes = *lanes + usize::from(is_in_doubt) - usize::from(was));
     }
 
-    /// Moves the counter beyond all batches that were sent, and reports those that were lost. No commit is sent, so the outcome
-    /// of a failure is never unknown.
+    /// Moves the counter beyond all batches that were sent, and reports those that were lost. No commit is sent, so the
+    /// outcome of a failure is never unknown.
     pub(crate) async fn settle(&mut self) -> Result<(), Failure> {
         self.counter.sent += 1;
         let Counter { id, confirmed, sent, .. } = self.counter;

@@ -12,8 +12,8 @@ use crate::cluster::system::Load;
 use crate::node::Node;
 use crate::pid::Pid;
 
-/// Number of members whose load is queried at a time, and compared. The least loaded of a few random members is nearly as
-/// good a choice as the least loaded of all.
+/// Number of members whose load is queried at a time, and compared. The least loaded of a few random members is nearly
+/// as good a choice as the least loaded of all.
 const ASKED_MAX: usize = 8;
 /// Maximum time to wait for the load of a member.
 const ASKED: Duration = Duration::from_secs(2);

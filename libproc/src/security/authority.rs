@@ -64,8 +64,8 @@ impl Authority {
         Authority::with_key(common_name, key)
     }
 
-    /// Creates an authority whose key is derived from `seed`, which must be random and secret. Authorities with the same
-    /// name and seed accept each other's certificates, so nodes that share a secret can each issue their own.
+    /// Creates an authority whose key is derived from `seed`, which must be random and secret. Authorities with the
+    /// same name and seed accept each other's certificates, so nodes that share a secret can each issue their own.
     ///
     /// # Errors
     /// If the certificate cannot be signed.

@@ -1,4 +1,5 @@
-//! Credentials that all holders of one key derive by themselves, such as the tasks of a deployed program and the master.
+//! Credentials that all holders of one key derive by themselves, such as the tasks of a deployed program and the
+//! master.
 //!
 //! The derivation must not change: nodes of all releases have to arrive at the same credentials.
 
@@ -17,7 +18,8 @@ pub fn derive_secret(key: &[u8], purpose: &str) -> [u8; 32] {
     HMAC::mac(purpose, key)
 }
 
-/// Returns the settings of a node or client that has `key`. `tls_at`: its IP address. `None`: a shared secret, without TLS.
+/// Returns the settings of a node or client that has `key`. `tls_at`: its IP address. `None`: a shared secret, without
+/// TLS.
 ///
 /// # Errors
 /// If the certificate cannot be signed.

@@ -8,8 +8,9 @@ impl Security {
         matches!(self.scheme(), Scheme::Secret(_))
     }
 
-    /// Proves that this program knows the shared secret, with a proof for each of its keys. A proof is only valid for this
-    /// purpose and these parts, one of which should be a random number of the other side. Returns none without a secret.
+    /// Proves that this program knows the shared secret, with a proof for each of its keys. A proof is only valid for
+    /// this purpose and these parts, one of which should be a random number of the other side. Returns none without a
+    /// secret.
     pub fn sign(&self, purpose: &str, parts: &[&[u8]]) -> Vec<[u8; 32]> {
         match self.scheme() {
             Scheme::Secret(secret) => {

@@ -6,8 +6,8 @@ use crate::Change;
 
 /// Returns how many of the first commits form a group: at least one, if there is any.
 ///
-/// A group has at most `bytes_max` bytes. No commit in it changes a variable that another one changes or checks, so their
-/// order does not matter.
+/// A group has at most `bytes_max` bytes. No commit in it changes a variable that another one changes or checks, so
+/// their order does not matter.
 pub fn first_group<'a>(commits: impl IntoIterator<Item = &'a [Change]>, bytes_max: usize) -> usize {
     let commits = commits.into_iter();
     let mut is_checked = HashMap::with_capacity(2 * commits.size_hint().0);

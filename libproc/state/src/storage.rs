@@ -102,8 +102,8 @@ pub trait Storage: Send + Sync + 'static {
         })
     }
 
-    /// Like [`names_after`](Storage::names_after), with the values. Entries that are stored meanwhile may be returned as
-    /// they were before or after.
+    /// Like [`names_after`](Storage::names_after), with the values. Entries that are stored meanwhile may be returned
+    /// as they were before or after.
     fn page<'a>(
         &'a self,
         prefix: &'a str,
@@ -184,7 +184,8 @@ pub trait Storage: Send + Sync + 'static {
         None
     }
 
-    /// Returns a handle whose requests do not wait behind those of this one, for heartbeats. `None`: this storage has no queue.
+    /// Returns a handle whose requests do not wait behind those of this one, for heartbeats. `None`: this storage has
+    /// no queue.
     fn urgent(&self) -> Option<Arc<dyn Storage>> {
         None
     }

@@ -36,7 +36,8 @@
 //! | `OTEL_BSP_SCHEDULE_DELAY` | time between exports, in milliseconds (default: 5,000) |
 //! | `OTEL_SDK_DISABLED`, `OTEL_TRACES_EXPORTER` | `true` and `none` disable the export |
 //!
-//! `OTEL_EXPORTER_OTLP_TRACES_…` take precedence over `OTEL_EXPORTER_OTLP_…`. Invalid values are ignored with a warning.
+//! `OTEL_EXPORTER_OTLP_TRACES_…` take precedence over `OTEL_EXPORTER_OTLP_…`. Invalid values are ignored with a
+//! warning.
 //!
 //! # Logs
 //! `start` also prints logs to standard error, as selected by `RUST_LOG` (default: `info`). To print

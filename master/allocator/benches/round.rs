@@ -22,7 +22,8 @@ const ROUNDS: u64 = 21;
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
-/// A cluster whose agents have one idle CPU each, which is too little for all requests but those with the highest shares.
+/// A cluster whose agents have one idle CPU each, which is too little for all requests but those with the highest
+/// shares.
 struct Cluster {
     allocator: Allocator,
     now_ms: u64,

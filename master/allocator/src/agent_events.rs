@@ -8,8 +8,8 @@ use crate::agents::{Agent, AgentEntry};
 impl Allocator {
     /// Adds an agent, or replaces the one with this id. It becomes a candidate.
     ///
-    /// The resources in `entry.used` are charged to their frameworks, even to those that have not been
-    /// added yet. Planned maintenance has to be [set](Allocator::set_maintenance) separately, because it needs the time.
+    /// The resources in `entry.used` are charged to their frameworks, even to those that have not been added yet.
+    /// Planned maintenance has to be [set](Allocator::set_maintenance) separately, because it needs the time.
     pub fn add_agent(&mut self, entry: AgentEntry) {
         self.remove_agent(&entry.id);
         let index = self.agents.insert(Agent::new(&entry));

@@ -28,7 +28,8 @@ pub struct AgentEntry {
     pub locality: Locality,
     /// Properties that offer constraints can test.
     pub traits: Traits,
-    /// Planned maintenance, which only [`Command::AddAgent`](crate::Command::AddAgent) applies. `None`: none is planned.
+    /// Planned maintenance, which only [`Command::AddAgent`](crate::Command::AddAgent) applies. `None`: none is
+    /// planned.
     pub maintenance: Option<Maintenance>,
 }
 
@@ -205,7 +206,8 @@ pub(crate) struct Agents {
     /// Agents that have changed since the last [`take_changed`](Agents::take_changed). `None`:
     /// changes are not recorded.
     changed: Option<Vec<AgentIndex>>,
-    /// Free amounts of all agents by their numbers, and whether they are plain. Reading this list is much faster than reading the agents.
+    /// Free amounts of all agents by their numbers, and whether they are plain. Reading this list is much faster than
+    /// reading the agents.
     free: Vec<Option<(Amounts, AgentIndex, bool)>>,
     /// Agents whose entries in `free` are outdated.
     stale: Vec<AgentIndex>,

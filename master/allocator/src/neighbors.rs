@@ -43,8 +43,8 @@ impl NamedTasks {
 }
 
 impl Allocator {
-    /// Sets how many tasks run on an agent, by the names that constraints with WITH and WITHOUT contain. If the numbers have
-    /// changed, all agents become candidates.
+    /// Sets how many tasks run on an agent, by the names that constraints with WITH and WITHOUT contain. If the numbers
+    /// have changed, all agents become candidates.
     pub fn set_named_tasks(&mut self, agent: &AgentId, tasks: &BTreeMap<String, u32>) {
         let Some(agent) = self.agents.find(agent) else {
             return;
@@ -92,8 +92,8 @@ impl Allocator {
         naming.map(|(index, constraint)| (index, self.count_named(constraint))).collect()
     }
 
-    /// Returns where the tasks are that a constraint names. For WITHOUT, tasks count as soon as room is offered for them, so
-    /// that both do not start at the same time.
+    /// Returns where the tasks are that a constraint names. For WITHOUT, tasks count as soon as room is offered for
+    /// them, so that both do not start at the same time.
     fn count_named(&self, constraint: &Constraint) -> Siblings {
         let mut found = Siblings::default();
         let mut add = |agent: &AgentIndex, count: &u32| {

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use crate::agents::AgentIndex;
 
-/// Number of tasks that open offers have room for, by agent. The sum is kept, because a request can have offers of 100,000
-/// agents, and each further offer depends on it.
+/// Number of tasks that open offers have room for, by agent. The sum is kept, because a request can have offers of
+/// 100,000 agents, and each further offer depends on it.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Offered {
     by_agent: BTreeMap<AgentIndex, u32>,

@@ -13,8 +13,8 @@ use crate::frameworks::FrameworkIndex;
 use crate::line::{Amounts, Implied, Memo, top_of};
 use crate::offered::Offered;
 
-/// Longest time for which an agent is skipped, in milliseconds. The time doubles each time a framework declines the agent
-/// for the same request.
+/// Longest time for which an agent is skipped, in milliseconds. The time doubles each time a framework declines the
+/// agent for the same request.
 const MAX_SKIP_MS: u64 = 5 * 60_000;
 
 /// A request of a framework.

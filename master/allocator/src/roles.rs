@@ -326,7 +326,8 @@ impl Roles {
         }
     }
 
-    /// Returns the standings of two clients at the level of the tree where they compete. `None`: they are the same client.
+    /// Returns the standings of two clients at the level of the tree where they compete. `None`: they are the same
+    /// client.
     pub(crate) fn rivals(&self, one: ClientIndex, other: ClientIndex) -> Option<[&Standing; 2]> {
         if one.node == other.node {
             return Some([self.standing(one)?, self.standing(other)?]).filter(|_| one != other);

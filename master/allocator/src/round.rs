@@ -1,4 +1,5 @@
-//! The round: carries out a walk along the line, and offers what is left of candidate agents to frameworks without requests.
+//! The round: carries out a walk along the line, and offers what is left of candidate agents to frameworks without
+//! requests.
 
 use std::borrow::Cow;
 use std::collections::HashMap;

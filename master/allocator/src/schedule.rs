@@ -7,8 +7,8 @@ use types::AgentId;
 use crate::Allocator;
 use crate::agents::Agent;
 
-/// Assumed duration of tasks without a time limit, in milliseconds, if maintenance of an agent is planned. Otherwise no such
-/// task could start while the maintenance of all agents is planned for the next days.
+/// Assumed duration of tasks without a time limit, in milliseconds, if maintenance of an agent is planned. Otherwise no
+/// such task could start while the maintenance of all agents is planned for the next days.
 const UNLIMITED_MS: u64 = 60 * 60_000;
 
 /// Planned maintenance of an agent.
@@ -21,8 +21,8 @@ pub struct Maintenance {
 }
 
 impl Allocator {
-    /// Sets when maintenance of an agent is planned. Requests are only offered the agent for tasks that end before it. `None`:
-    /// none is planned.
+    /// Sets when maintenance of an agent is planned. Requests are only offered the agent for tasks that end before it.
+    /// `None`: none is planned.
     pub fn set_maintenance(&mut self, id: &AgentId, planned: Option<Maintenance>, now_ms: u64) {
         let Some(index) = self.agents.find(id) else {
             return;

@@ -67,8 +67,8 @@ protocol! {
             #[serde(default)]
             repeated: bool,
         };
-        /// Sets the label of the volume with this role and id, unless the agent has a later revision. The agent keeps its
-        /// own number of starts. Only sent to agents that support named volumes.
+        /// Sets the label of the volume with this role and id, unless the agent has a later revision. The agent keeps
+        /// its own number of starts. Only sent to agents that support named volumes.
         message LabelVolume { role: Role, id: String, label: types::VolumeLabel };
         /// Kills all tasks except those of the `spared` frameworks, and rejects new ones until that
         /// is done.
@@ -112,8 +112,8 @@ protocol! {
             #[serde(default)]
             terms: Terms,
         };
-        /// Changes the services whose ports the agent publishes, and the tasks that serve them. A service without ports is
-        /// removed. `scopes`: those of `services`.
+        /// Changes the services whose ports the agent publishes, and the tasks that serve them. A service without ports
+        /// is removed. `scopes`: those of `services`.
         message ChangeRoutes {
             services: Vec<Service>,
             added: Vec<Backend>,
@@ -227,8 +227,8 @@ protocol! {
             /// Size of the terminal. `None`: three pipes are used instead.
             terminal: Option<Window>,
             client: Pid<Attending>,
-            /// Copies files instead of running `command`, also if the task has ended. Agents of earlier versions run the
-            /// command.
+            /// Copies files instead of running `command`, also if the task has ended. Agents of earlier versions run
+            /// the command.
             #[serde(default)]
             copy: Option<FileCopy>,
         } -> Result<Pid<Sessioning>, SessionError>;
@@ -239,8 +239,8 @@ protocol! {
             task_id: TaskId,
             client: Pid<Attending>,
         } -> Result<Attached, SessionError>;
-        /// Extends the sessions of the sender to the access token of this request. `expires`: the end of the token that they
-        /// have now, in seconds since 1970.
+        /// Extends the sessions of the sender to the access token of this request. `expires`: the end of the token that
+        /// they have now, in seconds since 1970.
         message RenewSessions { expires: u64 } -> ();
     }
 }

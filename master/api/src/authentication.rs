@@ -121,8 +121,8 @@ pub enum InvalidCredentials {
     /// A line does not contain a principal and a secret.
     #[error("line {0} is invalid: expected a principal, a space and a secret")]
     Line(usize),
-    /// A principal is empty or contains a colon, which separates it from the secret in the header. Contains its place in
-    /// the list, because the text may be a secret.
+    /// A principal is empty or contains a colon, which separates it from the secret in the header. Contains its place
+    /// in the list, because the text may be a secret.
     #[error("the principal in {0} is invalid: it must not be empty or contain a colon")]
     Principal(String),
     /// A secret is empty or too long.

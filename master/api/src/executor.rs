@@ -94,7 +94,8 @@ const EXITED: &str = "Command exited with status ";
 const TERMINATED: &str = "Command terminated with signal ";
 
 impl Exit {
-    /// Returns the message for the last status of a command, in the words of Apache Mesos. Its API has no field for this.
+    /// Returns the message for the last status of a command, in the words of Apache Mesos. Its API has no field for
+    /// this.
     pub fn status_message(self) -> String {
         match self {
             Exit::Code(code) => format!("{EXITED}{code}"),

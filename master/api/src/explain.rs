@@ -42,15 +42,15 @@ pub struct Explanation {
     /// Time since which they wait, in milliseconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waiting_since_ms: Option<u64>,
-    /// Place in the line of all requests that wait for the same agents, from 1. `None`: the tasks are not in line, or the
-    /// master has an earlier version.
+    /// Place in the line of all requests that wait for the same agents, from 1. `None`: the tasks are not in line, or
+    /// the master has an earlier version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub place: Option<u64>,
     /// Number of agents that are booked for the tasks.
     #[serde(default)]
     pub booked_agents: u64,
-    /// Latest time at which the booked agents have room, in milliseconds since 1970. `None`: nothing is booked, or tasks without
-    /// a time limit are in the way.
+    /// Latest time at which the booked agents have room, in milliseconds since 1970. `None`: nothing is booked, or
+    /// tasks without a time limit are in the way.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub starts_by_ms: Option<u64>,
     /// Amounts that one task needs, with the number of its ports.

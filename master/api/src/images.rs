@@ -11,8 +11,8 @@ use crate::services::PortOfMachines;
 #[serde(default)]
 #[non_exhaustive]
 pub struct ImageFacts {
-    /// Digest of its index or manifest in a registry, or of its config in an archive. Empty: unknown, because an agent of an
-    /// earlier version has pulled it.
+    /// Digest of its index or manifest in a registry, or of its config in an archive. Empty: unknown, because an agent
+    /// of an earlier version has pulled it.
     pub digest: String,
     /// Directories that it declares as volumes.
     pub volumes: Vec<String>,
@@ -62,8 +62,8 @@ pub struct PlannedTask {
     pub task: types::TaskInfo,
     /// Ports at which all machines would publish it.
     pub published: Vec<u16>,
-    /// Ports that must be free on the machine of the task, each with its IP address (`None`: all addresses). Ports of the
-    /// tasks that are being replaced are not listed.
+    /// Ports that must be free on the machine of the task, each with its IP address (`None`: all addresses). Ports of
+    /// the tasks that are being replaced are not listed.
     #[serde(default)]
     pub fixed: Vec<(Option<Ipv4Addr>, PortOfMachines)>,
 }

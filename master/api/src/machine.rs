@@ -1,4 +1,5 @@
-//! Checks of the machine of a daemon. `tepui check` runs them before a daemon starts, and daemons repeat them for `tepui status`.
+//! Checks of the machine of a daemon. `tepui check` runs them before a daemon starts, and daemons repeat them for
+//! `tepui status`.
 
 use std::fmt;
 use std::io::ErrorKind;

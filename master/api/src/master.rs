@@ -116,8 +116,8 @@ protocol! {
         /// `complete`: all services that are not in the list are removed, too. Returns why this is not possible.
         message SetServices { framework_id: FrameworkId, services: Vec<ServiceInfo>, complete: bool }
             -> Result<(), String>;
-        /// Returns the ports that the framework cannot publish, as soon as they differ from `version`, or after 30 s. `None`:
-        /// the framework is not subscribed.
+        /// Returns the ports that the framework cannot publish, as soon as they differ from `version`, or after 30 s.
+        /// `None`: the framework is not subscribed.
         message WatchPorts { framework_id: FrameworkId, version: Option<u64> } -> Option<TakenPorts>;
 
         // Sent by agents.
@@ -172,9 +172,10 @@ protocol! {
             #[serde(default)]
             unreachable: Vec<UnreachablePeer>,
         };
-        /// Reports the address of an agent's forwarder (`None`: it is not running), the [digest](crate::services::Routes::digest) of its routes, and
-        /// the states of all published ports: after each registration, after changes, and once a minute. If the routes
-        /// are outdated, the master replies with `SetRoutes`. `held` is missing in earlier versions.
+        /// Reports the address of an agent's forwarder (`None`: it is not running), the
+        /// [digest](crate::services::Routes::digest) of its routes, and the states of all published ports: after each
+        /// registration, after changes, and once a minute. If the routes are outdated, the master replies with
+        /// `SetRoutes`. `held` is missing in earlier versions.
         message ReportRoutes {
             agent_id: AgentId,
             forwarder: Option<SocketAddr>,
@@ -203,8 +204,8 @@ protocol! {
             #[serde(with = "serde_bytes")]
             public_key: Vec<u8>,
         } -> Result<Sealed, NoSecrets>;
-        /// Returns a ticket with which agents get a secret of a role for a minute, to [look up](crate::agent::InspectImage) an
-        /// image. The sender needs the permission to run frameworks in the role.
+        /// Returns a ticket with which agents get a secret of a role for a minute, to [look
+        /// up](crate::agent::InspectImage) an image. The sender needs the permission to run frameworks in the role.
         message LendSecret { role: types::Role, name: String } -> Result<u64, String>;
         /// Requests the value for a ticket of [`LendSecret`]. It is encrypted as for [`FetchSecrets`].
         message FetchLentSecret {
@@ -214,26 +215,27 @@ protocol! {
             public_key: Vec<u8>,
         } -> Result<Sealed, String>;
 
-        /// Adds changes that the sender, an agent or a scheduler, has made for clients to the history of the cluster. The
-        /// answer confirms that they are stored.
+        /// Adds changes that the sender, an agent or a scheduler, has made for clients to the history of the cluster.
+        /// The answer confirms that they are stored.
         message ReportChanges { changes: Vec<Entry> } -> ();
 
         // Ports and named volumes: see [`claims`](crate::claims).
 
-        /// Gives ports and volumes to a role, all or none. Returns the volumes in the order of the claim, once the registry
-        /// has them. A claim can be repeated.
+        /// Gives ports and volumes to a role, all or none. Returns the volumes in the order of the claim, once the
+        /// registry has them. A claim can be repeated.
         message Claim { wanted: Wanted } -> Result<Vec<NamedVolume>, Refusal>;
         /// Returns the named volumes, as soon as they differ from `version`, or after 30 s. `None`: at once.
         message GetVolumes { version: Option<u64> } -> VolumeList;
-        /// Changes the volume with this name in [the role for the volumes](Role::for_volumes) of `role`, and returns it.
+        /// Changes the volume with this name in [the role for the volumes](Role::for_volumes) of `role`, and returns
+        /// it.
         message ChangeVolume { role: Role, name: String, change: VolumeChange } -> Result<NamedVolume, Refusal>;
 
         // Uploads: see [`uploads`](crate::uploads).
 
         /// Returns the digests that a role has to send. The other uploads are kept for at least an hour from now.
         message FindUploads { role: Role, digests: Vec<UploadDigest> } -> Result<Vec<UploadDigest>, UploadRefusal>;
-        /// Sends a piece of an upload. A piece that is empty, or not at the expected offset, only asks for the progress. So a
-        /// client can repeat every request, also with another leader.
+        /// Sends a piece of an upload. A piece that is empty, or not at the expected offset, only asks for the
+        /// progress. So a client can repeat every request, also with another leader.
         message SendUpload { upload: UploadInfo, offset: u64, piece: Piece } -> Result<Progress, UploadRefusal>;
         /// Removes an upload that is not needed.
         message RemoveUpload { role: Role, digest: UploadDigest } -> Result<(), UploadRefusal>;
@@ -241,8 +243,9 @@ protocol! {
         message GetUploads {} -> Result<UploadList, UploadRefusal>;
         /// Returns where an operator can read an upload.
         message LocateUpload { role: Role, digest: UploadDigest } -> Result<Location, UploadRefusal>;
-        /// Sets the uploads that a framework needs. They are kept until it sets others, or ends. A digest stands for the
-        /// uploads that the roles of the framework would use, unless the list also names [roles](crate::uploads::in_role) for it.
+        /// Sets the uploads that a framework needs. They are kept until it sets others, or ends. A digest stands for
+        /// the uploads that the roles of the framework would use, unless the list also names
+        /// [roles](crate::uploads::in_role) for it.
         message SetUploads { framework_id: FrameworkId, digests: Vec<UploadDigest> } -> Result<(), UploadRefusal>;
         /// Returns where an agent can read an upload for one of its tasks.
         message FetchUpload { agent_id: AgentId, framework_id: FrameworkId, task_id: TaskId, digest: UploadDigest }
@@ -267,8 +270,8 @@ protocol! {
         /// Returns the reservations and volumes of all agents, sorted by agent. Agents that are away are
         /// included.
         message GetHoldings {} -> Vec<AgentHoldings>;
-        /// Returns the reservations and volumes of up to `limit` agents, sorted by id. `after`: the last agent of the previous
-        /// page.
+        /// Returns the reservations and volumes of up to `limit` agents, sorted by id. `after`: the last agent of the
+        /// previous page.
         message GetHoldingsPage { after: Option<AgentId>, limit: usize } -> Vec<AgentHoldings>;
         /// Returns the amounts that a role can still get within its limit and those of the roles above it.
         message GetLimitsLeft { role: Role } -> ResourceLimits;
@@ -286,8 +289,8 @@ protocol! {
         } -> Vec<TaskSummary>;
         /// Explains why tasks wait, or how a task has ended. The error says that nothing has this name.
         message Explain { query: ExplainQuery } -> Result<Vec<Explanation>, String>;
-        /// Says where tasks would start, and which preemptible ones would be stopped for them. Nothing is changed. The error
-        /// says why the request is invalid.
+        /// Says where tasks would start, and which preemptible ones would be stopped for them. Nothing is changed. The
+        /// error says why the request is invalid.
         message PlanTasks { request: TaskRequest } -> Result<TaskPlan, String>;
         /// Kills a task. The error explains why this is not possible.
         message KillTask { task_id: TaskId, framework_id: Option<FrameworkId> }
@@ -312,9 +315,9 @@ protocol! {
         message RemoveSecret { name: String } -> Result<(), String>;
         /// Encrypts all secrets under the first key of the key file. Returns their number.
         message ReencryptSecrets {} -> Result<u64, String>;
-        /// Returns the [key of a program](crate::programs), encrypted for the [`Recipient`](crate::secrets::Recipient) with
-        /// this `public_key`, and the addresses of its tasks. `create`: creates the key if the program has none. `user`: the
-        /// user of its tasks. `None`: its present one, or else the default user of the client.
+        /// Returns the [key of a program](crate::programs), encrypted for the [`Recipient`](crate::secrets::Recipient)
+        /// with this `public_key`, and the addresses of its tasks. `create`: creates the key if the program has none.
+        /// `user`: the user of its tasks. `None`: its present one, or else the default user of the client.
         message OpenProgram {
             role: Role,
             name: String,
@@ -327,7 +330,8 @@ protocol! {
         message RemoveProgram { role: Role, name: String } -> Result<(), ProgramRefusal>;
         /// Returns the rules for what each client may do, as far as the sender may see them.
         message GetAccess {} -> AccessSummary;
-        /// Changes the rules. Returns them with only the grants of the client that the change names. The error explains why this is not possible.
+        /// Changes the rules. Returns them with only the grants of the client that the change names. The error explains
+        /// why this is not possible.
         message ChangeAccess { change: AccessChange } -> Result<AccessSummary, String>;
         /// Returns whether a client may do something, with the rule. The outer error says that the question is invalid.
         message CheckAccess { question: AccessQuestion } -> Result<Result<String, String>, String>;
@@ -361,8 +365,8 @@ pub struct IdentityClaim {
     pub same_machine: Option<bool>,
 }
 
-/// Number of agents to request with [`GetAgentPage`]: they fit into an answer, unless they have long attributes. Also used
-/// for pages of frameworks and holdings.
+/// Number of agents to request with [`GetAgentPage`]: they fit into an answer, unless they have long attributes. Also
+/// used for pages of frameworks and holdings.
 pub const AGENTS_PAGE: usize = 5_000;
 
 /// Time in which a master answers [`GetProblems`], even if others do not answer it.
@@ -490,13 +494,16 @@ pub struct MasterSummary {
     /// Expiration of its certificate, in seconds since 1970. `None`: it has none, or is of an earlier version.
     #[serde(default)]
     pub certificate_expires: Option<u64>,
-    /// Addresses of all masters. Empty: there is only one, ZooKeeper elects the leader, or the master is of an earlier version.
+    /// Addresses of all masters. Empty: there is only one, ZooKeeper elects the leader, or the master is of an earlier
+    /// version.
     #[serde(default)]
     pub masters: Vec<SocketAddr>,
-    /// Number of agents that were registered with the previous master and have not reconnected. Their tasks are unknown.
+    /// Number of agents that were registered with the previous master and have not reconnected. Their tasks are
+    /// unknown.
     #[serde(default)]
     pub awaited_agents: u64,
-    /// True for a moment after the start, while agents and schedulers reconnect. Lists of tasks are incomplete until then.
+    /// True for a moment after the start, while agents and schedulers reconnect. Lists of tasks are incomplete until
+    /// then.
     #[serde(default)]
     pub is_settling: bool,
 }
@@ -584,8 +591,8 @@ pub struct AgentProblem {
     pub blocks_tasks: bool,
 }
 
-/// The forwarder of another machine that an agent cannot reach. The master turns it into an [`AgentProblem`], unless that
-/// machine is down.
+/// The forwarder of another machine that an agent cannot reach. The master turns it into an [`AgentProblem`], unless
+/// that machine is down.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct UnreachablePeer {

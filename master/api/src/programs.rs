@@ -1,8 +1,9 @@
 //! Keys of deployed programs.
 //!
-//! The processes of a program authenticate each other with its key, so they need no credentials of the cluster. The master
-//! creates and stores the key. Tasks with the role and the user of the program receive it like a secret, under the name
-//! [`key_secret`]. Clients that may run such tasks receive it with [`OpenProgram`](crate::master::OpenProgram).
+//! The processes of a program authenticate each other with its key, so they need no credentials of the cluster. The
+//! master creates and stores the key. Tasks with the role and the user of the program receive it like a secret, under
+//! the name [`key_secret`]. Clients that may run such tasks receive it with
+//! [`OpenProgram`](crate::master::OpenProgram).
 
 use std::fmt::{self, Write as _};
 use std::net::IpAddr;

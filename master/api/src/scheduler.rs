@@ -20,7 +20,8 @@ protocol! {
         /// The framework is subscribed. Always the first message.
         message Subscribed { framework_id: FrameworkId, master: MasterInfo };
         /// Replaces the rules for what each client may do. Only sent to schedulers that apply them to their clients.
-        /// `changes`: see [`Rules::update`]. Only for schedulers with the [label](crate::authority::APPLIES_GRANT_CHANGES).
+        /// `changes`: see [`Rules::update`]. Only for schedulers with the
+        /// [label](crate::authority::APPLIES_GRANT_CHANGES).
         message SetAccess {
             rules: Rules,
             #[serde(default)]

@@ -69,8 +69,8 @@ impl SecretName {
         SecretName(format!("{role}/{self}"))
     }
 
-    /// Returns the secrets that a task of a role can mean by this name. It gets the first one that exists: that with exactly this
-    /// name, or else that of its own role, or of a role above.
+    /// Returns the secrets that a task of a role can mean by this name. It gets the first one that exists: that with
+    /// exactly this name, or else that of its own role, or of a role above.
     pub fn meanings(&self, role: &Role) -> Vec<SecretName> {
         let roles = std::iter::once(role.clone()).chain(role.ancestors());
         let mut names = vec![self.clone()];
@@ -79,7 +79,8 @@ impl SecretName {
         names
     }
 
-    /// Returns whether the secret is a file of a Compose project, which all clients that run tasks in its role may change.
+    /// Returns whether the secret is a file of a Compose project, which all clients that run tasks in its role may
+    /// change.
     pub fn is_of_compose(&self) -> bool {
         let own = self.0.rsplit('/').next();
         own.is_some_and(|own| own.starts_with("compose."))

@@ -1,7 +1,7 @@
 //! Services whose ports all machines publish, and the routes to their tasks.
 //!
-//! Schedulers describe their services to the master, which numbers them and sends the routes to all agents. A task belongs to
-//! a service if its discovery information says so: see [`SERVICE`].
+//! Schedulers describe their services to the master, which numbers them and sends the routes to all agents. A task
+//! belongs to a service if its discovery information says so: see [`SERVICE`].
 
 mod terms;
 
@@ -19,17 +19,18 @@ pub use terms::{HeldRoutes, Scope, Scopes, Terms, scopes_digest};
 
 /// Label in the discovery information of a task: the id of its service.
 pub const SERVICE: &str = "tepui.service";
-/// Label in the discovery information of a task without [`SERVICE`]: the id of its app, such as `/shop/worker`. The task finds
-/// the services of that group by their short names.
+/// Label in the discovery information of a task without [`SERVICE`]: the id of its app, such as `/shop/worker`. The
+/// task finds the services of that group by their short names.
 pub const APP: &str = "tepui.app";
 /// Label of a port in the discovery information of a task: the port of the service that it serves, such as 80.
 pub const TARGET: &str = "tepui.port";
-/// Label in the discovery information of a task: status codes of its check that mean that it is ready, separated by commas.
+/// Label in the discovery information of a task: status codes of its check that mean that it is ready, separated by
+/// commas.
 pub const READY: &str = "tepui.ready";
 /// Label of a task: maximum time to wait for its connections before it is ended, such as `30s`.
 pub const DRAIN: &str = "tepui.drain";
-/// Label of a port in the discovery information of a task, or of a task for all ports with a [`TARGET`]. `true`: connections
-/// begin with a header of the PROXY protocol, which contains the address of the client.
+/// Label of a port in the discovery information of a task, or of a task for all ports with a [`TARGET`]. `true`:
+/// connections begin with a header of the PROXY protocol, which contains the address of the client.
 pub const PROXY: &str = "tepui.proxy";
 
 /// Returns whether connections to a port of a task begin with a header: see [`PROXY`]. `task`: labels of the task.

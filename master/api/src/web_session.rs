@@ -1,7 +1,7 @@
 //! Sessions of clients that are not nodes, such as `tepui exec` with an access token.
 //!
-//! The client opens a WebSocket at `/agents/ADDRESS/session` of the master. Each binary message contains a [`ToSession`] or a
-//! [`FromSession`]. For the agent, a process of the master is the client.
+//! The client opens a WebSocket at `/agents/ADDRESS/session` of the master. Each binary message contains a
+//! [`ToSession`] or a [`FromSession`]. For the agent, a process of the master is the client.
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,5 @@
-//! What a scheduler reports about its services, jobs and schedules. The master turns it into [problems](crate::problems).
+//! What a scheduler reports about its services, jobs and schedules. The master turns it into
+//! [problems](crate::problems).
 //!
 //! Codes, kinds and states are strings, so that programs pass on those of later versions. Programs decide by these, and
 //! only display the texts.
@@ -11,7 +12,8 @@ use crate::services::PublishedSummary;
 
 /// Label of a framework with the id of the process that serves its API, such as `services`.
 pub const SERVER_LABEL: &str = "tepui.desk";
-/// Label of the schedulers that `tepui schedulers` runs. In their cluster, each role with a grant to run tasks gets its own.
+/// Label of the schedulers that `tepui schedulers` runs. In their cluster, each role with a grant to run tasks gets its
+/// own.
 pub const SUPERVISED_LABEL: &str = "tepui.supervised";
 /// Maximum number of entries in a [`WorkReport`].
 pub const WORK_MAX: usize = 1_000;

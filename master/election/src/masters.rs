@@ -149,8 +149,8 @@ fn host_port(text: &str) -> Result<HostPort, BadMasters> {
 }
 
 impl Masters {
-    /// Returns the address of one master, or of a ZooKeeper server: the first whose hostname can be resolved. Usually, all of
-    /// them are reached through the same network interface.
+    /// Returns the address of one master, or of a ZooKeeper server: the first whose hostname can be resolved. Usually,
+    /// all of them are reached through the same network interface.
     ///
     /// # Errors
     /// When no hostname can be resolved. Returns the last error.

@@ -11,8 +11,8 @@ use crate::detect::Detector;
 /// Start of the response of a master that knows no leader. The status is 503.
 pub const NO_LEADER: &str = "No leader elected";
 
-/// Returns the response with status 503 that makes clients try again, or try another master. `target`: path and query of
-/// the request.
+/// Returns the response with status 503 that makes clients try again, or try another master. `target`: path and query
+/// of the request.
 pub fn not_ready(target: &str) -> Response {
     let text = format!("{NO_LEADER}, or it is not ready yet\n");
     let mut response = Response::error(StatusCode::SERVICE_UNAVAILABLE, text);

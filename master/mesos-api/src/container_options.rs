@@ -37,8 +37,8 @@ pub struct ContainerOptions {
     pub pulls: bool,
     /// `USER` or `USER:GROUP` in the image. `None`: that of the image.
     pub user: Option<String>,
-    /// Whether the program runs as the user of the image, even if its task has a user of the machine. That user is then the
-    /// root of the container.
+    /// Whether the program runs as the user of the image, even if its task has a user of the machine. That user is then
+    /// the root of the container.
     pub image_user: bool,
     /// Working directory. `None`: that of the image.
     pub directory: Option<PathBuf>,

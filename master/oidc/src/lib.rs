@@ -16,7 +16,8 @@ use ureq::Agent;
 const TEXT_MAX: u64 = 1 << 20;
 /// Timeout for requests to the OpenID Connect issuer.
 const ANSWER: Duration = Duration::from_secs(20);
-/// Minimum time between two requests to the issuer. Any client can cause a request with a token that names an unknown key.
+/// Minimum time between two requests to the issuer. Any client can cause a request with a token that names an unknown
+/// key.
 const PAUSE: Duration = Duration::from_secs(2);
 /// Time after which the keys are read again.
 const REFRESH: Duration = Duration::from_secs(600);
@@ -50,7 +51,8 @@ pub fn watch(settings: OidcSettings, client: Agent) -> Result<Arc<OidcIssuer>> {
     Ok(issuer)
 }
 
-/// Refuses URLs without TLS, because others on the network could replace the keys. Plain HTTP is allowed on this machine.
+/// Refuses URLs without TLS, because others on the network could replace the keys. Plain HTTP is allowed on this
+/// machine.
 fn check_url(url: &str) -> Result<()> {
     let uri: Uri = url.parse().with_context(|| format!("`{url}` is not a URL"))?;
     let host = uri.host().unwrap_or_default();

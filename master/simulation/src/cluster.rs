@@ -318,7 +318,8 @@ impl Simulation {
         Ok(())
     }
 
-    /// Sends the requests of a framework to the allocator, in the order of a job queue: by priority, then by their oldest task.
+    /// Sends the requests of a framework to the allocator, in the order of a job queue: by priority, then by their
+    /// oldest task.
     fn request(&mut self, id: &FrameworkId) {
         let Some(groups) = self.frameworks.get_mut(id).filter(|_| !self.silent.contains(id)) else {
             return;

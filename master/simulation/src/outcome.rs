@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use types::{Priority, Resources, Role};
 
-/// Minimum duration with which a job counts for the slowdown, in milliseconds. Otherwise the shortest jobs would decide it.
+/// Minimum duration with which a job counts for the slowdown, in milliseconds. Otherwise the shortest jobs would decide
+/// it.
 const SLOWDOWN_MIN_MS: u64 = 600_000;
 
 /// What happened to the tasks of a role.
@@ -130,8 +131,8 @@ pub struct Waits {
     pub mean_wait_ms: u64,
     /// Longest wait in milliseconds.
     pub longest_wait_ms: u64,
-    /// Mean of the time from the submission to the end, divided by the duration of the job or by ten minutes if that is more. Each
-    /// job counts with at least 1.
+    /// Mean of the time from the submission to the end, divided by the duration of the job or by ten minutes if that is
+    /// more. Each job counts with at least 1.
     pub slowdown: f64,
 }
 

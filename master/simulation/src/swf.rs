@@ -59,7 +59,8 @@ impl Job {
         Ok(Some(Job { at, runs, processors, time_limit, user }))
     }
 
-    /// Returns the job for agents with `cpus` processors each: one task, or a gang of whole agents. Its user is its account.
+    /// Returns the job for agents with `cpus` processors each: one task, or a gang of whole agents. Its user is its
+    /// account.
     pub fn tasks(&self, cpus: u32) -> TasksRecord {
         let tasks = self.processors.div_ceil(cpus.max(1));
         let need = format!("cpus:{}", self.processors.min(cpus));

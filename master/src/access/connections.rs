@@ -102,8 +102,8 @@ impl Connections {
 }
 
 impl Permit {
-    /// Waits until the client has lost its access, and returns the reason. A master that has ended can no longer check that, so
-    /// all its permits end.
+    /// Waits until the client has lost its access, and returns the reason. A master that has ended can no longer check
+    /// that, so all its permits end.
     pub(crate) async fn ended(self) -> String {
         self.0.await.unwrap_or_else(|_| "the master no longer leads".to_owned())
     }

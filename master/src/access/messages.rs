@@ -241,8 +241,8 @@ impl MasterProcess {
         });
     }
 
-    /// Returns the rule by which a client may do something, or why it may not. `asker`: only learns about what it may see, and
-    /// about others if it could change their grants.
+    /// Returns the rule by which a client may do something, or why it may not. `asker`: only learns about what it may
+    /// see, and about others if it could change their grants.
     fn answer_question(
         &mut self,
         question: &AccessQuestion,

@@ -21,7 +21,8 @@ use crate::registry::{AccessRecord, Operation};
 
 pub(crate) use connections::{Connections, Permit, Purpose};
 
-/// Interval at which the access tokens of open connections are checked. These have to end within 10 s after their token.
+/// Interval at which the access tokens of open connections are checked. These have to end within 10 s after their
+/// token.
 const TOKENS_EVERY: Duration = Duration::from_secs(5);
 
 impl AccessRecord {
@@ -84,8 +85,8 @@ impl MasterProcess {
             return;
         }
         let changes = GrantChanges::between(&before.grants, &rules.grants);
-        // Changes are only sufficient for receivers that have the earlier rules. Empty rules may not have been sent, and
-        // schedulers receive rules only while they are operators.
+        // Changes are only sufficient for receivers that have the earlier rules. Empty rules may not have been sent,
+        // and schedulers receive rules only while they are operators.
         let is_of_operator = |grant: &Grant| grant.level == Level::Admin;
         let are_sufficient = !before.grants.is_empty()
             && before.mode == rules.mode

@@ -154,7 +154,8 @@ impl MasterProcess {
         Needs::of(action, &self.cluster, &self.options.grants.rules())
     }
 
-    /// Returns the volume with a name such as `shop/db/data`: its role and id. An id alone is sufficient if it is unique.
+    /// Returns the volume with a name such as `shop/db/data`: its role and id. An id alone is sufficient if it is
+    /// unique.
     pub(super) fn of_volume(&self, permission: Permission, name: &str) -> Option<Need> {
         let agents: Vec<(&AgentId, _)> =
             self.cluster.agents().map(|agent| (&agent.id, &agent.info.resources)).collect();

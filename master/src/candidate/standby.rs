@@ -29,11 +29,11 @@ impl Standby {
         redirect(&self.detector, ctx.upid().address(), request.uri())
     }
 
-    /// Returns the guard for HTTP requests to the standby at `address`. It decides like `check`, but redirects clients that
-    /// `check` cannot authenticate.
+    /// Returns the guard for HTTP requests to the standby at `address`. It decides like `check`, but redirects clients
+    /// that `check` cannot authenticate.
     ///
-    /// Only the leader knows the access tokens of the cluster, and checks them after the redirect. The redirect contains
-    /// nothing but the address of the leader, which the page `/` of every standby also gives to everyone.
+    /// Only the leader knows the access tokens of the cluster, and checks them after the redirect. The redirect
+    /// contains nothing but the address of the leader, which the page `/` of every standby also gives to everyone.
     pub(super) fn guard(&self, check: Guard, address: SocketAddr) -> Guard {
         let detector = self.detector.clone();
         Arc::new(move |parts, target| {

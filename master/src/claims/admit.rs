@@ -46,8 +46,8 @@ pub(super) struct Admitted {
     pub(super) operations: BTreeMap<AgentId, Vec<Operation>>,
 }
 
-/// Returns the changes that grant a whole claim. `creator`: name of the client. `new_id` returns the id for a new volume with
-/// a name.
+/// Returns the changes that grant a whole claim. `creator`: name of the client. `new_id` returns the id for a new
+/// volume with a name.
 pub(super) fn admit(
     (wanted, creator): (&Wanted, Option<&str>),
     facts: &Facts<'_>,
@@ -238,8 +238,8 @@ fn adopt(
 }
 
 impl Admitted {
-    /// Returns an existing volume after a claim. Every claim records its writers, and projects record where they write to a volume
-    /// that belongs to no project. Only its own project changes the rest.
+    /// Returns an existing volume after a claim. Every claim records its writers, and projects record where they write
+    /// to a volume that belongs to no project. Only its own project changes the rest.
     fn update(
         &mut self,
         index: usize,

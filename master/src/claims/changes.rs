@@ -170,7 +170,8 @@ fn check_deletion(volume: &NamedVolume, project: Option<String>) -> Result<(), R
     Ok(())
 }
 
-/// Returns the index of the volume that a hostname, an agent id or a volume id selects. Of several, it is the one with files.
+/// Returns the index of the volume that a hostname, an agent id or a volume id selects. Of several, it is the one with
+/// files.
 fn choose(
     volumes: &[NamedVolume],
     host: &str,

@@ -1,7 +1,7 @@
 //! Compares the records of named volumes with the report of an agent. Pure.
 //!
-//! The higher revision of a label is the valid one, wherever it is, so a rename reaches a machine that was away, and a disk
-//! corrects a restored registry. The higher number of starts is kept, so an older copy of a disk is noticed.
+//! The higher revision of a label is the valid one, wherever it is, so a rename reaches a machine that was away, and a
+//! disk corrects a restored registry. The higher number of starts is kept, so an older copy of a disk is noticed.
 
 use std::collections::BTreeMap;
 
@@ -47,8 +47,9 @@ pub(super) fn id_of(resource: &Resource) -> Option<VolumeId> {
     Some((resource.reservation_role()?.clone(), resource.persistence_id()?.to_owned()))
 }
 
-/// Compares the records with the `holdings` that an agent has reported. `agent` has the resources after all operations that
-/// the master has sent, which the report may not include yet. `is_removed` says whether another agent has left the cluster.
+/// Compares the records with the `holdings` that an agent has reported. `agent` has the resources after all operations
+/// that the master has sent, which the report may not include yet. `is_removed` says whether another agent has left the
+/// cluster.
 pub(super) fn compare(
     records: &VolumeRecords,
     (agent_id, agent): (&AgentId, &AgentInfo),
@@ -77,8 +78,8 @@ pub(super) fn compare(
     compared
 }
 
-/// Returns the records of deleted volumes whose name another volume has now, among the names on an agent. A restored registry
-/// has such records. If the volume returns after all, its label restores the record.
+/// Returns the records of deleted volumes whose name another volume has now, among the names on an agent. A restored
+/// registry has such records. If the volume returns after all, its label restores the record.
 ///
 /// A volume with data is only superseded by one with data, and not by an older copy of itself.
 pub(super) fn superseded(
@@ -177,7 +178,8 @@ mod tests {
         }
     }
 
-    /// Compares records with the agent `here`. `disk`: the label of its volume, if it has that. The agent `gone` is removed.
+    /// Compares records with the agent `here`. `disk`: the label of its volume, if it has that. The agent `gone` is
+    /// removed.
     fn compared(stored: &[VolumeRecord], disk: Option<VolumeLabel>) -> (Compared, VolumeState) {
         let mut records = VolumeRecords::default();
         stored.iter().cloned().for_each(|record| records.insert(record));

@@ -1,7 +1,7 @@
 //! Claims of roles for ports and named volumes: see [`api::claims`].
 //!
-//! A named volume is a persistent volume with a label on its agent and a record in the registry. `admit` decides a claim,
-//! `disks` compares labels and records, and the other modules apply their results.
+//! A named volume is a persistent volume with a label on its agent and a record in the registry. `admit` decides a
+//! claim, `disks` compares labels and records, and the other modules apply their results.
 
 mod admit;
 mod changes;
@@ -192,7 +192,8 @@ impl MasterProcess {
         permitted.map_err(|why| Refusal::Denied(why.to_string()))
     }
 
-    /// Sends the changes of a claim to agents and registry. Tasks follow on the same connections, so they find their volumes.
+    /// Sends the changes of a claim to agents and registry. Tasks follow on the same connections, so they find their
+    /// volumes.
     fn apply_claim(
         &mut self,
         admitted: &Admitted,

@@ -230,8 +230,8 @@ impl<'a> Placer<'a> {
         constraint.fits_agent(room.properties(), siblings.unwrap_or(&Siblings::default()))
     }
 
-    /// Returns the machine for a group of new volumes: among those with room and the fewest instances of its services, the
-    /// one with the most free memory.
+    /// Returns the machine for a group of new volumes: among those with room and the fewest instances of its services,
+    /// the one with the most free memory.
     fn choose(&self, group: &Group<'_>) -> Result<usize, Refusal> {
         let name = self.volumes[group.volumes[0]].name().to_owned();
         let rooms = self.rooms.iter().enumerate();

@@ -34,7 +34,8 @@ pub(super) fn new_volume(role: &Role, id: &str, size: Scalar, is_static: bool) -
     }
 }
 
-/// Returns the space for new volumes of a role in these resources: the unreserved, and that which is configured for the role.
+/// Returns the space for new volumes of a role in these resources: the unreserved, and that which is configured for the
+/// role.
 pub(super) fn free(available: &Resources, role: &Role) -> [Scalar; 2] {
     let amount = |reservations: &[Reservation]| {
         let is_usable = |it: &&Resource| {
@@ -90,8 +91,8 @@ pub(super) fn destroy(volume: &Resource) -> Vec<Operation> {
     [destroy].into_iter().chain(space.map(|resources| Operation::Unreserve { resources })).collect()
 }
 
-/// Returns the operation that releases space which was reserved for a named volume, and is not a part of one. That remains if
-/// a master exits between two operations. `None`: there is none.
+/// Returns the operation that releases space which was reserved for a named volume, and is not a part of one. That
+/// remains if a master exits between two operations. `None`: there is none.
 pub(super) fn release_rest(total: &Resources) -> Option<Operation> {
     let resources = total.filter(|it| {
         let is_ours = it.reservations.last().is_some_and(|last| last.labels.get(LABEL).is_some());

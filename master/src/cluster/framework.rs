@@ -76,8 +76,8 @@ impl Record for Framework {}
 #[derive(Debug, Clone)]
 pub(crate) struct TaskEntry {
     pub(crate) task: Task,
-    /// Position in the order of starts. Tasks that this master has launched count up from [`FIRST_SEQUENCE`]. Those that
-    /// agents report have the time of their first status, in milliseconds since 1970.
+    /// Position in the order of starts. Tasks that this master has launched count up from [`FIRST_SEQUENCE`]. Those
+    /// that agents report have the time of their first status, in milliseconds since 1970.
     pub(crate) sequence: u64,
     /// Since when its agent is unreachable.
     pub(crate) unreachable_since_ms: Option<u64>,
@@ -117,8 +117,8 @@ impl TaskEntry {
         self.task.status_update_id.is_none() && told.is_none_or(TaskState::is_terminal)
     }
 
-    /// Returns the last update of an ended task that its agent cannot repeat, for a framework that may not have received
-    /// it. `word` replaces an update that the master does not know. `None`: the update is lost with its data.
+    /// Returns the last update of an ended task that its agent cannot repeat, for a framework that may not have
+    /// received it. `word` replaces an update that the master does not know. `None`: the update is lost with its data.
     pub(crate) fn last_update(&self, word: Word) -> Option<TaskStatus> {
         let task = &self.task;
         let last = task.statuses.last();

@@ -66,8 +66,8 @@ impl ClusterState {
         })
     }
 
-    /// Returns a copy with only the offers that a client may see. `see` returns the visible part of each framework, or `None`
-    /// to remove it.
+    /// Returns a copy with only the offers that a client may see. `see` returns the visible part of each framework, or
+    /// `None` to remove it.
     fn with_frameworks(
         &self,
         viewer: &Requester,
@@ -94,8 +94,8 @@ impl ClusterState {
         seen
     }
 
-    /// Returns an agent with only the tasks, executors and offers that are part of `seen`. `None`: all are. The sum of its
-    /// used resources remains.
+    /// Returns an agent with only the tasks, executors and offers that are part of `seen`. `None`: all are. The sum of
+    /// its used resources remains.
     fn known_part(&self, agent: &Agent, seen: &ClusterState) -> Option<Agent> {
         let mut tasks: Vec<&TaskOf> = Vec::new();
         // The tasks are sorted by framework, so each framework is looked up once.

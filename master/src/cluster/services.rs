@@ -15,14 +15,15 @@ const PORTS_MAX: usize = 1_000;
 const ID_BYTES_MAX: usize = 1_000;
 /// Maximum length of all names of a service in bytes.
 const NAMES_BYTES_MAX: usize = 4_000;
-/// Time in milliseconds for which a role keeps a port that it no longer publishes. Meanwhile it can restore its app, and its
-/// clients do not reach another team.
+/// Time in milliseconds for which a role keeps a port that it no longer publishes. Meanwhile it can restore its app,
+/// and its clients do not reach another team.
 const KEEP_MS: u64 = 60 * 60 * 1_000;
 
 /// Time in milliseconds for which a claimed port waits for its service.
 const CLAIM_MS: u64 = 2 * 60 * 1_000;
 
-/// A service, and the ports that it did not get. A removed service has a record without names and ports while it keeps ports.
+/// A service, and the ports that it did not get. A removed service has a record without names and ports while it keeps
+/// ports.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ServiceRecord {
     pub(crate) service: Service,
@@ -46,8 +47,8 @@ pub(crate) struct PortClaim {
 }
 
 impl PortClaim {
-    /// Returns whether the claim prevents a framework from publishing the port. Frameworks resolve conflicts among their own
-    /// services themselves.
+    /// Returns whether the claim prevents a framework from publishing the port. Frameworks resolve conflicts among
+    /// their own services themselves.
     pub(crate) fn excludes(&self, framework_id: &FrameworkId, role: &Role) -> bool {
         self.owner.as_ref().is_none_or(|(owner, its_role)| {
             owner != framework_id && (self.user == PortUser::Service || its_role != role)
@@ -132,7 +133,8 @@ impl Services {
         self.iter().find(has).map(|record| &record.service)
     }
 
-    /// Returns why a service cannot begin to publish a port, with the other service if there is one. `None`: the port is free.
+    /// Returns why a service cannot begin to publish a port, with the other service if there is one. `None`: the port
+    /// is free.
     pub(crate) fn obstacle(
         &self,
         port: PortOfMachines,
@@ -215,8 +217,8 @@ impl Services {
         if has_changed { self.replace(self.clone()) } else { ServiceChanges::default() }
     }
 
-    /// Changes the services of a framework. A service without names and ports is removed, and with `complete` also those
-    /// that are not in the list. Returns the differences.
+    /// Changes the services of a framework. A service without names and ports is removed, and with `complete` also
+    /// those that are not in the list. Returns the differences.
     ///
     /// # Errors
     /// A service is too large, or there are too many.

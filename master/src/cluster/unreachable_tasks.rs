@@ -5,8 +5,8 @@ use types::{AgentId, TaskId};
 
 use super::{SnapshotMap, TaskEntry};
 
-/// Tasks on unreachable agents. They are indexed by age and agent, because thousands of agents can be lost, or return, at
-/// the same time.
+/// Tasks on unreachable agents. They are indexed by age and agent, because thousands of agents can be lost, or return,
+/// at the same time.
 #[derive(Debug, Clone)]
 pub(super) struct UnreachableTasks {
     entries: SnapshotMap<TaskId, TaskEntry>,

@@ -37,8 +37,8 @@ pub(crate) struct Sums {
     pub(crate) states: BTreeMap<TaskState, u64>,
     /// Used amounts by role, such as CPUs.
     amounts: BTreeMap<Role, Resources>,
-    /// Other used resources, such as ports and volumes, with the number of their users: tasks on different agents can use
-    /// the same port.
+    /// Other used resources, such as ports and volumes, with the number of their users: tasks on different agents can
+    /// use the same port.
     named: OrdMap<(Role, Resource), u32>,
 }
 
@@ -54,8 +54,8 @@ pub(crate) struct ServiceMember {
     pub(crate) agent_id: AgentId,
 }
 
-/// Number of tasks that have not ended, by the name of their request and by agent. The agent is only `None` in searches: it
-/// sorts before all agents, and so marks the start of a request's entries.
+/// Number of tasks that have not ended, by the name of their request and by agent. The agent is only `None` in
+/// searches: it sorts before all agents, and so marks the start of a request's entries.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct RunningByRequest(OrdMap<(String, Option<AgentId>), u32>);
 
@@ -125,8 +125,8 @@ impl Workload {
         Some(entry)
     }
 
-    /// Changes the state of a task, or its statuses. Its agent, resources and labels must stay the same. Returns the result
-    /// of `change`. `None`: the task is unknown.
+    /// Changes the state of a task, or its statuses. Its agent, resources and labels must stay the same. Returns the
+    /// result of `change`. `None`: the task is unknown.
     pub(super) fn change_task<T>(
         &mut self,
         id: &TaskId,

@@ -1,7 +1,7 @@
 //! Explains why tasks wait: `tepui explain`, `GET /explain`, and the reasons that schedulers show.
 //!
-//! Nothing is recorded. The allocator walks along its line as in a round, and tries remedies. The master adds what only it knows:
-//! names, offers, and why agents are closed.
+//! Nothing is recorded. The allocator walks along its line as in a round, and tries remedies. The master adds what only
+//! it knows: names, offers, and why agents are closed.
 
 mod implied;
 mod others;

@@ -49,8 +49,8 @@ impl Snapshot {
         }
     }
 
-    /// Explains the running tasks with the name of a query, of other frameworks than those whose tasks wait. Several teams can use
-    /// the same name.
+    /// Explains the running tasks with the name of a query, of other frameworks than those whose tasks wait. Several
+    /// teams can use the same name.
     pub(super) fn explain_namesakes(
         &self,
         query: &ExplainQuery,
@@ -69,8 +69,8 @@ impl Snapshot {
         running.iter().map(|tasks| self.explain_tasks(tasks)).collect()
     }
 
-    /// Answers a query for everything that waits, if nothing has been requested: some frameworks only say why they wait,
-    /// and others had waiting tasks when they were disconnected.
+    /// Answers a query for everything that waits, if nothing has been requested: some frameworks only say why they
+    /// wait, and others had waiting tasks when they were disconnected.
     fn nothing_waits(&self, query: &ExplainQuery, offers: &OfferCounts) -> Vec<Explanation> {
         let frameworks = self.cluster.frameworks().filter(|it| is_meant(it, query));
         let waits = |it: &&Framework| match &it.requests {

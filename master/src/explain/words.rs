@@ -108,8 +108,8 @@ pub(super) fn agent_of(constraint: &Constraint) -> Option<String> {
     host(constraint).filter(|_| constraint.field() == AGENT)
 }
 
-/// Returns what a constraint demands of an agent: `gpu = a100`. `None`: it names the [`host`], or it is easier to say what
-/// it excludes.
+/// Returns what a constraint demands of an agent: `gpu = a100`. `None`: it names the [`host`], or it is easier to say
+/// what it excludes.
 pub(super) fn demand(constraint: &Constraint) -> Option<String> {
     if host(constraint).is_some() {
         return None;

@@ -1,7 +1,7 @@
 //! Checks that reservations keep roles within the limits of their quotas. Pure.
 //!
-//! Frameworks reserve and use what they are offered, and the allocator applies the limits to offers. Claims and the operator API
-//! take free resources without an offer, so they are checked here. Volumes consist of reserved disk space.
+//! Frameworks reserve and use what they are offered, and the allocator applies the limits to offers. Claims and the
+//! operator API take free resources without an offer, so they are checked here. Volumes consist of reserved disk space.
 
 use api::claims::Refusal;
 use types::{Conversion, ResourceLimits, ResourceQuantities, Resources, Role};
@@ -36,8 +36,9 @@ pub(super) fn left(
     left
 }
 
-/// Checks conversions that are applied together, and returns the roles with a limit whose use they raise. `used` returns what
-/// counts for the quota of a role so far. A role above its limit may still release and rearrange what it has.
+/// Checks conversions that are applied together, and returns the roles with a limit whose use they raise. `used`
+/// returns what counts for the quota of a role so far. A role above its limit may still release and rearrange what it
+/// has.
 pub(crate) fn admit(
     quotas: &Quotas,
     conversions: &[&Conversion],

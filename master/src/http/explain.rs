@@ -12,7 +12,8 @@ use super::v0;
 use crate::explain::Found;
 use crate::process::MasterProcess;
 
-/// `GET /explain?name=job+42`, or with `framework_id` or `task_id`. Without parameters, it explains everything that waits.
+/// `GET /explain?name=job+42`, or with `framework_id` or `task_id`. Without parameters, it explains everything that
+/// waits.
 pub(super) fn serve(
     master: &mut MasterProcess,
     request: Request,

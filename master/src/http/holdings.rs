@@ -96,8 +96,8 @@ impl MasterProcess {
         self.apply_for_operator(agent_id, operations, request, ctx)
     }
 
-    /// Returns the operation that reserves what a volume lacks to grow. `None`: the space is reserved already. Apache Mesos
-    /// leaves this to the operator, who cannot reserve anything for the principal of the volume.
+    /// Returns the operation that reserves what a volume lacks to grow. `None`: the space is reserved already. Apache
+    /// Mesos leaves this to the operator, who cannot reserve anything for the principal of the volume.
     fn space_to_reserve(&self, agent_id: &v1::AgentId, operation: &Operation) -> Option<Operation> {
         let Operation::Resize { .. } = operation else {
             return None;
@@ -159,8 +159,8 @@ impl MasterProcess {
     }
 }
 
-/// Adds the resources that PaaSTA sends beside the body of a call, and not in it. Apache Mesos accepts such calls without any
-/// effect.
+/// Adds the resources that PaaSTA sends beside the body of a call, and not in it. Apache Mesos accepts such calls
+/// without any effect.
 pub(super) fn take_resources_beside(call: &mut Call, json: &[u8]) {
     #[derive(Deserialize)]
     struct Beside {

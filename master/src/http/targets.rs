@@ -37,7 +37,8 @@ struct Labels {
 }
 
 impl Target {
-    /// Returns the same process behind the leading master, which accepts access tokens. `name`: how the master knows it.
+    /// Returns the same process behind the leading master, which accepts access tokens. `name`: how the master knows
+    /// it.
     fn through(self, leader: Option<SocketAddr>, name: impl Display) -> Target {
         let Some(leader) = leader else { return self };
         let path = match self.labels.component {

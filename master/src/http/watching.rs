@@ -51,8 +51,8 @@ impl Watchers {
 
 /// Events. These functions do nothing if there are no streams.
 impl MasterProcess {
-    /// Sends an event to all streams. `limited` returns the event for a client that may not see everything. Ends streams
-    /// whose readers are gone or too slow.
+    /// Sends an event to all streams. `limited` returns the event for a client that may not see everything. Ends
+    /// streams whose readers are gone or too slow.
     fn tell_watchers(
         &mut self,
         event: impl Into<Event>,
@@ -175,7 +175,8 @@ impl MasterProcess {
             let agent = self.whole_snapshot().agent_message(agent);
             let event = EventBody::AgentAdded(event::AgentAdded { agent });
             self.tell_watchers(event, |master, viewer| {
-                // The agent has no tasks yet. Copies of the whole state would take most of the time while a cluster returns.
+                // The agent has no tasks yet. Copies of the whole state would take most of the time while a cluster
+                // returns.
                 let snapshot = Snapshot {
                     cluster: master.cluster.only_agent(id).seen_by(viewer),
                     ..master.whole_snapshot()

@@ -11,8 +11,8 @@ use crate::registry::{EPOCH, PREFIXES, Record, Registry, RegistryLimits};
 
 /// Features of the format that this version supports, beyond the first version.
 const UNDERSTOOD: &[&str] = &["secrets", "services", "access", "volumes", "grants", "rules"];
-/// Number of records after which other tasks of this thread run. Without its heartbeats, the replicated log elects another
-/// leader after a second.
+/// Number of records after which other tasks of this thread run. Without its heartbeats, the replicated log elects
+/// another leader after a second.
 const PORTION: usize = 1_000;
 /// Maximum number of attempts to become the next owner, if other masters try the same.
 const TRIES: usize = 16;

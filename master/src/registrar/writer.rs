@@ -24,7 +24,8 @@ const STORE_BYTES: usize = 512 << 10;
 /// Number of changes at which a transaction is committed. Removals have no size, but take room in a request.
 const STORE_CHANGES: usize = 2_000;
 
-/// Features of the format that earlier versions do not support: they would ignore records whose names have these prefixes.
+/// Features of the format that earlier versions do not support: they would ignore records whose names have these
+/// prefixes.
 const FEATURES: [(&str, &str); 6] = [
     ("secrets", SECRETS),
     ("services", SERVICES),
@@ -250,8 +251,8 @@ impl WriteLoop {
         }
     }
 
-    /// Returns a transaction that fails if another master leads. It also stores the features of the registry, if they have
-    /// changed. `None`: that cannot be encoded.
+    /// Returns a transaction that fails if another master leads. It also stores the features of the registry, if they
+    /// have changed. `None`: that cannot be encoded.
     fn transaction(&mut self, features: &Features) -> Option<Transaction> {
         let mut transaction = Transaction::default();
         let epoch = self.fence.value();

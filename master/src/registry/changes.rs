@@ -9,11 +9,11 @@ use super::{Edit, record};
 
 /// Maximum number of changes that are kept.
 const CHANGES_MAX: usize = 2_000;
-/// Maximum number of changes that programs have made without a request, such as registrations of agents. Otherwise a power
-/// failure of many machines could replace all others.
+/// Maximum number of changes that programs have made without a request, such as registrations of agents. Otherwise a
+/// power failure of many machines could replace all others.
 const OWN_MAX: usize = 500;
-/// Maximum number of changes that mute or unmute alerts and are kept longer than others: an alert is muted only as long as
-/// its change is stored.
+/// Maximum number of changes that mute or unmute alerts and are kept longer than others: an alert is muted only as long
+/// as its change is stored.
 const MUTED_MAX: usize = 500;
 
 /// A stored change.

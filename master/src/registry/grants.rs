@@ -1,5 +1,5 @@
-//! Stores grants. The first ones are part of the record `access`, which earlier versions read. Each further one is a record
-//! of its own, so that a change does not write all grants again.
+//! Stores grants. The first ones are part of the record `access`, which earlier versions read. Each further one is a
+//! record of its own, so that a change does not write all grants again.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,8 @@ const TOGETHER_MAX: usize = 100;
 #[derive(Debug, Default)]
 pub(super) struct SeparateGrants {
     all: BTreeMap<(String, Role), Grant>,
-    /// Size of all grants as JSON. It has the same limit as a single record, because agents receive all grants in one message.
+    /// Size of all grants as JSON. It has the same limit as a single record, because agents receive all grants in one
+    /// message.
     bytes: usize,
 }
 

@@ -106,8 +106,8 @@ pub(crate) struct AccessRecord {
 }
 
 impl AccessRecord {
-    /// Returns a token for a client, which is valid even if earlier ones were revoked in the same second. `None`: the key is
-    /// damaged, or there are no random numbers.
+    /// Returns a token for a client, which is valid even if earlier ones were revoked in the same second. `None`: the
+    /// key is damaged, or there are no random numbers.
     pub(crate) fn issue_token(
         &mut self,
         who: &str,

@@ -22,8 +22,9 @@ fn record_in(entries: &[Entry], name: &str) -> Option<Record> {
     decoded(entries.iter().find(|entry| entry.name == name)?)
 }
 
-/// Returns the kinds of settings in the `present` registry that a snapshot would replace, without the states of schedulers.
-/// Every record is a setting, unless masters, agents and schedulers are known to store it again by themselves.
+/// Returns the kinds of settings in the `present` registry that a snapshot would replace, without the states of
+/// schedulers. Every record is a setting, unless masters, agents and schedulers are known to store it again by
+/// themselves.
 pub fn replaced_settings(present: &[Entry], restored: &[Entry]) -> BTreeSet<&'static str> {
     let own = present.iter().filter(|entry| entry.name != EPOCH && !entry.name.starts_with(KEPT));
     let records = own.map(|entry| (entry.name.as_str(), decoded(entry))).collect_map();
@@ -131,8 +132,8 @@ async fn with_records(
     Ok(entries)
 }
 
-/// Returns a restored registry that also has the history of the `present` one, and its restoration as the last change. So
-/// the cluster does not forget what has happened since the snapshot, nor what happened before all masters were lost.
+/// Returns a restored registry that also has the history of the `present` one, and its restoration as the last change.
+/// So the cluster does not forget what has happened since the snapshot, nor what happened before all masters were lost.
 ///
 /// # Errors
 /// The change cannot be encoded.

@@ -68,7 +68,8 @@ impl Daemons {
     }
 }
 
-/// Returns the address in a URL such as `http://10.0.0.1:8080/`. `None`: it has a host name or no port, as URLs of proxies do.
+/// Returns the address in a URL such as `http://10.0.0.1:8080/`. `None`: it has a host name or no port, as URLs of
+/// proxies do.
 fn address_of(url: &str) -> Option<SocketAddr> {
     let (_, rest) = url.split_once("://")?;
     rest.split('/').next()?.parse().ok()

@@ -61,8 +61,8 @@ impl Ports {
         !self.contested.is_empty()
     }
 
-    /// Sets the ports that an agent must not open. An open port is never closed: the daemon does not listen there, and any
-    /// framework can name an address as that of its web page.
+    /// Sets the ports that an agent must not open. An open port is never closed: the daemon does not listen there, and
+    /// any framework can name an address as that of its web page.
     pub(super) fn withhold(&self, terms: &mut Terms, agent: SocketAddr, report: &Report) {
         let is_needed =
             |port: &u16| self.daemons.need(*port, agent.ip()) && !report.has_open(*port);

@@ -95,7 +95,8 @@ impl Keys {
         self.seal(name.as_str().as_bytes(), value.as_bytes())
     }
 
-    /// Encrypts bytes under the first key, and authenticates their `context`. `None`: the system provides no random numbers.
+    /// Encrypts bytes under the first key, and authenticates their `context`. `None`: the system provides no random
+    /// numbers.
     pub(crate) fn seal(&self, context: &[u8], bytes: &[u8]) -> Option<Encrypted> {
         let mut nonce = [0; NONCE_LEN];
         SystemRandom::new().fill(&mut nonce).ok()?;

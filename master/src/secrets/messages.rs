@@ -20,8 +20,8 @@ const RECIPIENTS_MAX: usize = 64;
 pub(crate) struct Recipients(VecDeque<(Option<String>, Recipient)>);
 
 impl Recipients {
-    /// Creates a key pair for a client, and returns its public key. If there are too many key pairs, removes the oldest one of
-    /// this client, so that it cannot keep others from sending secrets.
+    /// Creates a key pair for a client, and returns its public key. If there are too many key pairs, removes the oldest
+    /// one of this client, so that it cannot keep others from sending secrets.
     fn add(&mut self, name: Option<&str>) -> Result<PublicKey, CipherError> {
         let recipient = Recipient::new()?;
         let public_key = PublicKey(recipient.public_key().to_vec());
@@ -133,8 +133,8 @@ impl MasterProcess {
         }
     }
 
-    /// Stores the change that `plan` returns for the name of the sender, if the sender has the permission. Answers with `value`,
-    /// or with the reason why the change was rejected.
+    /// Stores the change that `plan` returns for the name of the sender, if the sender has the permission. Answers with
+    /// `value`, or with the reason why the change was rejected.
     fn change_secrets<T: Send + 'static>(
         &mut self,
         action: Action,

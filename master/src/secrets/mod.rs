@@ -210,7 +210,8 @@ impl<'a> Secrets<'a> {
         Ok(Operation::RemoveSecret(name))
     }
 
-    /// Returns the operation that encrypts all secrets under the first key, so that the other keys are no longer needed.
+    /// Returns the operation that encrypts all secrets under the first key, so that the other keys are no longer
+    /// needed.
     fn reencrypt(self) -> Planned {
         let keys = self.storage.keys()?;
         let all = self.registry.secrets().values();

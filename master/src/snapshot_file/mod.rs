@@ -1,7 +1,7 @@
 //! The file of a snapshot, with the uploads that schedulers need.
 //!
-//! Without uploads, the file is a [`Snapshot`] of version 1, which all releases read. Version 2 wraps that, with little-endian
-//! numbers:
+//! Without uploads, the file is a [`Snapshot`] of version 1, which all releases read. Version 2 wraps that, with
+//! little-endian numbers:
 //!
 //! | bytes | content |
 //! | --- | --- |

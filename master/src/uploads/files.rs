@@ -1,7 +1,7 @@
 //! The files of a master's uploads: in a directory, or in memory.
 //!
-//! The replicated log is on the same disk. So one thread writes all files, flushes them in small steps, and leaves space free. A
-//! file gets the name of its digest only after it is checked and flushed.
+//! The replicated log is on the same disk. So one thread writes all files, flushes them in small steps, and leaves
+//! space free. A file gets the name of its digest only after it is checked and flushed.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fs::{self, DirBuilder, File, OpenOptions};
@@ -76,7 +76,8 @@ struct Directory {
     partial: AtomicU64,
     /// Files whose content was correct: their size and time of change then, and when that was.
     checked: Mutex<HashMap<UploadDigest, (Stamp, Instant)>>,
-    /// Files that could not be deleted. They are not listed, so that they neither count nor are deleted again and again.
+    /// Files that could not be deleted. They are not listed, so that they neither count nor are deleted again and
+    /// again.
     stuck: Mutex<HashSet<UploadDigest>>,
     /// True while files are checked.
     is_checking: AtomicBool,
@@ -182,8 +183,8 @@ impl Files {
         }));
     }
 
-    /// Checks the files that are new, have changed, or were not checked for a day, and deletes damaged ones. `suspect`: a file to
-    /// check in any case.
+    /// Checks the files that are new, have changed, or were not checked for a day, and deletes damaged ones. `suspect`:
+    /// a file to check in any case.
     pub(super) fn check(&self, suspect: Option<UploadDigest>) {
         let Storage::Directory(directory) = &*self.storage else {
             return;

@@ -1,5 +1,5 @@
-//! The keeper of a master's uploads. It runs whether the master leads or not: it serves the files, reports them to the leader,
-//! and copies and deletes what the leader orders.
+//! The keeper of a master's uploads. It runs whether the master leads or not: it serves the files, reports them to the
+//! leader, and copies and deletes what the leader orders.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;

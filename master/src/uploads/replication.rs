@@ -1,8 +1,8 @@
-//! The leader's view of running transfers, and of the files that each master has. Decides when an upload is confirmed, and what
-//! each keeper copies and deletes. Pure.
+//! The leader's view of running transfers, and of the files that each master has. Decides when an upload is confirmed,
+//! and what each keeper copies and deletes. Pure.
 //!
-//! A keeper counts as a holder only by its own report. A file is deleted only while no record and no transfer names it, and from
-//! that order on the keeper no longer counts for it. So a confirmed upload is on a majority of the disks.
+//! A keeper counts as a holder only by its own report. A file is deleted only while no record and no transfer names it,
+//! and from that order on the keeper no longer counts for it. So a confirmed upload is on a majority of the disks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -30,8 +30,8 @@ pub(super) const SILENT_MS: u64 = 25_000;
 pub(super) const SETTLING_MS: u64 = 5_000;
 /// Time after its election for which a leader lets clients wait for a majority of the keepers. Then it refuses uploads.
 pub(super) const MAJORITY_MS: u64 = 15_000;
-/// Time after its election before a leader deletes files that it has not removed itself. A master that is started with the wrong
-/// registry can be stopped before it does harm.
+/// Time after its election before a leader deletes files that it has not removed itself. A master that is started with
+/// the wrong registry can be stopped before it does harm.
 pub(super) const UNKNOWN_FILES_MS: u64 = 600_000;
 /// Maximum number of uploads to copy in one answer.
 const COPIES_MAX: usize = 64;
@@ -297,8 +297,8 @@ impl Replication {
         }
     }
 
-    /// Ends the transfers that are on a majority, or have stalled, and forgets silent keepers. The caller adds the records of the
-    /// successful ones to the catalog before any other call.
+    /// Ends the transfers that are on a majority, or have stalled, and forgets silent keepers. The caller adds the
+    /// records of the successful ones to the catalog before any other call.
     pub(super) fn finished(&mut self, now: Now) -> Vec<(u64, Result<UploadInfo, UploadRefusal>)> {
         self.keepers.retain(|_, keeper| now.steady_ms < keeper.reported_ms + SILENT_MS);
         let mut finished = Vec::new();
@@ -395,8 +395,9 @@ impl Replication {
 
     /// Returns the files that a keeper has to delete, and no longer counts them.
     ///
-    /// The caller must have stored a [fence](crate::registry::CatalogChange::Fence) after the keeper's report. Otherwise a later
-    /// leader may have confirmed one of these files. `fenced`: the surplus before that fence, whose records are certainly removed.
+    /// The caller must have stored a [fence](crate::registry::CatalogChange::Fence) after the keeper's report.
+    /// Otherwise a later leader may have confirmed one of these files. `fenced`: the surplus before that fence, whose
+    /// records are certainly removed.
     pub(super) fn order_deletion(
         &mut self,
         (keeper, fenced): (SocketAddr, &[UploadDigest]),

@@ -26,8 +26,8 @@ pub(super) const ROLE_UPLOADS_MAX: usize = MAX_UPLOADS / 2;
 /// Uploads that frameworks list, or that tasks name. `None`: unknown, because agents have not reported their tasks yet.
 pub(super) type Needed = Option<BTreeSet<UploadKey>>;
 
-/// The room for the uploads of a first-level role and those below it. It is as large as the role's limit of disk space, and
-/// is not shared with its tasks: a role whose volumes reach the limit can still deploy.
+/// The room for the uploads of a first-level role and those below it. It is as large as the role's limit of disk space,
+/// and is not shared with its tasks: a role whose volumes reach the limit can still deploy.
 #[derive(Debug)]
 pub(super) struct Limit {
     role: Role,
@@ -75,8 +75,8 @@ pub(super) fn renewed<'a>(
     renewed.collect()
 }
 
-/// Returns the uploads to remove, least recently used first, so that one with `size` bytes fits into the `limit` of its role
-/// and into `room`. `arriving`: other uploads that have no record yet.
+/// Returns the uploads to remove, least recently used first, so that one with `size` bytes fits into the `limit` of its
+/// role and into `room`. `arriving`: other uploads that have no record yet.
 ///
 /// An upload counts for each role that has sent it. Otherwise a refusal would reveal what other roles have.
 pub(super) fn make_room(

@@ -23,8 +23,8 @@ const STATE: &[&str] = &[
 /// Further modules that the state may import.
 const BESIDE: &[&str] = &["ids", "Options"];
 
-/// HTTP modules that read the state of the whole cluster, and check themselves what the client may see. A snapshot contains
-/// nothing else.
+/// HTTP modules that read the state of the whole cluster, and check themselves what the client may see. A snapshot
+/// contains nothing else.
 const READ_ALL: &[&str] = &[
     "http/accept.rs",
     "http/cluster_metrics.rs",

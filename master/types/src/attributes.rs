@@ -120,7 +120,8 @@ impl fmt::Display for Attributes {
 impl FromStr for Attributes {
     type Err = ParseError;
 
-    /// Parses a text such as `rack:abc;level:10;ports:[1-2]`. Line ends separate attributes too. Sets are not supported.
+    /// Parses a text such as `rack:abc;level:10;ports:[1-2]`. Line ends separate attributes too. Sets are not
+    /// supported.
     fn from_str(text: &str) -> Result<Self, ParseError> {
         ParseError::limit(text, MAX_TEXT_BYTES)?;
         let mut attributes = Vec::new();

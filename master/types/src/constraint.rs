@@ -110,9 +110,9 @@ pub enum Operator {
     Is,
     /// The value is a number, and at least this one. Marathon does not have this operator.
     AtLeast(Scalar),
-    /// A task with this name runs on an agent with the same value. Only the master can check this, because it counts the
-    /// tasks of all frameworks. It does so for the constraints in [requests](crate::TaskRequest). Marathon does not have
-    /// this operator.
+    /// A task with this name runs on an agent with the same value. Only the master can check this, because it counts
+    /// the tasks of all frameworks. It does so for the constraints in [requests](crate::TaskRequest). Marathon does not
+    /// have this operator.
     With,
     /// No task with this name runs on an agent with the same value. Otherwise like [`With`](Operator::With).
     Without,
@@ -308,8 +308,8 @@ impl Constraint {
 
     /// Returns whether a task may run on the agent of an offer, given where its siblings run.
     ///
-    /// If the agent has several values, LIKE, IS, AT_LEAST, CLUSTER and WITH need one that fits. For the other operators,
-    /// all values have to fit. WITH and WITHOUT are true if the master has checked them for this offer.
+    /// If the agent has several values, LIKE, IS, AT_LEAST, CLUSTER and WITH need one that fits. For the other
+    /// operators, all values have to fit. WITH and WITHOUT are true if the master has checked them for this offer.
     pub fn fits(&self, offer: &Offer, siblings: &Siblings) -> bool {
         if self.other_task().is_some() {
             let checked = offer.request.as_ref().map(|tasks| &tasks.checked);
@@ -318,8 +318,8 @@ impl Constraint {
         self.fits_agent(offer.into(), siblings)
     }
 
-    /// [`fits`](Constraint::fits) for the properties of an agent. For WITH and WITHOUT, `siblings` are the tasks with the
-    /// name in the constraint.
+    /// [`fits`](Constraint::fits) for the properties of an agent. For WITH and WITHOUT, `siblings` are the tasks with
+    /// the name in the constraint.
     pub fn fits_agent(&self, agent: AgentProperties<'_>, siblings: &Siblings) -> bool {
         let values = self.values_of(agent);
         let fewest = |least: Option<NonZero<u32>>| siblings.fewest(least);
@@ -498,8 +498,8 @@ impl Siblings {
         fewest(least, self.groups(), first.copied())
     }
 
-    /// Returns how many tasks can start at once for a value that may get one: with the last of them, it has one more than
-    /// the others. Unused values count until there are `least` values.
+    /// Returns how many tasks can start at once for a value that may get one: with the last of them, it has one more
+    /// than the others. Unused values count until there are `least` values.
     fn room_in_group(&self, least: Option<NonZero<u32>>, value: &Option<String>) -> u32 {
         let here = self.of_value(value);
         let others = self.groups() - usize::from(here > 0);
@@ -524,8 +524,8 @@ fn counted_values(constraint: &Constraint, agent: AgentProperties<'_>) -> Vec<Op
     values
 }
 
-/// Returns the smallest number of siblings of a value, which is 0 while fewer than `least` values have any. `values`: number
-/// of values with siblings. `fewest`: smallest number of siblings among them.
+/// Returns the smallest number of siblings of a value, which is 0 while fewer than `least` values have any. `values`:
+/// number of values with siblings. `fewest`: smallest number of siblings among them.
 fn fewest(least: Option<NonZero<u32>>, values: usize, fewest: Option<usize>) -> usize {
     let wanted = least.map_or(0, NonZero::get) as usize;
     fewest.filter(|_| values >= wanted).unwrap_or(0)

@@ -156,7 +156,8 @@ impl Resource {
         Some(&persistence.id)
     }
 
-    /// Returns an amount of the disk space from which a volume was created: on the same disk, with the same reservations.
+    /// Returns an amount of the disk space from which a volume was created: on the same disk, with the same
+    /// reservations.
     #[must_use]
     pub fn space(&self, amount: Scalar) -> Resource {
         Resource { value: Value::Scalar(amount), ..self.without_volume() }

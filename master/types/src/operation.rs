@@ -111,8 +111,8 @@ impl Operation {
         Ok(Operation::Resize { volume, size })
     }
 
-    /// Returns the operations that replace the dynamic reservations of `source` by those of `target`, for example to give
-    /// resources to another role.
+    /// Returns the operations that replace the dynamic reservations of `source` by those of `target`, for example to
+    /// give resources to another role.
     ///
     /// # Errors
     ///

@@ -28,7 +28,8 @@ impl Glibc {
         Glibc { major, minor }
     }
 
-    /// Converts the value of the attribute [`GLIBC`], or of a constraint on it. These are compared as numbers, so 2.4 is 2.40.
+    /// Converts the value of the attribute [`GLIBC`], or of a constraint on it. These are compared as numbers, so 2.4
+    /// is 2.40.
     pub fn of_number(text: &str) -> Option<Glibc> {
         let (major, minor) = text.split_once('.').unwrap_or((text, ""));
         format!("{major}.{minor:0<2}").parse().ok()

@@ -21,8 +21,8 @@ pub const REQUEST_LABEL: &str = "tepui.request";
 /// Label of a task with the [account](TaskRequest::account) whose share it counts for.
 pub const ACCOUNT_LABEL: &str = "tepui.account";
 
-/// Label of a task with the name of its gang. Tasks of a framework with the same value lose their work together if one of them
-/// is stopped.
+/// Label of a task with the name of its gang. Tasks of a framework with the same value lose their work together if one
+/// of them is stopped.
 pub const GANG_LABEL: &str = "tepui.gang";
 
 /// Tasks of one kind that a framework wants to run: what each needs, how many, and where. The allocator offers
@@ -48,8 +48,8 @@ pub struct TaskRequest {
     /// Priority of the tasks. Give them the [label](crate::PRIORITY_LABEL), too.
     #[serde(default, skip_serializing_if = "Priority::is_normal")]
     pub priority: Priority,
-    /// Maximum duration of each task. Set it as their [`max_completion_time`](crate::TaskInfo::max_completion_time), too.
-    /// Such tasks can use agents until these are needed for others. `None`: unlimited.
+    /// Maximum duration of each task. Set it as their [`max_completion_time`](crate::TaskInfo::max_completion_time),
+    /// too. Such tasks can use agents until these are needed for others. `None`: unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time_limit: Option<Duration>,
     /// Spread the tasks over the agents, so that the loss of an agent affects few of them.
@@ -65,8 +65,8 @@ pub struct TaskRequest {
     /// Time since which the tasks wait, in milliseconds since 1970. `None`: since the master received the request.
     #[serde(default)]
     pub since_ms: Option<u64>,
-    /// User for whom the tasks run. The accounts of a framework get equal shares of what it gets in a role. Give the tasks the
-    /// [label](ACCOUNT_LABEL), too. `None`: the default account of the framework.
+    /// User for whom the tasks run. The accounts of a framework get equal shares of what it gets in a role. Give the
+    /// tasks the [label](ACCOUNT_LABEL), too. `None`: the default account of the framework.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub account: Option<String>,
 }
@@ -85,8 +85,8 @@ pub struct OfferedTasks {
         deserialize_with = "known_constraints"
     )]
     pub checked: Vec<Constraint>,
-    /// True if the resources are guaranteed to other roles, which do not need them now. Only tasks with a low priority can
-    /// use them.
+    /// True if the resources are guaranteed to other roles, which do not need them now. Only tasks with a low priority
+    /// can use them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lent: bool,
     /// Maximum time limit of tasks that can use the resources, because others need them later. `None`: any task can.
@@ -103,8 +103,8 @@ impl OfferedTasks {
 }
 
 /// Returns whether a text names a request: `42` and `job 42` name `job 42`, and `web`, `/web` and `app /web` name
-/// `app /web`. An app with persistent volumes has a request for each instance, such as `app /db 1`, and `app /db` names all
-/// of them.
+/// `app /web`. An app with persistent volumes has a request for each instance, such as `app /db 1`, and `app /db` names
+/// all of them.
 pub fn is_request_named(request: &str, text: &str) -> bool {
     let is_named = |request: &str| {
         let rest = request.split_once(' ').map_or(request, |(_, rest)| rest);

@@ -9,7 +9,8 @@ use crate::{TaskState, UpdateId};
 /// Maximum size of a message in bytes.
 pub const MAX_MESSAGE_BYTES: usize = 64 << 10;
 
-/// Label of a task with the time for which it has waited for resources, in milliseconds. Simulations submit it that much earlier.
+/// Label of a task with the time for which it has waited for resources, in milliseconds. Simulations submit it that
+/// much earlier.
 pub const WAITED_LABEL: &str = "tepui.waited_ms";
 
 /// Label of a task with the name by which the commands of its scheduler know it, such as `job 8_24`. Explanations show

@@ -95,8 +95,8 @@ pub struct Task {
     pub state: TaskState,
     /// Latest statuses, oldest first.
     pub statuses: Vec<TaskStatus>,
-    /// Time of the first status, in milliseconds since 1970. `None`: in records of earlier versions, and before the first
-    /// status. See [`started_ms`](Task::started_ms).
+    /// Time of the first status, in milliseconds since 1970. `None`: in records of earlier versions, and before the
+    /// first status. See [`started_ms`](Task::started_ms).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub first_status_ms: Option<u64>,
     /// State in the latest update that the framework has not acknowledged yet.
@@ -269,14 +269,15 @@ impl Task {
         self.name == name || request.is_some_and(|request| crate::is_request_named(request, name))
     }
 
-    /// Returns when the task was reported for the first time, in milliseconds since 1970. `None`: it has not been reported.
+    /// Returns when the task was reported for the first time, in milliseconds since 1970. `None`: it has not been
+    /// reported.
     pub fn started_ms(&self) -> Option<u64> {
         let oldest = self.statuses.first().map(|status| status.timestamp_ms);
         self.first_status_ms.or(oldest)
     }
 
-    /// Returns when the task ends at the latest, in milliseconds since 1970. `None`: it has no time limit, or has not been
-    /// reported yet, because the limit begins with the task.
+    /// Returns when the task ends at the latest, in milliseconds since 1970. `None`: it has no time limit, or has not
+    /// been reported yet, because the limit begins with the task.
     pub fn ends_by_ms(&self) -> Option<u64> {
         let limit_ms = u64::try_from(self.max_completion_time?.as_millis()).ok()?;
         Some(self.started_ms()?.saturating_add(limit_ms))

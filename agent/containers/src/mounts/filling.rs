@@ -1,9 +1,10 @@
 //! The first content of volumes.
 //!
-//! Files are copied into a directory in the volume, and moved up when they are complete. So the next container repeats a copy
-//! that was interrupted, and never deletes a file that a program has written.
+//! Files are copied into a directory in the volume, and moved up when they are complete. So the next container repeats
+//! a copy that was interrupted, and never deletes a file that a program has written.
 //!
-//! An image fills a volume whenever that is empty. An upload fills it once: the new volume has a mark, which the copy removes.
+//! An image fills a volume whenever that is empty. An upload fills it once: the new volume has a mark, which the copy
+//! removes.
 
 use std::{
     fs::{self, File},
@@ -54,8 +55,8 @@ enum Owners {
     Fixed(u32, u32),
 }
 
-/// Prepares an empty directory that is about to be mounted over a directory of the image, as other container engines
-/// do with new volumes: it gets the owner and the mode of that directory, and with `content` also its files. A container
+/// Prepares an empty directory that is about to be mounted over a directory of the image, as other container engines do
+/// with new volumes: it gets the owner and the mode of that directory, and with `content` also its files. A container
 /// that only reads, or whose directory belongs to its root, does not take a volume from another user.
 ///
 /// # Errors
@@ -89,8 +90,8 @@ pub(super) fn make_readable(volume: &Path) -> io::Result<()> {
     fs::set_permissions(volume, fs::Permissions::from_mode(fs::metadata(volume)?.mode() | READABLE))
 }
 
-/// Copies a directory to a volume that [waits for it](mark_unfilled). The volume and its files belong to this user and group
-/// afterwards. `open` is only called if the directory is needed.
+/// Copies a directory to a volume that [waits for it](mark_unfilled). The volume and its files belong to this user and
+/// group afterwards. `open` is only called if the directory is needed.
 ///
 /// # Errors
 /// A file could not be read or written.
@@ -178,8 +179,8 @@ fn copy_aside(from: &Path, volume: &Path, owners: Owners) -> io::Result<()> {
     copy(from, &path_of(&open_directory(&copying)?), owners)
 }
 
-/// Copies the files of a directory of the image to an empty volume, for a task with a user of its own. A child process does
-/// that as this user, who may change the volume meanwhile and must not gain the rights of root through it.
+/// Copies the files of a directory of the image to an empty volume, for a task with a user of its own. A child process
+/// does that as this user, who may change the volume meanwhile and must not gain the rights of root through it.
 ///
 /// # Errors
 /// A file could not be written.

@@ -1,7 +1,7 @@
 //! The files of an image in a container with [`MappedIds`].
 //!
-//! Layers are shared by all containers, through read-only mounts that map their owners. The directory for changes is not mapped,
-//! so that no file that the container writes belongs to root.
+//! Layers are shared by all containers, through read-only mounts that map their owners. The directory for changes is
+//! not mapped, so that no file that the container writes belongs to root.
 
 use std::{
     fs::{self, Metadata},
@@ -23,8 +23,8 @@ use nix::{
 use super::overlay::lay;
 use crate::{Layers, MappedIds, MappedNamespace};
 
-/// Mounts the layers of an image with the owners of the container. Returns false, and leaves nothing mounted, if the kernel or
-/// the file system cannot do that: overlayfs accepts such layers since Linux 5.19.
+/// Mounts the layers of an image with the owners of the container. Returns false, and leaves nothing mounted, if the
+/// kernel or the file system cannot do that: overlayfs accepts such layers since Linux 5.19.
 pub(super) fn lay_mapped(layers: &Layers, at: &Path, namespace: &MappedNamespace) -> bool {
     let lower = layers.lower.iter();
     let mapped: Vec<_> = lower.take_while(|layer| map(layer, namespace).is_ok()).collect();
@@ -37,8 +37,8 @@ pub(super) fn lay_mapped(layers: &Layers, at: &Path, namespace: &MappedNamespace
     false
 }
 
-/// Gives the root of an image to the root of the container. Unless the layers are `mapped`, the same is done for all its files,
-/// which copies those of layers.
+/// Gives the root of an image to the root of the container. Unless the layers are `mapped`, the same is done for all
+/// its files, which copies those of layers.
 ///
 /// # Errors
 /// The disk is full.
@@ -93,8 +93,8 @@ fn map(directory: &Path, namespace: &MappedNamespace) -> nix::Result<()> {
         userns_fd: namespace.as_fd().as_raw_fd() as u64,
     };
     let (here, empty) = (libc::AT_FDCWD, c"".as_ptr());
-    // SAFETY: the paths and the attributes live until the calls return, and are only read. The first call returns a new file
-    // descriptor.
+    // SAFETY: the paths and the attributes live until the calls return, and are only read. The first call returns a new
+    // file descriptor.
     directory.with_nix_path(|path| unsafe {
         let flags = libc::OPEN_TREE_CLONE | libc::OPEN_TREE_CLOEXEC;
         let opened = libc::syscall(libc::SYS_open_tree, here, path.as_ptr(), flags);

@@ -1,7 +1,7 @@
 //! Parts of named volumes, and their first content from the sandbox.
 //!
-//! Containers decide what their volumes and sandboxes contain. So no symbolic link is followed here: it could lead to files of
-//! the machine.
+//! Containers decide what their volumes and sandboxes contain. So no symbolic link is followed here: it could lead to
+//! files of the machine.
 
 use std::{
     fs, io,

@@ -38,8 +38,8 @@ pub(super) struct NameFiles {
 }
 
 impl Container {
-    /// Creates the [file for `/etc/hosts`](Container::hosts), if the container has one. Call this before the launch: the
-    /// container only mounts the file, so it cannot overwrite a later update.
+    /// Creates the [file for `/etc/hosts`](Container::hosts), if the container has one. Call this before the launch:
+    /// the container only mounts the file, so it cannot overwrite a later update.
     ///
     /// # Errors
     /// The file cannot be written.
@@ -201,8 +201,8 @@ fn hosts(mut known: String, own: Option<&str>) -> String {
     known
 }
 
-/// Returns the names and addresses that the task adds. The machine has the address of the container's gateway. A container
-/// without one uses the network of the machine, or none.
+/// Returns the names and addresses that the task adds. The machine has the address of the container's gateway. A
+/// container without one uses the network of the machine, or none.
 fn added_hosts(container: &Container) -> Vec<(String, IpAddr)> {
     let gateway = container.network.as_ref().and_then(Network::gateway);
     let gateway = gateway.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));

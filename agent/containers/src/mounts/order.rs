@@ -24,8 +24,8 @@ impl Target {
         Target { resolved: resolved.unwrap_or_else(|| written.clone()), written }
     }
 
-    /// Returns whether `other` lies below this target. The written paths take precedence, because an outer mount hides the
-    /// symbolic links below it.
+    /// Returns whether `other` lies below this target. The written paths take precedence, because an outer mount hides
+    /// the symbolic links below it.
     fn contains(&self, other: &Target) -> bool {
         let is_below = |inner: &Path, outer: &Path| {
             inner != outer && inner.starts_with(outer) && inner.is_absolute() == outer.is_absolute()
@@ -35,8 +35,8 @@ impl Target {
     }
 }
 
-/// Returns the indices of `targets` in the order in which they are mounted. A target only moves behind those that contain
-/// it, because the source of a volume can be the target of an earlier one.
+/// Returns the indices of `targets` in the order in which they are mounted. A target only moves behind those that
+/// contain it, because the source of a volume can be the target of an earlier one.
 pub(super) fn outer_first(targets: &[Target]) -> Vec<usize> {
     let mut pending: Vec<usize> = (0..targets.len()).collect();
     let mut order = Vec::new();

@@ -69,8 +69,8 @@ pub(crate) fn make_point(
     Ok(point)
 }
 
-/// Creates directories that the task or the image names, but the image does not contain, as other container runtimes do.
-/// Errors are reported by the task that uses the directory.
+/// Creates directories that the task or the image names, but the image does not contain, as other container runtimes
+/// do. Errors are reported by the task that uses the directory.
 pub(super) fn make_directories(container: &Container, image: &Image) {
     let directories = container.changes.directory.iter().chain(&image.directory);
     for directory in directories.chain(&image.volumes) {

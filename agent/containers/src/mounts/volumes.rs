@@ -29,7 +29,8 @@ pub(super) fn persistent_sources(container: &Container) -> Result<Vec<Option<Sou
     opened.collect()
 }
 
-/// Opens the source of a volume. `user`: must be allowed to pass all directories that lead to it, which a mount would skip.
+/// Opens the source of a volume. `user`: must be allowed to pass all directories that lead to it, which a mount would
+/// skip.
 pub(super) fn source_of(
     container: &Container,
     volume: &Volume,
@@ -68,8 +69,8 @@ fn check_reach(
     })
 }
 
-/// Gives a file, or a directory with its content, to a user and a group. Leaves out what belongs to others than the owner of this
-/// process, what has other names, and the targets of links.
+/// Gives a file, or a directory with its content, to a user and a group. Leaves out what belongs to others than the
+/// owner of this process, what has other names, and the targets of links.
 pub(super) fn give_files(
     path: &Path,
     about: &fs::Metadata,

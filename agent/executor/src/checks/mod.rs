@@ -26,8 +26,8 @@ use crate::{Calls, Executor};
 
 /// Minimum interval between two checks. Shorter ones would slow down the machine.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
-/// Time after the start during which a task is not killed if it has never passed the health check of its image. Docker does
-/// not kill unhealthy containers, so many images and Compose files allow too little time for a slow machine.
+/// Time after the start during which a task is not killed if it has never passed the health check of its image. Docker
+/// does not kill unhealthy containers, so many images and Compose files allow too little time for a slow machine.
 const SLOW_START: Duration = Duration::from_secs(300);
 /// Maximum value of all times.
 const LONGEST: Duration = types::MAX_TASK_DURATION;
@@ -260,7 +260,8 @@ fn health_of(
         }
         Some(HealthCheckType::Tcp) => {
             let tcp = check.tcp?;
-            // A check that never ends the task only decides whether it gets clients, and these cannot reach its loopback address.
+            // A check that never ends the task only decides whether it gets clients, and these cannot reach its
+            // loopback address.
             let own = beside.place.own_addresses();
             let is_for_clients = check.consecutive_failures == u32::MAX && !own.is_empty();
             let ips = if is_for_clients { own } else { vec![loopback(v6(tcp.protocol))] };

@@ -11,8 +11,8 @@ use containers::{
 use mesos_api::HealthCheck;
 use types::TaskInfo;
 
-/// Fails if a task requires the health check of its image, but the image has none. Such a task would always be unhealthy.
-/// `environment`: variables of the task and its image.
+/// Fails if a task requires the health check of its image, but the image has none. Such a task would always be
+/// unhealthy. `environment`: variables of the task and its image.
 pub(crate) fn require(task: &TaskInfo, environment: &BTreeMap<String, String>) -> io::Result<()> {
     let health = mesos_api::convert::checks(task).health;
     match health.is_some_and(|check| is_missing(&check, environment)) {
@@ -35,8 +35,8 @@ fn of_image(environment: &BTreeMap<String, String>) -> Option<(ImageHealthCheck,
     Some((image, words))
 }
 
-/// Returns whether a check always succeeds, because it stands for that of an image without a health check. Call [`resolve`]
-/// first.
+/// Returns whether a check always succeeds, because it stands for that of an image without a health check. Call
+/// [`resolve`] first.
 pub(super) fn is_needless(check: &HealthCheck) -> bool {
     line(check) == Some(OPTIONAL_CHECK_OF_IMAGE)
 }
@@ -45,9 +45,9 @@ fn line(check: &HealthCheck) -> Option<&str> {
     check.command.as_ref()?.value.as_deref()
 }
 
-/// Completes a check that stands for the health check of an image: sets the command of the image, and its times where the
-/// task has the default values of Docker. Returns the time between two checks until the first success. `None`: it is the
-/// same as afterwards.
+/// Completes a check that stands for the health check of an image: sets the command of the image, and its times where
+/// the task has the default values of Docker. Returns the time between two checks until the first success. `None`: it
+/// is the same as afterwards.
 ///
 /// Docker starts the first check after an interval. Here they start at once, so that tasks are soon in service, and
 /// failures do not count meanwhile.

@@ -29,8 +29,8 @@ use crate::task_process::TaskProcess;
 pub(super) enum Probe {
     /// Runs a command in the container of the task.
     Command { command: Box<CommandInfo>, beside: Box<CheckEnvironment> },
-    /// Runs the health check of an image. As in Docker, its output does not fill that of the task: it is only kept if the
-    /// previous run has failed.
+    /// Runs the health check of an image. As in Docker, its output does not fill that of the task: it is only kept if
+    /// the previous run has failed.
     OfImage {
         command: Box<CommandInfo>,
         beside: Box<CheckEnvironment>,
@@ -41,8 +41,8 @@ pub(super) enum Probe {
     /// Sends an HTTP request in the network of the task. Follows redirections and accepts any
     /// certificate. `ports_with_header`: ports of the task whose connections begin with a header of the PROXY protocol.
     Http { url: String, ports_with_header: Vec<u32>, place: Box<ProcessPlacement> },
-    /// Connects to a TCP port in the network of the task, at any of `ips`. `has_header`: connections to it begin with a header of the PROXY
-    /// protocol.
+    /// Connects to a TCP port in the network of the task, at any of `ips`. `has_header`: connections to it begin with a
+    /// header of the PROXY protocol.
     Tcp { ips: Vec<IpAddr>, port: u16, has_header: bool, place: Box<ProcessPlacement> },
 }
 
@@ -256,8 +256,8 @@ impl CheckConnector {
         Err(refused)
     }
 
-    /// Returns whether the other side of a connection is the task itself, and expects a header. Only connections within a
-    /// network have the same address on both sides.
+    /// Returns whether the other side of a connection is the task itself, and expects a header. Only connections within
+    /// a network have the same address on both sides.
     fn needs_header(&self, stream: &TcpStream) -> io::Result<bool> {
         let (own, other) = (stream.local_addr()?, stream.peer_addr()?);
         let is_within = other.ip().is_loopback() || own.ip() == other.ip();

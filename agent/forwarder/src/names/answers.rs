@@ -61,7 +61,8 @@ pub(super) fn decide(
         return Decision::PassOn;
     };
     let wants = |kind: TYPE| asked.kind == u16::from(kind) || asked.kind == ANY;
-    // A name without records of the type, such as AAAA, has an empty answer. With an error, musl would give up the name.
+    // A name without records of the type, such as AAAA, has an empty answer. With an error, musl would give up the
+    // name.
     let (code, data) = match (query.error(), &found) {
         (Some(error), _) => (error, None),
         (None, Found::Missing) => (RCODE::NameError, None),

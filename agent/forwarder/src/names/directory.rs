@@ -1,12 +1,13 @@
 //! Decides which service a name stands for, for the name server and for `/etc/hosts`. Pure.
 //!
-//! A task finds the services of its role, and then those of the roles above and of `*`, by their complete names, such as
-//! `web.shop.tepui`. The short name `db` is the service of the task's own group, or else of the next group above. So each group
-//! and each role can have its own `db`. Services of other roles have only names such as `web.shop.ROLE.role.tepui`.
+//! A task finds the services of its role, and then those of the roles above and of `*`, by their complete names, such
+//! as `web.shop.tepui`. The short name `db` is the service of the task's own group, or else of the next group above. So
+//! each group and each role can have its own `db`. Services of other roles have only names such as
+//! `web.shop.ROLE.role.tepui`.
 //!
-//! There are no names between short and complete ones, such as `web.shop`, because they could hide names of the internet: a
-//! service `github` in the group `/com` would become `github.com`. For the same reason, a short name with dots counts only in
-//! its own group and role.
+//! There are no names between short and complete ones, such as `web.shop`, because they could hide names of the
+//! internet: a service `github` in the group `/com` would become `github.com`. For the same reason, a short name with
+//! dots counts only in its own group and role.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -155,8 +156,8 @@ impl Directory {
         self.parents.contains(name)
     }
 
-    /// Returns the number of the service that a task finds by a name. `viewer` is `None` for programs outside of tasks, which
-    /// get no short names.
+    /// Returns the number of the service that a task finds by a name. `viewer` is `None` for programs outside of tasks,
+    /// which get no short names.
     pub(super) fn resolve(&self, name: &str, viewer: Option<&Viewer>) -> Option<u16> {
         let holders = self.by_name.get(&name.to_ascii_lowercase())?.iter();
         let ranks = holders.filter_map(|(at, form)| self.services[*at].rank(name, *form, viewer));
@@ -170,8 +171,8 @@ impl Directory {
         names.find(|name| self.resolve(name, Some(viewer)) == Some(number))
     }
 
-    /// Returns the lines of `/etc/hosts` for a task. `viewer`: as for a lookup. glibc ignores the case of these names and musl
-    /// does not, so a service keeps all its spellings.
+    /// Returns the lines of `/etc/hosts` for a task. `viewer`: as for a lookup. glibc ignores the case of these names
+    /// and musl does not, so a service keeps all its spellings.
     pub fn hosts_lines(&self, viewer: Option<&Viewer>, range: ServiceRange) -> String {
         let mut ranked: Vec<(Rank, String)> = Vec::new();
         for service in &self.services {
@@ -210,7 +211,8 @@ fn within<'a>(
     text + "." + domain
 }
 
-/// Returns whether a name is a single word of `/etc/hosts`, and not that of the own machine. A line break would add a line.
+/// Returns whether a name is a single word of `/etc/hosts`, and not that of the own machine. A line break would add a
+/// line.
 fn is_valid(name: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".-_".contains(&byte);
     !name.is_empty() && name.bytes().all(is_allowed) && !name.eq_ignore_ascii_case("localhost")

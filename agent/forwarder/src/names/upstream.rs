@@ -37,7 +37,8 @@ impl MachineServers {
     }
 }
 
-/// Asks servers in their order, and returns the first useful answer, or else the last failure. `None`: none has answered.
+/// Asks servers in their order, and returns the first useful answer, or else the last failure. `None`: none has
+/// answered.
 pub(super) async fn ask(
     servers: &[SocketAddr],
     query: &[u8],

@@ -12,7 +12,8 @@ fn made(version: &str) -> Made {
     Made::of(&[&[("version", Regular, version)]])
 }
 
-/// Serves the image `a` in a version that can change. Each layer breaks off after 700 bytes, unless a range is requested.
+/// Serves the image `a` in a version that can change. Each layer breaks off after 700 bytes, unless a range is
+/// requested.
 #[derive(Clone, Default)]
 struct Registry {
     version: Arc<Mutex<&'static str>>,

@@ -16,8 +16,8 @@ fn made(content: &str) -> Made {
     Made::of(&[&[("source", Regular, content)]])
 }
 
-/// A store, and a registry with the repositories `private`, which needs a password, `public`, and `forged`, whose config
-/// lists the layer of `private`.
+/// A store, and a registry with the repositories `private`, which needs a password, `public`, and `forged`, whose
+/// config lists the layer of `private`.
 struct Stage {
     rig: Rig,
     address: String,

@@ -26,7 +26,8 @@ use crate::PublishedPort;
 const NETWORK: &str = "network.json";
 const RESULT: &str = "result.json";
 const NAMESPACE: &str = "namespace";
-/// Latest format of these files that this release reads. The first item in [`NETWORK`] has it as `format`, except in format 1.
+/// Latest format of these files that this release reads. The first item in [`NETWORK`] has it as `format`, except in
+/// format 1.
 const FORMAT: u64 = 1;
 
 /// Connection of a container to a network of plugins.

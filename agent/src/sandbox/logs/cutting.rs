@@ -163,8 +163,8 @@ impl Sandbox {
     }
 }
 
-/// Returns the offset of the last line that begins at or before `end`, and not soon after `from`. Returns `end` if there is
-/// none: the line is too long for a file.
+/// Returns the offset of the last line that begins at or before `end`, and not soon after `from`. Returns `end` if
+/// there is none: the line is too long for a file.
 fn line_start(file: &File, from: u64, end: u64) -> u64 {
     let from = from + FILE_MIN;
     let mut bytes = vec![0; BLOCK as usize];

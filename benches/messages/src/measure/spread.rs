@@ -19,8 +19,8 @@ pub struct Spread {
 }
 
 impl Spread {
-    /// Returns the spread of the ratios within each round, so that a change of the machine's speed between rounds cancels
-    /// out. `None` if there are no rounds, or one side has missed a round.
+    /// Returns the spread of the ratios within each round, so that a change of the machine's speed between rounds
+    /// cancels out. `None` if there are no rounds, or one side has missed a round.
     #[must_use]
     pub fn of_ratios(ours: &[f64], theirs: &[f64]) -> Option<Spread> {
         if ours.len() != theirs.len() {

@@ -171,8 +171,8 @@ impl Fleet {
         (!total.is_empty() && left.contains(&total)).then_some(total)
     }
 
-    /// Returns the resources of a host on an idle agent: [`Limits::host`](super::Limits::host), as far as an agent has as
-    /// much, and at least what an actor needs.
+    /// Returns the resources of a host on an idle agent: [`Limits::host`](super::Limits::host), as far as an agent has
+    /// as much, and at least what an actor needs.
     pub(super) fn full_size(&self, need: &Resources) -> Resources {
         let agents = self.agents.iter().flatten();
         let active: Vec<_> = agents.filter(|agent| agent.state == AgentState::Active).collect();

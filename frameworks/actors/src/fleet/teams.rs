@@ -1,8 +1,8 @@
 //! Teams: actors that start together, or not at all.
 //!
 //! A team that waits holds nothing: no room on hosts, and no host of its own. It requests the missing hosts as a gang,
-//! and takes room only when there is enough for all members. So two teams cannot each hold a part of what they need. Its
-//! members are started when all of their hosts have registered. From then on they are ordinary actors.
+//! and takes room only when there is enough for all members. So two teams cannot each hold a part of what they need.
+//! Its members are started when all of their hosts have registered. From then on they are ordinary actors.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -148,7 +148,8 @@ impl Fleet {
         })
     }
 
-    /// Returns the names of the requests of teams that wait although they have asked for no more than their members need.
+    /// Returns the names of the requests of teams that wait although they have asked for no more than their members
+    /// need.
     pub(crate) fn stalled_teams(&self, now: Duration) -> Vec<String> {
         let teams = self.classes.values().filter(|class| class.team.is_some());
         let stalled = teams.filter(|class| self.waited(class, now) >= STALLED_AFTER);

@@ -39,7 +39,8 @@ const RETRY: Duration = Duration::from_millis(100);
 /// Time after which the user is told what the client waits for.
 const SILENCE: Duration = Duration::from_secs(1);
 
-/// The constants of a [`Served`] framework. Its id is also the name of its command, and of the option that names a scheduler.
+/// The constants of a [`Served`] framework. Its id is also the name of its command, and of the option that names a
+/// scheduler.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Kind {
     pub(super) id: &'static str,
@@ -120,8 +121,8 @@ impl Finder {
         self.options.note(&text);
     }
 
-    /// Finds the scheduler with this address, or else that of the master. The future is boxed, so that it is not compiled
-    /// again in each program.
+    /// Finds the scheduler with this address, or else that of the master. The future is boxed, so that it is not
+    /// compiled again in each program.
     pub(super) fn find(&self, name: Option<String>) -> LocalBoxFuture<'_, Result<Found>> {
         Box::pin(async move {
             // A token does not admit its owner to the election of the masters. The master knows the leader.
@@ -151,8 +152,8 @@ impl Finder {
         })
     }
 
-    /// Finds the scheduler at an address: `host:port`, or the state by which several schedulers elect a leader. If a standby
-    /// has the address, this is the leader. Does not check whether a scheduler without an election answers.
+    /// Finds the scheduler at an address: `host:port`, or the state by which several schedulers elect a leader. If a
+    /// standby has the address, this is the leader. Does not check whether a scheduler without an election answers.
     async fn by_name(&self, name: String) -> Result<Found> {
         let election = self.election(&name)?;
         let towards = match &election {
@@ -267,7 +268,8 @@ impl Finder {
         )))
     }
 
-    /// Explains that the master at `name` has no scheduler, only a `silent` one, or one that is registered but not connected.
+    /// Explains that the master at `name` has no scheduler, only a `silent` one, or one that is registered but not
+    /// connected.
     fn absent(&self, name: &str, silent: Option<SocketAddr>, is_registered: bool) -> Error {
         let Kind { id, what, .. } = self.kind;
         if let Some(address) = silent {
@@ -370,8 +372,8 @@ impl Finder {
         }
     }
 
-    /// Lets the master forward the requests to a named scheduler. If the user has named no master, and the one on this machine
-    /// does not list the scheduler, it is asked directly.
+    /// Lets the master forward the requests to a named scheduler. If the user has named no master, and the one on this
+    /// machine does not list the scheduler, it is asked directly.
     async fn relay(&self, found: &mut Found) -> Result<()> {
         found.framework = match self.options.master {
             Some(_) => at_address(self.list(&self.cluster().await?).await?, found.address),
@@ -389,8 +391,8 @@ impl Finder {
         Ok(())
     }
 
-    /// Refuses a named scheduler that belongs to another cluster than the named master. Without an answer of either, the
-    /// named scheduler is used.
+    /// Refuses a named scheduler that belongs to another cluster than the named master. Without an answer of either,
+    /// the named scheduler is used.
     async fn check_master(&self, found: &mut Found) -> Result<()> {
         let Some(master) = &self.options.master else {
             return Ok(());
@@ -433,8 +435,8 @@ impl Finder {
         Ok(leader.pid.upid().address())
     }
 
-    /// Returns the address of the leading scheduler. After a crash, the election names the former leader until a standby takes
-    /// over: waits up to [`RECONNECTION`] for a leader that answers.
+    /// Returns the address of the leading scheduler. After a crash, the election names the former leader until a
+    /// standby takes over: waits up to [`RECONNECTION`] for a leader that answers.
     async fn running_leader(
         &self,
         route: &Route,

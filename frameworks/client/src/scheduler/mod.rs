@@ -38,7 +38,8 @@ const RETRY: Duration = Duration::from_millis(500);
 pub struct SchedulerOptions {
     /// The cluster of the scheduler.
     pub cluster: Options,
-    /// `host:port`, or the state by which several schedulers elect a leader. `None`: the one that belongs to the master.
+    /// `host:port`, or the state by which several schedulers elect a leader. `None`: the one that belongs to the
+    /// master.
     pub address: Option<String>,
 }
 
@@ -68,8 +69,8 @@ impl ClusterClient {
         Ok(SchedulerClient::at(finder, found))
     }
 
-    /// Returns the client of a scheduler among the [frameworks](ClusterClient::frameworks) of this cluster. `None`: the framework
-    /// is of another kind than `F`, or not connected.
+    /// Returns the client of a scheduler among the [frameworks](ClusterClient::frameworks) of this cluster. `None`: the
+    /// framework is of another kind than `F`, or not connected.
     ///
     /// # Errors
     /// Fails if no port is free.
@@ -89,11 +90,12 @@ impl ClusterClient {
 }
 
 impl<F: Served> SchedulerClient<F> {
-    /// Finds the scheduler that the options name, or else the one that belongs to their master. If they name no master either,
-    /// and none is running on this machine, it is the scheduler on the usual port.
+    /// Finds the scheduler that the options name, or else the one that belongs to their master. If they name no master
+    /// either, and none is running on this machine, it is the scheduler on the usual port.
     ///
     /// # Errors
-    /// Fails if the address is invalid, if there is no such scheduler, or if it belongs to another cluster than the named master.
+    /// Fails if the address is invalid, if there is no such scheduler, or if it belongs to another cluster than the
+    /// named master.
     pub async fn new(options: impl Into<SchedulerOptions>) -> Result<SchedulerClient<F>> {
         let SchedulerOptions { cluster, address } = options.into();
         let finder = Finder::new(Kind::of::<F>(), cluster);
@@ -141,8 +143,8 @@ impl<F: Served> SchedulerClient<F> {
         }
     }
 
-    /// Returns the user who submits, if the scheduler needs to know. It does if it is on another machine, or if root submits: by
-    /// default tasks of root run as the user of the scheduler. It knows the user of an access token.
+    /// Returns the user who submits, if the scheduler needs to know. It does if it is on another machine, or if root
+    /// submits: by default tasks of root run as the user of the scheduler. It knows the user of an access token.
     pub async fn submitter(&self) -> Option<String> {
         let Found { route, address, .. } = self.found();
         let knows_us = address.ip().is_loopback() || address.ip() == route.node.address().ip();
@@ -180,8 +182,8 @@ impl<F: Served> SchedulerClient<F> {
         }
     }
 
-    /// Sends a request, and repeats it while the scheduler restarts or another one takes over. Only for requests without side
-    /// effects, as they may arrive twice.
+    /// Sends a request, and repeats it while the scheduler restarts or another one takes over. Only for requests
+    /// without side effects, as they may arrive twice.
     ///
     /// # Errors
     /// Fails if the scheduler refuses, or none answers for 75 s.

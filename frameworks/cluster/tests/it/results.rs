@@ -30,8 +30,8 @@ enum Progress {
     Ended(Option<i32>, Vec<u8>),
 }
 
-/// Runs commands, and stores their results. Commands run again if their task is lost, or if its agent is unreachable: the
-/// agent may never return.
+/// Runs commands, and stores their results. Commands run again if their task is lost, or if its agent is unreachable:
+/// the agent may never return.
 struct Jobs {
     jobs: BTreeMap<String, Job>,
     count: usize,
@@ -149,8 +149,8 @@ async fn finish(cluster: &Cluster, scheduler: &Scheduler<Jobs>) {
     }
 }
 
-/// Checks that the framework has received the result of each task that ended on one of the present agents. Only an agent
-/// that crashed, and has a new id since then, may have lost results.
+/// Checks that the framework has received the result of each task that ended on one of the present agents. Only an
+/// agent that crashed, and has a new id since then, may have lost results.
 async fn check_results(cluster: &Cluster) {
     let agents = cluster.ask(GetAgents {}).await.expect("the master answers");
     let active = agents.into_iter().filter(|agent| agent.state == AgentState::Active);

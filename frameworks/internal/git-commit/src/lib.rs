@@ -1,15 +1,15 @@
 //! A macro for the commit that a program is built from.
 //!
-//! A build script would make cargo compile its whole package again after each commit, with all tests. A macro only affects
-//! the crate that uses it.
+//! A build script would make cargo compile its whole package again after each commit, with all tests. A macro only
+//! affects the crate that uses it.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use proc_macro::TokenStream;
 
-/// Expands to the first eight digits of the commit that is checked out, as an `Option<&str>`. `None`: git is not installed,
-/// or the workspace is not a repository.
+/// Expands to the first eight digits of the commit that is checked out, as an `Option<&str>`. `None`: git is not
+/// installed, or the workspace is not a repository.
 #[proc_macro]
 pub fn id(_: TokenStream) -> TokenStream {
     let code = expression().unwrap_or_else(|| "None".to_owned());

@@ -1,4 +1,5 @@
-//! The directory of a local cluster: named by its user, temporary, or the usual one, which is kept while a volume has data.
+//! The directory of a local cluster: named by its user, temporary, or the usual one, which is kept while a volume has
+//! data.
 
 use std::fs::{self, File, Permissions};
 use std::io::Write as _;
@@ -92,8 +93,8 @@ impl Directory {
         directory.with_logs()
     }
 
-    /// Opens the usual directory. What an earlier cluster has left there is deleted, unless a volume has data and `is_fresh`
-    /// is false.
+    /// Opens the usual directory. What an earlier cluster has left there is deleted, unless a volume has data and
+    /// `is_fresh` is false.
     ///
     /// # Errors
     /// Fails if another cluster uses it, it is a symbolic link, or it cannot be created.

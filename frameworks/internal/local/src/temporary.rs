@@ -1,6 +1,7 @@
 //! Tells commands on this machine which agents lose their volumes when their cluster ends.
 //!
-//! The cluster holds an abstract Unix socket with the address of each such agent. The system closes it with the process.
+//! The cluster holds an abstract Unix socket with the address of each such agent. The system closes it with the
+//! process.
 
 use std::net::SocketAddr;
 use std::os::linux::net::SocketAddrExt as _;

@@ -79,7 +79,8 @@ impl From<tokio::net::TcpStream> for Connection {
 }
 
 impl From<std::net::TcpStream> for Connection {
-    /// Wraps a blocking socket, for use with [`wait`]. Its requests use HTTP/1.0, so that servers end them by closing it.
+    /// Wraps a blocking socket, for use with [`wait`]. Its requests use HTTP/1.0, so that servers end them by closing
+    /// it.
     fn from(stream: std::net::TcpStream) -> Connection {
         Connection::new(stream.peer_addr(), Socket::Blocking(stream), "1.0")
     }
@@ -116,7 +117,8 @@ impl Connection {
         }
     }
 
-    /// Sends a request. `line` has the method and the path. `Host` is the address of the server, unless it is in `headers`.
+    /// Sends a request. `line` has the method and the path. `Host` is the address of the server, unless it is in
+    /// `headers`.
     pub async fn try_send(
         &mut self,
         line: &str,

@@ -123,7 +123,8 @@ impl Postgres {
         succeed(self.command(&[], &self.programs.join(program), arguments))
     }
 
-    /// Gives the server a certificate of a new authority, which replaces the one in `ca.pem`. It is used after a reload.
+    /// Gives the server a certificate of a new authority, which replaces the one in `ca.pem`. It is used after a
+    /// reload.
     pub fn issue_certificate(&self) {
         let new = "req -x509 -days 2 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256";
         let openssl =

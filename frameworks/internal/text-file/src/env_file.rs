@@ -1,7 +1,7 @@
 //! Files with variables (`--env-file`), with the syntax of `docker run`.
 //!
-//! Values are taken literally. Other programs, such as systemd and dotenv, remove quotes and comments, so users are told
-//! when a value contains them. Lines that Docker refuses are read as a shell or dotenv does.
+//! Values are taken literally. Other programs, such as systemd and dotenv, remove quotes and comments, so users are
+//! told when a value contains them. Lines that Docker refuses are read as a shell or dotenv does.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -97,8 +97,8 @@ fn parse(text: &str, here: impl Fn(&str) -> Option<String>) -> Result<Variables>
     Ok(variables)
 }
 
-/// Parses the entry at the beginning of a text, and adds its variable. Returns the length of the entry with the end of its
-/// last line.
+/// Parses the entry at the beginning of a text, and adds its variable. Returns the length of the entry with the end of
+/// its last line.
 fn entry(
     text: &str,
     here: impl Fn(&str) -> Option<String>,

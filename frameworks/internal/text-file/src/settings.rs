@@ -135,8 +135,8 @@ pub fn not_expanded(part: &str) -> String {
     format!("contains `{part}` as text, because only shells replace it: write the value itself")
 }
 
-/// Returns the name that a line begins with, for messages. Other text may be a part of a secret, such as a password in the
-/// credentials of registries.
+/// Returns the name that a line begins with, for messages. Other text may be a part of a secret, such as a password in
+/// the credentials of registries.
 fn shown(line: &str) -> String {
     let name = line.trim();
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "_-.".contains(c);

@@ -5,8 +5,8 @@ use serde_saphyr::Options;
 /// Number of values that aliases may add to any file. Each byte of the file allows one more.
 const REPEATED_MAX: usize = 1_000_000;
 
-/// Returns the options for parsing a text. Only the nesting and the expansion of aliases are limited: everything else grows
-/// with the size of the text, which the caller limits.
+/// Returns the options for parsing a text. Only the nesting and the expansion of aliases are limited: everything else
+/// grows with the size of the text, which the caller limits.
 pub fn yaml_options(text: &str) -> Options {
     let repeated_max = REPEATED_MAX + text.len();
     serde_saphyr::options! {

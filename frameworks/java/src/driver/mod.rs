@@ -5,8 +5,8 @@
 //! network: events, lost connections ─────────────────────────────────────────┴─► mailbox ─► thread of the driver
 //! ```
 //!
-//! Decisions are made by a [`Core`], one for each interface of Mesos. No lock is held during callbacks, which may call the
-//! driver again.
+//! Decisions are made by a [`Core`], one for each interface of Mesos. No lock is held during callbacks, which may call
+//! the driver again.
 
 mod callback;
 mod decisions;

@@ -53,8 +53,8 @@ impl Agents {
         }
     }
 
-    /// Returns the number of agents that could be one of the machines of a job. `None`: its runs start independently, or no
-    /// agent takes tasks.
+    /// Returns the number of agents that could be one of the machines of a job. `None`: its runs start independently,
+    /// or no agent takes tasks.
     pub(super) fn suitable_for_node(&self, spec: &Spec) -> Option<usize> {
         if spec.nodes == 0 || self.all.is_empty() {
             return None;

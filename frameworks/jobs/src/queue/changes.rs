@@ -52,10 +52,12 @@ impl Change {
 }
 
 impl Queue {
-    /// Changes the runs of a job that wait, and later attempts of the launched ones. Returns the number of waiting runs.
+    /// Changes the runs of a job that wait, and later attempts of the launched ones. Returns the number of waiting
+    /// runs.
     ///
     /// # Errors
-    /// Fails if no run waits, the client may not change the job, or the changed job would be rejected at its submission.
+    /// Fails if no run waits, the client may not change the job, or the changed job would be rejected at its
+    /// submission.
     pub fn update(
         &mut self,
         id: JobId,

@@ -5,8 +5,8 @@ use crate::ids::RunId;
 use crate::job::AgentAddress;
 use crate::view::RunView;
 
-/// Maximum number of earlier attempts that a queue remembers, of all runs together. Clients that follow a job read them within
-/// seconds.
+/// Maximum number of earlier attempts that a queue remembers, of all runs together. Clients that follow a job read them
+/// within seconds.
 const EARLIER_MAX: usize = 10_000;
 
 /// An attempt that was followed by another one.
@@ -20,7 +20,8 @@ pub(super) struct Earlier {
 }
 
 impl<O: Origin> Queue<O> {
-    /// Remembers the attempt that has just ended. Call it after the next one was counted, and before the state of the run changes.
+    /// Remembers the attempt that has just ended. Call it after the next one was counted, and before the state of the
+    /// run changes.
     pub(super) fn remember_attempt(&mut self, id: RunId, reason: Option<String>) {
         let Some(run) = self.run(id) else { return };
         let place = run.active().map(|it| &it.place).or_else(|| run.over()?.place.as_ref());
@@ -32,7 +33,8 @@ impl<O: Origin> Queue<O> {
 }
 
 impl Queue {
-    /// Returns a view of a run with the task, the agent and the reason of one of its attempts. `None`: the attempt is unknown.
+    /// Returns a view of a run with the task, the agent and the reason of one of its attempts. `None`: the attempt is
+    /// unknown.
     pub(crate) fn at_attempt(&self, run: RunView, attempt: u32) -> Option<RunView> {
         if run.attempt == attempt {
             return Some(run);

@@ -46,9 +46,9 @@ fn shares_request(spec: &Arc<Spec>, named: &Arc<Spec>) -> bool {
 }
 
 impl<O: Origin> Queue<O> {
-    /// Selects all runs that fit an offer. Those of the request that it names come first: the master has chosen them by the
-    /// shares of all users, and may have kept the room for them. The rest goes to urgent runs first, and each time to the user with
-    /// the lowest share. The caller has to accept the offer with their tasks.
+    /// Selects all runs that fit an offer. Those of the request that it names come first: the master has chosen them by
+    /// the shares of all users, and may have kept the room for them. The rest goes to urgent runs first, and each time
+    /// to the user with the lowest share. The caller has to accept the offer with their tasks.
     pub fn fill(&mut self, offer: &Offer, calls: &mut Calls) -> Launched {
         let mut left = offer.resources.clone();
         let (mut tasks, mut bytes) = (Vec::new(), 0);
@@ -82,8 +82,9 @@ impl<O: Origin> Queue<O> {
         Launched { tasks, is_full }
     }
 
-    /// Returns the job after which the request of an offer is named, and the number of runs that the offer is for. All runs of
-    /// that job may have been launched meanwhile: the request also stands for the equal runs of later jobs of the user.
+    /// Returns the job after which the request of an offer is named, and the number of runs that the offer is for. All
+    /// runs of that job may have been launched meanwhile: the request also stands for the equal runs of later jobs of
+    /// the user.
     fn named_by(&self, offer: &Offer) -> Option<(Arc<Spec>, u32)> {
         let offered = offer.request.as_ref()?;
         let is_named = |job: &&Job<O>| job.origin.request(job.id) == offered.request;

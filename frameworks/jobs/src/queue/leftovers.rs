@@ -1,7 +1,7 @@
 //! Deletes the runs of large jobs from the state store, in parts.
 //!
-//! The record of the job is deleted first. Records of runs without a job are therefore the rest of such a deletion, and a
-//! restarted queue completes it.
+//! The record of the job is deleted first. Records of runs without a job are therefore the rest of such a deletion, and
+//! a restarted queue completes it.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Skips the numbers of jobs that the cluster knows and the queue does not, as after the restore of a snapshot.
 //!
-//! The id of a task contains the number of its job. A second job with that number would get the updates and the sandbox of the
-//! first one.
+//! The id of a task contains the number of its job. A second job with that number would get the updates and the sandbox
+//! of the first one.
 
 use std::time::Duration;
 

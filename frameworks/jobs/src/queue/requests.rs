@@ -1,7 +1,7 @@
 //! Requests for the runs that wait: what each needs, the most urgent first.
 //!
-//! The master takes a limited number of requests. If more groups of runs wait, the list has those whose turn it is, and the
-//! [smallest](super::sizes) ones. So runs without room cannot hide one that could start.
+//! The master takes a limited number of requests. If more groups of runs wait, the list has those whose turn it is, and
+//! the [smallest](super::sizes) ones. So runs without room cannot hide one that could start.
 
 use std::collections::{BTreeSet, HashSet};
 use std::time::Duration;
@@ -163,7 +163,8 @@ impl<O: Origin> Queue<O> {
         self.dependents.iter().take(BLOCKED_MAX).filter_map(first)
     }
 
-    /// Returns the name under which the master knows the request for a waiting run. Equal runs of several jobs share one.
+    /// Returns the name under which the master knows the request for a waiting run. Equal runs of several jobs share
+    /// one.
     pub fn request_of(&self, id: RunId) -> Option<String> {
         self.request_among(id, &merge_requests(self.requests()))
     }
@@ -179,8 +180,8 @@ impl<O: Origin> Queue<O> {
     }
 }
 
-/// Returns a full list: a page of the `smallest` groups, and as many of the `first` ones as there is room for. Groups keep their
-/// order.
+/// Returns a full list: a page of the `smallest` groups, and as many of the `first` ones as there is room for. Groups
+/// keep their order.
 fn with_smallest(mut first: Vec<Group>, mut smallest: Vec<Group>, page: usize) -> Vec<Group> {
     let kinds = |groups: &[Group]| groups.iter().map(|it| it.kind).collect::<HashSet<_>>();
     let always = kinds(&first[..LISTED_MAX - PAGE]);

@@ -12,7 +12,8 @@ use super::Queue;
 use crate::ids::JobId;
 
 impl Queue {
-    /// Holds a job if the master has refused a run because of a rule, and changes the update so that the run waits again.
+    /// Holds a job if the master has refused a run because of a rule, and changes the update so that the run waits
+    /// again.
     pub(super) fn hold_if_forbidden(
         &mut self,
         id: JobId,

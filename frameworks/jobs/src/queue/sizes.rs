@@ -1,7 +1,7 @@
 //! Orders the groups of waiting runs by size, to choose which of them the queue requests from the master.
 //!
-//! A group *covers* another one if their role, constraints and urgency are equal, and it needs no more of any resource, nor more
-//! time. While the master finds no room for a group, it has none for those that the group covers.
+//! A group *covers* another one if their role, constraints and urgency are equal, and it needs no more of any resource,
+//! nor more time. While the master finds no room for a group, it has none for those that the group covers.
 
 use std::collections::{BTreeMap, BTreeSet};
 

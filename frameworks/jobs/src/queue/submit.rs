@@ -258,8 +258,8 @@ impl Queue {
         Ok(())
     }
 
-    /// Decides which user runs a job that names none. The job keeps the user that was checked, even if its application is changed
-    /// or removed.
+    /// Decides which user runs a job that names none. The job keeps the user that was checked, even if its application
+    /// is changed or removed.
     fn settle_user(&self, spec: &mut Spec, calls: &Calls) -> Result<(), Refused> {
         let of_app = || self.apps().get(&spec.app)?.run_as.clone();
         spec.task.run_as = spec.task.run_as.take().or_else(of_app);

@@ -53,7 +53,8 @@ impl Submitter {
         self.rights.who.as_ref().map(|name| name.replace('/', "-"))
     }
 
-    /// Returns the role of a job that names none: the default one, or else the only one that the grants of the client allow.
+    /// Returns the role of a job that names none: the default one, or else the only one that the grants of the client
+    /// allow.
     fn default_role(&self, settings: &Settings) -> Result<Role, Refused> {
         if self.rights.has(Level::Run, &settings.role) {
             return Ok(settings.role.clone());

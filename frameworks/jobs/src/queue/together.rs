@@ -1,5 +1,6 @@
 //! Jobs on several machines: all their runs start together. If one of them has to start again, all do, even those that
-//! have succeeded: programs such as those of MPI need all of their processes. If one fails for good, the others are killed.
+//! have succeeded: programs such as those of MPI need all of their processes. If one fails for good, the others are
+//! killed.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,8 +34,8 @@ struct MachineRuns {
 }
 
 impl<O: Origin> Queue<O> {
-    /// Returns the request for a job on several machines: the runs of each machine count as one task. `None`: some of its
-    /// runs have not ended yet.
+    /// Returns the request for a job on several machines: the runs of each machine count as one task. `None`: some of
+    /// its runs have not ended yet.
     pub(super) fn request_together(&self, job: &Job<O>, waiting: usize) -> Option<TaskRequest> {
         let each = job.spec.runs_per_node();
         let all = usize::try_from(job.open).is_ok_and(|open| open == waiting);

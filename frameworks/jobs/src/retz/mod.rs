@@ -13,7 +13,8 @@
 //! | `GET /apps`, `GET`, `PUT`, `DELETE /app/ID` | applications |
 //!
 //! One index of an array is `ID_INDEX`. Jobs have fields that Retz does not have: `key`, `array`, `after`, `retries`,
-//! `timeoutSeconds`, `constraints` and `user`. Lists also have the `role` of each job, and `runAsUser`: the user of its processes.
+//! `timeoutSeconds`, `constraints` and `user`. Lists also have the `role` of each job, and `runAsUser`: the user of its
+//! processes.
 
 mod words;
 

@@ -1,7 +1,7 @@
 //! The directory in which a job starts, and the file for its output.
 //!
-//! A shell in the task changes the directory and opens the file, and then runs the command. So both have the rights of the
-//! task's user and the paths of its container, and work on agents of all releases.
+//! A shell in the task changes the directory and opens the file, and then runs the command. So both have the rights of
+//! the task's user and the paths of its container, and work on agents of all releases.
 
 use super::{BadSpec, Command, Spec};
 use crate::ids::RunId;
@@ -13,9 +13,10 @@ const PATH_MAX: usize = 4_096;
 const CHDIR: &str = r#"cd "$1" || { echo "tepui: could not change to the directory $1: --chdir needs one that the agents have" >&2; exit 125; }; shift; "#;
 /// Shell code that empties the file `$1` once per job. `JOB` is a placeholder for the job.
 ///
-/// The first run creates a hidden marker file, empties the output, and then writes to the marker. Other runs wait for that write,
-/// for at most ten seconds. Markers of other jobs are only deleted after 30 days, because those jobs may still be running. Timestamps
-/// and locks cannot replace the marker: file servers have their own clocks, and images may lack `flock`.
+/// The first run creates a hidden marker file, empties the output, and then writes to the marker. Other runs wait for
+/// that write, for at most ten seconds. Markers of other jobs are only deleted after 30 days, because those jobs may
+/// still be running. Timestamps and locks cannot replace the marker: file servers have their own clocks, and images may
+/// lack `flock`.
 const EMPTY_ONCE: &str = r#"(all="${1%/*}/.${1##*/}.job-"; own=${all}JOB; set -C
 if [ -e "$1" ] && [ ! -f "$1" ]; then :
 elif true >"$own"; then true >|"$1"; echo "This job has emptied $1." >>"$own"; find "$all"* -mtime +30 -exec rm -f {} +
@@ -57,8 +58,8 @@ impl Spec {
         })
     }
 
-    /// Returns a command that runs `command` in the directory of the job, with the output of an attempt. `submitted_ms` tells the job
-    /// from those of other queues with the same number. `None`: the job sets neither.
+    /// Returns a command that runs `command` in the directory of the job, with the output of an attempt. `submitted_ms`
+    /// tells the job from those of other queues with the same number. `None`: the job sets neither.
     pub fn redirected(
         &self,
         command: &Command,

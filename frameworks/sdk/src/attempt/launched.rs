@@ -80,8 +80,8 @@ impl Attempts<'_> {
 }
 
 /// Asks for the states of launched tasks, each with its agent, and kills those for which the last value is true. Call
-/// this in [`on_subscribed`](crate::Framework::on_subscribed): the master may not have received the calls that an earlier
-/// scheduler has stored.
+/// this in [`on_subscribed`](crate::Framework::on_subscribed): the master may not have received the calls that an
+/// earlier scheduler has stored.
 pub fn take_back(tasks: impl IntoIterator<Item = (TaskId, AgentId, bool)>, calls: &mut Calls) {
     let (mut asked, mut kills) = (Vec::new(), Vec::new());
     for (task_id, agent_id, killing) in tasks {

@@ -27,8 +27,9 @@ impl Calls {
         client.is_ruled().then_some(Author { names, has_token })
     }
 
-    /// Checks that the present rules allow an earlier client to run tasks in a role as a user. `None` means the user who runs the
-    /// framework. [`Framework::on_access_changed`](crate::Framework::on_access_changed) is called when the result can change.
+    /// Checks that the present rules allow an earlier client to run tasks in a role as a user. `None` means the user
+    /// who runs the framework. [`Framework::on_access_changed`](crate::Framework::on_access_changed) is called when the
+    /// result can change.
     ///
     /// # Errors
     /// The client has lost the permission.

@@ -21,8 +21,8 @@ pub enum Call {
         /// Time for which the rest is declined.
         filters: Filters,
     },
-    /// Use offers for operations, of which some have ids to receive their status. The rest of the resources is declined with
-    /// `filters`.
+    /// Use offers for operations, of which some have ids to receive their status. The rest of the resources is declined
+    /// with `filters`.
     Operate {
         /// Offers of one agent and role.
         offer_ids: Vec<OfferId>,

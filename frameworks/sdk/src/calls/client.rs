@@ -23,8 +23,8 @@ pub(super) fn sees(client: &Requester, role: Option<&Role>) -> bool {
 }
 
 impl Calls {
-    /// Makes the following checks of the present client, and the audit log, apply to a role. `None`: the first role of the
-    /// framework, as at the beginning of each request.
+    /// Makes the following checks of the present client, and the audit log, apply to a role. `None`: the first role of
+    /// the framework, as at the beginning of each request.
     pub fn act_in(&mut self, role: Option<&Role>) {
         let role = role.or(self.role.as_ref()).cloned();
         self.requester = std::mem::take(&mut self.requester).in_role(role);
@@ -62,8 +62,8 @@ impl Calls {
         self.checked.get()
     }
 
-    /// Names what the present client requests, for the audit log: before its permission is checked, so that the log also
-    /// names what was refused. Replaces the names of earlier calls in this turn.
+    /// Names what the present client requests, for the audit log: before its permission is checked, so that the log
+    /// also names what was refused. Replaces the names of earlier calls in this turn.
     pub fn audit(&mut self, actions: impl IntoIterator<Item = Action>) {
         self.actions = Some(actions.into_iter().collect());
     }
@@ -112,8 +112,8 @@ impl Calls {
         self.noted(self.requester.check(user))
     }
 
-    /// Checks that the present client may use the framework, for requests that concern no user. A framework that runs as
-    /// root or a system user accepts all clients. That of a person accepts only clients that may act as this person.
+    /// Checks that the present client may use the framework, for requests that concern no user. A framework that runs
+    /// as root or a system user accepts all clients. That of a person accepts only clients that may act as this person.
     ///
     /// # Errors
     /// The client is not allowed to act as the person who runs the framework.

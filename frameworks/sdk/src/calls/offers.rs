@@ -56,8 +56,8 @@ impl Calls {
         ids
     }
 
-    /// Uses offers of one agent and role for operations: launches tasks, reserves resources, and creates volumes. They are
-    /// applied in order, so a task can use what an operation before it has made. Without operations, the offers are
+    /// Uses offers of one agent and role for operations: launches tasks, reserves resources, and creates volumes. They
+    /// are applied in order, so a task can use what an operation before it has made. Without operations, the offers are
     /// declined.
     pub fn operate(&mut self, offers: &[&Offer], operations: Vec<Operation>, filters: Filters) {
         let operations = operations.into_iter().map(|operation| (operation, None));
@@ -65,7 +65,8 @@ impl Calls {
     }
 
     /// [`operate`](Calls::operate) with ids for some operations, whose outcome is passed to
-    /// [`on_operation`](crate::Framework::on_operation). Operations that launch tasks have no ids: their tasks have updates.
+    /// [`on_operation`](crate::Framework::on_operation). Operations that launch tasks have no ids: their tasks have
+    /// updates.
     pub fn operate_with_ids(
         &mut self,
         offers: &[&Offer],

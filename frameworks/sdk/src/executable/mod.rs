@@ -11,7 +11,8 @@ use api::master::{AgentState, AgentSummary};
 pub use types::Glibc;
 use types::{ARCH, Constraint, GLIBC, Platform};
 
-/// Oldest glibc on which agents run. Constraints compare versions as numbers, by which 2.4 would be newer than this one.
+/// Oldest glibc on which agents run. Constraints compare versions as numbers, by which 2.4 would be newer than this
+/// one.
 const OLDEST_GLIBC: Glibc = Glibc::new(2, 17);
 /// Maximum number of agents that a message names for each platform.
 const NAMED_MAX: usize = 5;
@@ -99,8 +100,8 @@ impl Executable {
         [arch].into_iter().chain(glibc).flatten().collect()
     }
 
-    /// Checks that some agent can run the executable, which messages call `name`. Returns a warning if others cannot, although
-    /// they have its architecture. Unreachable agents are ignored, and a cluster without agents passes.
+    /// Checks that some agent can run the executable, which messages call `name`. Returns a warning if others cannot,
+    /// although they have its architecture. Unreachable agents are ignored, and a cluster without agents passes.
     ///
     /// # Errors
     /// No agent can run it.

@@ -22,8 +22,8 @@ use crate::address::MasterAddress;
 const KEYS: Duration = Duration::from_secs(4);
 /// Maximum size of an answer, in bytes: that of a message between nodes.
 const ANSWER_MAX: usize = 64 << 20;
-/// Time for which a master counts as the leader after its last answer. Shorter than the time limits of requests, so a request
-/// that has timed out is followed by a search.
+/// Time for which a master counts as the leader after its last answer. Shorter than the time limits of requests, so a
+/// request that has timed out is followed by a search.
 const TRUSTED: Duration = Duration::from_secs(2);
 /// Time limit for connecting to the last leader, before all masters are asked.
 const CONNECTING: Duration = Duration::from_secs(1);
@@ -138,8 +138,8 @@ fn request_with(root: &str, name: &str, body: Vec<u8>) -> Result<Request, HttpEr
 }
 
 impl HttpMaster {
-    /// Sends a message to the leading master, and returns the answer. `root` is empty, or names the node to which the master
-    /// forwards the message: `/agents/ADDRESS` or `/schedulers/FRAMEWORK`.
+    /// Sends a message to the leading master, and returns the answer. `root` is empty, or names the node to which the
+    /// master forwards the message: `/agents/ADDRESS` or `/schedulers/FRAMEWORK`.
     ///
     /// # Errors
     /// As for [`send`](HttpMaster::send).
@@ -154,8 +154,8 @@ impl HttpMaster {
         M::answer_from_wire(&answer).map_err(|_| HttpError::Undecodable)
     }
 
-    /// Sends a request to the leading master, and returns the body of the response. Waits while the masters elect a leader. A
-    /// request that may have been carried out is never repeated.
+    /// Sends a request to the leading master, and returns the body of the response. Waits while the masters elect a
+    /// leader. A request that may have been carried out is never repeated.
     ///
     /// # Errors
     /// No master leads or answers in time, or the response has the status of an error.

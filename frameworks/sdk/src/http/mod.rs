@@ -122,8 +122,8 @@ impl HttpMaster {
         self
     }
 
-    /// Sends the access token in a file with all requests. The file is read again when the token is used, so that another
-    /// program can renew it. Subscriptions then last beyond the end of the first token.
+    /// Sends the access token in a file with all requests. The file is read again when the token is used, so that
+    /// another program can renew it. Subscriptions then last beyond the end of the first token.
     ///
     /// # Errors
     /// The file cannot be read, or contains no token.

@@ -25,7 +25,8 @@ const GRACE: Duration = Duration::from_secs(2);
 enum Reply {
     /// The master leads, at this resolved address.
     Leads(SocketAddr),
-    /// The master has answered with an error. One with an empty disk knows no tokens, so another one may still accept the client.
+    /// The master has answered with an error. One with an empty disk knows no tokens, so another one may still accept
+    /// the client.
     Refuses(SocketAddr),
     /// The master names this leader, which may have been lost a moment ago.
     Redirects(MasterAddress),

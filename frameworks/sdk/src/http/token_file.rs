@@ -23,7 +23,8 @@ impl TokenFile {
         Ok(TokenFile { path: path.is_file().then(|| path.to_owned()), last })
     }
 
-    /// Returns the value of the `Authorization` header. While the file is missing or half written, that is the last one.
+    /// Returns the value of the `Authorization` header. While the file is missing or half written, that is the last
+    /// one.
     pub(super) fn authorization(&self, now: Instant) -> String {
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(path) = self.path.as_ref().filter(|_| now >= last.0 + READ_EVERY) {

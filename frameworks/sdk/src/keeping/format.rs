@@ -1,7 +1,7 @@
 //! Stored values with a format number.
 //!
-//! A value of format 1 is stored as it is. Later ones are wrapped together with their number, so that a release that only
-//! knows format 1 refuses the state, instead of dropping the fields that it does not know.
+//! A value of format 1 is stored as it is. Later ones are wrapped together with their number, so that a release that
+//! only knows format 1 refuses the state, instead of dropping the fields that it does not know.
 
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize};
@@ -38,8 +38,8 @@ fn supported<'de, D: Deserializer<'de>, const LATEST: u32>(from: D) -> Result<u3
 }
 
 impl Calls {
-    /// Like [`store`](Calls::store), with the number of the earliest format that can hold the value, from 1. The value is a
-    /// struct without a field `format`. [`Kept::take_all_up_to`] restores it.
+    /// Like [`store`](Calls::store), with the number of the earliest format that can hold the value, from 1. The value
+    /// is a struct without a field `format`. [`Kept::take_all_up_to`] restores it.
     pub fn store_in_format<T: Serialize>(&mut self, name: String, format: u32, value: &T) {
         if format > 1 {
             self.store(name, &Numbered { format, value });

@@ -163,8 +163,8 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
 
     /// Carries out an effect, now or when everything before it is kept.
     pub(crate) fn carry_out(&mut self, effect: Effect, ctx: &mut Context<Self>) {
-        // An instance that was superseded must not create a framework: it could not store the id, so nothing would end that
-        // framework. A commit fails for such an instance, and the subscription waits for it.
+        // An instance that was superseded must not create a framework: it could not store the id, so nothing would end
+        // that framework. A commit fails for such an instance, and the subscription waits for it.
         if let Effect::Output(Output::Tell(ToMaster::Subscribe(info, _))) = &effect
             && info.id.is_none()
             && let Some(Keeping { keeper, framework_id: Some(former), .. }) = &mut self.keeping

@@ -34,8 +34,8 @@ pub struct Need<'a> {
 }
 
 impl<'a> Need<'a> {
-    /// Returns the constraints that a list of agents is sufficient to check. The others depend on tasks of all frameworks,
-    /// which can start and end at any time.
+    /// Returns the constraints that a list of agents is sufficient to check. The others depend on tasks of all
+    /// frameworks, which can start and end at any time.
     fn testable_constraints(&self) -> impl Iterator<Item = &'a Constraint> {
         let constraints = self.constraints.iter();
         constraints.filter(|constraint| constraint.other_task().is_none())
@@ -92,8 +92,8 @@ impl Survey {
         survey
     }
 
-    /// Returns a copy in which the reserved resources that `is_own` selects are available to the checked task. All other
-    /// reservations count as unavailable.
+    /// Returns a copy in which the reserved resources that `is_own` selects are available to the checked task. All
+    /// other reservations count as unavailable.
     #[must_use]
     pub fn with_reserved(&self, is_own: impl Fn(&Resource) -> bool) -> Survey {
         let mut survey = self.clone();
@@ -154,7 +154,8 @@ impl Survey {
         self.all.values().map(|agent| &agent.resources)
     }
 
-    /// Returns the number of agents that could run a task if they were idle. Constraints that compare tasks do not count.
+    /// Returns the number of agents that could run a task if they were idle. Constraints that compare tasks do not
+    /// count.
     pub fn suitable(&self, need: Need<'_>) -> usize {
         self.suitable_agents(need).count()
     }

@@ -16,8 +16,8 @@ use crate::keeping::Effect;
 use crate::requests::{Requests, When, demand_of, lines, merge_requests};
 use crate::session::Input;
 
-/// Minimum pause after an answer with all agents, as a multiple of the time that it took. Limits the load of the master in
-/// very large clusters.
+/// Minimum pause after an answer with all agents, as a multiple of the time that it took. Limits the load of the master
+/// in very large clusters.
 const PAUSE_FACTOR: u32 = 10;
 
 /// A request for the agents of the cluster.

@@ -1,8 +1,8 @@
 //! Rolling updates: which instances to stop and how many to start, so that enough of them are healthy all the time.
 //! Pure.
 //!
-//! [`Target::moves`] decides about instances that must be replaced for any reason. [`Rollout`] adds versions, and can be
-//! paused, aborted and rolled back. Ask for the next moves after each change of an instance, for example in
+//! [`Target::moves`] decides about instances that must be replaced for any reason. [`Rollout`] adds versions, and can
+//! be paused, aborted and rolled back. Ask for the next moves after each change of an instance, for example in
 //! [`after_turn`](crate::Framework::after_turn), and do what they say.
 //!
 //! ```

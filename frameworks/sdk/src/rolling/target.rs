@@ -25,8 +25,8 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// Returns limits as fractions of the number of instances. 0.5 and 0.25 mean that of ten instances at least five are
-    /// ready, and at most twelve run. Batches are not limited.
+    /// Returns limits as fractions of the number of instances. 0.5 and 0.25 mean that of ten instances at least five
+    /// are ready, and at most twelve run. Batches are not limited.
     pub fn fractions(instances: u32, healthy_min: f64, extra_max: f64) -> Limits {
         /// Tolerance for products that would be whole numbers without rounding errors.
         const NEARLY: f64 = 1e-6;
@@ -131,8 +131,8 @@ impl Target {
         }
     }
 
-    /// Returns the instances to stop: those to replace, up to `batch`, and `surplus` others. At most `spare` of them are
-    /// ready.
+    /// Returns the instances to stop: those to replace, up to `batch`, and `surplus` others. At most `spare` of them
+    /// are ready.
     fn stops<I: Clone>(
         &self,
         alive: &[&Member<I>],

@@ -206,16 +206,16 @@ impl<F: Served> FrameworkHandle<F> {
         }
     }
 
-    /// Asks the master why the [requests](crate::Framework::requests) of the framework wait. Returns a line for each name.
-    /// Empty if the master does not answer in time, or has an earlier version. The lines name other work only if the client may
-    /// see all roles.
+    /// Asks the master why the [requests](crate::Framework::requests) of the framework wait. Returns a line for each
+    /// name. Empty if the master does not answer in time, or has an earlier version. The lines name other work only if
+    /// the client may see all roles.
     pub async fn explain_requests(&self) -> BTreeMap<String, String> {
         let explained = self.explanations().await.into_iter();
         explained.map(|it| (it.name, it.summary)).collect()
     }
 
-    /// Like [`explain_requests`](FrameworkHandle::explain_requests), with the place in line and the booked start of each request.
-    /// The other texts of the explanations are empty unless the client may see all roles.
+    /// Like [`explain_requests`](FrameworkHandle::explain_requests), with the place in line and the booked start of
+    /// each request. The other texts of the explanations are empty unless the client may see all roles.
     pub async fn explanations(&self) -> Vec<Explanation> {
         let Some((master, id)) = self.master().await else {
             return Vec::new();
@@ -240,7 +240,8 @@ impl<F: Served> FrameworkHandle<F> {
         }
     }
 
-    /// Returns the master and the id of the framework. `None`: it is not subscribed, or the master has an earlier version.
+    /// Returns the master and the id of the framework. `None`: it is not subscribed, or the master has an earlier
+    /// version.
     pub async fn master(&self) -> Option<(Pid<Mastering>, FrameworkId)> {
         let about =
             |_: &mut F, calls: &mut Calls| calls.explaining_master().zip(calls.framework_id());
@@ -273,7 +274,8 @@ impl<F: Served> FrameworkHandle<F> {
     }
 }
 
-/// Removes the names of other work from an explanation. The master has written it for the framework, which sees all roles.
+/// Removes the names of other work from an explanation. The master has written it for the framework, which sees all
+/// roles.
 fn without_names(explanation: Explanation) -> Explanation {
     let summary =
         explanation.reasons.iter().fold(explanation.summary.clone(), |summary, reason| {

@@ -73,18 +73,19 @@ pub trait Served: Framework + Sized {
     const WHAT: &'static str;
     /// The purposes of its messages. Those with `Right::Read` are answered while the disk is full.
     const RIGHTS: &'static [(&'static str, Right)] = &[];
-    /// True if the framework checks the user of each change with [`Calls::check_user`], [`check_owner`](Calls::check_owner),
-    /// [`check_access`](Calls::check_access) or [`claim`](Calls::claim). Debug builds panic if one is missing. The console
-    /// then forwards the changes of all users, and otherwise only those of users who may act as the user of the framework.
+    /// True if the framework checks the user of each change with [`Calls::check_user`],
+    /// [`check_owner`](Calls::check_owner), [`check_access`](Calls::check_access) or [`claim`](Calls::claim). Debug
+    /// builds panic if one is missing. The console then forwards the changes of all users, and otherwise only those of
+    /// users who may act as the user of the framework.
     const CHECKS_USERS: bool = false;
-    /// True if the framework lists the uploads that its clients name in [`Framework::uploads`](crate::Framework::uploads). It
-    /// then has the label [`KEEPS_UPLOADS`].
+    /// True if the framework lists the uploads that its clients name in
+    /// [`Framework::uploads`](crate::Framework::uploads). It then has the label [`KEEPS_UPLOADS`].
     const KEEPS_UPLOADS: bool = false;
-    /// True if the framework names the actions of its clients with [`Calls::audit`]. Debug builds panic if one is missing.
-    /// Otherwise the audit log contains the name of the message, or the method and path of the request.
+    /// True if the framework names the actions of its clients with [`Calls::audit`]. Debug builds panic if one is
+    /// missing. Otherwise the audit log contains the name of the message, or the method and path of the request.
     const NAMES_ACTIONS: bool = false;
-    /// True if the framework serves clients of all its roles, not only of the first one. It then has to hide the work of other
-    /// roles with [`Calls::client_sees`], and to check changes after [`Calls::act_in`].
+    /// True if the framework serves clients of all its roles, not only of the first one. It then has to hide the work
+    /// of other roles with [`Calls::client_sees`], and to check changes after [`Calls::act_in`].
     const SERVES_ALL_ROLES: bool = false;
     /// Names of the messages whose [answers](Answers) depend on [`Calls::role_rules`]. The rules are updated before
     /// each.

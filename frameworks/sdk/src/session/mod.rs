@@ -325,8 +325,8 @@ impl MasterSession {
     }
 }
 
-/// Declines offers that arrive before the framework knows that it is subscribed. The connection seemed to be broken, but
-/// the master has received the subscription: it holds these offers for the framework.
+/// Declines offers that arrive before the framework knows that it is subscribed. The connection seemed to be broken,
+/// but the master has received the subscription: it holds these offers for the framework.
 fn return_missed(offers: Vec<Offer>) -> Vec<Output> {
     let framework_id = offers.first().map(|offer| offer.framework_id.clone());
     let offer_ids = offers.into_iter().map(|offer| offer.id).collect();

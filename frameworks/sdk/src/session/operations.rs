@@ -15,8 +15,8 @@ impl Operations {
         self.0.insert(id, agent_id);
     }
 
-    /// Returns whether a status is the final one of an operation, which the framework has to see once. `UNKNOWN` is final,
-    /// too: neither the master nor the agent know the operation.
+    /// Returns whether a status is the final one of an operation, which the framework has to see once. `UNKNOWN` is
+    /// final, too: neither the master nor the agent know the operation.
     pub(super) fn ended(&mut self, status: &OperationStatus) -> bool {
         let is_final = status.state.is_terminal() || status.state == OperationState::Unknown;
         is_final && self.0.remove(&status.operation_id).is_some()

@@ -58,8 +58,8 @@ impl Task {
         self.split(offer).is_some()
     }
 
-    /// Selects the resources of an offer that the task uses, and subtracts them from the offer. If the offer has too few,
-    /// returns what the task needs.
+    /// Selects the resources of an offer that the task uses, and subtracts them from the offer. If the offer has too
+    /// few, returns what the task needs.
     pub(crate) fn take_from(self, offer: &mut Offer) -> Result<Task, Resources> {
         let new = self.new_executor(offer);
         let Some((resources, rest)) = self.split(offer) else {
@@ -83,7 +83,8 @@ impl Task {
         self.describe(|| TaskId::new("planned").expect("a plain word"), agent_id, None)
     }
 
-    /// Converts the task for the master. `request`: name of the request that the task belongs to, unless it names another one.
+    /// Converts the task for the master. `request`: name of the request that the task belongs to, unless it names
+    /// another one.
     pub(crate) fn describe(
         self,
         next: impl FnOnce() -> TaskId,

@@ -1,4 +1,5 @@
-//! Further options of a task. New ones go here: unlike `TaskSpec`, this struct can get fields without breaking programs.
+//! Further options of a task. New ones go here: unlike `TaskSpec`, this struct can get fields without breaking
+//! programs.
 
 use std::time::Duration;
 
@@ -12,14 +13,14 @@ use crate::task::Task;
 
 /// Further options of a task.
 ///
-/// A scheduler refuses messages and stored jobs with a field that it does not know. So fields are only written when they
-/// are set.
+/// A scheduler refuses messages and stored jobs with a field that it does not know. So fields are only written when
+/// they are set.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct TaskOptions {
-    /// Options of `docker run` with their values, such as `shm-size` and `1g`, which [`ContainerOptions`] parses. Only with
-    /// an image.
+    /// Options of `docker run` with their values, such as `shm-size` and `1g`, which [`ContainerOptions`] parses. Only
+    /// with an image.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub container: Vec<(String, String)>,
     /// Time between the stop signal and SIGKILL. `None`: 10 s with an image, else the agent decides.
@@ -28,7 +29,8 @@ pub struct TaskOptions {
     /// Secret with the credentials for the image, in the format of Docker's `config.json`. `None`: those of the agent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pull_secret: Option<String>,
-    /// Named volumes to mount. The task also needs [the constraint](api::claims::NamedVolume::constraint) for their machine.
+    /// Named volumes to mount. The task also needs [the constraint](api::claims::NamedVolume::constraint) for their
+    /// machine.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<VolumeMount>,
 }

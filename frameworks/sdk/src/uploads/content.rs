@@ -26,7 +26,8 @@ enum Source {
 }
 
 impl Content {
-    /// Opens a file, and blocks while it computes the digest. The file stays open, so replacing it does not change the upload.
+    /// Opens a file, and blocks while it computes the digest. The file stays open, so replacing it does not change the
+    /// upload.
     ///
     /// # Errors
     /// Fails if the path is not a regular file, cannot be read, or is larger than [`MAX_UPLOAD_BYTES`].

@@ -11,8 +11,9 @@
 //! # Ok(()) }
 //! ```
 //!
-//! An upload is for tasks of its role, and of the roles below it. The masters keep it while a task names it or a framework
-//! [lists](crate::Framework::uploads) it, and otherwise for a week. After an hour, they can remove it to make room.
+//! An upload is for tasks of its role, and of the roles below it. The masters keep it while a task names it or a
+//! framework [lists](crate::Framework::uploads) it, and otherwise for a week. After an hour, they can remove it to make
+//! room.
 
 mod content;
 pub(crate) mod needing;
@@ -110,8 +111,8 @@ impl Uploads {
         })
     }
 
-    /// Returns the uploads that a role has to send. The others are kept for at least an hour. Without digests, this only checks
-    /// the version of the master and the permission.
+    /// Returns the uploads that a role has to send. The others are kept for at least an hour. Without digests, this
+    /// only checks the version of the master and the permission.
     ///
     /// # Errors
     /// Fails if the master refuses the request, or does not answer.

@@ -1,7 +1,8 @@
 //! Keeps room for an item that later ones overtake, on offers that the master has not made for a request.
 //!
-//! An agent is kept if the item would fit there without the tasks that have overtaken it. Tasks that ran before it began to
-//! wait do not count, so nothing is kept for an item that is too large for the agent, or for the room beside a service.
+//! An agent is kept if the item would fit there without the tasks that have overtaken it. Tasks that ran before it
+//! began to wait do not count, so nothing is kept for an item that is too large for the agent, or for the room beside a
+//! service.
 
 use std::collections::BTreeMap;
 
@@ -55,7 +56,8 @@ impl<T> WorkQueue<T> {
         }
     }
 
-    /// Returns the resources of the tasks on an agent that have overtaken a waiting item, and whose end is still awaited.
+    /// Returns the resources of the tasks on an agent that have overtaken a waiting item, and whose end is still
+    /// awaited.
     fn overtaking(&self, number: u64, agent: &AgentId, now_ms: u64) -> Resources {
         let item = self.items.get(&number);
         let Some(item) = item.filter(|item| self.waiting.contains(&item.rank(number))) else {

@@ -88,9 +88,10 @@ impl<T> WorkQueue<T> {
 
     /// Launches waiting items on the first offer that fits, the oldest first, and declines what is left. `task`
     /// describes the task of an item on an offer, from which the resources of earlier tasks have been subtracted.
-    /// `None`: the item does not run on this offer. A task that needs more than the offer has is not launched, and tried
-    /// again on the next one. If later items take its room, agents are kept for it: see [`priority`](WorkQueue::priority).
-    /// To decide that, `task` is also called with offers as they will be when these items have ended.
+    /// `None`: the item does not run on this offer. A task that needs more than the offer has is not launched, and
+    /// tried again on the next one. If later items take its room, agents are kept for it: see
+    /// [`priority`](WorkQueue::priority). To decide that, `task` is also called with offers as they will be when these
+    /// items have ended.
     ///
     /// The ids of the tasks are set. Their default name is the id of the item.
     pub fn on_offers(
@@ -156,8 +157,8 @@ impl<T> WorkQueue<T> {
         self.carry_out(offers, plan, calls);
     }
 
-    /// Selects items for offers, and takes their resources from what is left of the offers. `fleet`: the items that were
-    /// launched before, to which the selected ones are added. `None`: `choose` does not need them.
+    /// Selects items for offers, and takes their resources from what is left of the offers. `fleet`: the items that
+    /// were launched before, to which the selected ones are added. `None`: `choose` does not need them.
     pub(super) fn plan(
         &self,
         offers: &[Offer],
@@ -279,8 +280,9 @@ impl<T> WorkQueue<T> {
         }
     }
 
-    /// Launches one item on an offer that the framework has chosen: stores this, and returns the task with its id. Pass it to
-    /// [`Calls::accept`] in the same turn. The offer must have [room](Task::fits) for it. `None`: the item does not wait.
+    /// Launches one item on an offer that the framework has chosen: stores this, and returns the task with its id. Pass
+    /// it to [`Calls::accept`] in the same turn. The offer must have [room](Task::fits) for it. `None`: the item does
+    /// not wait.
     pub fn launch_on(
         &mut self,
         id: &str,

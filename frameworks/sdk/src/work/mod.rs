@@ -1,7 +1,8 @@
 //! Work items: tasks with retries that survive restarts of the framework. Pure.
 //!
 //! A [`WorkQueue`] runs each item as a task until it succeeds or its [`Policy`] gives up. It stores every change before
-//! anything follows from it, and takes running tasks back after a restart. A framework with one queue implements [`Worker`]:
+//! anything follows from it, and takes running tasks back after a restart. A framework with one queue
+//! implements [`Worker`]:
 //!
 //! ```
 //! use sdk::prelude::*;

@@ -27,29 +27,30 @@ pub enum DependencyError {
 }
 
 impl<T> WorkQueue<T> {
-    /// Sets the function that says how urgent an item is. The one with the highest number starts first, and the oldest of
-    /// equal ones. By default, all are equal.
+    /// Sets the function that says how urgent an item is. The one with the highest number starts first, and the oldest
+    /// of equal ones. By default, all are equal.
     ///
-    /// Later items use room that is too small for an earlier one. Once only such items are in its way, up to three agents get
-    /// no further ones, until it has started or they have run for 30 minutes, or longer if it has waited longer. For offers
-    /// that answer [`requests`](WorkQueue::requests), the master keeps the agents.
+    /// Later items use room that is too small for an earlier one. Once only such items are in its way, up to three
+    /// agents get no further ones, until it has started or they have run for 30 minutes, or longer if it has waited
+    /// longer. For offers that answer [`requests`](WorkQueue::requests), the master keeps the agents.
     #[must_use]
     pub fn priority(mut self, priority: fn(&T) -> i32) -> WorkQueue<T> {
         self.priority = priority;
         self
     }
 
-    /// Returns the items that have to succeed before this one: see [`add_after`](WorkQueue::add_after). Removed ones are
-    /// missing.
+    /// Returns the items that have to succeed before this one: see [`add_after`](WorkQueue::add_after). Removed ones
+    /// are missing.
     pub fn dependencies(&self, id: &str) -> impl Iterator<Item = &WorkItem<T>> {
         let item = self.get(id).into_iter();
         let others = item.flat_map(|item| &item.after);
         others.filter_map(|number| self.items.get(number))
     }
 
-    /// Returns requests for the items that wait, the most urgent first, for [`Framework::requests`](crate::Framework::requests)
-    /// or [`Worker::requests`](super::Worker::requests). `need` returns the resources for the task of an item. Not for tasks
-    /// with an executor: the offers would have no room for it.
+    /// Returns requests for the items that wait, the most urgent first, for
+    /// [`Framework::requests`](crate::Framework::requests) or [`Worker::requests`](super::Worker::requests). `need`
+    /// returns the resources for the task of an item. Not for tasks with an executor: the offers would have no room for
+    /// it.
     pub fn requests(&self, need: impl Fn(&WorkItem<T>) -> Resources) -> Vec<TaskRequest> {
         let request = |item: &WorkItem<T>| {
             let name: String = item.id.chars().take(NAME_MAX).collect();

@@ -175,10 +175,10 @@ impl<T> WorkQueue<T> {
         }
     }
 
-    /// Starts an item again that has ended, for example because its result was lost. Failures before that no longer count.
-    /// Its [dependencies](WorkQueue::dependencies) start again too if they have failed. Items that come after it wait again,
-    /// also those that have ended with it, unless they have been launched, were killed, or also come after another item that
-    /// has failed. Returns false if it has not ended, or does not exist.
+    /// Starts an item again that has ended, for example because its result was lost. Failures before that no longer
+    /// count. Its [dependencies](WorkQueue::dependencies) start again too if they have failed. Items that come after it
+    /// wait again, also those that have ended with it, unless they have been launched, were killed, or also come after
+    /// another item that has failed. Returns false if it has not ended, or does not exist.
     pub fn restart(&mut self, id: &str, calls: &mut Calls) -> bool {
         let number = self.numbers.get(id).copied();
         let mut next: Vec<u64> = number.into_iter().collect();
@@ -203,7 +203,8 @@ impl<T> WorkQueue<T> {
         !restarted.is_empty()
     }
 
-    /// Removes an item, and returns what it did. Its task is killed if it has not ended. Other items no longer wait for it.
+    /// Removes an item, and returns what it did. Its task is killed if it has not ended. Other items no longer wait for
+    /// it.
     pub fn remove(&mut self, id: &str, calls: &mut Calls) -> Option<T> {
         let number = self.numbers.remove(id)?;
         self.send_kill(number, calls);

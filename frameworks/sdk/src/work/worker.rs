@@ -54,8 +54,8 @@ pub trait Worker: Send + Unpin + 'static {
     fn queue_mut(&mut self) -> &mut WorkQueue<Self::Work>;
 
     /// Describes the task of an item that waits. Its resources are taken from the offer, which has only those that
-    /// earlier tasks have left. If they are not enough, the item waits for another offer. `None`: it does not run on this
-    /// agent.
+    /// earlier tasks have left. If they are not enough, the item waits for another offer. `None`: it does not run on
+    /// this agent.
     fn task(&self, item: &WorkItem<Self::Work>, offer: &Offer) -> Option<Task>;
 
     /// The scheduler has started, and the items of the queue are restored. Add the first ones here: an item that exists

@@ -18,7 +18,8 @@ use super::{
 use crate::path::PathId;
 
 impl App {
-    /// Returns an app whose instances are such tasks. They have no time limit. Without ports, the app gets the default one.
+    /// Returns an app whose instances are such tasks. They have no time limit. Without ports, the app gets the default
+    /// one.
     pub fn from_spec(id: PathId, instances: u32, spec: &TaskSpec, command: &Command) -> App {
         // All fields are listed, so that a new one cannot be forgotten here.
         let TaskSpec {
@@ -92,7 +93,8 @@ impl App {
         app.with_networks()
     }
 
-    /// Describes the first instance as a task. Leaves out ports, which follow the rules of Marathon, and persistent and named volumes.
+    /// Describes the first instance as a task. Leaves out ports, which follow the rules of Marathon, and persistent and
+    /// named volumes.
     pub fn task_spec(&self) -> TaskSpec {
         let docker = self.docker();
         let bridge = self.is_bridged().then_some(BRIDGE);
@@ -277,9 +279,9 @@ impl App {
         }
     }
 
-    /// Adds a check of the first TCP port on which all machines listen, if there is one. Connections only reach instances
-    /// that are ready, so it matters when they are. A program that opens its port late, or for a time not at all, is not
-    /// replaced.
+    /// Adds a check of the first TCP port on which all machines listen, if there is one. Connections only reach
+    /// instances that are ready, so it matters when they are. A program that opens its port late, or for a time not at
+    /// all, is not replaced.
     pub(crate) fn check_published_port(&mut self) {
         let mut ports = self.needed_ports().into_iter();
         let place = ports.position(|it| it.protocol == "tcp" && it.labels.contains_key(PUBLISH));

@@ -211,8 +211,8 @@ impl App {
         }
     }
 
-    /// Checks a new definition of an app. `before`: the present one, which an earlier release may have accepted with errors.
-    /// These do not prevent other changes.
+    /// Checks a new definition of an app. `before`: the present one, which an earlier release may have accepted with
+    /// errors. These do not prevent other changes.
     ///
     /// # Errors
     /// Fails if the new definition has errors that the present one does not have, and returns these.

@@ -54,8 +54,8 @@ impl DiskChoice {
 }
 
 impl DataVolume {
-    /// Returns the disks that have enough space for the volume, the best one first, with the amount to take. Empty for a
-    /// volume in the work directory.
+    /// Returns the disks that have enough space for the volume, the best one first, with the amount to take. Empty for
+    /// a volume in the work directory.
     pub(crate) fn disks(&self, available: &Resources) -> Vec<(Scalar, DiskSource)> {
         let size = Scalar::from_units(self.size_mib);
         let mut disks: Vec<(Scalar, DiskSource)> = Vec::new();
@@ -106,8 +106,8 @@ impl DataVolume {
         Some(Resource::on_disk(source, Scalar::from_units(self.size_mib)))
     }
 
-    /// Returns whether an existing volume can be changed into this one. Its path can change, and also its size, unless it has a
-    /// whole disk.
+    /// Returns whether an existing volume can be changed into this one. Its path can change, and also its size, unless
+    /// it has a whole disk.
     pub(crate) fn continues(&self, before: &DataVolume) -> bool {
         let keeps_size = self.disk.kind == DiskKind::Mount;
         let size_mib = if keeps_size { self.size_mib } else { before.size_mib };

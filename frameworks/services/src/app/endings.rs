@@ -8,7 +8,8 @@ use super::{App, Flaw};
 /// Label of an app whose failed instances are not started again.
 pub(crate) const ONCE: &str = "tepui.once";
 
-/// Apps whose instances are complete when they exit with 0. Complete instances are not started again until the app changes.
+/// Apps whose instances are complete when they exit with 0. Complete instances are not started again until the app
+/// changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
 pub enum Completes {

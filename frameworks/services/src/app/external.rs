@@ -103,8 +103,8 @@ impl App {
         self.externals().map(mount).collect()
     }
 
-    /// Prepares the app for a single task, which gets a directory of its sandbox in place of each volume of an instance.
-    /// `is_all`: also in place of the volumes that instances share.
+    /// Prepares the app for a single task, which gets a directory of its sandbox in place of each volume of an
+    /// instance. `is_all`: also in place of the volumes that instances share.
     pub fn leave_volumes_of_instances(&mut self, is_all: bool) {
         let Some(container) = &mut self.container else { return };
         for (place, volume) in container.volumes.iter_mut().enumerate() {
@@ -125,7 +125,8 @@ impl App {
         self.add_external(External { subpath, no_copy, ..External::named(name) }, &path, read_only);
     }
 
-    /// Replaces the first mount of a named volume by a persistent volume for each instance, which is at least as large as `like`.
+    /// Replaces the first mount of a named volume by a persistent volume for each instance, which is at least as large
+    /// as `like`.
     pub(crate) fn make_persistent(&mut self, name: &str, like: &DataVolume) {
         let volumes = &mut self.container_mut().volumes;
         let is_it = |it: &Volume| it.external.as_ref().is_some_and(|it| it.name == name);

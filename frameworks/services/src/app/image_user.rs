@@ -22,8 +22,8 @@ impl App {
         }
     }
 
-    /// Returns whether instances write to volumes or directories of the machines as the user of their task, not as that of
-    /// their image. For root, that is the same.
+    /// Returns whether instances write to volumes or directories of the machines as the user of their task, not as that
+    /// of their image. For root, that is the same.
     pub fn writes_as_submitter(&self) -> bool {
         let mut volumes = self.container.iter().flat_map(|it| &it.volumes);
         let is_of_machine = |path: &String| path.starts_with('/');

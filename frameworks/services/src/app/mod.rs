@@ -62,11 +62,12 @@ pub struct App {
     pub cmd: Option<String>,
     /// Program and arguments, instead of `cmd`.
     pub args: Option<Vec<String>>,
-    /// Program of a container, in place of the entrypoint of its image, which `args` are passed to. Not part of Marathon's
-    /// JSON.
+    /// Program of a container, in place of the entrypoint of its image, which `args` are passed to. Not part of
+    /// Marathon's JSON.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub entrypoint: Option<Vec<String>>,
-    /// Whether instances are complete when they exit with 0. `None`: they are started again. Not part of Marathon's JSON.
+    /// Whether instances are complete when they exit with 0. `None`: they are started again. Not part of Marathon's
+    /// JSON.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub completes: Option<Completes>,
     /// User of the operating system to run as. `None`: the agent decides.
@@ -116,8 +117,8 @@ pub struct App {
     pub readiness_checks: Vec<ReadinessCheck>,
     /// Apps and groups that must run before this app.
     pub dependencies: Vec<PathId>,
-    /// Condition on each dependency, under which the first instances start. Without conditions, they wait for their step of the deployment.
-    /// Not part of Marathon's JSON.
+    /// Condition on each dependency, under which the first instances start. Without conditions, they wait for their
+    /// step of the deployment. Not part of Marathon's JSON.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub start_conditions: BTreeMap<PathId, StartCondition>,
     /// True if instances have a terminal, which keeps a shell running.
@@ -145,8 +146,8 @@ pub struct App {
     /// Marathon's JSON.
     #[serde(skip_serializing_if = "is_zero")]
     pub preemptible: u32,
-    /// True if the other instances start before other tasks of the role, and preemptible tasks are stopped for them. Not
-    /// part of Marathon's JSON.
+    /// True if the other instances start before other tasks of the role, and preemptible tasks are stopped for them.
+    /// Not part of Marathon's JSON.
     #[serde(skip_serializing_if = "is_false")]
     pub urgent: bool,
     /// True if the definition lists no ports: it gets one by default. Not part of Marathon's JSON.

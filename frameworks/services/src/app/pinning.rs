@@ -5,7 +5,8 @@ use super::App;
 /// Label with the image and its digest, `NAME:TAG@DIGEST`. It has no effect once the app has an image of another name.
 pub const PINNED: &str = "tepui.image";
 
-/// Returns the registry with the repository, the tag and the digest of an image, in the same form for all its spellings.
+/// Returns the registry with the repository, the tag and the digest of an image, in the same form for all its
+/// spellings.
 fn parts(image: &str) -> (&str, &str, Option<&str>) {
     let (name, digest) = image.split_once('@').map_or((image, None), |it| (it.0, Some(it.1)));
     let docker = ["docker.io/", "index.docker.io/", "registry-1.docker.io/"];

@@ -14,8 +14,9 @@ use crate::project::{PROJECT, SERVICE};
 /// Label of a port: the port on which all machines listen, such as `8000`, or `127.0.0.1:8000` for programs on the same
 /// machine only.
 pub const PUBLISH: &str = "tepui.publish";
-/// Label of an app: names besides the last part of its id, separated by commas. With this label, even an empty one, other
-/// tasks find the app by name although it publishes no port. Names with dots count only within the group of the app.
+/// Label of an app: names besides the last part of its id, separated by commas. With this label, even an empty one,
+/// other tasks find the app by name although it publishes no port. Names with dots count only within the group of the
+/// app.
 pub const NAMES: &str = "tepui.names";
 /// Label of an app with a network of its own: ports that other tasks reach at its names, separated by commas.
 pub const PORTS: &str = "tepui.ports";
@@ -32,7 +33,8 @@ const NAME_BYTES_MAX: usize = 200;
 impl NeededPort {
     /// Returns the address of the agent at which each instance has this port. `None`: all of its addresses.
     ///
-    /// The agent's port leads to the same program as the published one, so it must not be open to more clients than that.
+    /// The agent's port leads to the same program as the published one, so it must not be open to more clients than
+    /// that.
     pub fn agent_address(&self) -> Option<&str> {
         let published = self.service_port().ok().flatten();
         let is_private = published.is_some_and(|it| it.listen_on == ListenOn::Loopback);
@@ -40,8 +42,8 @@ impl NeededPort {
         given.or((is_private && self.host.is_none()).then_some("127.0.0.1"))
     }
 
-    /// Returns the port of the service that instances serve, and on which port all machines listen. `None`: neither other
-    /// tasks nor other machines find the port.
+    /// Returns the port of the service that instances serve, and on which port all machines listen. `None`: neither
+    /// other tasks nor other machines find the port.
     ///
     /// # Errors
     /// Fails if the labels are invalid.

@@ -83,8 +83,8 @@ impl App {
         self.volumes().iter().any(|it| it.persistent.is_some() || it.external.is_some())
     }
 
-    /// Returns the persistent volumes. A volume whose `hostPath` is the `containerPath` of a persistent one says where that is
-    /// mounted.
+    /// Returns the persistent volumes. A volume whose `hostPath` is the `containerPath` of a persistent one says where
+    /// that is mounted.
     pub fn data_volumes(&self) -> Vec<DataVolume> {
         let volume = |volume: &Volume| {
             let name = &volume.container_path;

@@ -22,8 +22,8 @@ const OF_SERVICE: &str = "service:";
 pub struct Buildable {
     /// Service that has the `build`.
     pub service: String,
-    /// The `image` of the service, or `PROJECT-SERVICE`. The apps of all services that use the image have this name until
-    /// it is built.
+    /// The `image` of the service, or `PROJECT-SERVICE`. The apps of all services that use the image have this name
+    /// until it is built.
     pub tag: String,
     /// True if a registry may have the image, so that it is only built on request.
     pub may_be_pulled: bool,
@@ -82,7 +82,8 @@ pub(super) fn is_remote(context: &str) -> bool {
 }
 
 impl Project {
-    /// Returns the images of the selected services that can be built. A service can use that of another one by its name.
+    /// Returns the images of the selected services that can be built. A service can use that of another one by its
+    /// name.
     pub fn buildable(&self) -> Vec<Buildable> {
         let built = self.all.iter().filter(|(_, service)| !service["build"].is_null());
         let mut all = BTreeMap::new();
@@ -121,7 +122,8 @@ impl Project {
         Ok(builds)
     }
 
-    /// Returns the image of a service as the builder or a registry names it. `None`: it has neither `image` nor `build`.
+    /// Returns the image of a service as the builder or a registry names it. `None`: it has neither `image` nor
+    /// `build`.
     pub(super) fn image_of(&self, name: &str) -> Option<String> {
         let service = self.all.get(name)?;
         let own = text_of(&service["image"]).filter(|image| !image.is_empty());

@@ -1,5 +1,5 @@
-//! Converts the short forms of a Compose file to the long ones, and relative paths to absolute ones, so that files can be
-//! merged.
+//! Converts the short forms of a Compose file to the long ones, and relative paths to absolute ones, so that files can
+//! be merged.
 
 mod words;
 

@@ -120,7 +120,8 @@ impl Project {
         self.convert_for_volumes(target, files, &BTreeSet::new())
     }
 
-    /// Converts the project for a role that has volumes with these names. Directories stay in the volumes that have their data.
+    /// Converts the project for a role that has volumes with these names. Directories stay in the volumes that have
+    /// their data.
     ///
     /// # Errors
     /// Returns all keys that are invalid or not supported.

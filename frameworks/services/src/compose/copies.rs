@@ -1,7 +1,7 @@
 //! Files and directories of a project that reach the agents as uploads.
 //!
-//! Each is an archive with one top entry, which agents unpack in the sandbox. The conversion only mounts these entries. The
-//! caller packs the archives, and [adds](App::fetch_copy) them to the apps.
+//! Each is an archive with one top entry, which agents unpack in the sandbox. The conversion only mounts these entries.
+//! The caller packs the archives, and [adds](App::fetch_copy) them to the apps.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -160,7 +160,8 @@ impl Converter<'_> {
         written
     }
 
-    /// Warns if a path leads into a written directory, but is not part of its volume. `may_share`: false if it is always copied.
+    /// Warns if a path leads into a written directory, but is not part of its volume. `may_share`: false if it is
+    /// always copied.
     pub(super) fn warn_if_unshared(&mut self, path: &Path, may_share: bool, at: &str) {
         if self.target.is_local {
             return;
@@ -206,9 +207,9 @@ impl Converter<'_> {
         self.with_volume(path).map(|it| self.volume_of(it))
     }
 
-    /// Notes the directory whose volume contains a directory: the innermost one that has a volume already, so that data stays
-    /// where it is when other mounts change, or else the outermost written one. Returns the mount of its volume. `None`: no
-    /// service writes there, and the directory has no volume or does not `stay` in it.
+    /// Notes the directory whose volume contains a directory: the innermost one that has a volume already, so that data
+    /// stays where it is when other mounts change, or else the outermost written one. Returns the mount of its volume.
+    /// `None`: no service writes there, and the directory has no volume or does not `stay` in it.
     pub(super) fn note_written(&mut self, path: &Path, stays: bool) -> Option<External> {
         let outermost = path.ancestors().filter(|it| self.written_paths.contains_key(*it)).last();
         let with_volume = self.with_volume(path).filter(|_| stays || outermost.is_some());

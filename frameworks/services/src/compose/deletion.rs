@@ -1,7 +1,7 @@
 //! Decides which volumes `down -v` deletes. Pure.
 //!
-//! Several files can describe one project, and its group can contain other apps. So a file only covers the volumes that it
-//! declares.
+//! Several files can describe one project, and its group can contain other apps. So a file only covers the volumes that
+//! it declares.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -31,8 +31,8 @@ fn mounts(service: &Value, key: &str) -> bool {
 }
 
 impl<'a> Deletion<'a> {
-    /// Covers the volumes of the files, except those that only inactive services mount. Covers all volumes of the project
-    /// if `is_all` is true, or it has no files.
+    /// Covers the volumes of the files, except those that only inactive services mount. Covers all volumes of the
+    /// project if `is_all` is true, or it has no files.
     pub fn new(project: &'a Project, is_all: bool) -> Deletion<'a> {
         let is_active = |key: &&String| {
             let users = project.all.values().filter(|it| mounts(it, key));
@@ -81,8 +81,8 @@ impl<'a> Deletion<'a> {
         }
     }
 
-    /// Returns whether a persistent volume of an earlier release is deleted. `labels`: those of its app, or `None` if they are unknown. Then a
-    /// service of the files must have this app and volume.
+    /// Returns whether a persistent volume of an earlier release is deleted. `labels`: those of its app, or `None` if
+    /// they are unknown. Then a service of the files must have this app and volume.
     pub fn covers_volume(
         &self,
         id: &str,

@@ -1,5 +1,5 @@
-//! Volumes of projects that earlier releases have created: persistent volumes of one app, and directories in the home of the
-//! user. Pure.
+//! Volumes of projects that earlier releases have created: persistent volumes of one app, and directories in the home
+//! of the user. Pure.
 
 use std::path::{Path, PathBuf};
 
@@ -31,7 +31,8 @@ pub(super) fn last(path: &Path) -> String {
     last.to_string_lossy().into_owned()
 }
 
-/// Returns the file beside the directory of a volume that contains its name. No such directory has a dot in its own name.
+/// Returns the file beside the directory of a volume that contains its name. No such directory has a dot in its own
+/// name.
 pub fn name_file(directory: &Path) -> PathBuf {
     directory.with_extension("name")
 }
@@ -44,10 +45,12 @@ impl Project {
     }
 
     /// Checks that no app gets a new volume in place of a directory. `present`: the apps of the project on the cluster.
-    /// `directories`: those of the project on this machine, with their recorded names. `exists`: whether a named volume does.
+    /// `directories`: those of the project on this machine, with their recorded names. `exists`: whether a named volume
+    /// does.
     ///
     /// # Errors
-    /// Fails if an app has a directory at the path of a new volume, or the file no longer declares one of `directories`.
+    /// Fails if an app has a directory at the path of a new volume, or the file no longer declares one of
+    /// `directories`.
     pub fn check_directories(
         &self,
         (apps, present): (&[App], &[&App]),

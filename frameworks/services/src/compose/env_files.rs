@@ -1,4 +1,5 @@
-//! Files with variables, in the syntax of Compose: `.env`, `env_file` and `label_file`. It differs from that of `docker run`.
+//! Files with variables, in the syntax of Compose: `.env`, `env_file` and `label_file`. It differs from that of
+//! `docker run`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -6,8 +7,8 @@ use std::path::Path;
 use super::interpolation::{Lookup, substitute};
 use crate::app::Flaw;
 
-/// Adds the variables of a file to those of earlier files, which it can refer to and replace. Those without a value get it
-/// from `outer`, if it has one. Returns the variables that the file refers to, but that are not set.
+/// Adds the variables of a file to those of earlier files, which it can refer to and replace. Those without a value get
+/// it from `outer`, if it has one. Returns the variables that the file refers to, but that are not set.
 ///
 /// # Errors
 /// Returns the first invalid line, and what is wrong with it.

@@ -31,8 +31,8 @@ pub(super) fn is_disabled(fields: Option<&Fields>, at: &str) -> Result<bool, Fla
     Ok(test.first().is_some_and(|kind| kind == "NONE") || disable.transpose()? == Some(true))
 }
 
-/// Returns the health check of a service. `None`: it has none of its own. `is_needed`: other services wait until this one
-/// is healthy, so that the check of the image is used.
+/// Returns the health check of a service. `None`: it has none of its own. `is_needed`: other services wait until this
+/// one is healthy, so that the check of the image is used.
 ///
 /// # Errors
 /// Fails if a field has an invalid value.
@@ -88,8 +88,8 @@ pub(super) fn check(
 }
 
 impl App {
-    /// Returns whether a Compose service reports the state for which another one waits. One that was deployed before the file had
-    /// this condition may not: it would count as healthy without a check.
+    /// Returns whether a Compose service reports the state for which another one waits. One that was deployed before
+    /// the file had this condition may not: it would count as healthy without a check.
     pub fn can_be_awaited(&self, state: AwaitedState) -> bool {
         let mut commands = self.health_checks.iter().filter_map(|it| it.command.as_ref());
         match state {

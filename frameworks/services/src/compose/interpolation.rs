@@ -10,7 +10,8 @@ const DEPTH_MAX: usize = 32;
 /// Returns the value of a variable. `None`: it is not set.
 pub(super) type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// Replaces the variables in all texts of a value, but not in names of fields. Adds variables that are not set to `unset`.
+/// Replaces the variables in all texts of a value, but not in names of fields. Adds variables that are not set to
+/// `unset`.
 ///
 /// # Errors
 /// Returns the place of the first invalid text, and what is wrong there.

@@ -97,8 +97,8 @@ struct Part {
 }
 
 impl Part {
-    /// Merges the content of this document into earlier content, from which its tags remove values first. Only tags at a
-    /// depth of at least `depth_min` count: 1 is that of sections, such as `services`.
+    /// Merges the content of this document into earlier content, from which its tags remove values first. Only tags at
+    /// a depth of at least `depth_min` count: 1 is that of sections, such as `services`.
     fn over(&self, mut earlier: Fields, own: Fields, depth_min: usize) -> Result<Fields, Flaw> {
         for place in self.replaced.iter().filter(|place| place.len() >= depth_min) {
             remove(&mut earlier, place);
@@ -140,8 +140,8 @@ impl Loader<'_> {
         Ok(all)
     }
 
-    /// Replaces `include` in a document by the content of the included projects. The document overrides them, and earlier
-    /// projects override later ones.
+    /// Replaces `include` in a document by the content of the included projects. The document overrides them, and
+    /// earlier projects override later ones.
     fn include_all(&mut self, part: &mut Part, including: &mut Vec<PathBuf>) -> Result<(), Flaw> {
         if part.replaced.iter().any(|place| place == &["include"]) {
             let text = "each file includes its own projects: put the tag on their services";
@@ -342,7 +342,8 @@ fn resolve_named_variables(project: &mut Fields, variables: &Variables) {
     }
 }
 
-/// Gives the builds of an included project its directory as their default context, and its variables as their arguments.
+/// Gives the builds of an included project its directory as their default context, and its variables as their
+/// arguments.
 fn resolve_builds(project: &mut Fields, context: &Context) {
     let services = project.get_mut("services").and_then(Value::as_object_mut);
     let services = services.into_iter().flat_map(Fields::values_mut);

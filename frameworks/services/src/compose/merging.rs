@@ -57,7 +57,8 @@ pub(super) fn merge(earlier: Value, later: Value, place: &mut Vec<String>) -> Re
     }
 }
 
-/// Returns the items of a service's list `key` without repetitions. A later item takes the place of the one that it repeats.
+/// Returns the items of a service's list `key` without repetitions. A later item takes the place of the one that it
+/// repeats.
 pub(super) fn unique(key: &str, items: impl Iterator<Item = Value>) -> Value {
     let (mut all, mut places) = (Vec::new(), HashMap::new());
     for item in items {
@@ -75,7 +76,8 @@ fn has_other_driver(earlier: &Value, later: &Value) -> bool {
     earlier.is_some() && later.is_some() && earlier != later
 }
 
-/// Returns the property in which items of a list differ. Of two items with the same one, the later one replaces the other.
+/// Returns the property in which items of a list differ. Of two items with the same one, the later one replaces the
+/// other.
 fn identity(key: &str, item: &Value) -> String {
     let text = |name: &str| item.get(name).and_then(text_of).unwrap_or_default();
     match key {

@@ -3,8 +3,8 @@
 //! ```text
 //! files ──▶ variables, long forms, `extends`, `include` ──▶ Project ──▶ keys ──▶ apps, files, warnings
 //! ```
-//! Every key of the format has a [decision](keys): it is carried out, ignored with a warning, or refused. There is no I/O: files
-//! are read through [`Files`].
+//! Every key of the format has a [decision](keys): it is carried out, ignored with a warning, or refused. There is no
+//! I/O: files are read through [`Files`].
 
 mod binds;
 mod builds;

@@ -138,7 +138,8 @@ impl Converter<'_> {
         Ok(())
     }
 
-    /// Adds a volume without a name, after all other volumes and directories. `place`: its index in the mounts of the service.
+    /// Adds a volume without a name, after all other volumes and directories. `place`: its index in the mounts of the
+    /// service.
     ///
     /// # Errors
     /// Fails if it has an invalid option.

@@ -136,8 +136,8 @@ impl Project {
         Ok(Project { name: checked(name)?, variables, ..Project::default() })
     }
 
-    /// Returns the directory in which earlier releases have stored volumes of several services. `None`: the user has no home
-    /// directory.
+    /// Returns the directory in which earlier releases have stored volumes of several services. `None`: the user has no
+    /// home directory.
     pub fn volumes_directory(&self) -> Option<PathBuf> {
         Some(volumes_root(&self.variables)?.join(&self.name))
     }
@@ -160,12 +160,12 @@ impl Project {
         services.into_iter().flatten()
     }
 
-    /// Removes services whose profiles are not active. If `chosen` names services, only these and those that they depend
-    /// on are left, and their profiles are active. `alone`: keeps only the chosen services.
+    /// Removes services whose profiles are not active. If `chosen` names services, only these and those that they
+    /// depend on are left, and their profiles are active. `alone`: keeps only the chosen services.
     ///
     /// # Errors
-    /// Fails if the file is empty, if a service does not exist, or if it depends on itself or on one that does not exist or
-    /// is not active.
+    /// Fails if the file is empty, if a service does not exist, or if it depends on itself or on one that does not
+    /// exist or is not active.
     pub fn select(&mut self, chosen: &[String], alone: bool) -> Result<(), Flaw> {
         if self.content.is_empty() {
             return Err(Flaw::new(
@@ -288,7 +288,8 @@ fn env_files(request: &Request) -> Result<Option<Vec<PathBuf>>, Flaw> {
     Ok(is_chosen.then(|| paths.iter().map(|path| request.here.join(path)).collect()))
 }
 
-/// Returns the files that a variable names, or the usual ones in the working directory or the next one above with a file.
+/// Returns the files that a variable names, or the usual ones in the working directory or the next one above with a
+/// file.
 fn find(request: &Request, files: &dyn Files, variables: &Variables) -> Result<Vec<PathBuf>, Flaw> {
     if let Some(paths) = variables.get("COMPOSE_FILE").filter(|paths| !paths.is_empty()) {
         let separator = variables.get("COMPOSE_PATH_SEPARATOR");
@@ -347,8 +348,8 @@ fn name(
     }
 }
 
-/// Returns the name of a project if it is valid. An empty name is not: its group and directory would contain those of all
-/// projects.
+/// Returns the name of a project if it is valid. An empty name is not: its group and directory would contain those of
+/// all projects.
 fn checked(name: &str) -> Result<String, Flaw> {
     if name.is_empty() || normalized(name) != name {
         let text = "is not the name of a project: use lowercase letters, digits, - and _";

@@ -53,8 +53,8 @@ pub fn is_stored_in(role: &Role, project: &str, secret: &str) -> bool {
     rest.is_some_and(|rest| !rest.contains('/'))
 }
 
-/// Returns whether a secret can be a file of a project as earlier versions named it: without a role, and with `-` for `_`.
-/// Projects of other roles, or with similar names, have the same names.
+/// Returns whether a secret can be a file of a project as earlier versions named it: without a role, and with `-` for
+/// `_`. Projects of other roles, or with similar names, have the same names.
 pub fn is_stored_by(project: &str, secret: &str) -> bool {
     let project = project.replace('_', "-");
     let project: String = project.chars().take(PROJECT_MAX).collect();

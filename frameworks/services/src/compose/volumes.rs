@@ -71,7 +71,8 @@ impl Project {
         keys.map(|key| self.volume_name(key))
     }
 
-    /// Checks that a renamed service does not start beside its predecessor. `present`: the apps of the project on the cluster.
+    /// Checks that a renamed service does not start beside its predecessor. `present`: the apps of the project on the
+    /// cluster.
     ///
     /// # Errors
     /// Fails if a new app writes to a volume of one that the file does not contain.

@@ -67,8 +67,8 @@ impl Server {
     }
 }
 
-/// Opens the port of `tcp` over UDP. If it is in use there, and `address` has port 0, opens other ports until one is free
-/// over both.
+/// Opens the port of `tcp` over UDP. If it is in use there, and `address` has port 0, opens other ports until one is
+/// free over both.
 async fn with_udp(
     mut tcp: TcpListener,
     address: SocketAddr,

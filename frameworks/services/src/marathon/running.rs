@@ -55,7 +55,8 @@ pub(super) async fn deployments(
     }
 }
 
-/// `GET /v2/agents/ID/stranded`: apps of which instances would stop without the agent, and the number of these instances.
+/// `GET /v2/agents/ID/stranded`: apps of which instances would stop without the agent, and the number of these
+/// instances.
 pub(super) async fn stranded(handle: &FrameworkHandle<ServiceScheduler>, agent: &str) -> Page {
     let agent = AgentId::new(agent).map_err(|_| not_found("the agent"))?;
     let stranded =

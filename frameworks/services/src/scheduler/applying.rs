@@ -1,5 +1,5 @@
-//! The path of a [`Request`]: resolve its images, check its apps with the agents, claim from the master, and only then store it. A rehearsal takes the
-//! same path without the last step, so it refuses the same requests.
+//! The path of a [`Request`]: resolve its images, check its apps with the agents, claim from the master, and only then
+//! store it. A rehearsal takes the same path without the last step, so it refuses the same requests.
 
 use std::time::Duration;
 

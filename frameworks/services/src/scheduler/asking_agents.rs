@@ -197,8 +197,8 @@ async fn lend_secret(
     }
 }
 
-/// Asks one agent after the other, until `limit` after `since`. Without a result, returns the most useful problem, and whether
-/// a later attempt may succeed.
+/// Asks one agent after the other, until `limit` after `since`. Without a result, returns the most useful problem, and
+/// whether a later attempt may succeed.
 async fn inspect_one(
     node: &Node,
     (query, ticket): (&Query, Option<u64>),

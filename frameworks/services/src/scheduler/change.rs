@@ -130,8 +130,8 @@ impl ServiceScheduler {
         Ok(deployed)
     }
 
-    /// Returns the apps of a plan that the deployment in progress has not reached, with the definitions that they keep until
-    /// their step of the new deployment.
+    /// Returns the apps of a plan that the deployment in progress has not reached, with the definitions that they keep
+    /// until their step of the new deployment.
     fn held(&self, plan: &Plan) -> BTreeMap<PathId, Option<Definition>> {
         let held = plan.all().filter_map(|app| {
             let (deployment, wanted) = self.waiting(app)?;
@@ -150,7 +150,8 @@ impl ServiceScheduler {
         held.collect_map()
     }
 
-    /// Marks the current version of an app that is about to change, if its instances are still being replaced, or all fail.
+    /// Marks the current version of an app that is about to change, if its instances are still being replaced, or all
+    /// fail.
     fn note_stopped_update(&mut self, app: &PathId, calls: &mut Calls) {
         let Some(service) = self.services.get_mut(app) else {
             return;

@@ -33,8 +33,8 @@ impl ServiceScheduler {
     }
 }
 
-/// Sends a claim, and returns its volumes. A claim of only ports is optional: without a master that answers it, the ports that
-/// the last one has reported decide.
+/// Sends a claim, and returns its volumes. A claim of only ports is optional: without a master that answers it, the
+/// ports that the last one has reported decide.
 ///
 /// # Errors
 /// Returns the refusal of the master, or why volumes cannot be claimed.

@@ -48,7 +48,8 @@ impl ServiceScheduler {
                 if !self.services_in(dependency).all(|other| self.meets(other, *condition)) {
                     return EarlyStart::After(dependency, condition.state);
                 }
-                // A migration that has completed earlier does not run again, so it no longer shows that its database is ready.
+                // A migration that has completed earlier does not run again, so it no longer shows that its database is
+                // ready.
                 let earlier = self.services.get(dependency).filter(|it| {
                     self.turn(it).is_none() && self.members_of(it).any(|it| it.complete)
                 });
@@ -80,8 +81,8 @@ impl ServiceScheduler {
         }
     }
 
-    /// Checks that a change does not end a dependency while another app waits until it is healthy or complete. The waiting app
-    /// would start, because a dependency without instances meets every condition.
+    /// Checks that a change does not end a dependency while another app waits until it is healthy or complete. The
+    /// waiting app would start, because a dependency without instances meets every condition.
     ///
     /// # Errors
     /// The change ends such a dependency, and does not contain the waiting app.

@@ -71,8 +71,8 @@ impl ServiceScheduler {
         turn.is_none_or(|(_, turn)| turn != Turn::Waits) && self.is_reached(app, calls)
     }
 
-    /// Leaves the apps of a plan to its deployment. The earlier one continues with its other apps, in the order of their
-    /// dependencies, or ends if it has finished them.
+    /// Leaves the apps of a plan to its deployment. The earlier one continues with its other apps, in the order of
+    /// their dependencies, or ends if it has finished them.
     pub(super) fn hand_over(&mut self, id: DeploymentId, plan: &Plan, calls: &mut Calls) {
         let Some(deployment) = self.deployments.get(id) else {
             return;

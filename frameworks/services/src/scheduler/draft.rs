@@ -28,7 +28,8 @@ pub(super) struct Draft {
     pub(super) images: BTreeMap<PathId, ImageFacts>,
     /// Apps that get the image to which their tag refers now.
     pub(super) renewed: BTreeSet<PathId>,
-    /// Names of the images about which an agent or its registry has given no answer, although a later attempt may get one.
+    /// Names of the images about which an agent or its registry has given no answer, although a later attempt may get
+    /// one.
     pub(super) unanswered: BTreeSet<String>,
     /// Apps whose images are unknown.
     pub(super) uninspected: BTreeSet<PathId>,

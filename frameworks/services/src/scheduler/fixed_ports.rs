@@ -1,5 +1,5 @@
-//! Ports that instances need on their own machine. Refuses those that the definitions rule out. Agents report the ones that
-//! other tasks and programs use. Pure.
+//! Ports that instances need on their own machine. Refuses those that the definitions rule out. Agents report the ones
+//! that other tasks and programs use. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -27,7 +27,8 @@ impl ServiceScheduler {
         Some(&*self.service(path)?.wanted.as_ref()?.app)
     }
 
-    /// Checks the ports that apps get by a change. `None` in `apps` removes an app. Ports that an app keeps prevent no change.
+    /// Checks the ports that apps get by a change. `None` in `apps` removes an app. Ports that an app keeps prevent no
+    /// change.
     pub(super) fn check_fixed_ports(
         &self,
         apps: &BTreeMap<PathId, Option<App>>,
@@ -100,7 +101,8 @@ impl ServiceScheduler {
             })
     }
 
-    /// Returns whether a machine is left for an app beside others with the same port. Those that are not `changed` keep theirs.
+    /// Returns whether a machine is left for an app beside others with the same port. Those that are not `changed` keep
+    /// theirs.
     fn has_machine(
         &self,
         app: &App,

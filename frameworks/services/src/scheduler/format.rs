@@ -1,5 +1,5 @@
-//! The format number of the stored state. It is stored with the counters, which every release reads first, so that a release
-//! that would misread any part refuses all of it. It never decreases.
+//! The format number of the stored state. It is stored with the counters, which every release reads first, so that a
+//! release that would misread any part refuses all of it. It never decreases.
 
 use sdk::{Calls, Kept};
 use serde::{Deserialize, Serialize};

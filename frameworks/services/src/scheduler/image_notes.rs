@@ -26,8 +26,8 @@ fn is_covered(app: &App, directory: &str) -> bool {
 }
 
 impl ServiceScheduler {
-    /// Notes the apps with data that get another image, different versions of one image in a project, and the volumes of images
-    /// whose files are not kept.
+    /// Notes the apps with data that get another image, different versions of one image in a project, and the volumes
+    /// of images whose files are not kept.
     pub(super) fn note_images(&self, draft: &mut Draft) {
         if draft.is_task || draft.request.pull.is_none() {
             return;

@@ -123,7 +123,8 @@ impl ServiceScheduler {
             .filter_map(|id| Some((id, self.instances.get(id).filter(|it| !it.complete)?)))
         {
             *instances_by_agent.entry(instance.place.agent_id.clone()).or_insert(0) += 1;
-            // The machine of an unreachable agent may have returned with another agent, which has to take the replacement.
+            // The machine of an unreachable agent may have returned with another agent, which has to take the
+            // replacement.
             let is_away = instance.unseen_ms.is_some() || self.is_missing(instance);
             let is_given_up = instance.killing && is_away;
             let counts = !is_given_up && !is_replaced(instance, &app, now_ms);
@@ -221,8 +222,8 @@ impl ServiceScheduler {
     }
 }
 
-/// Returns whether an instance of a former version is being replaced. As in Marathon, constraints do not compare it with new
-/// instances: its successor may start on the same agent before it ends. Instances with volumes end first.
+/// Returns whether an instance of a former version is being replaced. As in Marathon, constraints do not compare it
+/// with new instances: its successor may start on the same agent before it ends. Instances with volumes end first.
 pub(super) fn is_former(instance: &Instance, aim: Target, definition: &Definition) -> bool {
     aim.replace && instance.config != definition.config && !definition.app.keeps_data()
 }

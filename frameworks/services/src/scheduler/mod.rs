@@ -104,7 +104,8 @@ pub struct ServiceScheduler {
     services: BTreeMap<PathId, Service>,
     groups: BTreeMap<PathId, Group>,
     instances: BTreeMap<InstanceId, Instance>,
-    /// Failures of instances that are not started again. These are marked as complete, because they have no task any more.
+    /// Failures of instances that are not started again. These are marked as complete, because they have no task any
+    /// more.
     failed: BTreeMap<InstanceId, Failure>,
     /// Times at which kill requests are repeated, by the steady clock.
     reminders: BTreeMap<InstanceId, u64>,

@@ -1,5 +1,5 @@
-//! The named volumes that apps mount. The master has their records. The scheduler only stores which volume each name stood
-//! for when it was claimed, so that an app never changes to other data by itself.
+//! The named volumes that apps mount. The master has their records. The scheduler only stores which volume each name
+//! stood for when it was claimed, so that an app never changes to other data by itself.
 
 mod abandoning;
 mod leaving;

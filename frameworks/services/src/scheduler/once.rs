@@ -1,4 +1,5 @@
-//! Instances that are not started again after a failure. They keep their place until a restart or a change replaces them.
+//! Instances that are not started again after a failure. They keep their place until a restart or a change replaces
+//! them.
 
 use sdk::Calls;
 

@@ -32,8 +32,8 @@ impl ServiceScheduler {
         self.change(Change { force, ..Change::of([app]) }, calls)
     }
 
-    /// Gives apps without instances the number that they last had, and replaces the instances of those in `restarted`, in the order
-    /// of their dependencies.
+    /// Gives apps without instances the number that they last had, and replaces the instances of those in `restarted`,
+    /// in the order of their dependencies.
     pub(crate) fn start_again(
         &mut self,
         paths: &[PathId],
@@ -89,10 +89,10 @@ impl ServiceScheduler {
         self.change(change, calls)
     }
 
-    /// Deploys an earlier version of an app. `None`: the last one that runs something else and whose update was not stopped, or
-    /// during a deployment the one that is in service. A deployment of only this app is stopped. Removed apps are brought back.
-    /// For a group, the last deployment that changes nothing else is undone while it is in progress, and later the removal of
-    /// its apps.
+    /// Deploys an earlier version of an app. `None`: the last one that runs something else and whose update was not
+    /// stopped, or during a deployment the one that is in service. A deployment of only this app is stopped. Removed
+    /// apps are brought back. For a group, the last deployment that changes nothing else is undone while it is in
+    /// progress, and later the removal of its apps.
     ///
     /// # Errors
     /// See [`ServiceScheduler::change`].
@@ -131,8 +131,8 @@ impl ServiceScheduler {
         self.change(Change { force, ..Change::of([app]) }, calls)
     }
 
-    /// Stops the deployments of a group, and restores the definitions from before them. If the update before has failed, too,
-    /// apps return to the definitions that are in service instead.
+    /// Stops the deployments of a group, and restores the definitions from before them. If the update before has
+    /// failed, too, apps return to the definitions that are in service instead.
     fn restore_group(&mut self, group: &PathId, calls: &mut Calls) -> Result<Deployed, Refused> {
         let (mut back, mut groups) = (BTreeMap::new(), BTreeMap::new());
         for deployment in self.deployments.within(group) {
@@ -150,8 +150,8 @@ impl ServiceScheduler {
         self.change(change, calls)
     }
 
-    /// [Brings back](ServiceScheduler::bring_back) the previous definition of an app, if its last change has the version
-    /// `from`. Otherwise returns `None`.
+    /// [Brings back](ServiceScheduler::bring_back) the previous definition of an app, if its last change has the
+    /// version `from`. Otherwise returns `None`.
     pub(crate) fn revert(
         &mut self,
         app: &PathId,

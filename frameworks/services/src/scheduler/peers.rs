@@ -14,8 +14,8 @@ pub(super) const VARIABLE: &str = "TEPUI_PEERS";
 const PEERS_MAX: usize = 64;
 
 impl ServiceScheduler {
-    /// Returns the first port of each instance of the labelled apps in a group. Instances with volumes come first, because
-    /// they are replaced least often.
+    /// Returns the first port of each instance of the labelled apps in a group. Instances with volumes come first,
+    /// because they are replaced least often.
     pub(crate) fn peers(&self, group: &PathId) -> Vec<SocketAddr> {
         let services = self.services_in(group).filter_map(|service| {
             let app = &service.wanted.as_ref()?.app;

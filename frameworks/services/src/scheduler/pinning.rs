@@ -1,4 +1,5 @@
-//! Decides which digest each app of a request gets. In a project, all apps with an image of one name change together. Pure.
+//! Decides which digest each app of a request gets. In a project, all apps with an image of one name change together.
+//! Pure.
 
 use std::collections::BTreeMap;
 
@@ -117,7 +118,8 @@ impl ServiceScheduler {
         self.stored(&app.id).filter(|stored| stored.has_image_of(app))
     }
 
-    /// Returns the stored definition of an app, or that of the removed app whose data it gets, if it has the same image.
+    /// Returns the stored definition of an app, or that of the removed app whose data it gets, if it has the same
+    /// image.
     fn last_with_same_image(&self, app: &App) -> Option<&App> {
         self.last_with_data(app).filter(|it| it.has_image_of(app))
     }
@@ -151,7 +153,8 @@ impl ServiceScheduler {
         all.filter(|it| it.has_image_of(app)).collect()
     }
 
-    /// Returns whether an app has data, or has had some with this image. A request lacks the volumes that images declare.
+    /// Returns whether an app has data, or has had some with this image. A request lacks the volumes that images
+    /// declare.
     fn has_data_with_image(&self, app: &App, draft: &Draft) -> bool {
         let pinned = draft.group.as_ref().and_then(|it| self.project(it)?.image_for(app));
         let recorded = pinned.is_some_and(|(id, it)| *id == app.id && it.has_data);
@@ -227,8 +230,8 @@ impl ServiceScheduler {
         (choose(Situation { known, stays: hold.is_some(), answer }), hold)
     }
 
-    /// Returns what the name of an app's image refers to now. All spellings in a project, such as `web` and `web:latest`, share
-    /// the first answer.
+    /// Returns what the name of an app's image refers to now. All spellings in a project, such as `web` and
+    /// `web:latest`, share the first answer.
     fn answer<'a>(&'a self, app: &'a App, name: &str, draft: &'a Draft) -> Option<&'a Inspected> {
         let peers = self.peers_by_image(app, draft);
         let mut answers =
@@ -236,8 +239,8 @@ impl ServiceScheduler {
         answers.find(|it| it.is_ok()).or_else(|| draft.request.images.get(name))
     }
 
-    /// Returns an image with its digest, if it would replace another that the app runs. The registry may have deleted it since
-    /// it was recorded.
+    /// Returns an image with its digest, if it would replace another that the app runs. The registry may have deleted
+    /// it since it was recorded.
     fn not_yet_run(&self, app: &App, image: Option<&ImageFacts>) -> Option<String> {
         let (runs, digest) = (self.with_same_image(app)?.pinned_digest()?, &image?.digest);
         let name = &app.docker()?.image;
@@ -322,8 +325,8 @@ impl ServiceScheduler {
             && self.with_same_image(app).is_none()
     }
 
-    /// Sets the digests of the apps in a draft, and adds the other apps of their project whose images change with theirs. An
-    /// app that has ended, such as a migration, gets the new image when it is selected again.
+    /// Sets the digests of the apps in a draft, and adds the other apps of their project whose images change with
+    /// theirs. An app that has ended, such as a migration, gets the new image when it is selected again.
     pub(super) fn pin_images(&self, draft: &mut Draft) -> Result<(), CodedError> {
         let follows = |app: &&App| {
             let is_shared = draft.change.apps.values().flatten().any(|it| it.has_image_of(app));
@@ -465,8 +468,8 @@ impl ServiceScheduler {
         Ok(())
     }
 
-    /// Lets agents pull the image of an app without a digest, if the request asks for the newest. They continue to do so, because
-    /// an agent could otherwise return to an older image.
+    /// Lets agents pull the image of an app without a digest, if the request asks for the newest. They continue to do
+    /// so, because an agent could otherwise return to an older image.
     fn leave_to_agents(&self, app: &mut App, draft: &mut Draft) {
         let stored = self.with_same_image(app).filter(|it| it.pinned_digest().is_none());
         let pulled = stored.and_then(App::docker).is_some_and(|it| it.force_pull_image);

@@ -139,9 +139,10 @@ impl ServiceScheduler {
         Plan { apps: changed, unfinished, steps, layers, version }
     }
 
-    /// Returns apps that keep their definitions, but that the new deployment finishes in place of earlier ones, in the order
-    /// of their dependencies: unchanged apps that the change contains, and dependencies for which its apps still wait.
-    /// Deployments that change only apps of this change are stopped, too, so that new apps wait for their dependencies.
+    /// Returns apps that keep their definitions, but that the new deployment finishes in place of earlier ones, in the
+    /// order of their dependencies: unchanged apps that the change contains, and dependencies for which its apps still
+    /// wait. Deployments that change only apps of this change are stopped, too, so that new apps wait for their
+    /// dependencies.
     fn unfinished(
         &self,
         change: &Change,
@@ -180,9 +181,9 @@ impl ServiceScheduler {
         unfinished.collect_map()
     }
 
-    /// Returns whether a changed app still waits for the dependencies that an earlier deployment has not finished: it has
-    /// not started yet, or only its number of instances changes. Otherwise it ends, is restarted or gets another definition,
-    /// which happens at once.
+    /// Returns whether a changed app still waits for the dependencies that an earlier deployment has not finished: it
+    /// has not started yet, or only its number of instances changes. Otherwise it ends, is restarted or gets another
+    /// definition, which happens at once.
     fn waits_still(&self, app: &PathId, (new, _): &Planned) -> bool {
         let (Some(new), Some((deployment, wanted))) = (new, self.waiting(app)) else {
             return false;
@@ -192,8 +193,8 @@ impl ServiceScheduler {
         new.app.instances > 0 && (!is_started || new.config == wanted.config)
     }
 
-    /// Returns the deployment that has not reached an app yet, and the definition that it will deploy. `None` also if the app
-    /// runs already, because its start conditions were met earlier.
+    /// Returns the deployment that has not reached an app yet, and the definition that it will deploy. `None` also if
+    /// the app runs already, because its start conditions were met earlier.
     pub(super) fn waiting(&self, app: &PathId) -> Option<(&Deployment, &Definition)> {
         let service = self.services.get(app)?;
         let (deployment, turn) = self.turn(service)?;
@@ -252,8 +253,8 @@ impl ServiceScheduler {
     }
 }
 
-/// Returns an earlier definition as a new version, with the kind of change. Its configuration keeps the version, so that
-/// instances that run it are not replaced. `app`: the earlier definition, adapted to its volumes.
+/// Returns an earlier definition as a new version, with the kind of change. Its configuration keeps the version, so
+/// that instances that run it are not replaced. `app`: the earlier definition, adapted to its volumes.
 fn restore(
     earlier: Option<&Definition>,
     app: Option<App>,

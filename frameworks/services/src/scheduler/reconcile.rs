@@ -139,8 +139,8 @@ impl ServiceScheduler {
         members
     }
 
-    /// Returns whether an instance has to end while its agent is away, so that nothing waits for that. The agent ends it when it
-    /// returns. After its volumes were abandoned, this holds as soon as the agent is missing.
+    /// Returns whether an instance has to end while its agent is away, so that nothing waits for that. The agent ends
+    /// it when it returns. After its volumes were abandoned, this holds as soon as the agent is missing.
     pub(super) fn ends_later(&self, instance: &Instance) -> bool {
         let is_abandoned = || {
             let app = self.services.get(&instance.app).and_then(|it| it.definition_of(instance));
@@ -301,8 +301,8 @@ fn target(app: &App, replace: bool) -> Target {
     }
 }
 
-/// Returns whether an instance does not count, because its agent has been unreachable for too long. `now_ms`: time of the
-/// steady clock.
+/// Returns whether an instance does not count, because its agent has been unreachable for too long. `now_ms`: time of
+/// the steady clock.
 pub(super) fn is_replaced(instance: &Instance, app: &App, now_ms: u64) -> bool {
     let inactive_ms = absence(app).inactive_ms;
     let since_ms = instance.unseen_ms;

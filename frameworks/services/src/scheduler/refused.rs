@@ -224,7 +224,8 @@ pub enum Refused {
         /// Present name of its volume.
         now: String,
     },
-    /// An earlier definition of an app would mount the data of another service, because a name has passed to another volume.
+    /// An earlier definition of an app would mount the data of another service, because a name has passed to another
+    /// volume.
     #[error(
         "{0} is not changed, because the volume {1} now has the data of other services: see `tepui volumes`, and deploy it with \
          the volume that you mean, by `tepui compose up` or `tepui services run`"
@@ -292,7 +293,8 @@ pub enum Refused {
         "no service has left a volume {0} unused: `tepui volumes` lists those that can be reattached"
     )]
     NotAbandoned(String),
-    /// An agent has volumes for a new instance, of which the scheduler has no record. Contains the description of the choice.
+    /// An agent has volumes for a new instance, of which the scheduler has no record. Contains the description of the
+    /// choice.
     #[error("{0}")]
     Undecided(String),
     /// The request does not select exactly one copy of the volume. Contains the flags that do.

@@ -13,8 +13,8 @@ use crate::deployment::Group;
 use crate::path::PathId;
 use crate::version::Version;
 
-/// Maximum number of removed apps to remember, and of removed groups with dependencies of their own. The apps of the last
-/// removed group are all remembered.
+/// Maximum number of removed apps to remember, and of removed groups with dependencies of their own. The apps of the
+/// last removed group are all remembered.
 const REMOVED_MAX: usize = 1_000;
 
 /// Definitions of removed apps and groups.
@@ -53,8 +53,8 @@ impl RemovedApps {
         self.by_time.values().rev().map(|(_, app)| app)
     }
 
-    /// Returns the app that was removed first, if there are too many and it was not removed by the change `now`. Skips apps
-    /// for which `has_data` returns true.
+    /// Returns the app that was removed first, if there are too many and it was not removed by the change `now`. Skips
+    /// apps for which `has_data` returns true.
     fn surplus(&self, now: Version, has_data: impl Fn(&PathId) -> bool) -> Option<PathId> {
         if self.by_time.len() <= REMOVED_MAX {
             return None;
@@ -68,7 +68,8 @@ impl RemovedApps {
         self.groups.insert(path, (at, group));
     }
 
-    /// Returns an app, or the apps of a group that the last change of the group has removed, with the version of that change.
+    /// Returns an app, or the apps of a group that the last change of the group has removed, with the version of that
+    /// change.
     fn last_in(&self, path: &PathId) -> (Version, Vec<(Version, App)>) {
         let inside = self.times.iter().filter(|(app, _)| app.is_in(path));
         let last = inside.clone().map(|(_, at)| *at).max().unwrap_or_default();
@@ -135,8 +136,8 @@ impl ServiceScheduler {
         }
     }
 
-    /// Returns the groups that these apps had before they were removed, if the change `since` or a later one has removed
-    /// the groups.
+    /// Returns the groups that these apps had before they were removed, if the change `since` or a later one has
+    /// removed the groups.
     pub(crate) fn removed_groups<'a>(
         &self,
         apps: impl Iterator<Item = &'a PathId> + Clone,
@@ -148,8 +149,8 @@ impl ServiceScheduler {
         groups.map(|(path, (_, group))| (path.clone(), Some(group.clone()))).collect_map()
     }
 
-    /// Returns the apps of a group that existed at a version and were removed later. Apps that changed in between are left
-    /// out, because only the last definition of a removed app is kept.
+    /// Returns the apps of a group that existed at a version and were removed later. Apps that changed in between are
+    /// left out, because only the last definition of a removed app is kept.
     pub(crate) fn removed_since(
         &self,
         group: &PathId,
@@ -193,8 +194,9 @@ impl ServiceScheduler {
     }
 }
 
-/// Takes the version of a removed app that a rollback restores: the last one. If that has no instances, takes the last version
-/// with the same definition that had some, because `tepui compose down` and many users end the instances before the removal.
+/// Takes the version of a removed app that a rollback restores: the last one. If that has no instances, takes the last
+/// version with the same definition that had some, because `tepui compose down` and many users end the instances before
+/// the removal.
 pub(super) fn take_last(history: &mut BTreeMap<Version, Arc<App>>) -> Option<(Version, Arc<App>)> {
     let (last, app) = history.last_key_value()?;
     let is_same = |earlier: &App| {

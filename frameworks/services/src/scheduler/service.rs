@@ -120,8 +120,9 @@ impl Service {
         deployed.map(|(_, app)| app)
     }
 
-    /// Returns the definition that a rollback restores: the previous release, with the present number of instances if the
-    /// app was scaled since. Only the scaling is undone if it is in progress, has stopped the app, or is the only change.
+    /// Returns the definition that a rollback restores: the previous release, with the present number of instances if
+    /// the app was scaled since. Only the scaling is undone if it is in progress, has stopped the app, or is the only
+    /// change.
     pub(super) fn previous(&self) -> Option<App> {
         let Some(wanted) = &self.wanted else {
             return self.deployed().next().map(|app| App::clone(app));

@@ -1,4 +1,5 @@
-//! A name leads to one service of a Compose project. With two, the one that was deployed first would get all connections.
+//! A name leads to one service of a Compose project. With two, the one that was deployed first would get all
+//! connections.
 
 use std::collections::{BTreeSet, HashMap};
 

@@ -1,8 +1,8 @@
 //! Apps with persistent volumes: each instance has a numbered slot, whose data stays on one machine.
 //!
-//! A slot starts when its last instance has ended, and only at its home: the agent with its volumes. The reservations and
-//! volumes of a home follow from what its agent offers, so a crash between two steps needs no repair. The home of a slot
-//! with named volumes is on their machine, and only reserves its CPUs and memory.
+//! A slot starts when its last instance has ended, and only at its home: the agent with its volumes. The reservations
+//! and volumes of a home follow from what its agent offers, so a crash between two steps needs no repair. The home of a
+//! slot with named volumes is on their machine, and only reserves its CPUs and memory.
 
 mod choice;
 mod constraints;
@@ -72,7 +72,8 @@ pub(super) struct Slots {
     machines: BTreeMap<AgentId, Machine>,
     /// Agents with free space on additional disks, each as an offer of all that no task uses.
     disks: Vec<Offer>,
-    /// Amounts that the role of slots can still get within its quota. Only current during a deployment of an app with slots.
+    /// Amounts that the role of slots can still get within its quota. Only current during a deployment of an app with
+    /// slots.
     pub(super) limits_left: ResourceLimits,
     /// Number of times that the master has listed its agents.
     surveys: usize,
@@ -80,8 +81,8 @@ pub(super) struct Slots {
     first_survey_ms: Option<u64>,
     /// True once the stored homes have been compared with the volumes of the agents. No slot starts before.
     pub(super) knows_disks: bool,
-    /// Host names of the agents that have been away since the homes were restored from a snapshot. They may have newer data, so
-    /// no slot with data starts. `None`: the homes are current.
+    /// Host names of the agents that have been away since the homes were restored from a snapshot. They may have newer
+    /// data, so no slot with data starts. `None`: the homes are current.
     unseen_since_restore: Option<Vec<String>>,
     /// True if a deployment of an app with slots has begun since the last list.
     is_stale: bool,
@@ -121,7 +122,8 @@ impl Slots {
         homes.filter(move |home| home.app == *app && home.fate == Fate::Kept)
     }
 
-    /// Returns a mark that no other home of a slot has: usually the time in seconds, plus an offset for each `scheduler`.
+    /// Returns a mark that no other home of a slot has: usually the time in seconds, plus an offset for each
+    /// `scheduler`.
     fn new_mark(&self, scheduler: &str, app: &PathId, slot: u32, now_ms: u64) -> String {
         let name = format!("{}.{slot}", app.joined("_"));
         let is_taken = |mark: &String| {

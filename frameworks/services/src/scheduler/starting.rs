@@ -1,5 +1,5 @@
-//! Progress of instances that have been launched but do not run yet: the last message about the image that is being pulled, or
-//! the files that are being fetched. Agents write these messages to the standard error of the task.
+//! Progress of instances that have been launched but do not run yet: the last message about the image that is being
+//! pulled, or the files that are being fetched. Agents write these messages to the standard error of the task.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -72,7 +72,8 @@ fn progress(stderr: &str) -> Option<String> {
 }
 
 impl ServiceScheduler {
-    /// Returns an instance of each app that has been launched and does not run yet: its task, and the address of its agent.
+    /// Returns an instance of each app that has been launched and does not run yet: its task, and the address of its
+    /// agent.
     fn starting(&self, apps: &[PathId]) -> Vec<(PathId, TaskId, SocketAddr)> {
         let first = |app: &PathId| {
             let members = self.services.get(app)?.members.iter();

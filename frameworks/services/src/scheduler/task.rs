@@ -17,12 +17,13 @@ use crate::app::{App, HealthCheck, HealthProtocol, NeededPort, ReadinessCheck};
 use crate::instance::{Instance, InstanceId};
 use crate::project::PROJECT;
 
-/// Label of an app that is not a service: its plain commands use `/etc/hosts` of the machine, and so need no namespaces.
+/// Label of an app that is not a service: its plain commands use `/etc/hosts` of the machine, and so need no
+/// namespaces.
 const MACHINE_HOSTS: &str = "tepui.machine-hosts";
 /// Limit on failures for health checks that never end an instance.
 const NEVER: u32 = u32::MAX;
-/// Maximum time to wait for open connections before the only instance of an app with persistent volumes is stopped. Short,
-/// because its successor starts only after it has ended, and new connections have to wait until then.
+/// Maximum time to wait for open connections before the only instance of an app with persistent volumes is stopped.
+/// Short, because its successor starts only after it has ended, and new connections have to wait until then.
 const DRAIN_ALONE: &str = "1s";
 /// Time between SIGTERM and SIGKILL for instances with persistent volumes. Agents use the same for tasks with an
 /// image. Their default for other tasks may be too short to write data to disk.
@@ -97,8 +98,8 @@ pub(super) fn describe(app: &App, id: InstanceId, instance: &Instance, used: &Re
         true => spec.task_without_port_variables(&command, &app.files(), used),
         false => spec.task(&command, &app.files(), used),
     };
-    // Programs have no names such as `--port`: these are options for the program of the image. Without an entrypoint, the
-    // first word is the program.
+    // Programs have no names such as `--port`: these are options for the program of the image. Without an entrypoint,
+    // the first word is the program.
     if let Command::Image(words) = &command
         && words.first().is_some_and(|word| !word.starts_with('-'))
     {

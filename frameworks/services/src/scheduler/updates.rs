@@ -21,8 +21,8 @@ impl ServiceScheduler {
     pub(super) fn updated(&mut self, update: &TaskUpdate, calls: &mut Calls) {
         let task_id = &update.task_id;
         let Some((id, _)) = self.of_task(task_id.as_str()) else {
-            // The instance was given up, or a crash occurred before it was stored, or a snapshot was restored. New instances
-            // need other numbers.
+            // The instance was given up, or a crash occurred before it was stored, or a snapshot was restored. New
+            // instances need other numbers.
             let number = InstanceId::of_task(task_id.as_str()).map_or(0, |id| id.0);
             if number > self.counters.instance {
                 self.counters.instance = number;
@@ -114,8 +114,8 @@ impl ServiceScheduler {
         }
     }
 
-    /// Requests the states of all tasks if an agent with tasks has connected. After a restore it can have tasks that the
-    /// scheduler does not know, which would keep their volumes and ports.
+    /// Requests the states of all tasks if an agent with tasks has connected. After a restore it can have tasks that
+    /// the scheduler does not know, which would keep their volumes and ports.
     pub(super) fn reconcile_returned(&mut self, agents: &[AgentSummary], calls: &mut Calls) {
         let mut connected = agents.iter().filter(|it| is_connected(it.state));
         let ids = connected.clone().map(|it| it.agent_id.clone()).collect();
@@ -208,7 +208,8 @@ impl ServiceScheduler {
             if is_sick {
                 self.journal.killed_unhealthy(id, &instance, &failure);
             }
-            // A command that has never started is tried again, and the replacement of an unhealthy instance is no restart.
+            // A command that has never started is tried again, and the replacement of an unhealthy instance is no
+            // restart.
             let has_run = instance.started_ms.is_some() || update.exit_code.is_some();
             let is_replaced = is_sick && update.state == TaskState::Killed;
             if has_run && !is_replaced && self.wanted(&instance.app).is_ok_and(|it| it.runs_once())

@@ -27,7 +27,8 @@ impl ServiceScheduler {
         self.uploads.set(apps.flat_map(|app| app.file_uris()));
     }
 
-    /// Updates the needed uploads at once if one of these apps has any, so that a snapshot of the cluster includes them.
+    /// Updates the needed uploads at once if one of these apps has any, so that a snapshot of the cluster includes
+    /// them.
     pub(super) fn list_uploads_of<'a>(&mut self, apps: impl Iterator<Item = &'a PathId>) {
         let wanted = apps.filter_map(|id| self.services.get(id)?.wanted.as_ref());
         let digests =

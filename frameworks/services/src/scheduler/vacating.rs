@@ -113,8 +113,8 @@ impl ServiceScheduler {
         self.missing.contains(&instance.place.agent_id)
     }
 
-    /// Returns whether clients cannot rely on an instance: its agent does not answer, or only the stored state says that it
-    /// runs. For reports only: decisions use [`is_missing`](Self::is_missing).
+    /// Returns whether clients cannot rely on an instance: its agent does not answer, or only the stored state says
+    /// that it runs. For reports only: decisions use [`is_missing`](Self::is_missing).
     pub(crate) fn is_in_doubt(&self, instance: &Instance) -> bool {
         self.is_missing(instance) || self.missing.unconfirmed.contains(&instance.place.agent_id)
     }
@@ -156,8 +156,8 @@ impl ServiceScheduler {
         apps.into_iter().filter_map(waits).collect()
     }
 
-    /// Returns the apps with instances on an agent that have no room elsewhere even if all other agents were idle, and the
-    /// number of instances that would stop.
+    /// Returns the apps with instances on an agent that have no room elsewhere even if all other agents were idle, and
+    /// the number of instances that would stop.
     pub fn stranded(&self, agent_id: &AgentId) -> Vec<(PathId, u32)> {
         let here = self.instances.values();
         let here = here.filter(|it| it.place.agent_id == *agent_id && !it.killing && !it.complete);

@@ -169,8 +169,8 @@ impl ServiceScheduler {
         reasons
     }
 
-    /// Returns the number of missing instances that wait for offers; `None` if there are none. The master knows why: see
-    /// [`explain`].
+    /// Returns the number of missing instances that wait for offers; `None` if there are none. The master knows why:
+    /// see [`explain`].
     pub(super) fn waits_for_room(&self, service: &Service) -> Option<Wait> {
         let due = service.due as usize;
         let wait = if due == 1 { "waits" } else { "wait" };

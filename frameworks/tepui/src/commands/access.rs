@@ -62,7 +62,8 @@ enum What {
     },
     /// Remove a client: make its tokens invalid, remove its grants, and end its connections
     ///
-    /// Its services, schedules and running jobs continue. If a password or a certificate proves its name, it keeps the grants of *.
+    /// Its services, schedules and running jobs continue. If a password or a certificate proves its name, it keeps the
+    /// grants of *.
     Remove {
         /// Name of the client
         who: String,

@@ -363,7 +363,8 @@ fn weights_listed(weights: &[WeightView]) -> String {
     table::text(&table)
 }
 
-/// Names the option `--force` in the refusal of a quota. The operator API has only the text of Apache Mesos, which names a field.
+/// Names the option `--force` in the refusal of a quota. The operator API has only the text of Apache Mesos, which
+/// names a field.
 fn with_force_option(error: client::Error) -> anyhow::Error {
     let text = error.to_string();
     let refusal = text.trim_end().strip_suffix(" (use 'force' flag to bypass this check)");

@@ -20,9 +20,10 @@ const PATIENCE: u32 = 75;
 
 /// Shows who has changed what in the cluster, the newest last.
 ///
-/// The masters keep the last 2,000 changes: of apps, schedules, agents, quotas, secrets and tasks, and machines that join,
-/// leave or stop answering. Refused requests, submitted jobs, started frameworks, and accesses to files and secrets are only in
-/// the audit logs of the programs: see --audit-log. Tasks that fail and are replaced are listed by `tepui ps --all`.
+/// The masters keep the last 2,000 changes: of apps, schedules, agents, quotas, secrets and tasks, and machines that
+/// join, leave or stop answering. Refused requests, submitted jobs, started frameworks, and accesses to files and
+/// secrets are only in the audit logs of the programs: see --audit-log. Tasks that fail and are replaced are listed by
+/// `tepui ps --all`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:

@@ -65,8 +65,8 @@ impl Args {
         (&self.master, self.framework.as_deref())
     }
 
-    /// Returns the same command for an instance of an app, as in `docker compose`: it always gets standard input, and on a
-    /// terminal also a terminal, unless `allows_terminal` is false.
+    /// Returns the same command for an instance of an app, as in `docker compose`: it always gets standard input, and
+    /// on a terminal also a terminal, unless `allows_terminal` is false.
     pub(super) fn in_app(
         self,
         app: &str,

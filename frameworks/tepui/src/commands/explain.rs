@@ -20,7 +20,8 @@ use crate::output;
 /// Say why a job, an app, a framework or a task waits, and what would help.
 ///
 /// The master names the place in line, and counts which agents are excluded by what. It tries each change before it
-/// suggests it. Of something that has ended, it says how. If several teams use the name, all that you may see are shown.
+/// suggests it. Of something that has ended, it says how. If several teams use the name, all that you may see are
+/// shown.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -152,7 +153,8 @@ fn is_app(name: &str) -> bool {
     name.starts_with('/') || name.starts_with("app ")
 }
 
-/// Returns the user's queue, if a name is that of a job and several queues number their jobs. `None`: any framework can be meant.
+/// Returns the user's queue, if a name is that of a job and several queues number their jobs. `None`: any framework can
+/// be meant.
 async fn own_queue(client: &Client, master: &MasterFlag, name: &str) -> Option<FrameworkId> {
     let number = name.strip_prefix("job ").unwrap_or(name);
     number.parse::<Target>().ok()?;
@@ -205,8 +207,8 @@ async fn ask_schedulers(client: &Client, master: &MasterFlag, name: &str) -> Opt
     None
 }
 
-/// Gives an explanation the name of the job that was asked for. Equal tasks of several jobs share a request, which is named
-/// after one of them.
+/// Gives an explanation the name of the job that was asked for. Equal tasks of several jobs share a request, which is
+/// named after one of them.
 fn named(explanation: Explanation, name: &str) -> Explanation {
     if is_request_named(&explanation.name, name) {
         return explanation;

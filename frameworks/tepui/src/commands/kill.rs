@@ -151,8 +151,8 @@ pub(crate) fn why(task: &Task) -> String {
     }
 }
 
-/// Returns the tasks of a framework, or of all. `framework` is an id or a name, or its beginning. Waits until agents have
-/// reconnected to a new master.
+/// Returns the tasks of a framework, or of all. `framework` is an id or a name, or its beginning. Waits until agents
+/// have reconnected to a new master.
 ///
 /// # Errors
 /// Fails if the master does not answer, or the framework does not exist.

@@ -96,8 +96,8 @@ pub(crate) struct Args {
     /// Run a single word as a program, not as a line for `sh -c`
     #[arg(long)]
     argv: bool,
-    /// Pass the command to the entrypoint of the image, as `docker run` does [default if it begins with `-`], or to this
-    /// program instead
+    /// Pass the command to the entrypoint of the image, as `docker run` does [default if it begins with `-`], or to
+    /// this program instead
     #[arg(long, requires = "image", value_name = "PROGRAM", num_args = 0..=1, require_equals = true)]
     entrypoint: Option<Option<String>>,
     /// Time limit for each task, such as 90secs [default: that of the role, or none]
@@ -295,7 +295,8 @@ fn is_url(file: &str) -> bool {
 }
 
 impl Args {
-    /// Decides whether `--user` is a user of the image or of the agents. `is_known` tells whether this machine has a user.
+    /// Decides whether `--user` is a user of the image or of the agents. `is_known` tells whether this machine has a
+    /// user.
     fn assign_user(&mut self, is_known: impl Fn(&str) -> bool) {
         let Some(user) = self.user.take() else { return };
         let task = &mut self.task;

@@ -30,9 +30,9 @@ const STOP: Duration = Duration::from_secs(10);
 
 /// Runs a job queue, and the schedulers of services and cron for `*` and each role with a grant to run tasks.
 ///
-/// Start it on each master. The schedulers store their state in the masters, and one of each kind and role leads. A new team
-/// gets its schedulers within seconds of its grant. Those that were started in another way are left out. After the last grant
-/// of a role, its schedulers continue until `tepui teardown` removes them.
+/// Start it on each master. The schedulers store their state in the masters, and one of each kind and role leads. A new
+/// team gets its schedulers within seconds of its grant. Those that were started in another way are left out. After the
+/// last grant of a role, its schedulers continue until `tepui teardown` removes them.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:

@@ -38,8 +38,8 @@ pub(crate) fn job_command(task: &TaskFlags, words: &[String]) -> Result<Command>
     Ok(script.map_or_else(|| command_words::command(words, has_image), Command::Shell))
 }
 
-/// Like [`job_command`], for a job that starts in a directory of the user. It finds the files there, and its script must not be
-/// written there.
+/// Like [`job_command`], for a job that starts in a directory of the user. It finds the files there, and its script
+/// must not be written there.
 pub(crate) fn command_in_shared_directory(task: &TaskFlags, words: &[String]) -> Result<Command> {
     if !words.is_empty() {
         return Ok(command_words::command(words, task.image.is_some()));
@@ -95,13 +95,15 @@ pub(crate) fn piped() -> Result<Option<String>> {
     Ok(has_text.then(|| line(&script)))
 }
 
-/// Returns the beginning of the comments in which a script has options for another scheduler. `None`: it has no such options.
+/// Returns the beginning of the comments in which a script has options for another scheduler. `None`: it has no such
+/// options.
 fn directive(script: &str) -> Option<&'static str> {
     let has = |it: &&&str| script.lines().any(|line| line.starts_with(**it));
     DIRECTIVES.iter().find(has).copied()
 }
 
-/// Returns the name of a job that runs a script with the interpreter of its first line. `None`: the job runs another command.
+/// Returns the name of a job that runs a script with the interpreter of its first line. `None`: the job runs another
+/// command.
 pub(crate) fn title(command: &Command) -> Option<String> {
     let writes = |line: &str| line.trim_start_matches(ENTER_SANDBOX).starts_with(WRITE);
     matches!(command, Command::Shell(line) if writes(line)).then(|| NAME.to_owned())

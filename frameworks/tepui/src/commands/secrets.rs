@@ -74,7 +74,8 @@ enum What {
         /// Name of the secret, after the role that may use it: shop/api-key
         #[arg(value_parser = flags::value::<SecretName>)]
         name: SecretName,
-        /// File with the value, or - for standard input, which is the default. A newline at the end is not part of the value
+        /// File with the value, or - for standard input, which is the default. A newline at the end is not part of the
+        /// value
         #[arg(long, value_name = "FILE")]
         file: Option<PathBuf>,
         #[command(flatten)]
@@ -237,8 +238,8 @@ fn read_value(from: impl Read) -> Result<SecretValue> {
     }
 }
 
-/// Returns what somebody has typed into a text file: without a byte-order mark and the newline at the end. Other files are not
-/// changed.
+/// Returns what somebody has typed into a text file: without a byte-order mark and the newline at the end. Other files
+/// are not changed.
 fn as_typed(value: SecretValue) -> SecretValue {
     const MARKS: [&[u8]; 3] = [b"\xEF\xBB\xBF", b"\xFF\xFE", b"\xFE\xFF"];
     let bytes = value.as_bytes();

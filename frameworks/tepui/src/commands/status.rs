@@ -13,7 +13,8 @@ use crate::client::{Client, MasterFlag};
 use crate::views::MasterView;
 use crate::{exit, format, output, table};
 
-/// Shows what is out of order in the cluster and what to do about it, the masters, the resources, and the deployed programs.
+/// Shows what is out of order in the cluster and what to do about it, the masters, the resources, and the deployed
+/// programs.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:

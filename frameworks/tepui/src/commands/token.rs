@@ -18,8 +18,8 @@ const OIDC: &str = "oidc:";
 
 /// Print an access token, with which a client proves its name
 ///
-/// Commands use the token in the file of TEPUI_TOKEN_FILE, and HTTP clients send it as `Authorization: Bearer TOKEN`. It
-/// allows what `tepui admin access` grants to the name.
+/// Commands use the token in the file of TEPUI_TOKEN_FILE, and HTTP clients send it as `Authorization: Bearer TOKEN`.
+/// It allows what `tepui admin access` grants to the name.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:

@@ -24,9 +24,9 @@ const DIGITS: usize = 12;
 
 /// Lists, adds and removes uploads: files that the masters store for tasks.
 ///
-/// `tepui actors deploy`, programs with actors, and --file send uploads by themselves. An upload is for tasks of its role, and
-/// of the roles below it. It is kept while a task or a scheduler needs it. Others are removed after a week, or after an hour if
-/// room is needed.
+/// `tepui actors deploy`, programs with actors, and --file send uploads by themselves. An upload is for tasks of its
+/// role, and of the roles below it. It is kept while a task or a scheduler needs it. Others are removed after a week,
+/// or after an hour if room is needed.
 #[derive(Debug, clap::Args)]
 #[command(args_conflicts_with_subcommands = true)]
 #[command(after_help = "\

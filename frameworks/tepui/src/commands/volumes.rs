@@ -50,7 +50,8 @@ are gone or their disk is not mounted: no task can use the volume then. It says 
 pub(crate) struct Args {
     /// Only volumes with this name or id
     volume: Option<String>,
-    /// Only volumes of this role and those below it. With --create, the role of the volume [default: that of your grant]
+    /// Only volumes of this role and those below it. With --create, the role of the volume [default: that of your
+    /// grant]
     #[arg(long)]
     role: Option<Role>,
     /// Only volumes on this machine
@@ -71,7 +72,8 @@ pub(crate) struct Args {
         conflicts_with = "size"
     )]
     rename: Option<String>,
-    /// Accept the files on this machine as the valid ones, if it has an older copy or others have the same name. Also takes the id of a volume
+    /// Accept the files on this machine as the valid ones, if it has an older copy or others have the same name. Also
+    /// takes the id of a volume
     #[arg(
         long = "use",
         value_name = "HOST",
@@ -272,8 +274,8 @@ async fn apps(client: &Client) -> Result<Apps> {
     Ok(Apps::of(volumes.into_iter().flatten()))
 }
 
-/// Waits until the scheduler of an app knows the new size of a volume, or that it was destroyed. It refuses definitions that
-/// do not fit the volumes that it knows.
+/// Waits until the scheduler of an app knows the new size of a volume, or that it was destroyed. It refuses definitions
+/// that do not fit the volumes that it knows.
 async fn await_schedulers(
     client: &Client,
     changed: &Resource,
@@ -424,8 +426,8 @@ fn size(mib: Scalar) -> String {
     }
 }
 
-/// Returns whether a volume may have files although the master knows of none. A new master has no report of agents that are
-/// away.
+/// Returns whether a volume may have files although the master knows of none. A new master has no report of agents that
+/// are away.
 fn is_unknown(agent: &AgentHoldings, holding: &Holding) -> bool {
     agent.away_since_ms.is_some() && holding.files == VolumeFiles::Unused
 }

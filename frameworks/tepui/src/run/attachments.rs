@@ -104,8 +104,8 @@ impl Attachments {
         Ok(None)
     }
 
-    /// Runs a command beside the task. `uses_entrypoint`: arguments for the image follow its entrypoint. The command gets SIGTERM
-    /// when `stop` returns true.
+    /// Runs a command beside the task. `uses_entrypoint`: arguments for the image follow its entrypoint. The command
+    /// gets SIGTERM when `stop` returns true.
     pub(crate) async fn connect(
         &self,
         wanted: &Command,

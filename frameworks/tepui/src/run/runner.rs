@@ -33,8 +33,8 @@ pub(crate) struct RunSpec {
     pub(crate) instances: usize,
     /// Random part of the task ids. Distinguishes this run from others of the same name.
     pub(crate) mark: String,
-    /// Id of a service. The tasks can use the same short names of other services as its instances. `None`: only complete
-    /// names.
+    /// Id of a service. The tasks can use the same short names of other services as its instances. `None`: only
+    /// complete names.
     pub(crate) service: Option<String>,
 }
 
@@ -256,8 +256,8 @@ impl Framework for Runner {
             self.fleet.remove(update.task_id.as_str());
             let unsent = [Reason::InvalidOffers, Reason::MasterDisconnected];
             let is_unsent = update.reason.is_some_and(|reason| unsent.contains(&reason));
-            // The next master does not know a task that never reached its agent. Tasks of removed agents may have run, and
-            // have the reason `AgentRemoved`.
+            // The next master does not know a task that never reached its agent. Tasks of removed agents may have run,
+            // and have the reason `AgentRemoved`.
             let is_gone = update.state == TaskState::Gone
                 && update.reason == Some(Reason::Reconciliation)
                 && !self.reported.contains(&instance);

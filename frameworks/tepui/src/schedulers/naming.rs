@@ -10,7 +10,8 @@ use crate::flags;
 #[derive(Debug, Clone, Default, clap::Args)]
 #[group(id = "scheduler_role")]
 pub(crate) struct RoleFlag {
-    /// Role whose scheduler is used, unless an address names one [default: $TEPUI_ROLE, or the role of your grant, or `*`]
+    /// Role whose scheduler is used, unless an address names one [default: $TEPUI_ROLE, or the role of your grant, or
+    /// `*`]
     #[arg(long, value_parser = flags::value::<Role>)]
     pub(crate) role: Option<Role>,
 }

@@ -79,8 +79,8 @@ impl Cluster {
         self.frameworks.iter().filter_map(|it| Some((Scheduler::of(it)?, it)))
     }
 
-    /// Returns the schedulers for a machine. `is_here` tells whether it has an address. `roles_max`: maximum number of roles
-    /// beside `*`.
+    /// Returns the schedulers for a machine. `is_here` tells whether it has an address. `roles_max`: maximum number of
+    /// roles beside `*`.
     pub(crate) fn wanted(&self, roles_max: usize, is_here: impl Fn(SocketAddr) -> bool) -> Wanted {
         let is_own =
             |framework: &FrameworkSummary| framework.info.labels.get(SUPERVISED_LABEL).is_some();
@@ -124,8 +124,8 @@ impl Cluster {
         Wanted { schedulers: schedulers.into_iter().map(with_roles).collect_map(), left_out }
     }
 
-    /// Returns the port for a scheduler: the one that it had, or else the next one from `first` that no other scheduler has.
-    /// `None`: no port `is_free`.
+    /// Returns the port for a scheduler: the one that it had, or else the next one from `first` that no other scheduler
+    /// has. `None`: no port `is_free`.
     pub(crate) fn port(
         &self,
         scheduler: &Scheduler,

@@ -51,7 +51,8 @@ impl Source {
             (Err(error), None) => return Err(error.into()),
             (Err(error), Some(name)) => (error, name),
         };
-        // A host refuses the credentials of the cluster. Other errors at an address would only be repeated by the master.
+        // A host refuses the credentials of the cluster. Other errors at an address would only be repeated by the
+        // master.
         if name.contains(':') && *error.kind() == ErrorKind::Unreachable {
             return Err(error.into());
         }

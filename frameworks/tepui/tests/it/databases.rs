@@ -1,5 +1,5 @@
-//! A real PostgreSQL server as a service. It keeps every committed row, whichever program is killed, and two servers never
-//! use the same data.
+//! A real PostgreSQL server as a service. It keeps every committed row, whichever program is killed, and two servers
+//! never use the same data.
 
 use std::collections::BTreeSet;
 use std::fs::{self, Permissions};

@@ -1,5 +1,5 @@
-//! Checks that the modules of the program do not import each other in a circle, what its libraries depend on, and which code
-//! uses messages of the v1 API.
+//! Checks that the modules of the program do not import each other in a circle, what its libraries depend on, and which
+//! code uses messages of the v1 API.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

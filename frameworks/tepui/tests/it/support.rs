@@ -120,7 +120,8 @@ pub(crate) struct Cluster {
     pub(crate) master: String,
     /// The variables that `tepui up` prints for `export`.
     pub(crate) variables: BTreeMap<String, String>,
-    /// Credentials and schedulers of the member who types the commands of [`shell`](Cluster::shell). `None`: root types them.
+    /// Credentials and schedulers of the member who types the commands of [`shell`](Cluster::shell). `None`: root types
+    /// them.
     pub(crate) team: Option<Team>,
 }
 

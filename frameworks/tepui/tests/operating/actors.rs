@@ -1,4 +1,5 @@
-//! frameworks/actors/README.md and docs/ACTORS.md: a program is deployed, called, upgraded, and survives the loss of a machine.
+//! frameworks/actors/README.md and docs/ACTORS.md: a program is deployed, called, upgraded, and survives the loss of a
+//! machine.
 //!
 //! The examples `bank` and `bank-variants` of the crate `actors` stand in for the builds of the user.
 
@@ -78,8 +79,8 @@ impl Shell<'_> {
     }
 }
 
-/// Gives a machine the examples as `built` and `variants` in [`HOME`], and the stand-in for Cargo. Returns false and prints
-/// the reason if the test cannot run.
+/// Gives a machine the examples as `built` and `variants` in [`HOME`], and the stand-in for Cargo. Returns false and
+/// prints the reason if the test cannot run.
 fn prepare(machine: &Machine, test: &str) -> bool {
     let examples = Path::new(env!("CARGO_BIN_EXE_tepui")).with_file_name("examples");
     if !examples.join("bank").exists()
@@ -145,8 +146,8 @@ fn await_totals(shell: &Shell<'_>, machine: u8, totals: &BTreeMap<String, i64>) 
     shell.eventually(&ask, |text| text.split_whitespace().eq(&expected));
 }
 
-/// Selects the machine that is lost: 0 is that of the leading master, 1 and 2 are the next ones. Without `TEPUI_SEED`, the
-/// choice changes from build to build, and stays the same when a failed test is repeated.
+/// Selects the machine that is lost: 0 is that of the leading master, 1 and 2 are the next ones. Without `TEPUI_SEED`,
+/// the choice changes from build to build, and stays the same when a failed test is repeated.
 fn distance_from_leader() -> u8 {
     let built = fs::metadata(env!("CARGO_BIN_EXE_tepui")).unwrap().len();
     let seed = std::env::var("TEPUI_SEED").map_or(built, |seed| seed.parse().unwrap());
@@ -240,8 +241,8 @@ fn bank_keeps_every_cent_through_an_upgrade_a_lost_machine_and_a_restore() {
     shell.refused("tepui actors backup bank bank.backup", &["exists already"]);
 }
 
-/// Starts a master with TLS and a scheduler for the role `shop` on `n1`. Returns the shell of a member on `n2`, who only has an
-/// access token.
+/// Starts a master with TLS and a scheduler for the role `shop` on `n1`. Returns the shell of a member on `n2`, who
+/// only has an access token.
 fn member_with_tls(cluster: &Cluster) -> Shell<'_> {
     let (first, second) = (cluster.on(1), cluster.on(2));
     first.sh("tepui certs --dir=certs --hosts=n1=10.0.0.1,n2=10.0.0.2");

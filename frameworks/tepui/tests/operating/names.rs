@@ -1,5 +1,5 @@
-//! "Names" of docs/SERVICES.md and "Firewalls" of docs/CONTAINERS.md. The agent of `n1` is root and behind ufw, that of `n2`
-//! is an ordinary user. The containers have no image, so they use the programs of this machine.
+//! "Names" of docs/SERVICES.md and "Firewalls" of docs/CONTAINERS.md. The agent of `n1` is root and behind ufw, that of
+//! `n2` is an ordinary user. The containers have no image, so they use the programs of this machine.
 
 use std::fs;
 

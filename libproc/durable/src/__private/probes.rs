@@ -1,7 +1,7 @@
 //! Lets generated code ask what a type is, which its spelling does not tell behind an alias.
 //!
-//! The compiler prefers an inherent constant to that of a trait, and a method that needs fewer dereferences to one that needs
-//! more. That only works for concrete types, so these items are used where the user's method is called.
+//! The compiler prefers an inherent constant to that of a trait, and a method that needs fewer dereferences to one that
+//! needs more. That only works for concrete types, so these items are used where the user's method is called.
 
 use std::error::Error;
 use std::fmt::{Debug, Display};

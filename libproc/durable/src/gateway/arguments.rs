@@ -1,4 +1,5 @@
-//! Finds the arguments of a method for the form on the page: decodes its message from no data, and notes what serde asks for.
+//! Finds the arguments of a method for the form on the page: decodes its message from no data, and notes what serde
+//! asks for.
 
 use std::cell::Cell;
 

@@ -1,7 +1,7 @@
 //! Converts between JSON and the messages, replies and state of one kind of entities.
 //!
-//! JSON is decoded into the type of each message. A conversion to MessagePack without that type would break values that the two
-//! formats write differently, such as addresses and maps with numbers as keys.
+//! JSON is decoded into the type of each message. A conversion to MessagePack without that type would break values that
+//! the two formats write differently, such as addresses and maps with numbers as keys.
 
 use std::panic::AssertUnwindSafe;
 

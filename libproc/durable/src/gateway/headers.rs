@@ -6,7 +6,8 @@ use hyper::{HeaderMap, Version, header};
 
 use crate::failure::Failure;
 
-/// Types of bodies that are read as JSON. Clients such as `curl -d` and `fetch` send the last three unless they are told otherwise.
+/// Types of bodies that are read as JSON. Clients such as `curl -d` and `fetch` send the last three unless they are
+/// told otherwise.
 const JSON: [&str; 5] = [
     "application/json",
     "text/json",

@@ -1,5 +1,5 @@
-//! What a host contributes to the page of its program: the [endpoints](crate::inspector) that need the types of the entities or
-//! the metrics of this host. Without masters, it also serves the page itself.
+//! What a host contributes to the page of its program: the [endpoints](crate::inspector) that need the types of the
+//! entities or the metrics of this host. Without masters, it also serves the page itself.
 
 #[path = "../../page/files.rs"]
 mod files;

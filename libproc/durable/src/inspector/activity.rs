@@ -5,7 +5,8 @@ use std::collections::{HashMap, VecDeque};
 use entities::__private::MeterReading;
 use serde::Serialize;
 
-/// Interval between two samples in milliseconds. All hosts take them at its multiples, so that the page can add them up.
+/// Interval between two samples in milliseconds. All hosts take them at its multiples, so that the page can add them
+/// up.
 pub(crate) const STEP_MS: u64 = 2_000;
 /// Number of samples that are kept.
 const SAMPLES_MAX: usize = 450;
@@ -36,7 +37,8 @@ pub(crate) struct Activity {
 }
 
 impl Activity {
-    /// Adds a sample. If the clock has been set back, the calls count for the next sample that is later than the last one.
+    /// Adds a sample. If the clock has been set back, the calls count for the next sample that is later than the last
+    /// one.
     pub(crate) fn sample(&mut self, now_ms: u64, readings: &[MeterReading]) {
         let at_ms = (now_ms + STEP_MS / 2) / STEP_MS * STEP_MS;
         if self.samples.back().is_some_and(|last| last.at_ms >= at_ms) {

@@ -16,7 +16,8 @@ const KEYS: usize = 50;
 /// Number of rows of waiting work in one answer, and the number among which the row of a decision is looked for.
 const ROWS: usize = 200;
 const ROWS_OF_ENTITY: usize = 10_000;
-/// Minimum pause between two counts. It is also at least [`PAUSE_FACTOR`] times the duration of a count, which reads all keys.
+/// Minimum pause between two counts. It is also at least [`PAUSE_FACTOR`] times the duration of a count, which reads
+/// all keys.
 const PAUSE: Duration = Duration::from_secs(1);
 const PAUSE_FACTOR: u32 = 20;
 /// Time for which a request waits for a new count, before it gets the previous one.

@@ -1,4 +1,5 @@
-//! The usual mistakes with `#[entity]` and `#[actor]`. Each one causes one error, at the user's line, which says what to do.
+//! The usual mistakes with `#[entity]` and `#[actor]`. Each one causes one error, at the user's line, which says what
+//! to do.
 
 use std::fmt::Write as _;
 use std::fs;

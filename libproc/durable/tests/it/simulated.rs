@@ -1,4 +1,5 @@
-//! Three hosts with replies, steps, delayed posts and watchers, while hosts crash, links fail and the store loses answers.
+//! Three hosts with replies, steps, delayed posts and watchers, while hosts crash, links fail and the store loses
+//! answers.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};

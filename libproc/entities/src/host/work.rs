@@ -101,8 +101,8 @@ impl Host {
         ctx.defer(woken, |_, (), _| {});
     }
 
-    /// Removes outdated notes about failed work, from the position `after`. Starts the entities again that could not start,
-    /// so that their notes end after an upgrade.
+    /// Removes outdated notes about failed work, from the position `after`. Starts the entities again that could not
+    /// start, so that their notes end after an upgrade.
     pub(super) fn review_stuck(&mut self, after: String, ctx: &mut Context<Self>) {
         if self.closing.has_begun() {
             return;

@@ -1,5 +1,5 @@
-//! The variables that follow from a record, and change in the same commit: the entry in the index of reminders, and the JSON copy
-//! of the state.
+//! The variables that follow from a record, and change in the same commit: the entry in the index of reminders, and the
+//! JSON copy of the state.
 
 use state::{Change, Version};
 
@@ -7,8 +7,8 @@ use super::{Journal, Stored};
 use crate::record::set;
 
 impl Journal {
-    /// Makes a write necessary if these variables do not fit the record, because another version has stored it. `has_json`: this
-    /// version keeps a JSON copy.
+    /// Makes a write necessary if these variables do not fit the record, because another version has stored it.
+    /// `has_json`: this version keeps a JSON copy.
     pub(crate) fn repair_derived(&mut self, has_json: bool) {
         if let Some(expected) = self.stored.json.take_if(|_| !has_json) {
             self.add(Change::Expunge { name: self.names.json(), expected });

@@ -1,4 +1,5 @@
-//! States that are stored whole, without an event. Such a state becomes the snapshot of its entity, so every release reads it.
+//! States that are stored whole, without an event. Such a state becomes the snapshot of its entity, so every release
+//! reads it.
 
 use bytes::Bytes;
 use serde_bytes::ByteBuf;

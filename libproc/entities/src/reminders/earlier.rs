@@ -1,5 +1,5 @@
-//! The index of reminders that releases up to 0.1.5 have written: 64 maps `reminders/KIND/NUMBER` for each kind. Their entries
-//! are removed when they have been due, and a map when it is empty.
+//! The index of reminders that releases up to 0.1.5 have written: 64 maps `reminders/KIND/NUMBER` for each kind. Their
+//! entries are removed when they have been due, and a map when it is empty.
 //!
 //! These releases add an entry before they store its reminder, and may leave an earlier time in it than the record has.
 

@@ -57,8 +57,8 @@ protocol! {
         message ListNames {} -> Result<Vec<String>, RejectReason>;
         /// Returns all variables as of one moment, as an encoded `state::Snapshot`.
         message FetchAll {} -> Result<Parcel, RejectReason>;
-        /// Begins to read all variables as of this moment: see `state::Storage::scan`. Returns the id of the scan, and the
-        /// number of variables. Replicas of releases up to 0.1.5 lack it.
+        /// Begins to read all variables as of this moment: see `state::Storage::scan`. Returns the id of the scan, and
+        /// the number of variables. Replicas of releases up to 0.1.5 lack it.
         message BeginScan { except: Vec<String> } -> Result<(u64, u64), RejectReason>;
         /// Returns the next variables of a scan, as an encoded list. It is empty at the end.
         message ContinueScan { id: u64 } -> Result<Parcel, RejectReason>;

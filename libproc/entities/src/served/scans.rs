@@ -1,5 +1,5 @@
-//! The scans that clients are reading from a replica. Each keeps the variables of its moment, which share their memory with the
-//! current ones.
+//! The scans that clients are reading from a replica. Each keeps the variables of its moment, which share their memory
+//! with the current ones.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -253,8 +253,8 @@ impl Server {
         }
     }
 
-    /// Writes commits as one, so that they are replicated and flushed once, and answers them. If a variable has an unexpected
-    /// version, the whole group fails, and its commits are written one by one.
+    /// Writes commits as one, so that they are replicated and flushed once, and answers them. If a variable has an
+    /// unexpected version, the whole group fails, and its commits are written one by one.
     fn write(&mut self, group: Vec<Admitted>, ctx: &mut Context<Self>) {
         let commits = group.iter().map(|it| it.changes.clone()).collect();
         let turn = self.turn;

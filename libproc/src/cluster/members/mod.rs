@@ -262,8 +262,8 @@ impl Node {
         }
     }
 
-    /// Makes one attempt to reach each of these nodes that is not a member. Their clusters then merge with that of this node.
-    /// For programs that learn of other nodes while they run, for example from a database.
+    /// Makes one attempt to reach each of these nodes that is not a member. Their clusters then merge with that of this
+    /// node. For programs that learn of other nodes while they run, for example from a database.
     ///
     /// # Errors
     /// [`ClusterError`] if the node is not in a cluster.

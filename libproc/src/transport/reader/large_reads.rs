@@ -23,8 +23,8 @@ thread_local! {
 
 /// Returns whether a read of `count` bytes is large. `unread`: all bytes that are not processed yet.
 ///
-/// A few small frames that have accumulated are not. While they waited, further ones would accumulate, and the connection
-/// would wait again after every read.
+/// A few small frames that have accumulated are not. While they waited, further ones would accumulate, and the
+/// connection would wait again after every read.
 pub(super) fn is_large_read(count: usize, unread: &[u8]) -> bool {
     let has_large_frame = || {
         let small = frame::all(unread).map(|it| it.length()).take_while(|it| *it <= FRAME_LARGE);

@@ -210,8 +210,8 @@ impl LogStorage {
         self.shared.inner.lock().view.get(name).cloned()
     }
 
-    /// Passes the variables that [`Storage::names_after`] would list to `read`, as of the last entry read. Does not access
-    /// the log.
+    /// Passes the variables that [`Storage::names_after`] would list to `read`, as of the last entry read. Does not
+    /// access the log.
     pub fn cached_after<T>(
         &self,
         prefix: &str,

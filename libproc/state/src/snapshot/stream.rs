@@ -66,7 +66,8 @@ fn wrong_count() -> io::Error {
 
 /// Reads the file of a [`Snapshot`], as an iterator of its variables.
 ///
-/// The checksum is at the end. Do not rely on any variable, nor on the description, before the iterator has ended without an error.
+/// The checksum is at the end. Do not rely on any variable, nor on the description, before the iterator has ended
+/// without an error.
 pub struct SnapshotReader<R> {
     input: R,
     sum: Sha256,

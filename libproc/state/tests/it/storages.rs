@@ -75,7 +75,8 @@ impl Server {
         Some(Server { bouncer: postgres.start_bouncer(), postgres, schemas: 0 })
     }
 
-    /// Returns two empty storages: one with direct connections, and one through pgbouncer. Each client has its own connections.
+    /// Returns two empty storages: one with direct connections, and one through pgbouncer. Each client has its own
+    /// connections.
     pub(crate) async fn storages(&mut self, clients: usize) -> Vec<Clients> {
         let mut storages = Vec::new();
         for (name, url) in [("postgres", &self.postgres.url()), ("pgbouncer", &self.bouncer)] {

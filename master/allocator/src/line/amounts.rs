@@ -1,4 +1,5 @@
-//! Amounts of the usual resources as a few integers. Comparing them is the first, and mostly the only, test of an agent.
+//! Amounts of the usual resources as a few integers. Comparing them is the first, and mostly the only, test of an
+//! agent.
 
 use std::ops::{AddAssign, SubAssign};
 

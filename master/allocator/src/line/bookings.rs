@@ -14,8 +14,8 @@ use crate::frameworks::FrameworkIndex;
 use crate::quotas::open_amounts;
 use crate::schedule::milliseconds;
 
-/// Time that preemptible tasks wait before they book agents, in milliseconds. Others book at once, or those behind them would
-/// take their room for hours.
+/// Time that preemptible tasks wait before they book agents, in milliseconds. Others book at once, or those behind them
+/// would take their room for hours.
 const PATIENCE_MS: i64 = 10_000;
 /// Minimum time between two searches for the same tasks, in milliseconds.
 pub(super) const SEARCH_MS: u64 = 1_000;
@@ -28,7 +28,8 @@ const LATE_MS: u64 = 60_000;
 /// Time in milliseconds for which a new allocator expects the agents of requests that are older than itself.
 const RETURN_MS: u64 = 10_000;
 
-/// Part of a gang that small tasks may pass it with, and part of the cluster below which tasks outside gangs count as rare.
+/// Part of a gang that small tasks may pass it with, and part of the cluster below which tasks outside gangs count as
+/// rare.
 const PASSING: f64 = 1.0 / 8.0;
 
 /// Room for tasks of a request. Times are in milliseconds.
@@ -63,7 +64,8 @@ pub(crate) struct Booking {
     passed: f64,
     /// True if one of them has delayed it, or quotas have changed, since the last search.
     is_outdated: bool,
-    /// Amounts that it needs beyond those of the tasks that it waits for: of the limit of its role, and of what guarantees leave.
+    /// Amounts that it needs beyond those of the tasks that it waits for: of the limit of its role, and of what
+    /// guarantees leave.
     pub(super) claims: [ResourceQuantities; 2],
 }
 
@@ -148,11 +150,12 @@ impl Walk<'_> {
         self.changes.bookings[place?].as_ref()
     }
 
-    /// Returns when the tasks of a request have to end if they use the room of a booking. 0: the time of the booking is unknown, or
-    /// tasks are being stopped for it.
+    /// Returns when the tasks of a request have to end if they use the room of a booking. 0: the time of the booking is
+    /// unknown, or tasks are being stopped for it.
     ///
-    /// Most tasks end long before their time limits, so a booking usually starts early, unless new tasks fill its room until the
-    /// promised time. That would keep an account with endless large tasks below its share, so the others only get half of the time.
+    /// Most tasks end long before their time limits, so a booking usually starts early, unless new tasks fill its room
+    /// until the promised time. That would keep an account with endless large tasks below its share, so the others only
+    /// get half of the time.
     pub(super) fn deadline_ms(&self, ask: usize, booking: &Booking) -> u64 {
         let (tasks, theirs) = (&self.request(ask).tasks, &booking.tasks);
         let is_rival = self.changes.asks[ask].client.framework != booking.framework
@@ -165,8 +168,8 @@ impl Walk<'_> {
         }
     }
 
-    /// Takes over the bookings of the last round. Their tasks start if they can. Otherwise the bookings move to earlier room, stop
-    /// tasks, or lapse.
+    /// Takes over the bookings of the last round. Their tasks start if they can. Otherwise the bookings move to earlier
+    /// room, stop tasks, or lapse.
     pub(super) fn serve_bookings(&mut self) {
         let (all, now_ms) = (self.all, self.all.now_ms);
         if all.line.bookings.is_empty() {
@@ -252,8 +255,8 @@ impl Walk<'_> {
         }
     }
 
-    /// Returns booked room for a small task with a time limit, although it delays a gang. Where nearly all work is in gangs, nearly
-    /// all free room is booked, and the few small tasks would wait for hours.
+    /// Returns booked room for a small task with a time limit, although it delays a gang. Where nearly all work is in
+    /// gangs, nearly all free room is booked, and the few small tasks would wait for hours.
     pub(super) fn find_passing(&self, ask: usize) -> Option<Found> {
         let (total, need) = (&self.changes.total, self.changes.asks[ask].need);
         let is_rare =
@@ -375,8 +378,8 @@ impl Walk<'_> {
         self.wake(RETURN_MS);
     }
 
-    /// Returns the time after which a search without a result is repeated. It grows with their number, so that all requests get
-    /// a part of the time for searches.
+    /// Returns the time after which a search without a result is repeated. It grows with their number, so that all
+    /// requests get a part of the time for searches.
     pub(super) fn retry_ms(&self) -> u64 {
         let now_ms = self.all.now_ms;
         let memos = self.changes.asks.iter().map(|ask| &ask.memo);
@@ -420,8 +423,8 @@ impl Walk<'_> {
         claims
     }
 
-    /// Returns the amounts of a booking that reservations of its role provide. These count for its quota already, and only serve
-    /// the tasks on their agent.
+    /// Returns the amounts of a booking that reservations of its role provide. These count for its quota already, and
+    /// only serve the tasks on their agent.
     pub(super) fn reserved(&self, booking: &Booking) -> ResourceQuantities {
         let mut all = ResourceQuantities::new();
         for (agent, tasks) in booking.seats.iter().filter(|it| !self.agent(it.0).is_plain) {

@@ -1,6 +1,7 @@
 //! Quotas as room: what limits and guarantees leave to a request, after the steps of a walk so far.
 //!
-//! Guarantees require that the tasks that are not preemptible fit the cluster, if each role counts with at least its guarantee.
+//! Guarantees require that the tasks that are not preemptible fit the cluster, if each role counts with at least its
+//! guarantee.
 
 use std::collections::BTreeMap;
 
@@ -40,7 +41,8 @@ impl Ledger {
         })
     }
 
-    /// Returns whether a first-level role has no guarantee, or uses more than it, apart from tasks that are being stopped.
+    /// Returns whether a first-level role has no guarantee, or uses more than it, apart from tasks that are being
+    /// stopped.
     pub(super) fn is_above_guarantee(&self, top: &Role) -> bool {
         self.roles.get(top).is_none_or(|(quota, usage)| {
             let used = |name| usage.consumed.get(name) - usage.stopping.get(name);
@@ -65,8 +67,8 @@ impl Ledger {
         })
     }
 
-    /// Returns the unreserved amounts that the guarantees of other roles leave to tasks that are not preemptible. They include what
-    /// the role lacks for its own guarantee, even if the guarantees exceed the cluster.
+    /// Returns the unreserved amounts that the guarantees of other roles leave to tasks that are not preemptible. They
+    /// include what the role lacks for its own guarantee, even if the guarantees exceed the cluster.
     pub(super) fn unguaranteed(&self, top: &Role) -> ResourceLimits {
         let (mut own, mut others) = (ResourceQuantities::new(), ResourceQuantities::new());
         for (role, lacks) in self.lacking() {
@@ -77,8 +79,8 @@ impl Ledger {
         limits(others.iter().map(|(name, kept)| (name, left(name, kept))))
     }
 
-    /// Returns whether the limit of a first-level role and the guarantees of the others allow it further unreserved amounts.
-    /// `is_low`: the tasks are preemptible, so they can use what is guaranteed to others.
+    /// Returns whether the limit of a first-level role and the guarantees of the others allow it further unreserved
+    /// amounts. `is_low`: the tasks are preemptible, so they can use what is guaranteed to others.
     pub(super) fn allows(&self, top: &Role, need: &ResourceQuantities, is_low: bool) -> bool {
         let others = self.roles.iter().filter(|(role, _)| *role != top && !is_low);
         let mut names = others.flat_map(|(_, (quota, _))| quota.guarantees.iter());

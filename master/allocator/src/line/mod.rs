@@ -1,10 +1,10 @@
 //! The line: one rule for all requests.
 //!
-//! **In fair order, each request takes the earliest room that delays no booking. Room that is free now is offered. Room that
-//! becomes free later is booked.**
+//! **In fair order, each request takes the earliest room that delays no booking. Room that is free now is offered. Room
+//! that becomes free later is booked.**
 //!
-//! A [`Walk`] applies the rule, and changes nothing but its own [`Changes`]. A round carries out its steps. Explanations and plans
-//! read them, and a remedy is a change with which another walk starts the tasks.
+//! A [`Walk`] applies the rule, and changes nothing but its own [`Changes`]. A round carries out its steps.
+//! Explanations and plans read them, and a remedy is a change with which another walk starts the tasks.
 
 mod amounts;
 mod bookings;

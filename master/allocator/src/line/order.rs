@@ -1,8 +1,9 @@
 //! The fair order of requests.
 //!
-//! Requests within the guarantee of their role come first. Then the order descends the tree of roles, frameworks and accounts,
-//! each time to the lowest standing: the present share, plus three times its average over the last hours, divided by the weight.
-//! Within a role, urgent requests come first and preemptible ones last. Within an account, the list of the framework counts.
+//! Requests within the guarantee of their role come first. Then the order descends the tree of roles, frameworks and
+//! accounts, each time to the lowest standing: the present share, plus three times its average over the last hours,
+//! divided by the weight. Within a role, urgent requests come first and preemptible ones last. Within an account, the
+//! list of the framework counts.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -38,7 +39,8 @@ enum Who<'a> {
 /// Position of each group.
 type Known<'a> = HashMap<Who<'a>, usize>;
 
-/// Sort key of a group among its siblings: class of its first request, standing, age of that request, position of the group.
+/// Sort key of a group among its siblings: class of its first request, standing, age of that request, position of the
+/// group.
 type Key = (u8, u64, i64, usize);
 
 #[derive(Debug, Default)]
@@ -170,7 +172,8 @@ impl Walk<'_> {
         self.reorder(ask);
     }
 
-    /// Returns whether the owner of a task has a higher standing than a request, at the level where they compete. Bookings do not count.
+    /// Returns whether the owner of a task has a higher standing than a request, at the level where they compete.
+    /// Bookings do not count.
     pub(super) fn stands_higher(&self, task: &super::Task, ask: usize) -> bool {
         let (client, all) = (self.changes.asks[ask].client, self.all);
         let (theirs, own) = match all.roles.rivals(task.client, client) {
@@ -280,7 +283,8 @@ impl Allocator {
         account.map_or(0.0, |it| it.used.share_of(self.totals.amounts()) + PAST * it.past)
     }
 
-    /// Advances the clock, and the past shares. Call it before allocations change: they were constant since the last call.
+    /// Advances the clock, and the past shares. Call it before allocations change: they were constant since the last
+    /// call.
     pub(crate) fn advance(&mut self, now_ms: u64) {
         self.now_ms = now_ms;
         let elapsed_ms = now_ms.saturating_sub(self.line.remembered_ms);

@@ -100,8 +100,8 @@ pub struct QuotaCheck {
 pub(super) type Subject = (ClientIndex, usize);
 
 impl Allocator {
-    /// Returns the outlook of requests, from one walk. A request that is not in the list of its framework is added for this walk,
-    /// and so is an unknown framework. Nothing is changed.
+    /// Returns the outlook of requests, from one walk. A request that is not in the list of its framework is added for
+    /// this walk, and so is an unknown framework. Nothing is changed.
     ///
     /// The first `detailed` outlooks also have remedies, and bookings that are not made yet. That takes 10 to 30 walks
     /// for each.
@@ -149,14 +149,15 @@ impl Allocator {
         outlooks
     }
 
-    /// Returns what the next round would do for a further request. Its checks are for the tasks that would still wait then.
+    /// Returns what the next round would do for a further request. Its checks are for the tasks that would still wait
+    /// then.
     pub fn plan(&mut self, id: FrameworkId, request: RequestEntry, now_ms: u64) -> Outlook {
         let read = |this: &mut Self, subjects: &[Subject]| this.read_line(subjects, true, true);
         self.with_listed(vec![(id, request)], now_ms, read).pop().unwrap_or_default()
     }
 
-    /// Calls `read` while some requests are in the lists of their frameworks. Rounds must not depend on whether they were explained,
-    /// so everything is restored afterwards.
+    /// Calls `read` while some requests are in the lists of their frameworks. Rounds must not depend on whether they
+    /// were explained, so everything is restored afterwards.
     fn with_listed(
         &mut self,
         requests: Vec<(FrameworkId, RequestEntry)>,
@@ -236,7 +237,8 @@ impl Plan {
 }
 
 impl Walk<'_> {
-    /// Returns the requests in the order of their first turns, if each got room: with their accounts, and the waiting tasks.
+    /// Returns the requests in the order of their first turns, if each got room: with their accounts, and the waiting
+    /// tasks.
     fn whole_line(&mut self) -> Vec<(usize, usize, u32)> {
         self.begin_order();
         let booked = self.all.line.bookings.iter().map(|booking| booking.serial);

@@ -1,4 +1,5 @@
-//! Remedies: changes of a request or of the cluster. Each is tried by a walk, and only named if that walk starts the tasks.
+//! Remedies: changes of a request or of the cluster. Each is tried by a walk, and only named if that walk starts the
+//! tasks.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -76,7 +77,8 @@ struct Trial<'a> {
     found: Vec<Remedy>,
 }
 
-/// Adds remedies to the outlook of a request that gets no room, and the booking that it would get if others could start.
+/// Adds remedies to the outlook of a request that gets no room, and the booking that it would get if others could
+/// start.
 pub(super) fn add(all: &mut Allocator, subject: Subject, outlook: &mut Outlook) {
     let tasks = all.request((subject.0.framework, subject.1)).tasks.clone();
     let mut trial = Trial { all, subject, tasks, outlook, found: Vec::new() };
@@ -359,7 +361,8 @@ impl Walk<'_> {
         room < if tasks.gang { tasks.count.into() } else { 1 }
     }
 
-    /// Returns few tasks whose end makes room for a request, and the remedy that names them. Services are the last choice.
+    /// Returns few tasks whose end makes room for a request, and the remedy that names them. Services are the last
+    /// choice.
     fn in_the_way(
         &self,
         ask: usize,

@@ -65,8 +65,8 @@ pub(super) struct Rank<'a> {
 }
 
 impl Rank<'_> {
-    /// Returns whether a request may take the seats of another one. This is a strict order, or two requests would take a booking
-    /// from each other for ever.
+    /// Returns whether a request may take the seats of another one. This is a strict order, or two requests would take
+    /// a booking from each other for ever.
     pub(super) fn outranks(&self, other: &Rank<'_>) -> bool {
         if self.top != other.top {
             return self.is_guaranteed && !other.is_guaranteed;
@@ -106,8 +106,8 @@ impl Space {
 }
 
 impl<'a> Walk<'a> {
-    /// Reports everything but resources that keeps the tasks of a request from an agent, until `report` breaks. Constraints that
-    /// compare them with each other are left out.
+    /// Reports everything but resources that keeps the tasks of a request from an agent, until `report` breaks.
+    /// Constraints that compare them with each other are left out.
     pub(super) fn refusals(
         &self,
         ask: usize,
@@ -175,7 +175,8 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// Returns how many tasks fit into resources and an allowance for their unreserved part, at most `most`, and what they use.
+    /// Returns how many tasks fit into resources and an allowance for their unreserved part, at most `most`, and what
+    /// they use.
     pub(super) fn fit(
         &self,
         ask: usize,
@@ -203,8 +204,8 @@ impl<'a> Walk<'a> {
     /// Returns the booking at a position if it binds a request: on an agent, or for quotas if that is `None`.
     fn binds(&self, claim: &Claim<'_>, at: usize, agent: Option<AgentIndex>) -> Option<&Booking> {
         let booking = self.booking(Some(at))?;
-        // Where two bookings need the same, one does not wait, or both might wait for ever: that for which tasks are being stopped,
-        // or else the older one.
+        // Where two bookings need the same, one does not wait, or both might wait for ever: that for which tasks are
+        // being stopped, or else the older one.
         let order = |it: &Booking, place| (!it.is_stopping(self.all.now_ms), place);
         let own = self.booking(claim.own);
         let own = own.filter(|own| order(own, claim.own) <= order(booking, Some(at)));
@@ -216,7 +217,8 @@ impl<'a> Walk<'a> {
         (booking.rank().outranks(&claim.rank) || is_ahead && !is_exempt).then_some(booking)
     }
 
-    /// Returns how many tasks can start on an agent without delaying a booking, if the tasks at the positions `gone` have ended.
+    /// Returns how many tasks can start on an agent without delaying a booking, if the tasks at the positions `gone`
+    /// have ended.
     pub(super) fn room(&self, claim: &Claim<'_>, index: AgentIndex, gone: &[usize]) -> u32 {
         let (mut free, tasks) = (self.free(claim.ask, index), self.tasks_on(index));
         gone.iter().for_each(|place| free.add(&tasks[*place]));
@@ -235,10 +237,12 @@ impl<'a> Walk<'a> {
         room
     }
 
-    /// Returns whether a booking gets the room of a task. `ends_in_time`: the task ends by itself before the booking begins.
+    /// Returns whether a booking gets the room of a task. `ends_in_time`: the task ends by itself before the booking
+    /// begins.
     ///
-    /// After its victims are chosen, a booking counts only on tasks that are being stopped. If it counted on others, the room of the
-    /// first victim would be offered again before the last one has ended, and the stops would repeat for ever.
+    /// After its victims are chosen, a booking counts only on tasks that are being stopped. If it counted on others,
+    /// the room of the first victim would be offered again before the last one has ended, and the stops would repeat
+    /// for ever.
     pub(super) fn counts_on(&self, booking: &Booking, task: &Task, ends_in_time: bool) -> bool {
         if booking.is_stopping(self.all.now_ms) {
             return task.is_stopping && task.ends_ms > self.all.now_ms;
@@ -255,8 +259,8 @@ impl<'a> Walk<'a> {
         (may_borrow && !is_ready && only.serial != claim.rank.serial).then_some(only)
     }
 
-    /// Returns the unreserved amounts that the limit of its role leaves to a request, and those that the guarantees of other roles
-    /// leave to tasks that are not preemptible. Both are reduced by what bookings need.
+    /// Returns the unreserved amounts that the limit of its role leaves to a request, and those that the guarantees of
+    /// other roles leave to tasks that are not preemptible. Both are reduced by what bookings need.
     pub(super) fn allowances(&self, claim: &Claim<'_>) -> [ResourceLimits; 2] {
         let (ledger, top) = (&self.changes.ledger, claim.rank.top);
         if ledger.is_empty() {

@@ -12,14 +12,15 @@ use super::{Amounts, Task, UNKNOWN, Walk};
 use crate::agents::AgentIndex;
 use crate::quotas::open_amounts;
 
-/// Part of the suitable agents from which on no further ones are booked, in percent: for a known time, and for an unknown one.
+/// Part of the suitable agents from which on no further ones are booked, in percent: for a known time, and for an
+/// unknown one.
 const BOOKED_PERCENT: usize = 50;
 const UNKNOWN_PERCENT: usize = 25;
 /// Number of agents in a search for which the tasks in the way are counted exactly. For further ones, all tasks count.
 const COUNTED: usize = 500;
 
-/// Room for tasks on an agent: when, the number of tasks to wait for if that is unknown, the share of the agent that is missing now,
-/// whether it is not booked for them yet, and where.
+/// Room for tasks on an agent: when, the number of tasks to wait for if that is unknown, the share of the agent that is
+/// missing now, whether it is not booked for them yet, and where.
 type Opening = (u64, u32, u32, bool, Seat);
 
 /// Seats, and when they are free at the latest.
@@ -124,9 +125,9 @@ impl Walk<'_> {
         Some((by_agent.into_iter().collect(), all[chosen.last()?.0].0))
     }
 
-    /// Adds the room that an agent has for at most `wanted` tasks: now, when tasks reach their time limits, and when all others have
-    /// ended that are expected to. Room that is worse than `worst` may be left out. `avoids_own`: the time limits of
-    /// the framework's own tasks are ignored.
+    /// Adds the room that an agent has for at most `wanted` tasks: now, when tasks reach their time limits, and when
+    /// all others have ended that are expected to. Room that is worse than `worst` may be left out. `avoids_own`: the
+    /// time limits of the framework's own tasks are ignored.
     fn add_openings(
         &self,
         claim: &Claim<'_>,
@@ -183,8 +184,9 @@ impl Walk<'_> {
         add(UNKNOWN, &space);
     }
 
-    /// Returns how many tasks have to end, the largest first, until some amounts are free. An agent with one large task is not idle
-    /// while it is booked, but one with many small ones is for hours. Tasks of those that have more than their share do not count.
+    /// Returns how many tasks have to end, the largest first, until some amounts are free. An agent with one large task
+    /// is not idle while it is booked, but one with many small ones is for hours. Tasks of those that have more than
+    /// their share do not count.
     fn awaited(&self, ask: usize, mut tasks: Vec<&Task>, mut lacks: Amounts) -> u32 {
         tasks.retain(|task| !self.lasts(ask, task));
         tasks.sort_unstable_by_key(|task| std::cmp::Reverse(task.amounts));
@@ -201,8 +203,9 @@ impl Walk<'_> {
         task.ends_ms == UNKNOWN && self.all.frameworks.get(task.client.framework).runs_services
     }
 
-    /// Returns whether quotas allow the tasks of a booking when all others have ended that are expected to. Not every end helps:
-    /// the room of a task within a guarantee stays guaranteed, and a role above its limit first has to fall below it.
+    /// Returns whether quotas allow the tasks of a booking when all others have ended that are expected to. Not every
+    /// end helps: the room of a task within a guarantee stays guaranteed, and a role above its limit first has to fall
+    /// below it.
     fn quotas_ever_allow(&self, claim: &Claim<'_>, booking: &Booking) -> bool {
         if self.changes.ledger.is_empty() {
             return true;
@@ -227,7 +230,8 @@ impl Walk<'_> {
         })
     }
 
-    /// Returns when quotas allow some tasks at the latest. `None`: not even when all tasks have ended that are expected to.
+    /// Returns when quotas allow some tasks at the latest. `None`: not even when all tasks have ended that are expected
+    /// to.
     fn quota_ms(&self, claim: &Claim<'_>, wanted: u32) -> Option<u64> {
         let (need, top) = (&self.request(claim.ask).need, claim.rank.top);
         let is_low = claim.rank.priority == Priority::Low;

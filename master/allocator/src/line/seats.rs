@@ -47,8 +47,8 @@ impl<'a> Walk<'a> {
         placed
     }
 
-    /// Returns how many tasks each of the first openings gets, so that `wanted` have room: their positions, and the numbers. An
-    /// agent can have several openings. `None`: the tasks do not fit.
+    /// Returns how many tasks each of the first openings gets, so that `wanted` have room: their positions, and the
+    /// numbers. An agent can have several openings. `None`: the tasks do not fit.
     pub(super) fn seat(&self, of: &Claim<'_>, openings: &[Seat], wanted: u32) -> Option<Chosen> {
         let agents: Vec<AgentIndex> = openings.iter().map(|(agent, _)| *agent).collect();
         let (placed, groups) = (self.placed(of.ask, of.own), self.groups(of.ask, &agents));

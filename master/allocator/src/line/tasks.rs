@@ -150,8 +150,8 @@ impl Task {
 }
 
 impl Allocator {
-    /// Records a task, or corrects the start of a known one. Call it before the rest of its offer is freed. Does nothing if its
-    /// framework has no resources on the agent.
+    /// Records a task, or corrects the start of a known one. Call it before the rest of its offer is freed. Does
+    /// nothing if its framework has no resources on the agent.
     pub fn add_task(&mut self, agent: &AgentId, entry: TaskEntry, now_ms: u64) {
         let Some((index, client)) = self.find(&entry.framework, agent, &entry.role) else {
             return;

@@ -14,11 +14,13 @@ use crate::agents::AgentIndex;
 use crate::frameworks::FrameworkIndex;
 use crate::requests::RequestIndex;
 
-/// Time that a request waits before tasks are stopped for it, in milliseconds. Room that is about to become free is offered first.
+/// Time that a request waits before tasks are stopped for it, in milliseconds. Room that is about to become free is
+/// offered first.
 const PATIENCE_MS: u64 = 1_000;
 /// Work that the start of a task counts for, in milliseconds.
 const START_MS: f64 = 60_000.0;
-/// Time after the grace period within which a stopped task is expected to end, in milliseconds. Then others are stopped.
+/// Time after the grace period within which a stopped task is expected to end, in milliseconds. Then others are
+/// stopped.
 const LATE_MS: u64 = 10_000;
 
 /// Tasks and offers on an agent that have to end, so that a request gets their room.
@@ -166,8 +168,8 @@ impl<'w> Search<'w, '_> {
         count(&raised, &self.walk.request(self.claim.ask).need)
     }
 
-    /// Like [`seat`](Search::seat). A gang or a large victim can leave room that spares those chosen before it, so the tasks are
-    /// seated again with that room.
+    /// Like [`seat`](Search::seat). A gang or a large victim can leave room that spares those chosen before it, so the
+    /// tasks are seated again with that room.
     fn seat_sparingly(&mut self, agents: &[AgentIndex], wanted: u32) -> (u32, Vec<Place>) {
         let mut certain = Vec::new();
         loop {
@@ -237,8 +239,8 @@ impl<'a> Walk<'a> {
             && self.may_preempt(ask)
     }
 
-    /// Stops tasks for those of a booking, or for others of a request, and books their room. Returns false if that gives no task
-    /// room, or not all of a gang.
+    /// Stops tasks for those of a booking, or for others of a request, and books their room. Returns false if that
+    /// gives no task room, or not all of a gang.
     pub(super) fn stop_for(&mut self, ask: usize, own: Option<usize>) -> bool {
         let booking = self.booking(own);
         let (memo, now_ms) = (self.changes.asks[ask].memo, self.all.now_ms);
@@ -307,8 +309,8 @@ impl<'a> Walk<'a> {
         task.amounts.share_of(&self.changes.total) * work_ms
     }
 
-    /// Returns seats for up to `wanted` tasks, or all of a gang, and the tasks that have to end for them. `among`: the agents to
-    /// choose from, or `None` for all. Returns `None` if no seat can be had that way.
+    /// Returns seats for up to `wanted` tasks, or all of a gang, and the tasks that have to end for them. `among`: the
+    /// agents to choose from, or `None` for all. Returns `None` if no seat can be had that way.
     pub(super) fn victims(
         &self,
         claim: &Claim<'a>,

@@ -38,8 +38,8 @@ pub(crate) struct Walk<'a> {
     pub(crate) changes: &'a mut Changes,
 }
 
-/// Everything that a walk has given away so far. Agents, standings and quotas are copies, so a round can carry out each offer at
-/// once.
+/// Everything that a walk has given away so far. Agents, standings and quotas are copies, so a round can carry out each
+/// offer at once.
 #[derive(Debug, Default)]
 pub(crate) struct Changes {
     pub(crate) asks: Vec<Ask>,
@@ -73,7 +73,8 @@ pub(crate) struct Changes {
     pub(super) ended: Vec<Task>,
     /// Agents that the walk has changed: free amounts, free resources, and tasks.
     views: BTreeMap<AgentIndex, (Amounts, Resources, Vec<Task>)>,
-    /// Agents with free room, the fullest first: those that have changed since the last round, and all. `None`: not needed yet.
+    /// Agents with free room, the fullest first: those that have changed since the last round, and all. `None`: not
+    /// needed yet.
     open: [Option<Vec<(Amounts, AgentIndex)>>; 2],
     /// Least amounts that any request needs.
     least: Amounts,
@@ -433,7 +434,8 @@ impl<'a> Walk<'a> {
         self.all.agents.are_plain() && count(allowance, &self.request(ask).need) < tasks
     }
 
-    /// Returns the first agent with room: the fullest one, or the emptiest of those with the fewest tasks if they are spread.
+    /// Returns the first agent with room: the fullest one, or the emptiest of those with the fewest tasks if they are
+    /// spread.
     fn find_alone(&mut self, ask: usize, own: Option<usize>, wanted: u32) -> Option<Found> {
         let Ask { mut search, need, memo, .. } = self.changes.asks[ask];
         if search.has_failed {

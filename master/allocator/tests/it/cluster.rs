@@ -1,4 +1,5 @@
-//! A cluster with a job queue for each role, in which tasks start at once. A stopped task waits again as soon as it has ended.
+//! A cluster with a job queue for each role, in which tasks start at once. A stopped task waits again as soon as it has
+//! ended.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -136,8 +136,8 @@ const RULES: [&str; 8] = [
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
 
-    /// Agents are kept for a gang only if it can start there when the other tasks on them have ended. If none are kept, it
-    /// cannot start even on an idle cluster.
+    /// Agents are kept for a gang only if it can start there when the other tasks on them have ended. If none are kept,
+    /// it cannot start even on an idle cluster.
     #[test]
     fn agents_are_kept_for_gangs_that_can_start_there(
         seed in any::<u64>(),

@@ -1,8 +1,8 @@
 //! Access control: what each client may do in which role.
 //!
-//! [`Rules`] consist of grants with a [`Level`], or of the [ACLs](Acls) of Apache Mesos. They answer whether a client has a
-//! [`Permission`] for an [`Object`]. The master stores them, and sends them to agents and schedulers. This module is pure:
-//! a [`Requester`](crate::authority::Requester) applies the rules to a connection.
+//! [`Rules`] consist of grants with a [`Level`], or of the [ACLs](Acls) of Apache Mesos. They answer whether a client
+//! has a [`Permission`] for an [`Object`]. The master stores them, and sends them to agents and schedulers. This module
+//! is pure: a [`Requester`](crate::authority::Requester) applies the rules to a connection.
 
 mod acls;
 mod changes;

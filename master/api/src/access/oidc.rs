@@ -66,7 +66,8 @@ pub struct OidcUser {
     pub name: String,
     /// Groups, with the prefix and [`GROUP`].
     pub groups: Vec<String>,
-    /// When the token was issued, in seconds since 1970. 0 if the token does not say, so that any revocation applies to it.
+    /// When the token was issued, in seconds since 1970. 0 if the token does not say, so that any revocation applies to
+    /// it.
     pub issued: u64,
     /// When the token expires, in seconds since 1970.
     pub expires: u64,

@@ -12,8 +12,8 @@ use super::{Acls, Permission, TokenKeys};
 /// Stands for all clients, or for all users of the operating system.
 pub const EVERYONE: &str = "*";
 
-/// Start of the names of groups, after the prefix of their provider. Clients and users of the operating system have no such
-/// names.
+/// Start of the names of groups, after the prefix of their provider. Clients and users of the operating system have no
+/// such names.
 pub const GROUP: &str = "group:";
 
 /// Maximum length of the name of a client, in bytes. OpenID Connect allows 255, and the prefix comes on top.
@@ -70,8 +70,8 @@ pub struct Grant {
     pub role: Role,
     /// What is allowed.
     pub level: Level,
-    /// Users of the operating system to run tasks as. [`EVERYONE`]: all. Empty: the user with the name of the client, or
-    /// `nobody`.
+    /// Users of the operating system to run tasks as. [`EVERYONE`]: all. Empty: the user with the name of the client,
+    /// or `nobody`.
     #[serde(default)]
     pub users: BTreeSet<String>,
 }
@@ -106,8 +106,8 @@ impl Grant {
         Ok(())
     }
 
-    /// Returns the users as which this grant allows tasks to run. A client can only add the grant if it may act as all of
-    /// these users itself.
+    /// Returns the users as which this grant allows tasks to run. A client can only add the grant if it may act as all
+    /// of these users itself.
     pub fn granted_users(&self) -> Vec<&str> {
         match self.who.as_str() {
             _ if self.level < Level::Run => Vec::new(),
@@ -300,8 +300,8 @@ enum Lack {
 }
 
 impl Rules {
-    /// Returns the rule by which a client may carry out an action, such as `ci has "run" in shop`. `names`: the client and
-    /// its groups. Empty: it is unnamed.
+    /// Returns the rule by which a client may carry out an action, such as `ci has "run" in shop`. `names`: the client
+    /// and its groups. Empty: it is unnamed.
     ///
     /// # Errors
     /// The client lacks the permission.

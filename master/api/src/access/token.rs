@@ -41,7 +41,8 @@ struct Claims {
 /// Validity period of a token, in seconds since 1970.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenLifetime {
-    /// When the token was issued. `None`: a master of an earlier version has checked this ID token, which cannot be revoked.
+    /// When the token was issued. `None`: a master of an earlier version has checked this ID token, which cannot be
+    /// revoked.
     pub issued: Option<u64>,
     /// When the token expires.
     pub expires: u64,
@@ -85,7 +86,8 @@ impl TokenSeed {
 }
 
 impl TokenIssuer {
-    /// Returns a token that identifies a client. `from` and `until`: when it is issued and expires, in seconds since 1970.
+    /// Returns a token that identifies a client. `from` and `until`: when it is issued and expires, in seconds
+    /// since 1970.
     pub fn issue(&self, who: &str, from: u64, until: u64) -> String {
         let claims = Claims { sub: who.to_owned(), iat: from, exp: until };
         let claims = serde_json::to_vec(&claims).unwrap_or_default();
@@ -102,8 +104,8 @@ impl TokenIssuer {
 }
 
 impl TokenKeys {
-    /// Sets the time until which the tokens of each client are revoked, in seconds since 1970. This also applies to ID tokens,
-    /// so it does not depend on a key.
+    /// Sets the time until which the tokens of each client are revoked, in seconds since 1970. This also applies to ID
+    /// tokens, so it does not depend on a key.
     #[must_use]
     pub fn with_revoked(self, revoked: BTreeMap<String, u64>) -> TokenKeys {
         TokenKeys { revoked, ..self }
@@ -118,8 +120,8 @@ impl TokenKeys {
         Jws::of_header(authorization).filter(|_| !self.public.is_empty())
     }
 
-    /// Returns the client that an `Authorization` header identifies, and the lifetime of its token. `None`: it contains no
-    /// token of this cluster.
+    /// Returns the client that an `Authorization` header identifies, and the lifetime of its token. `None`: it contains
+    /// no token of this cluster.
     ///
     /// # Errors
     /// Fails if the token has expired or was revoked.

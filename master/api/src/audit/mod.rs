@@ -17,8 +17,8 @@ use types::Role;
 pub use log::{record, write_to};
 pub use unreported::Unreported;
 
-/// Header with which a master names the client that it forwards a request for. Unlike [`CLIENT`](crate::authority::CLIENT),
-/// it has no effect on permissions.
+/// Header with which a master names the client that it forwards a request for. Unlike
+/// [`CLIENT`](crate::authority::CLIENT), it has no effect on permissions.
 pub const IDENTITY: &str = "tepui-identity";
 
 /// How a client has proved its name.

@@ -25,8 +25,8 @@ pub enum Right {
     Schedule,
     /// Offer a machine. For agents, limited to themselves.
     Serve,
-    /// Control an agent or scheduler: only for the master, and for the program that runs the agent. Control an executor: only
-    /// for its agent.
+    /// Control an agent or scheduler: only for the master, and for the program that runs the agent. Control an
+    /// executor: only for its agent.
     Command,
     /// Report on tasks. For executors, limited to their own tasks.
     Execute,

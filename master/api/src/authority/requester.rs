@@ -205,8 +205,8 @@ impl Requester {
         self.role.as_ref()
     }
 
-    /// Returns the requester for a framework that names this principal. The ACLs of Apache Mesos distinguish frameworks by
-    /// it, whoever runs them.
+    /// Returns the requester for a framework that names this principal. The ACLs of Apache Mesos distinguish frameworks
+    /// by it, whoever runs them.
     #[must_use]
     pub fn as_framework(self, principal: Option<String>) -> Requester {
         let framework = Some(principal);
@@ -324,8 +324,8 @@ impl Requester {
     }
 }
 
-/// Returns the identity of a caller: the name from its credentials or certificate. That of a local user is looked up when
-/// it is needed.
+/// Returns the identity of a caller: the name from its credentials or certificate. That of a local user is looked up
+/// when it is needed.
 fn identity_of(caller: Option<&Caller>, principal: Option<&Principal>) -> Identity {
     let shown = caller.map(Caller::shown);
     let is_local = caller.is_some_and(|caller| caller.local_user() != LocalUser::Unknown);

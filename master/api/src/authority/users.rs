@@ -130,7 +130,8 @@ impl Grants {
         self.users.is_empty()
     }
 
-    /// Returns the permissions of a client as grants for all roles. Clients that may act as root may operate the cluster.
+    /// Returns the permissions of a client as grants for all roles. Clients that may act as root may operate the
+    /// cluster.
     pub(super) fn of(&self, names: &[&str]) -> Vec<Grant> {
         let named = names.iter().copied().chain([ANY]);
         let own = named.filter_map(|name| Some((name, self.users.get(name)?)));
@@ -147,8 +148,8 @@ impl Grants {
         own.map(grant).collect()
     }
 
-    /// Returns why a client may carry out an action: by the rules, or by its permissions to act as other users. `names`: the
-    /// client and its groups.
+    /// Returns why a client may carry out an action: by the rules, or by its permissions to act as other users.
+    /// `names`: the client and its groups.
     ///
     /// # Errors
     /// The client lacks the permission.

@@ -1,7 +1,7 @@
 //! Claims of a role for what outlives its apps: ports of all machines, and volumes with names.
 //!
-//! A scheduler sends a [`Claim`](crate::master::Claim) before it stores apps. The master grants all of it or nothing. Tasks
-//! then refer to a volume with a [`VolumeMount`], and do not consume it, so any number of them can mount it.
+//! A scheduler sends a [`Claim`](crate::master::Claim) before it stores apps. The master grants all of it or nothing.
+//! Tasks then refer to a volume with a [`VolumeMount`], and do not consume it, so any number of them can mount it.
 
 mod refusal;
 mod successors;
@@ -59,7 +59,8 @@ pub struct WantedVolume {
     pub name: String,
     /// Action if no volume has the name.
     pub source: VolumeSource,
-    /// Maximum size of the files in MiB. An existing volume grows to it, and never shrinks. `None`: a new volume has no limit.
+    /// Maximum size of the files in MiB. An existing volume grows to it, and never shrinks. `None`: a new volume has no
+    /// limit.
     pub size: Option<Scalar>,
     /// Paths at which the project mounts the volume.
     pub paths: Vec<String>,
@@ -124,8 +125,8 @@ impl Mounter {
 pub enum VolumeChange {
     /// Gives the volume another name, also while its machine is away. An abandoned volume is usable again.
     Rename(String),
-    /// Renames the volume to `NAME.abandoned-TIME`, so that a new one can take its place. Volumes that belong together get the
-    /// same text for the time.
+    /// Renames the volume to `NAME.abandoned-TIME`, so that a new one can take its place. Volumes that belong together
+    /// get the same text for the time.
     Abandon(String),
     /// Accepts the files on one machine as the valid ones, and abandons all other volumes with the name.
     Use {

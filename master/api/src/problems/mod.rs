@@ -1,7 +1,8 @@
 //! What is out of order in a cluster, and what to do about it. Pure.
 //!
-//! These rules are the only ones: the master applies them for `tepui status`, the console and its metrics. A new kind of
-//! problem needs a rule here, and a line in `master/src/problems.rs` if the master has to collect a new [fact](Facts).
+//! These rules are the only ones: the master applies them for `tepui status`, the console and its metrics. A new kind
+//! of problem needs a rule here, and a line in `master/src/problems.rs` if the master has to collect a new
+//! [fact](Facts).
 
 mod agents;
 mod checks;
@@ -53,7 +54,8 @@ pub struct Problem {
     pub subject: String,
     /// One line that says what is wrong and what to do.
     pub text: String,
-    /// Kind of the subject: `machine`, `master`, `framework`, `upload`, `volume`, or a [kind of work](crate::work::kind).
+    /// Kind of the subject: `machine`, `master`, `framework`, `upload`, `volume`, or a [kind of
+    /// work](crate::work::kind).
     pub kind: String,
     /// Name of the subject for display.
     pub name: String,
@@ -238,7 +240,8 @@ impl Facts {
         kinds.concat()
     }
 
-    /// Adds the role of its framework to each text, if the frameworks have different ones: teams may use the same names.
+    /// Adds the role of its framework to each text, if the frameworks have different ones: teams may use the same
+    /// names.
     fn name_roles(&self, problems: &mut [Problem]) {
         let infos = self.frameworks.iter().map(|it| &it.info);
         let roles: std::collections::HashMap<_, _> =

@@ -4,8 +4,8 @@ use super::{Facts, Problem, Subject, group};
 use crate::claims::{NamedVolume, Refusal, VolumeState};
 
 impl Facts {
-    /// Returns the volumes that wait for a decision, and those that have outgrown their role or disk. An agent that is away
-    /// is a problem of its own.
+    /// Returns the volumes that wait for a decision, and those that have outgrown their role or disk. An agent that is
+    /// away is a problem of its own.
     pub(super) fn of_volumes(&self) -> Vec<Problem> {
         let mut problems: Vec<Problem> = self.volumes.iter().filter_map(problem_of).collect();
         problems.dedup_by(|one, other| one.key == other.key);

@@ -101,7 +101,8 @@ impl Facts {
     }
 }
 
-/// Returns the failure of a job, or of the work of another framework. It never blocks scripts that wait for the cluster.
+/// Returns the failure of a job, or of the work of another framework. It never blocks scripts that wait for the
+/// cluster.
 fn of_job(it: &Subject<'_>, work: &WorkStatus) -> Option<Problem> {
     let (kind, id, state) = (&work.kind, &work.id, &work.state);
     let why = work.failure.as_ref().map(|it| format!(": {}", it.text));

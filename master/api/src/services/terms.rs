@@ -16,8 +16,8 @@ use super::{Backend, Routes, Service, ServicePort, digest};
 pub struct Scope {
     /// Role of the service's framework.
     pub role: Role,
-    /// True if only tasks of this role and of those below it find the service. False for services that an earlier version
-    /// has created: other tasks find them after their own.
+    /// True if only tasks of this role and of those below it find the service. False for services that an earlier
+    /// version has created: other tasks find them after their own.
     pub is_private: bool,
 }
 
@@ -40,7 +40,8 @@ pub fn scopes_digest(scopes: &Scopes) -> u64 {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Terms {
-    /// Frameworks whose services the agent keeps, because the master has no record of them, such as after it lost its disk.
+    /// Frameworks whose services the agent keeps, because the master has no record of them, such as after it lost its
+    /// disk.
     pub kept_frameworks: BTreeSet<FrameworkId>,
     /// True if the agent keeps its routes to tasks, because the master still waits for agents to report theirs.
     pub keeps_places: bool,
@@ -72,8 +73,8 @@ impl HeldRoutes {
 }
 
 impl Routes {
-    /// Returns the routes of a master, with the parts of an agent's routes that `terms` keep. The master's services take
-    /// precedence for numbers and published ports.
+    /// Returns the routes of a master, with the parts of an agent's routes that `terms` keep. The master's services
+    /// take precedence for numbers and published ports.
     #[must_use]
     pub fn keeping(mut self, held: &Routes, terms: &Terms) -> Routes {
         let ports = |service: &Service| -> Vec<_> {

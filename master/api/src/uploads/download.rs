@@ -53,7 +53,8 @@ impl Download {
         }
     }
 
-    /// Returns the next piece. `None`: the upload is complete, and matches its digest. Pieces must not be used before that.
+    /// Returns the next piece. `None`: the upload is complete, and matches its digest. Pieces must not be used before
+    /// that.
     ///
     /// # Errors
     /// Fails if no keeper sends the piece, or the content is wrong.

@@ -1,8 +1,9 @@
 //! Uploads: files that the masters store, and that tasks name as `cluster://DIGEST/NAME`.
 //!
 //! A client sends an upload to the leading master, with [`SendUpload`](crate::master::SendUpload). Every master has a
-//! process [`KEEPER`], which reports its files to the leader, copies the missing ones from other keepers, and serves them.
-//! Readers get a [`Location`] from the leader, which checks their permission, and then [download](Download) from any keeper.
+//! process [`KEEPER`], which reports its files to the leader, copies the missing ones from other keepers, and serves
+//! them. Readers get a [`Location`] from the leader, which checks their permission, and then [download](Download) from
+//! any keeper.
 
 mod download;
 
@@ -41,15 +42,15 @@ crate::rights! {
     RIGHTS of Keeping { Serve: ReadPiece, CheckUpload; }
 }
 
-/// Returns the roles whose uploads a task of `role` may name, the nearest first: its own and those above. Tasks of a scheduler
-/// in `*` have another role while they have volumes, and keep their uploads there.
+/// Returns the roles whose uploads a task of `role` may name, the nearest first: its own and those above. Tasks of a
+/// scheduler in `*` have another role while they have volumes, and keep their uploads there.
 pub fn usable_roles(role: &Role) -> impl Iterator<Item = Role> + use<> {
     let any = Some(Role::any()).filter(|any| any.for_volumes() == *role);
     std::iter::successors(Some(role.clone()), Role::parent).chain(any)
 }
 
-/// Returns the entry of [`SetUploads`](crate::master::SetUploads) that stands for the upload of one role. It has the form of a
-/// digest, so that masters of 0.1.5 can read and store the list.
+/// Returns the entry of [`SetUploads`](crate::master::SetUploads) that stands for the upload of one role. It has the
+/// form of a digest, so that masters of 0.1.5 can read and store the list.
 pub fn in_role(digest: UploadDigest, role: &Role) -> UploadDigest {
     Hasher::digest_of(format!("{digest} {role}").as_bytes())
 }
@@ -361,8 +362,8 @@ pub enum NoPiece {
     Read(String),
 }
 
-/// The files of a keeper. A keeper has one open report at a time, and deletes the files that the answer names before it sends
-/// the next one.
+/// The files of a keeper. A keeper has one open report at a time, and deletes the files that the answer names before it
+/// sends the next one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct KeeperReport {

@@ -15,8 +15,8 @@
 //! ```
 //!
 //! The numbers are those of the protobuf fields. Fields that Apache Mesos does not have begin at 1000. A message has up
-//! to 64 fields, because the decoder stores which it has seen in a single word. All members of a `oneof` are declared as
-//! `Option`.
+//! to 64 fields, because the decoder stores which it has seen in a single word. All members of a `oneof` are declared
+//! as `Option`.
 
 /// Declares messages. See [the module](self).
 macro_rules! message {

@@ -16,7 +16,8 @@ pub const VOLUME_DRIVER: &str = "tepui";
 pub struct TaskMount {
     /// The volume and its path.
     pub mount: VolumeMount,
-    /// Role of the volume. The master sets it and the id at the launch, whatever the framework has sent. `None`: it has not.
+    /// Role of the volume. The master sets it and the id at the launch, whatever the framework has sent. `None`: it has
+    /// not.
     pub role: Option<Role>,
 }
 

@@ -27,8 +27,8 @@ impl From<&TaskRequest> for Request {
     }
 }
 
-/// Converts the requests of a framework. Returns `None` if none has a count: they have no effect, as in Apache Mesos. An
-/// empty list means that the framework needs nothing.
+/// Converts the requests of a framework. Returns `None` if none has a count: they have no effect, as in Apache Mesos.
+/// An empty list means that the framework needs nothing.
 pub(super) fn requests(
     framework_id: FrameworkId,
     messages: &[Request],

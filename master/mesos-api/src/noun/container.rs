@@ -85,7 +85,8 @@ enumeration! {
 }
 
 impl ContainerInfo {
-    /// Returns a container with an image, named as for `docker pull`. `cached`: an image that was pulled earlier may be used.
+    /// Returns a container with an image, named as for `docker pull`. `cached`: an image that was pulled earlier may be
+    /// used.
     pub fn in_image(name: &str, cached: bool) -> ContainerInfo {
         let docker = DockerImage { name: name.to_owned(), ..DockerImage::default() };
         let image = Image {

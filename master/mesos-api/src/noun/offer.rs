@@ -37,9 +37,11 @@ message! {
         2 count: u32,
         /// Constraints of the request with WITH and WITHOUT, which the master has checked.
         3 checked: Vec<String>,
-        /// Set if the resources are guaranteed to other roles: only tasks with the label `tepui.priority` = `low` can use them.
+        /// Set if the resources are guaranteed to other roles: only tasks with the label `tepui.priority` = `low` can
+        /// use them.
         4 lent: Option<bool>,
-        /// Maximum duration of tasks that can use the resources, because others need them later. By default, any task can.
+        /// Maximum duration of tasks that can use the resources, because others need them later. By default, any task
+        /// can.
         5 max_completion_time: Option<DurationInfo>,
     }
 

@@ -1,5 +1,5 @@
-//! The resource provider API of Apache Mesos, used between a provider and its agent. Agents of this project do not serve
-//! it.
+//! The resource provider API of Apache Mesos, used between a provider and its agent. Agents of this project do not
+//! serve it.
 
 pub mod call;
 pub mod event;

@@ -1,7 +1,7 @@
 //! Measures how the allocator shares a cluster among jobs of mixed sizes, and prints the figures beside their targets.
 //!
-//! `cargo bench -p simulation -- [WORKLOAD]... [LOG.swf]`. Without arguments, all generated workloads run. The exit code is 1 if a
-//! target is missed.
+//! `cargo bench -p simulation -- [WORKLOAD]... [LOG.swf]`. Without arguments, all generated workloads run. The exit
+//! code is 1 if a target is missed.
 
 mod offers;
 mod random;

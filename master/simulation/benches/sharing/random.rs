@@ -1,7 +1,7 @@
 //! The Mersenne Twister MT19937, and the distributions of the workloads.
 //!
-//! Targets apply to certain seeds, so the numbers must never change. Those of `rand` may change with each release. These are
-//! the numbers of Python's `random.Random(seed)`, so a model in Python can use the same jobs.
+//! Targets apply to certain seeds, so the numbers must never change. Those of `rand` may change with each release.
+//! These are the numbers of Python's `random.Random(seed)`, so a model in Python can use the same jobs.
 
 /// Number of words in the state.
 const WORDS: usize = 624;

@@ -219,8 +219,8 @@ impl Generator {
     }
 }
 
-/// Returns the jobs with time limits of the log of HPC2N, on its 120 agents with 2 CPUs. Their submissions are compressed to a
-/// load of 85 %, and their users form three groups with equal weights.
+/// Returns the jobs with time limits of the log of HPC2N, on its 120 agents with 2 CPUs. Their submissions are
+/// compressed to a load of 85 %, and their users form three groups with equal weights.
 pub(crate) fn hpc2n(text: &str) -> Result<Workload> {
     let mut jobs = Log::parse(text)?.jobs;
     jobs.retain(|job| job.time_limit.is_some() && job.processors <= 240);

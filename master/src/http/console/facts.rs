@@ -51,8 +51,8 @@ struct OpenPage {
     told: u64,
 }
 
-/// `GET /console/events?tasks=COUNT`: SUBSCRIBE events, and between them `{"type": "FACTS", "facts"}`. The first event contains
-/// an [overview].
+/// `GET /console/events?tasks=COUNT`: SUBSCRIBE events, and between them `{"type": "FACTS", "facts"}`. The first event
+/// contains an [overview].
 pub(super) fn events(
     master: &mut MasterProcess,
     request: Request,
@@ -156,8 +156,8 @@ impl MasterProcess {
         });
     }
 
-    /// Returns the resources that tasks use in the cluster and on each agent. A console that does not see all tasks cannot add
-    /// them up itself.
+    /// Returns the resources that tasks use in the cluster and on each agent. A console that does not see all tasks
+    /// cannot add them up itself.
     fn used_of_agents(&self) -> Value {
         let numbers = |amounts: &ResourceQuantities| -> Value {
             let number = |amount: Scalar| amount.thousandths() as f64 / 1_000.0;

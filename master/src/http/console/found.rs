@@ -1,5 +1,5 @@
-//! Tasks and machines of a large cluster, which the [overview](super::overview) lacks. A page of the console requests what it
-//! shows.
+//! Tasks and machines of a large cluster, which the [overview](super::overview) lacks. A page of the console requests
+//! what it shows.
 
 use std::cmp::Reverse;
 

@@ -71,8 +71,8 @@ pub(super) fn serve(
     later.into()
 }
 
-/// `GET /console/survey`: the state of each master, for `tepui status` with an access token. Such a client cannot ask the
-/// masters itself.
+/// `GET /console/survey`: the state of each master, for `tepui status` with an access token. Such a client cannot ask
+/// the masters itself.
 pub(super) fn survey(
     master: &mut MasterProcess,
     request: Request,

@@ -1,8 +1,8 @@
 //! The state of the cluster for a console.
 //!
-//! An ordinary cluster is sent as a whole, except for most [ended tasks](super::ended). Of a large one, a console first gets
-//! sums, the tasks of small frameworks, and tasks that need attention. It requests the [others](super::found) for the page
-//! that shows them.
+//! An ordinary cluster is sent as a whole, except for most [ended tasks](super::ended). Of a large one, a console first
+//! gets sums, the tasks of small frameworks, and tasks that need attention. It requests the [others](super::found) for
+//! the page that shows them.
 
 use std::collections::{BTreeMap, BTreeSet};
 

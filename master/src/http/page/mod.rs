@@ -146,7 +146,8 @@ impl Page {
         self.pause().await;
     }
 
-    /// Returns what a client may see. If it takes long to remove the rest, this happens outside of the master's process.
+    /// Returns what a client may see. If it takes long to remove the rest, this happens outside of the master's
+    /// process.
     pub(crate) async fn visible(&mut self, snapshot: ClientSnapshot) -> Snapshot {
         self.work(LOOK * snapshot.hidden_max()).await;
         snapshot.visible()

@@ -1,5 +1,5 @@
-//! Proxy for clients that can only reach the master, such as browsers: `/agents/ID/…` leads to the files, statistics and
-//! sessions of agents, `/schedulers/ID/…` to the APIs of schedulers, and `/programs/…` to deployed programs.
+//! Proxy for clients that can only reach the master, such as browsers: `/agents/ID/…` leads to the files, statistics
+//! and sessions of agents, `/schedulers/ID/…` to the APIs of schedulers, and `/programs/…` to deployed programs.
 
 mod program_request;
 pub(super) mod programs;
@@ -66,8 +66,8 @@ const PATIENCE: Duration = Duration::from_secs(10);
 const MESSAGE_PATIENCE: Duration = Duration::from_secs(30);
 /// Maximum number of parts that wait for a slow browser.
 const PIECES_MAX: usize = 4;
-/// Maximum length in bytes of a response that is passed on even if its client has lost its access meanwhile. The client has to
-/// learn the outcome of a request that was permitted.
+/// Maximum length in bytes of a response that is passed on even if its client has lost its access meanwhile. The client
+/// has to learn the outcome of a request that was permitted.
 const SHORT_MAX: u64 = 1 << 20;
 
 /// A request that the master passes on to an agent or a scheduler.
@@ -202,8 +202,8 @@ fn below(request: &Request, root: &str) -> Result<(String, String), ApiError> {
     named.ok_or_else(|| super::v0::not_found(request))
 }
 
-/// Returns the rest of a path without outer slashes. Generated clients encode all of it as one component, which is undone here.
-/// Any other path stays as it is, because names of apps can contain encoded slashes.
+/// Returns the rest of a path without outer slashes. Generated clients encode all of it as one component, which is
+/// undone here. Any other path stays as it is, because names of apps can contain encoded slashes.
 fn with_slashes(rest: &str) -> String {
     let rest = rest.trim_matches('/');
     if rest.contains('/') {

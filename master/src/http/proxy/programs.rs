@@ -1,5 +1,6 @@
-//! `/programs/ROLE/NAME/`: the page of a deployed program, and its data. The master checks the rights of the client, and asks the
-//! tasks of the program on the ports of their nodes, with credentials that it derives from the program's key.
+//! `/programs/ROLE/NAME/`: the page of a deployed program, and its data. The master checks the rights of the client,
+//! and asks the tasks of the program on the ports of their nodes, with credentials that it derives from the program's
+//! key.
 //!
 //! | path below the page | answered by | needs |
 //! | --- | --- | --- |
@@ -159,7 +160,8 @@ impl MasterProcess {
         self.needs(&action).check(client)
     }
 
-    /// Returns the nodes that can answer a path, the preferred one first, and the endpoint in it. `None`: the path is unknown.
+    /// Returns the nodes that can answer a path, the preferred one first, and the endpoint in it. `None`: the path is
+    /// unknown.
     fn tasks_for<'p>(
         &self,
         record: &ProgramRecord,

@@ -1,7 +1,7 @@
 //! `GET /agents/ADDRESS/session`: a session of a client that is not a node. See [`api::web_session`].
 //!
-//! The agent gets the first message over HTTP, with the name of the client, and then exchanges messages with a process of the
-//! master.
+//! The agent gets the first message over HTTP, with the name of the client, and then exchanges messages with a process
+//! of the master.
 
 use std::net::SocketAddr;
 use std::time::Duration;

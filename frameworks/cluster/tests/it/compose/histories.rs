@@ -1,5 +1,6 @@
-//! Seeded sequences of the commands that Docker lacks: renames of volumes, rollbacks, `abandon` and `reattach`. A command may be
-//! refused. If it is not, all instances start, and each has the volume that it had before, unless the command names another one.
+//! Seeded sequences of the commands that Docker lacks: renames of volumes, rollbacks, `abandon` and `reattach`. A
+//! command may be refused. If it is not, all instances start, and each has the volume that it had before, unless the
+//! command names another one.
 
 use std::collections::BTreeSet;
 

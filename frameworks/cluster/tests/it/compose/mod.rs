@@ -1,6 +1,6 @@
-//! Seeded sequences of edits, Compose commands and crashes. After each command, every task has the data that it would have with
-//! Docker, or the command was refused for a reason that the model confirms, and has changed nothing.
-//! Each command is interrupted after a random request, and then repeated.
+//! Seeded sequences of edits, Compose commands and crashes. After each command, every task has the data that it would
+//! have with Docker, or the command was refused for a reason that the model confirms, and has changed nothing. Each
+//! command is interrupted after a random request, and then repeated.
 
 mod client;
 mod docker;

@@ -54,8 +54,8 @@ fn kill_of_a_million_runs_is_one_record() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
-    /// Jobs with few runs store each killed run, larger ones store the kill. In both cases no run starts after the kill,
-    /// and each has its result, also if the queue crashes before or after the launched runs have ended.
+    /// Jobs with few runs store each killed run, larger ones store the kill. In both cases no run starts after the
+    /// kill, and each has its result, also if the queue crashes before or after the launched runs have ended.
     #[test]
     fn runs_of_a_killed_job_never_start_again(
         seed in 0_u64..1_000_000,

@@ -240,7 +240,8 @@ impl Worker for Batch {
     }
 }
 
-/// Returns agents with four CPUs, on which `first` runs, then an urgent item with `cpus` waits, and small ones behind it.
+/// Returns agents with four CPUs, on which `first` runs, then an urgent item with `cpus` waits, and small ones behind
+/// it.
 fn overtaken(agents: u32, first: (u32, u64), cpus: u32, small: u64) -> Stage<Batch> {
     let make = || Batch(WorkQueue::new("q").priority(|work: &(i32, u32, u64)| work.0));
     let add = |stage: Stage<Batch>, number| {

@@ -91,8 +91,8 @@ fn cluster() -> Stage<ServiceScheduler> {
     stage
 }
 
-/// Starts a project and updates it. Returns what users can observe: names and ports, stored files, and the tasks with their
-/// times. Labels do not count, since they change nothing by themselves.
+/// Starts a project and updates it. Returns what users can observe: names and ports, stored files, and the tasks with
+/// their times. Labels do not count, since they change nothing by themselves.
 fn behaviour(file: &Value) -> Result<Vec<String>, String> {
     let (mut stage, mut seen) = (cluster(), Vec::new());
     let mut healthy: BTreeSet<TaskId> = BTreeSet::new();

@@ -12,8 +12,8 @@ use super::Project;
 use crate::app::Flaw;
 
 impl Project {
-    /// Returns the variables of a service: `environment` over the files of `env_file`, of which the last one wins. A file
-    /// can refer to the variables of the project, of `environment` and of earlier lines and files, in this order.
+    /// Returns the variables of a service: `environment` over the files of `env_file`, of which the last one wins. A
+    /// file can refer to the variables of the project, of `environment` and of earlier lines and files, in this order.
     ///
     /// # Errors
     /// Fails if a file is missing or invalid.
@@ -106,7 +106,8 @@ impl Project {
     }
 }
 
-/// Parser of a file. It takes the file's entry in the list, and its text. It returns the variables that are used but not set.
+/// Parser of a file. It takes the file's entry in the list, and its text. It returns the variables that are used but
+/// not set.
 type Parse<'a> = &'a mut dyn FnMut(&Value, &str) -> Result<BTreeSet<String>, String>;
 
 /// Calls `parse` for each file that a service lists under `key`, except for optional files that do not exist.

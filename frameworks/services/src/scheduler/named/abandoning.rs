@@ -169,7 +169,8 @@ impl ServiceScheduler {
         self.check_owners(apps.map(|app| &app.id), calls)
     }
 
-    /// Checks that all apps mount these volumes by their present names. New volumes only take the place of abandoned ones by name.
+    /// Checks that all apps mount these volumes by their present names. New volumes only take the place of abandoned
+    /// ones by name.
     fn check_present_names<'a>(
         &self,
         volumes: impl Iterator<Item = &'a NamedVolume>,
@@ -237,7 +238,8 @@ impl ServiceScheduler {
         let mounts = slots.map(|(app, slot)| app.externals().map(move |(_, it)| it.name_for(slot)));
         let mounts: Vec<Vec<String>> = mounts.map(Iterator::collect).collect();
         let (mut returns, mut seen) = (Vec::new(), BTreeSet::new());
-        // Copies that `tepui volumes --use` has abandoned only have a date, which does not show that they belong together.
+        // Copies that `tepui volumes --use` has abandoned only have a date, which does not show that they belong
+        // together.
         let ending = &volume[name.len()..];
         let together = own().filter(|it| {
             it.label.is_abandoned && it.agent_id == found.agent_id && ending.contains('T')

@@ -199,8 +199,8 @@ impl ServiceScheduler {
         Ok(())
     }
 
-    /// Checks that a claim takes no renamed volume from an app that the change does not contain. A name stands for the same volume
-    /// in all apps, so that app would change to the volume that has the name now.
+    /// Checks that a claim takes no renamed volume from an app that the change does not contain. A name stands for the
+    /// same volume in all apps, so that app would change to the volume that has the name now.
     ///
     /// # Errors
     /// An unchanged app still mounts a renamed volume by a name in the claim.

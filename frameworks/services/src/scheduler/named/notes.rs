@@ -38,8 +38,8 @@ impl std::fmt::Display for Place {
     }
 }
 
-/// Returns a text for each volume that an app shares with another project only because their default names are the same, as for
-/// `db_data` of `shop` and `data` of `shop_db`.
+/// Returns a text for each volume that an app shares with another project only because their default names are the
+/// same, as for `db_data` of `shop` and `data` of `shop_db`.
 fn volumes_of_other_projects(app: &App, draft: &Draft) -> impl Iterator<Item = String> {
     app.externals().filter(|(_, it)| !it.must_exist).filter_map(|(_, external)| {
         let (project, name) = (draft.request.project.as_ref()?, external.name_for(1));

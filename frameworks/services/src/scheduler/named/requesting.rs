@@ -23,8 +23,8 @@ use crate::scheduler::{Refused, ServiceScheduler, asking_agents, claiming};
 
 /// Maximum time for the master to list its volumes.
 const LIST: Duration = Duration::from_secs(8);
-/// Maximum time until a scheduler that has just started knows the disks of agents: it waits for missing agents, and stops
-/// waiting at its next survey.
+/// Maximum time until a scheduler that has just started knows the disks of agents: it waits for missing agents, and
+/// stops waiting at its next survey.
 const STARTING: Duration =
     Duration::from_millis(AWAITED_MS + 1_000).saturating_add(crate::scheduler::SURVEY);
 /// Interval at which that is checked.
@@ -47,7 +47,8 @@ pub(in crate::scheduler) async fn refresh_volumes(
     Ok(())
 }
 
-/// Updates the list of volumes before a change without a claim, if it has any: one may have been renamed since the last survey.
+/// Updates the list of volumes before a change without a claim, if it has any: one may have been renamed since the last
+/// survey.
 ///
 /// # Errors
 /// Fails if the scheduler has ended.
@@ -60,7 +61,8 @@ pub(crate) async fn refresh_known_volumes(
     }
 }
 
-/// Claims the named volumes of an app that is not stored, for a task of the client, and chooses its image as `up` would.
+/// Claims the named volumes of an app that is not stored, for a task of the client, and chooses its image as `up`
+/// would.
 ///
 /// # Errors
 /// Fails if the app is invalid, or the volumes are refused.
@@ -129,7 +131,8 @@ impl ServiceScheduler {
         Ok((wanted, Claimed { digest, ..Claimed::default() }))
     }
 
-    /// Adds the volumes of their images to the apps of a project, and keeps those of earlier releases that cannot get one name.
+    /// Adds the volumes of their images to the apps of a project, and keeps those of earlier releases that cannot get
+    /// one name.
     pub(in crate::scheduler) fn complete_volumes(&self, draft: &mut Draft) {
         for app in draft.change.apps.values_mut().flatten().filter(|_| draft.group.is_some()) {
             if self.stored(&app.id).is_some() && draft.request.existing == Existing::Kept {

@@ -62,7 +62,8 @@ fn add_mount(volume: &mut WantedVolume, app: &App, slot: u32, mount: &Volume) {
     }
 }
 
-/// Returns the claim for the named volumes of apps in a role. New volumes belong to the project and the user of the first app.
+/// Returns the claim for the named volumes of apps in a role. New volumes belong to the project and the user of the
+/// first app.
 pub fn claim_for(role: &Role, apps: &[&App]) -> Wanted {
     let mut wanted = Wanted::new(role.clone());
     let mut volumes: BTreeMap<String, WantedVolume> = BTreeMap::new();
@@ -102,7 +103,8 @@ impl ServiceScheduler {
     /// Returns the claim for the named volumes of a request.
     ///
     /// # Errors
-    /// Fails if the client may not use the volumes that an earlier release has created, or an app would start without them.
+    /// Fails if the client may not use the volumes that an earlier release has created, or an app would start without
+    /// them.
     pub(in crate::scheduler) fn wanted_volumes(
         &self,
         draft: &Draft,

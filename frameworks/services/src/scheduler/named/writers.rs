@@ -25,7 +25,8 @@ impl ServiceScheduler {
         self.stored(&app.id).or_else(|| self.last_definition(&app.id).filter(|_| gets_data()))
     }
 
-    /// Returns the stored definition of an app, or that of the removed app whose data it gets, in volumes of either kind.
+    /// Returns the stored definition of an app, or that of the removed app whose data it gets, in volumes of either
+    /// kind.
     pub(in crate::scheduler) fn last_with_data(&self, app: &App) -> Option<&App> {
         let has_data =
             |name: &String| self.named.with_name(name).is_some_and(NamedVolume::has_data);

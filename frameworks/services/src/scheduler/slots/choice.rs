@@ -142,8 +142,8 @@ impl ServiceScheduler {
         })
     }
 
-    /// Starts a slot with a volume that no instance uses, on the machine that has it. The slot abandons its other volumes.
-    /// Returns the home.
+    /// Starts a slot with a volume that no instance uses, on the machine that has it. The slot abandons its other
+    /// volumes. Returns the home.
     ///
     /// # Errors
     /// See [`ServiceScheduler::reattach_to`].
@@ -151,12 +151,12 @@ impl ServiceScheduler {
         self.reattach_to(volume, None, None, calls)
     }
 
-    /// Like [`reattach`](Self::reattach). `to`: the app whose slot with the same number gets the volume. It need not exist
-    /// yet. `None`: the app that had the volume. `host`: host name or ID of the agent, if several have a copy.
+    /// Like [`reattach`](Self::reattach). `to`: the app whose slot with the same number gets the volume. It need not
+    /// exist yet. `None`: the app that had the volume. `host`: host name or ID of the agent, if several have a copy.
     ///
     /// # Errors
-    /// Fails if the volume is in use, does not fit the definition of the app, or is on a machine that cannot run the instance.
-    /// Then the present instance continues.
+    /// Fails if the volume is in use, does not fit the definition of the app, or is on a machine that cannot run the
+    /// instance. Then the present instance continues.
     pub fn reattach_to(
         &mut self,
         volume: &str,
@@ -257,7 +257,8 @@ impl ServiceScheduler {
     }
 }
 
-/// Checks that the client may decide about the volumes of a home. A present app with the same ID can belong to another user.
+/// Checks that the client may decide about the volumes of a home. A present app with the same ID can belong to another
+/// user.
 fn check_user_of(home: &Home, calls: &Calls) -> Result<(), Refused> {
     let owned = calls.check_owner(home.user.as_deref());
     owned.map_err(|why| Refused::LeftByOther(home.app.clone(), why))

@@ -12,7 +12,8 @@ impl ServiceScheduler {
     /// Checks that an app can use the volumes that exist for its ID.
     ///
     /// # Errors
-    /// Fails if the app renames volumes, has none, needs other disks or smaller volumes, excludes their machine, or needs a choice between volumes.
+    /// Fails if the app renames volumes, has none, needs other disks or smaller volumes, excludes their machine, or
+    /// needs a choice between volumes.
     pub(in crate::scheduler) fn check_volumes(&self, app: &App) -> Result<(), Refused> {
         self.check_found(app)?;
         if app.keeps_data() {
@@ -101,8 +102,8 @@ impl ServiceScheduler {
         }
     }
 
-    /// Checks that the client may use or delete the volumes of removed apps. `path`: a removed app, or a group with removed
-    /// apps.
+    /// Checks that the client may use or delete the volumes of removed apps. `path`: a removed app, or a group with
+    /// removed apps.
     ///
     /// # Errors
     /// Fails if the volumes belong to another user.
@@ -130,8 +131,8 @@ impl ServiceScheduler {
     }
 
     /// Returns each volume of an app with its smallest size among the instances, and the home that has this size. Other
-    /// instances may have larger volumes, because an update was undone before it had enlarged all of them. These volumes
-    /// keep their size, whatever the definition says.
+    /// instances may have larger volumes, because an update was undone before it had enlarged all of them. These
+    /// volumes keep their size, whatever the definition says.
     fn smallest_volumes(&self, app: &App) -> Vec<(&Home, DataVolume)> {
         let is_used = |home: &&Home| home.slot <= app.instances;
         let has_used = self.slots.of_app(&app.id).any(|home| is_used(&home));

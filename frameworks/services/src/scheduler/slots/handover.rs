@@ -1,7 +1,7 @@
 //! Gives names to the volumes that earlier releases have created for the slots of a project.
 //!
-//! A claim names such a volume where it is. Its home keeps it for as long as a definition mounts it as a persistent volume, and
-//! only the list of the master ends that. So the data is found after a crash at any point.
+//! A claim names such a volume where it is. Its home keeps it for as long as a definition mounts it as a persistent
+//! volume, and only the list of the master ends that. So the data is found after a crash at any point.
 
 use std::collections::HashMap;
 
@@ -74,7 +74,8 @@ impl ServiceScheduler {
         earlier
     }
 
-    /// Keeps a persistent volume for each instance of an app that an earlier release has given one each. Returns their keys.
+    /// Keeps a persistent volume for each instance of an app that an earlier release has given one each. Returns their
+    /// keys.
     pub(crate) fn keep_separate_volumes(&self, app: &mut App) -> Vec<String> {
         if self.slots.of_app(&app.id).filter(|it| !it.volumes.is_empty()).count() < 2 {
             return Vec::new();
@@ -250,7 +251,8 @@ impl ServiceScheduler {
         }
     }
 
-    /// Checks that no persistent volume of an app would take the place of a named one, as in the apps of earlier clients.
+    /// Checks that no persistent volume of an app would take the place of a named one, as in the apps of earlier
+    /// clients.
     ///
     /// # Errors
     /// Fails with the first such volume.

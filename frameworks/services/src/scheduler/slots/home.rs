@@ -23,8 +23,8 @@ pub struct Home {
     pub agent_id: AgentId,
     /// Host name of the agent.
     pub hostname: String,
-    /// Volumes of the slot, also those that its app no longer mounts. One that is added to a home with data is listed once a
-    /// task has run with it. Their paths are empty if only the agent knew them, until the slot starts.
+    /// Volumes of the slot, also those that its app no longer mounts. One that is added to a home with data is listed
+    /// once a task has run with it. Their paths are empty if only the agent knew them, until the slot starts.
     pub volumes: Vec<DataVolume>,
     /// User of the app, who owns the volumes when it is removed. `None`: the user of the scheduler.
     #[serde(default)]
@@ -100,8 +100,8 @@ impl Home {
         }
     }
 
-    /// Returns an unused home with a volume of an agent, and the other volumes of its slot. Its user is unknown. `None`: it
-    /// is not the volume of a slot.
+    /// Returns an unused home with a volume of an agent, and the other volumes of its slot. Its user is unknown.
+    /// `None`: it is not the volume of a slot.
     pub(super) fn of_volume(volume: &Resource, agent: &AgentSummary) -> Option<Home> {
         let (app, slot) = slot_of(volume)?.rsplit_once('.')?;
         let mut home = Home {

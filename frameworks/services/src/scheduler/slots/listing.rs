@@ -83,8 +83,8 @@ impl<'a> Listing<'a> {
         away.map(|it| it.hostname.clone()).collect()
     }
 
-    /// Returns the new agent of the machine of a home. `None`: the former agent is still listed, or not exactly one agent with
-    /// its host name has the home.
+    /// Returns the new agent of the machine of a home. `None`: the former agent is still listed, or not exactly one
+    /// agent with its host name has the home.
     pub(super) fn namesake(&self, home: &Home) -> Option<&'a AgentSummary> {
         if self.agents.contains_key(&home.agent_id) {
             return None;
@@ -96,8 +96,8 @@ impl<'a> Listing<'a> {
         (is_only && is_connected(first.state)).then_some(first)
     }
 
-    /// Returns the agent that has taken over the disk of a home. `None`: the former agent is still listed, so that another
-    /// one may have a copy, or not exactly one has the home.
+    /// Returns the agent that has taken over the disk of a home. `None`: the former agent is still listed, so that
+    /// another one may have a copy, or not exactly one has the home.
     pub(super) fn successor(&self, home: &Home) -> Option<&'a AgentSummary> {
         if self.agents.contains_key(&home.agent_id) {
             return None;
@@ -108,8 +108,8 @@ impl<'a> Listing<'a> {
         (is_only && is_connected(first.state)).then_some(first)
     }
 
-    /// Returns the volumes of slots in a role that none of `known` has on their agent. Volumes of the same slot and agent
-    /// form one home. `is_named`: whether a volume of an agent has a name, and so belongs to no slot.
+    /// Returns the volumes of slots in a role that none of `known` has on their agent. Volumes of the same slot and
+    /// agent form one home. `is_named`: whether a volume of an agent has a name, and so belongs to no slot.
     pub(super) fn unknown<'h>(
         &self,
         role: &Role,

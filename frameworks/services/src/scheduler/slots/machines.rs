@@ -15,8 +15,8 @@ use crate::path::PathId;
 use crate::scheduler::ServiceScheduler;
 use crate::scheduler::launch::as_offer;
 
-/// Maximum time for which a scheduler that has just started waits for agents that the master awaits, in milliseconds. After
-/// a restore, the master lists the volumes that they had at the time of the snapshot.
+/// Maximum time for which a scheduler that has just started waits for agents that the master awaits, in milliseconds.
+/// After a restore, the master lists the volumes that they had at the time of the snapshot.
 pub(in crate::scheduler) const AWAITED_MS: u64 = 15_000;
 
 /// The agent of a home.
@@ -46,7 +46,8 @@ fn place_of(agent: &AgentSummary) -> AgentDetails {
     }
 }
 
-/// Returns an offer of what no task uses on an agent. `None`: it takes no tasks, or has no additional disk with free space.
+/// Returns an offer of what no task uses on an agent. `None`: it takes no tasks, or has no additional disk with free
+/// space.
 fn with_disks(agent: &AgentSummary) -> Option<Offer> {
     let is_on_disk = |it: &Resource| it.disk.as_ref().is_some_and(|disk| disk.source.is_some());
     // Reserved space is not available to new volumes.
@@ -110,8 +111,8 @@ impl ServiceScheduler {
         deployed.map(|it| &it.path).filter(|it| self.keeps_data(it))
     }
 
-    /// Requests a new list of agents before a deployment replaces instances with data. An operator may have deactivated their
-    /// machine since the last one.
+    /// Requests a new list of agents before a deployment replaces instances with data. An operator may have deactivated
+    /// their machine since the last one.
     pub(in crate::scheduler) fn refresh_machines<'a>(
         &mut self,
         mut apps: impl Iterator<Item = &'a PathId>,

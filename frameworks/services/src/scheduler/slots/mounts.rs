@@ -1,7 +1,7 @@
 //! Keeps the volumes of homes in line with definitions that add and drop volumes.
 //!
-//! A missing volume of a home with data is lost data. So an added volume is only recorded once a task has run with it. One
-//! that the app no longer mounts stays recorded for as long as its agent has it.
+//! A missing volume of a home with data is lost data. So an added volume is only recorded once a task has run with it.
+//! One that the app no longer mounts stays recorded for as long as its agent has it.
 
 use sdk::Calls;
 

@@ -53,7 +53,8 @@ pub struct AbsentSlot {
 }
 
 impl Slots {
-    /// Returns why it is uncertain which volumes are the newest of a slot. The slot must not start then, whatever is offered.
+    /// Returns why it is uncertain which volumes are the newest of a slot. The slot must not start then, whatever is
+    /// offered.
     pub(super) fn doubt(&self, app: &PathId, slot: u32) -> Option<Obstacle> {
         if !self.found_for(app, slot).is_empty() {
             return Some(Obstacle::Undecided);
@@ -105,7 +106,8 @@ impl ServiceScheduler {
         }
     }
 
-    /// Returns what the agent of a home lacks for an instance of `app`. `ports`: those of the predecessor, which become free.
+    /// Returns what the agent of a home lacks for an instance of `app`. `ports`: those of the predecessor, which become
+    /// free.
     pub(super) fn lack(&self, home: &Home, app: &App, ports: &[u16]) -> Option<Obstacle> {
         let machine = self.slots.machines.get(&home.agent_id);
         let machine = machine.filter(|it| it.is_listed)?;

@@ -37,7 +37,8 @@ pub struct AppVolume {
     /// Host name of the agent. Empty from schedulers of earlier versions.
     #[serde(default)]
     pub hostname: String,
-    /// True if the scheduler had no record of the volume on this agent. Its instance does not start until a user chooses.
+    /// True if the scheduler had no record of the volume on this agent. Its instance does not start until a user
+    /// chooses.
     #[serde(default)]
     pub undecided: bool,
     /// Description of this choice for people, with its commands. Empty unless `undecided`.
@@ -90,7 +91,8 @@ pub enum Unused {
 }
 
 impl ServiceScheduler {
-    /// Returns the last definition of the app of a home. Until that app exists, it is the one for which the volumes were made.
+    /// Returns the last definition of the app of a home. Until that app exists, it is the one for which the volumes
+    /// were made.
     pub(super) fn last_app_of(&self, home: &Home) -> Option<&App> {
         let wanted = self.service(&home.app).and_then(|it| it.wanted.as_ref());
         let app = wanted.map(|it| &it.app).or(self.removed.last(&home.app)).or_else(|| {

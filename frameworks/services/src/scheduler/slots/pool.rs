@@ -65,9 +65,9 @@ impl Pool<'_> {
         claimed.find_map(Result::ok).ok_or_else(missing)
     }
 
-    /// Takes an amount of a resource: of what is reserved for the slot already, and then of what is not reserved. If there
-    /// is too little, all of it is taken of what the operator has reserved for the role. `disk`: the disk with the space.
-    /// `None`: the work directory of the agent, or a resource other than disk space.
+    /// Takes an amount of a resource: of what is reserved for the slot already, and then of what is not reserved. If
+    /// there is too little, all of it is taken of what the operator has reserved for the role. `disk`: the disk with
+    /// the space. `None`: the work directory of the agent, or a resource other than disk space.
     pub(super) fn claim(
         &mut self,
         name: &ResourceName,

@@ -1,7 +1,7 @@
 //! Keeps the stored homes in line with the disks of the agents.
 //!
-//! The stored state can be older than the disks, and disks can be copied. So volumes that no home accounts for are stored as
-//! *found*, and their slot does not start until a user has chosen: see `choice.rs`.
+//! The stored state can be older than the disks, and disks can be copied. So volumes that no home accounts for are
+//! stored as *found*, and their slot does not start until a user has chosen: see `choice.rs`.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -87,7 +87,8 @@ impl Slots {
         }
     }
 
-    /// Forgets homes that no longer exist. `kept`: variables of those that their apps still need, even if their data is lost.
+    /// Forgets homes that no longer exist. `kept`: variables of those that their apps still need, even if their data is
+    /// lost.
     fn prune(&mut self, listing: &Listing<'_>, kept: &HashSet<String>, calls: &mut Calls) {
         let now_ms = calls.steady_ms();
         let (mut over, mut emptied, mut deleted_ms) = (Vec::new(), Vec::new(), BTreeMap::new());

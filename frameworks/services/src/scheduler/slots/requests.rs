@@ -95,8 +95,8 @@ impl ServiceScheduler {
         self.request_disks(volumes, request)
     }
 
-    /// Returns the requests for slots whose volumes are on additional disks. Offers only contain these if a request names
-    /// them, so there is one for each agent with suitable disks.
+    /// Returns the requests for slots whose volumes are on additional disks. Offers only contain these if a request
+    /// names them, so there is one for each agent with suitable disks.
     fn request_disks(&self, volumes: &[DataVolume], request: &TaskRequest) -> Vec<TaskRequest> {
         let agents = self.slots.disks.iter();
         let mut agents: Vec<(&Offer, Resources)> = agents
@@ -114,8 +114,8 @@ impl ServiceScheduler {
         if has_any_room {
             agents.retain(has_room);
         }
-        // Free resources may be offered to other frameworks at the moment, so the next agents are requested each time that
-        // the master has listed its agents.
+        // Free resources may be offered to other frameworks at the moment, so the next agents are requested each time
+        // that the master has listed its agents.
         if agents.len() > AGENTS_MAX {
             let next = self.slots.surveys * AGENTS_MAX % agents.len();
             agents.rotate_left(next);

@@ -1,5 +1,5 @@
-//! The ACCEPT that starts a slot: it reserves and creates what the home lacks, and releases the surplus. This covers the
-//! first start, a new size of the app, and whatever a crash has left over.
+//! The ACCEPT that starts a slot: it reserves and creates what the home lacks, and releases the surplus. This covers
+//! the first start, a new size of the app, and whatever a crash has left over.
 
 use sdk::placement::Unplaced;
 use types::{DiskInfo, Offer, Operation, Persistence, Resource, ResourceQuantities, Resources};
@@ -29,8 +29,8 @@ pub(in crate::scheduler) struct Needs<'a> {
     pub(in crate::scheduler) volumes: &'a [DataVolume],
 }
 
-/// Plans the start of a slot with resources of its home that are offered to `role`. `principal`: that of the framework, which
-/// the master compares.
+/// Plans the start of a slot with resources of its home that are offered to `role`. `principal`: that of the framework,
+/// which the master compares.
 ///
 /// # Errors
 /// Fails if a resource is missing, and returns which one.

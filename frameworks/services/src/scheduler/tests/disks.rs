@@ -1,5 +1,6 @@
-//! Seeded sequences of a database on machines whose disks are copied, moved and blocked, with restores of the scheduler's
-//! state and updates that are never sent. Unlike the stage, this cluster lists its agents and knows the data in each volume.
+//! Seeded sequences of a database on machines whose disks are copied, moved and blocked, with restores of the
+//! scheduler's state and updates that are never sent. Unlike the stage, this cluster lists its agents and knows the
+//! data in each volume.
 
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;

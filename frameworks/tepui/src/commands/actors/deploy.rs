@@ -52,8 +52,8 @@ const ENDING: Duration = Duration::from_secs(60);
 
 /// Runs the entities of a program on the cluster, or upgrades them one host after the other.
 ///
-/// Waits until the new version answers. If it fails three times or finds no room, the previous version continues. Options that
-/// you leave out keep their deployed values.
+/// Waits until the new version answers. If it fails three times or finds no room, the previous version continues.
+/// Options that you leave out keep their deployed values.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -96,7 +96,8 @@ pub(super) struct Args {
     /// Start this version even if it cannot read the stored entities, or finds fewer volumes than --replicas
     #[arg(long)]
     force: bool,
-    /// Operating system user to run as. Cannot change later [default: you, or with an access token the user of your grant]
+    /// Operating system user to run as. Cannot change later [default: you, or with an access token the user of your
+    /// grant]
     #[arg(long, value_name = "USER")]
     run_as: Option<String>,
     /// Number of copies of the store, each on another machine: 1, 3 or 5. Cannot change later [default: 3]
@@ -555,7 +556,8 @@ impl Deploying<'_> {
         }
     }
 
-    /// Changes an app, and waits until it is ready. Undoes the change if that fails. `existed`: the app has an earlier definition.
+    /// Changes an app, and waits until it is ready. Undoes the change if that fails. `existed`: the app has an earlier
+    /// definition.
     async fn apply(&mut self, part: Part, app: &Value, existed: bool) -> Result<AppView> {
         let (cluster, definition) = (self.cluster, typed(app)?);
         let apply = Apply {
@@ -643,8 +645,8 @@ impl Deploying<'_> {
         Ok(())
     }
 
-    /// Removes what a failed first deployment has created, unless it has hosts or stored entities. Never deletes volumes
-    /// that may have existed before: the scheduler can learn of them late.
+    /// Removes what a failed first deployment has created, unless it has hosts or stored entities. Never deletes
+    /// volumes that may have existed before: the scheduler can learn of them late.
     async fn discard(&mut self, earlier: &EarlierVolumes) -> Result<()> {
         let name = &self.before.name;
         let apps = self.cluster.apps(name).await?;

@@ -215,8 +215,8 @@ pub(super) async fn check_all(hosts: &AppView, access: &Access) -> Result<()> {
     Ok(())
 }
 
-/// Sends a request to a ready host of a program, and prints the answer. Tries the next host if that cannot repeat an effect.
-/// `id`: the idempotency key of a message.
+/// Sends a request to a ready host of a program, and prints the answer. Tries the next host if that cannot repeat an
+/// effect. `id`: the idempotency key of a message.
 pub(super) async fn print(
     hosts: &HostsFlags,
     name: &str,

@@ -10,7 +10,8 @@ use crate::output;
 /// Number of keys that are read at once.
 const PAGE: usize = 1000;
 
-/// Lists the entities of a deployed program as KIND/KEY: those that have stored something, or are running. Needs no host.
+/// Lists the entities of a deployed program as KIND/KEY: those that have stored something, or are running. Needs no
+/// host.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:

@@ -39,8 +39,8 @@ impl Apps {
     /// Returns the shape that a deployment with `--replicas` has to continue. `None`: there is no store.
     ///
     /// # Errors
-    /// Fails for [unlabelled](Apps::is_unlabelled) volumes, unless the user claims them by the number of their replicas.
-    /// `force` allows a higher number, because volumes may be lost.
+    /// Fails for [unlabelled](Apps::is_unlabelled) volumes, unless the user claims them by the number of their
+    /// replicas. `force` allows a higher number, because volumes may be lost.
     pub(super) fn shape_to_continue(
         &self,
         replicas: Option<u32>,
@@ -98,7 +98,8 @@ impl Apps {
     }
 }
 
-/// The volumes of the cluster at the start of a command, according to the master. The scheduler can learn of them later.
+/// The volumes of the cluster at the start of a command, according to the master. The scheduler can learn of them
+/// later.
 #[derive(Debug, Default)]
 pub(super) struct EarlierVolumes {
     /// Agents that were connected. Others may have any volume.

@@ -130,8 +130,8 @@ impl Listed {
     }
 }
 
-/// Returns the programs of the scheduler that the user has named, or else of all, and an error for each scheduler that has not
-/// listed them.
+/// Returns the programs of the scheduler that the user has named, or else of all, and an error for each scheduler that
+/// has not listed them.
 pub(super) async fn all(master: &Master, flag: &ServicesFlag) -> Result<(Vec<Listed>, Vec<Error>)> {
     let mut schedulers = master.frameworks().await?;
     schedulers.retain(|it| {

@@ -40,8 +40,9 @@ Examples:
 
 /// Deploys, shows and scales programs that run their actors on the cluster.
 ///
-/// The entities of a deployed program keep their state, and run until you remove it: see docs/ACTORS.md. libproc/durable/README.md
-/// explains how to write one. Other actors run as long as `main`: see frameworks/actors/README.md.
+/// The entities of a deployed program keep their state, and run until you remove it: see docs/ACTORS.md.
+/// libproc/durable/README.md explains how to write one. Other actors run as long as `main`: see
+/// frameworks/actors/README.md.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {

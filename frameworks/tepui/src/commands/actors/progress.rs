@@ -48,8 +48,8 @@ pub(super) struct Failed {
 }
 
 impl Cluster {
-    /// Waits until all instances of a changed app are ready. Returns its last view. With a `store`, prints how much of it
-    /// new hosts have checked.
+    /// Waits until all instances of a changed app are ready. Returns its last view. With a `store`, prints how much of
+    /// it new hosts have checked.
     pub(super) async fn follow(
         &self,
         part: Part,
@@ -150,8 +150,8 @@ impl Cluster {
         }
     }
 
-    /// Returns the reason that a failed task has printed. `None`: it has not exited by itself, or its output cannot be read.
-    /// The scheduler only adds this line to its message some time after the failure.
+    /// Returns the reason that a failed task has printed. `None`: it has not exited by itself, or its output cannot be
+    /// read. The scheduler only adds this line to its message some time after the failure.
     async fn last_words(&self, failure: &Failure) -> Option<String> {
         let framework_id = self.services.framework().await?;
         let task_id = failure.task_id.parse().ok()?;

@@ -14,7 +14,8 @@ pub(super) const FAILURES: usize = 3;
 const NO_ROOM: Duration = Duration::from_secs(3);
 /// Maximum time without progress while no instance starts or ends.
 const IDLE: Duration = Duration::from_secs(30);
-/// Maximum time without progress while an instance starts or ends. Covers a download, and the grace period of its checks.
+/// Maximum time without progress while an instance starts or ends. Covers a download, and the grace period of its
+/// checks.
 const SLOW: Duration = Duration::from_secs(300);
 /// Codes of reasons for waiting that end by themselves.
 const PASSING: [&str; 4] = ["OFFERED", "HELD", "PREEMPTING", "MASTER_STARTING"];
@@ -63,7 +64,8 @@ impl Rollout {
         }
     }
 
-    /// Returns true while a later change deploys another definition. If that fails, it may return to the one of this change.
+    /// Returns true while a later change deploys another definition. If that fails, it may return to the one of this
+    /// change.
     pub(super) fn is_replaced(&self) -> bool {
         self.replaced.is_some()
     }
@@ -83,8 +85,8 @@ impl Rollout {
         view.version <= self.change.version || own.runs_like(&view.app)
     }
 
-    /// Adds a view of the app. `waiting`: the master's reasons why its instances wait. `now`: time since the change. Returns
-    /// `None` while the outcome is open.
+    /// Adds a view of the app. `waiting`: the master's reasons why its instances wait. `now`: time since the change.
+    /// Returns `None` while the outcome is open.
     pub(super) fn look(
         &mut self,
         view: &AppView,

@@ -35,8 +35,8 @@ pub(super) fn machines(app: &App, agents: &[AgentSummary]) -> usize {
     names.len()
 }
 
-/// Names what the closest agent lacks for another instance, and the option that helps. `taken`: machines that cannot have
-/// another one. `None`: no agent lacks CPUs, memory or disk space.
+/// Names what the closest agent lacks for another instance, and the option that helps. `taken`: machines that cannot
+/// have another one. `None`: no agent lacks CPUs, memory or disk space.
 pub(super) fn advice(
     part: Part,
     app: &App,

@@ -82,8 +82,8 @@ pub(super) struct ShowArgs {
     hosts: HostsFlags,
 }
 
-/// Sets the number of hosts of a deployed program, or the minimum of a running one, whose other hosts end when they have no
-/// actors.
+/// Sets the number of hosts of a deployed program, or the minimum of a running one, whose other hosts end when they
+/// have no actors.
 #[derive(Debug, clap::Args)]
 pub(super) struct ScaleArgs {
     /// Name of the program, or id of its framework

@@ -1,4 +1,5 @@
-//! The work that waits in the store of a deployed program: `tepui actors show --waiting`, and the summary for the master.
+//! The work that waits in the store of a deployed program: `tepui actors show --waiting`, and the summary for the
+//! master.
 
 use std::time::Duration;
 

@@ -21,8 +21,8 @@ const ASK: Duration = Duration::from_secs(3);
 
 /// Builds the images of services on this machine.
 ///
-/// It uses $TEPUI_BUILDER, or the first of docker, podman and buildah that works. `up` builds too, and sends the images to
-/// the cluster.
+/// It uses $TEPUI_BUILDER, or the first of docker, podman and buildah that works. `up` builds too, and sends the images
+/// to the cluster.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:

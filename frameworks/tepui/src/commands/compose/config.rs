@@ -101,8 +101,8 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Converts the project for a cluster of several machines. If it can only run on this machine, that is a warning, except
-/// with `--apps`, whose output may be applied to any cluster.
+/// Converts the project for a cluster of several machines. If it can only run on this machine, that is a warning,
+/// except with `--apps`, whose output may be applied to any cluster.
 fn convert(flags: &ProjectFlags, args: &Args) -> Result<Converted> {
     let project = flags.select(&args.services, false)?;
     let Flaws(reasons) = match project.convert(Target::default(), &Disk) {

@@ -10,8 +10,8 @@ use crate::client::{Client as Master, MasterFlag};
 use crate::commands::kill::find_all;
 use crate::commands::services::{Client, ServicesFlag};
 
-/// Returns the framework with the tasks of a project, since several teams can have projects of the same name. `None`: any.
-/// `named`: the framework that the user has named. Also works while the scheduler is down.
+/// Returns the framework with the tasks of a project, since several teams can have projects of the same name. `None`:
+/// any. `named`: the framework that the user has named. Also works while the scheduler is down.
 ///
 /// # Errors
 /// Fails if the master does not answer, or tasks of another project run in the group.

@@ -24,11 +24,12 @@ pub(super) struct Args {
     /// Services to end [default: all]
     #[arg(id = "chosen", value_name = "SERVICE")]
     services: Vec<String>,
-    /// Delete the volumes that the file declares with their data, and the stored secrets and configs. Waits until they are deleted
+    /// Delete the volumes that the file declares with their data, and the stored secrets and configs. Waits until they
+    /// are deleted
     #[arg(long, short)]
     volumes: bool,
-    /// With -v, also delete the volumes of the project that the file or its active profiles do not declare. All services end
-    /// in any case
+    /// With -v, also delete the volumes of the project that the file or its active profiles do not declare. All
+    /// services end in any case
     #[arg(long)]
     remove_orphans: bool,
     /// Has no effect: agents remove unused images themselves

@@ -16,8 +16,8 @@ use crate::output;
 /// Options that select a project.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(super) struct ProjectFlags {
-    /// Compose file; - for standard input. Later ones are merged into earlier ones. Repeatable [default: $COMPOSE_FILE, or
-    /// compose.yaml here or in a directory above]
+    /// Compose file; - for standard input. Later ones are merged into earlier ones. Repeatable [default: $COMPOSE_FILE,
+    /// or compose.yaml here or in a directory above]
     #[arg(long = "file", short, value_name = "FILE")]
     files: Vec<PathBuf>,
     /// Name of the project [default: $COMPOSE_PROJECT_NAME, `name` in the file, or the name of the directory]

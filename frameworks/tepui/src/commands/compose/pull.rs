@@ -10,7 +10,8 @@ use crate::commands::services::{Client, ServicesFlag};
 use crate::workstation::Here;
 use crate::{commands, output};
 
-/// Looks up the images that the tags of services refer to now. The next `up` starts them, also for services with volumes.
+/// Looks up the images that the tags of services refer to now. The next `up` starts them, also for services with
+/// volumes.
 ///
 /// Running services do not change. Agents download an image when they start it.
 #[derive(Debug, clap::Args)]

@@ -13,7 +13,8 @@ use crate::workstation::Here;
 
 /// Replaces the instances of services, step by step, in the order of their dependencies. Completed services run again.
 ///
-/// Waits until the new instances are ready. Changes of the file and of images are not applied: `tepui compose up` does that.
+/// Waits until the new instances are ready. Changes of the file and of images are not applied: `tepui compose up` does
+/// that.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:

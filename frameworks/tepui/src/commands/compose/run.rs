@@ -32,7 +32,8 @@ use crate::schedulers::SchedulerFlag as _;
 use crate::variables::EnvFlags;
 use crate::workstation::Here;
 
-/// Runs a command in a new container with the image, variables, files and named volumes of a service, and exits with its exit code.
+/// Runs a command in a new container with the image, variables, files and named volumes of a service, and exits with
+/// its exit code.
 ///
 /// The services that it depends on are started first. The ports of the service are not published. The command gets
 /// standard input, which requires /bin/sh in the image, unless that input is /dev/null.
@@ -47,7 +48,8 @@ pub(super) struct Args {
     /// Service whose container is used
     #[arg(value_name = "SERVICE")]
     service: String,
-    /// Command to run. Put `--` before one that begins with an option of this command, such as --help [default: that of the service]
+    /// Command to run. Put `--` before one that begins with an option of this command, such as --help [default: that of
+    /// the service]
     #[arg(value_name = "COMMAND", trailing_var_arg = true, allow_hyphen_values = true)]
     command: Vec<String>,
     /// Use no terminal

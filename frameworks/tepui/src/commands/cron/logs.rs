@@ -193,8 +193,8 @@ async fn runs(client: &Client, args: &Args) -> Result<Vec<Run>> {
     Ok(runs)
 }
 
-/// Returns the frameworks whose jobs only share their names with those of a scheduler: all others, except for ended ones of its
-/// role, which may be its predecessors. Empty if the scheduler is unknown.
+/// Returns the frameworks whose jobs only share their names with those of a scheduler: all others, except for ended
+/// ones of its role, which may be its predecessors. Empty if the scheduler is unknown.
 async fn foreign_frameworks(
     client: &Client,
     cron: Option<&client::Client>,

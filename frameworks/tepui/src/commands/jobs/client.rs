@@ -51,7 +51,8 @@ impl Client {
         SchedulerClient::<Queue>::new(options).await.map(Client::from)
     }
 
-    /// Returns a job without its first `skip` runs, and waits for a queue that restarts. Fails if another job has its number now.
+    /// Returns a job without its first `skip` runs, and waits for a queue that restarts. Fails if another job has its
+    /// number now.
     pub(super) async fn poll(&self, target: Target, skip: u32) -> Result<JobView> {
         let job = self.ask_patiently(Show { target, skip }).await?;
         self.seen.check(job.id, job.submitted_ms)?;

@@ -29,8 +29,8 @@ const LISTING: Duration = Duration::from_secs(5);
 /// Code of the advice to submit tasks as urgent.
 const URGENT: &str = "URGENT";
 
-/// Removes the advice to use `--urgent` from the explanations of jobs if the queue would refuse it. The master does not know who
-/// has that right.
+/// Removes the advice to use `--urgent` from the explanations of jobs if the queue would refuse it. The master does not
+/// know who has that right.
 pub(crate) async fn remove_refused_remedies(master: &MasterFlag, found: &mut [Explanation]) {
     let is_advised = |it: &&mut Explanation| {
         it.name.starts_with("job ") && it.remedies.iter().any(|remedy| remedy.code == URGENT)

@@ -1,8 +1,9 @@
 //! `tepui jobs run -it`: a job whose command reads the input of this machine, and may have its terminal.
 //!
-//! The command runs beside a task that waits at a named pipe, and exits with the code that it reads there. This program keeps
-//! the pipe open and writes the code of the command. So the job has the result of the command, and also ends if this
-//! program is killed. When the task is asked to end, it reports that through a second pipe, and this program signals the command.
+//! The command runs beside a task that waits at a named pipe, and exits with the code that it reads there. This program
+//! keeps the pipe open and writes the code of the command. So the job has the result of the command, and also ends if
+//! this program is killed. When the task is asked to end, it reports that through a second pipe, and this program
+//! signals the command.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -41,8 +42,8 @@ const AWAIT_STOP: &str = r#"exec cat "$MESOS_SANDBOX/.stop""#;
 const POLL: Duration = Duration::from_millis(200);
 /// Time after which the user is told why the job waits.
 const SILENCE: Duration = Duration::from_secs(2);
-/// Maximum time for the job to end after its command. Then it is killed: it may have been stopped and queued again. Also
-/// the maximum time to wait after that kill.
+/// Maximum time for the job to end after its command. Then it is killed: it may have been stopped and queued again.
+/// Also the maximum time to wait after that kill.
 const END: Duration = Duration::from_secs(5);
 
 /// The options of an interactive job.

@@ -54,10 +54,12 @@ impl NamedJob {
     }
 }
 
-/// Applies a change to each job. A job that is unknown, or whose change is refused, does not keep the others from theirs.
+/// Applies a change to each job. A job that is unknown, or whose change is refused, does not keep the others from
+/// theirs.
 ///
 /// # Errors
-/// Fails with the error of the last such job, after those of the others were printed. Fails at once if the queue does not answer.
+/// Fails with the error of the last such job, after those of the others were printed. Fails at once if the queue does
+/// not answer.
 pub(super) async fn for_each(
     named: &[NamedJob],
     client: &Client,

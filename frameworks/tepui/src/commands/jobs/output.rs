@@ -285,8 +285,8 @@ impl Followed {
         Ok(reason.take())
     }
 
-    /// Prints what a run has written since the last call, including the rest of earlier attempts. The reader of standard error also
-    /// announces each repetition.
+    /// Prints what a run has written since the last call, including the rest of earlier attempts. The reader of
+    /// standard error also announces each repetition.
     ///
     /// Errors of a run that has not ended are ignored: it may have only just begun, or its agent may be
     /// restarting. After its end, its agent has [`AWAY`] to come back, unless the run was lost with it.
@@ -349,8 +349,8 @@ impl Followed {
     }
 }
 
-/// Follows a file of all runs of an array until they have ended. Each line begins with the name of
-/// its run. If a run is repeated, the output of each attempt is printed. `first`: the attempt to begin with, or `None` for the present one.
+/// Follows a file of all runs of an array until they have ended. Each line begins with the name of its run. If a run is
+/// repeated, the output of each attempt is printed. `first`: the attempt to begin with, or `None` for the present one.
 pub(super) async fn follow_array(
     client: &Client,
     target: Target,

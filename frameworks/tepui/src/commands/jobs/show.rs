@@ -23,8 +23,8 @@ const LOOKS: (Duration, Duration) = (Duration::from_millis(20), Duration::from_m
 /// Lists jobs, the newest first.
 #[derive(Debug, clap::Args)]
 pub(super) struct ListArgs {
-    /// Show only jobs in this state: queued, held, starting, started, finished, failed or killed, which includes skipped,
-    /// lost and timed out ones. Repeatable
+    /// Show only jobs in this state: queued, held, starting, started, finished, failed or killed, which includes
+    /// skipped, lost and timed out ones. Repeatable
     #[arg(long = "state", value_name = "STATE", value_parser = State::read)]
     states: Vec<State>,
     /// Show only jobs with this tag
@@ -231,8 +231,8 @@ pub(super) async fn read_runs(
     Ok(())
 }
 
-/// Returns the exit code of a job that has ended. For an array: the first code that is not 0. On several machines: that of
-/// the run whose failure has ended the others.
+/// Returns the exit code of a job that has ended. For an array: the first code that is not 0. On several machines: that
+/// of the run whose failure has ended the others.
 pub(super) fn code_of(job: &JobView) -> ExitCode {
     let code = |run: &RunView| match (run.outcome, run.code) {
         (Some(Outcome::Succeeded), _) => 0,

@@ -33,15 +33,16 @@ pub(super) struct Args {
     #[arg(long, value_name = "PLACE", env = "TEPUI_JOBS_STATE", default_value = "memory",
           value_parser = flags::value::<KeptIn>)]
     state: KeptIn,
-    /// Name that distinguishes this queue from others: its framework and its state in the masters are called jobs-NAME, and the
-    /// ids of its tasks begin with NAME [default: none]
+    /// Name that distinguishes this queue from others: its framework and its state in the masters are called jobs-NAME,
+    /// and the ids of its tasks begin with NAME [default: none]
     #[arg(long, value_parser = flags::value::<QueueName>)]
     name: Option<QueueName>,
-    /// Further role that jobs can name, with the users and groups who may: physics=ann,bob. Without names, all may whom their
-    /// grants allow. Repeatable [default: jobs only have the role of --role]
+    /// Further role that jobs can name, with the users and groups who may: physics=ann,bob. Without names, all may whom
+    /// their grants allow. Repeatable [default: jobs only have the role of --role]
     #[arg(long, value_name = "ROLE[=USERS]", env = "TEPUI_JOBS_ROLES", value_delimiter = ';', value_parser = team)]
     roles: Vec<(Role, Vec<String>)>,
-    /// Users and groups who may submit jobs with --urgent, or * for all [default: operators, and those who manage the role]
+    /// Users and groups who may submit jobs with --urgent, or * for all [default: operators, and those who manage the
+    /// role]
     #[arg(long, value_name = "USERS", env = "TEPUI_JOBS_ALLOW_URGENT", value_delimiter = ',')]
     allow_urgent: Vec<String>,
     /// Port to listen on; 0 for any free port
@@ -95,8 +96,8 @@ fn team(text: &str) -> Result<(Role, Vec<String>), String> {
     Ok((role, members))
 }
 
-/// Returns the role of a queue without a name as the beginning of its task ids, if a queue of another role has no name either.
-/// Otherwise both would have a task `job-1-0-0`.
+/// Returns the role of a queue without a name as the beginning of its task ids, if a queue of another role has no name
+/// either. Otherwise both would have a task `job-1-0-0`.
 async fn distinguishing_name(start: &StartFlags) -> Option<QueueName> {
     if start.role.is_any() {
         return None;

@@ -50,8 +50,8 @@ Examples:
 pub(super) struct Args {
     #[command(flatten)]
     job: JobFlags,
-    /// File with a job or a list of jobs, in JSON or YAML. All of them are submitted, or none. Their options belong in the file, except
-    /// --hold, --role, --user, --chdir and --output
+    /// File with a job or a list of jobs, in JSON or YAML. All of them are submitted, or none. Their options belong in
+    /// the file, except --hold, --role, --user, --chdir and --output
     #[arg(long, value_name = "FILE", conflicts_with = "command", conflicts_with_all = options_of_files())]
     from: Option<PathBuf>,
     /// Do not start before `tepui jobs release`
@@ -93,10 +93,12 @@ pub(super) struct JobFlags {
     /// Application that the job belongs to
     #[arg(long, default_value = "default")]
     app: String,
-    /// Role whose share of the cluster the job uses [default: TEPUI_ROLE if the queue has that role, or else its default one]
+    /// Role whose share of the cluster the job uses [default: TEPUI_ROLE if the queue has that role, or else its
+    /// default one]
     #[arg(long, short = 'A', visible_alias = "account", value_parser = flags::value::<Role>)]
     role: Option<Role>,
-    /// User whose share of the role the job uses. Only operators and managers of the role can name others [default: you]
+    /// User whose share of the role the job uses. Only operators and managers of the role can name others [default:
+    /// you]
     #[arg(long)]
     user: Option<String>,
     /// Priority among the jobs of the user, from -20 (first) to 19 (last)
@@ -138,8 +140,9 @@ pub(super) struct JobFlags {
     /// [default: the sandbox of the run, or the directory of the image]
     #[arg(long, short = 'D', value_name = "DIR", env = "TEPUI_JOBS_CHDIR")]
     chdir: Option<String>,
-    /// File on the agents for standard output and standard error, relative to --chdir or else to this directory. %j is the
-    /// number of the job, and %a the index of the run [default: files in the sandbox, which `tepui jobs logs` prints]
+    /// File on the agents for standard output and standard error, relative to --chdir or else to this directory. %j is
+    /// the number of the job, and %a the index of the run [default: files in the sandbox, which `tepui jobs logs`
+    /// prints]
     #[arg(long, short, value_name = "FILE")]
     output: Option<String>,
 }
@@ -326,7 +329,8 @@ impl JobFlags {
         self.chdir.as_deref().filter(|path| !path.is_empty())
     }
 
-    /// Sets the directory and the output of a job that has none, and makes relative paths start at the directory of this program.
+    /// Sets the directory and the output of a job that has none, and makes relative paths start at the directory of
+    /// this program.
     fn set_paths(&self, spec: &mut Spec) -> Result<()> {
         let chdir = spec.chdir.as_deref().or(self.chdir());
         spec.chdir = chdir.map(|path| absolute(path, "%")).transpose()?;

@@ -2,13 +2,14 @@
 
 use libproc::security::LocalUser;
 
-/// Returns the name in `USER`. If the variable is not set, as in containers and systemd units, returns the user who runs
-/// this program.
+/// Returns the name in `USER`. If the variable is not set, as in containers and systemd units, returns the user who
+/// runs this program.
 pub(super) fn default_user() -> String {
     user_or_default(std::env::var("USER").ok().as_deref())
 }
 
-/// Returns the user of an option that `USER` can set. If it is empty or missing, returns the user who runs this program.
+/// Returns the user of an option that `USER` can set. If it is empty or missing, returns the user who runs this
+/// program.
 pub(super) fn user_or_default(given: Option<&str>) -> String {
     name(given, LocalUser::own())
 }

@@ -90,8 +90,8 @@ pub(crate) struct Args {
     /// masters, in ZooKeeper, or in the work directory [default: lasting if one of them is set]
     #[arg(long, value_name = "KIND", env = "MESOS_REGISTRY")]
     registry: Option<Registry>,
-    /// Maximum size of all uploads, such as 20GB. Each master stores all of them [default: a fifth of the disk of the work
-    /// directory, or 512MB in memory without one]
+    /// Maximum size of all uploads, such as 20GB. Each master stores all of them [default: a fifth of the disk of the
+    /// work directory, or 512MB in memory without one]
     #[arg(long, value_name = "SIZE", env = "MESOS_UPLOADS_SIZE", value_parser = flags::bytes)]
     uploads_size: Option<u64>,
     /// Maximum time for a framework to answer an offer, such as 30secs [default: 5mins, but only if other frameworks
@@ -99,8 +99,8 @@ pub(crate) struct Args {
     #[arg(long, value_name = "DURATION", env = "MESOS_OFFER_TIMEOUT",
           value_parser = flags::duration)]
     offer_timeout: Option<Duration>,
-    /// Time for which agents are kept for waiting tasks if it is unknown when they become free. It doubles each time the tasks
-    /// have not started within it. 0s to keep agents only if time limits say when they are free
+    /// Time for which agents are kept for waiting tasks if it is unknown when they become free. It doubles each time
+    /// the tasks have not started within it. 0s to keep agents only if time limits say when they are free
     #[arg(long, value_name = "DURATION", default_value = "30mins", value_parser = flags::duration)]
     gang_hold: Duration,
     /// Half-life of the past use that counts for the shares of roles and users. 0s to count only what they use now

@@ -31,7 +31,8 @@ pub(in crate::commands) struct ChangeFlags {
     /// Change the app even if a deployment is changing it. The deployment continues with its other apps
     #[arg(long)]
     pub(in crate::commands) force: bool,
-    /// Wait until the change is done, and print what it waits for. Exits with 1 if the instances fail again and again, or an unchanged app is not ready
+    /// Wait until the change is done, and print what it waits for. Exits with 1 if the instances fail again and again,
+    /// or an unchanged app is not ready
     #[arg(long)]
     wait: bool,
     /// Print the version and the deployment as JSON

@@ -58,11 +58,12 @@ pub(super) struct Args {
     instances: u32,
     #[command(flatten)]
     task: TaskFlags,
-    /// Path that an instance answers over HTTP on its first port while it is healthy, or `image` for the health check of
-    /// the image
+    /// Path that an instance answers over HTTP on its first port while it is healthy, or `image` for the health check
+    /// of the image
     #[arg(long, value_name = "PATH|image")]
     health: Option<String>,
-    /// Begin connections to the published ports with a header of the PROXY protocol, which contains the address of the client
+    /// Begin connections to the published ports with a header of the PROXY protocol, which contains the address of the
+    /// client
     #[arg(long)]
     proxy_protocol: bool,
     /// App or group that has to run first. Repeatable

@@ -32,9 +32,9 @@ const MASTER_USER: &str = "tepui";
 
 /// Makes this machine part of a cluster: writes its keys and /etc/default/tepui-cluster, and starts its daemons.
 ///
-/// With --masters, it creates the keys and prints a file with which the other machines join. Machines in that list run a master,
-/// an agent and the schedulers; all others an agent. It never replaces keys or settings of another cluster, and can be repeated,
-/// for example to print the file again. Anyone who has the file can do everything in the cluster.
+/// With --masters, it creates the keys and prints a file with which the other machines join. Machines in that list run
+/// a master, an agent and the schedulers; all others an agent. It never replaces keys or settings of another cluster,
+/// and can be repeated, for example to print the file again. Anyone who has the file can do everything in the cluster.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -49,8 +49,8 @@ pub(crate) struct Args {
     /// Names or addresses of one, three or five masters, including this machine
     #[arg(long, value_name = "HOST,…")]
     masters: Option<String>,
-    /// Address under which the others reach this machine [default: that of its name in the list of masters, or the one on the
-    /// way to them]
+    /// Address under which the others reach this machine [default: that of its name in the list of masters, or the one
+    /// on the way to them]
     #[arg(long, value_name = "IP", value_parser = flags::value::<IpAddr>)]
     ip: Option<IpAddr>,
     /// Create a secret that replaces the present one. Both are valid until --drop-old-secret
@@ -82,8 +82,8 @@ impl Args {
 /// Sets up the machine.
 ///
 /// # Errors
-/// Fails without a change if the machine belongs to another cluster or cannot be part of this one. Also fails if a file cannot be
-/// written, or a daemon does not start.
+/// Fails without a change if the machine belongs to another cluster or cannot be part of this one. Also fails if a file
+/// cannot be written, or a daemon does not start.
 pub(crate) fn run(args: &Args) -> Result<ExitCode> {
     if args.masters.is_some() && output::is_terminal() {
         let why =

@@ -55,8 +55,8 @@ pub(super) fn check() -> Result<()> {
     Ok(())
 }
 
-/// Enables and starts the units of a machine. `is_changed`: running daemons have outdated settings. `leaves_own_cluster`: the
-/// agent belongs to the master of this machine, under another address.
+/// Enables and starts the units of a machine. `is_changed`: running daemons have outdated settings.
+/// `leaves_own_cluster`: the agent belongs to the master of this machine, under another address.
 pub(super) fn start(is_master: bool, is_changed: bool, leaves_own_cluster: bool) -> Result<()> {
     if leaves_own_cluster {
         // Otherwise the cluster would report the former agent as lost.

@@ -8,8 +8,8 @@ use state::Entry;
 
 use super::content::{decoded, is_of_scheduler, scheduler_value};
 
-/// Returns the definition of an app, or those of all apps in a group, for `tepui services apply`. `None`: the snapshot has
-/// neither.
+/// Returns the definition of an app, or those of all apps in a group, for `tepui services apply`. `None`: the snapshot
+/// has neither.
 pub(super) fn definitions(entries: &[Entry], path: &PathId) -> Option<Value> {
     let of_scheduler = is_of_scheduler(entries);
     let of_apps = entries.iter().filter(|entry| {

@@ -88,8 +88,8 @@ pub(super) fn has_work(entries: &[Entry]) -> bool {
     values.any(|name| !name.starts_with(FOUND))
 }
 
-/// Returns the frameworks of schedulers that store their state with the masters, and do not use these ids after a restore:
-/// the snapshot has another state for them, or they have no work.
+/// Returns the frameworks of schedulers that store their state with the masters, and do not use these ids after a
+/// restore: the snapshot has another state for them, or they have no work.
 pub(super) fn superseded_frameworks(present: &[Entry], restored: &[Entry]) -> Vec<FrameworkId> {
     let superseded = |entry: &Entry| {
         let (scheduler, "framework-id") =

@@ -1,5 +1,5 @@
-//! Records of persistent volumes in a snapshot. A restore does not change the disks, so it keeps the present records, which
-//! tell where the newest data of each instance is.
+//! Records of persistent volumes in a snapshot. A restore does not change the disks, so it keeps the present records,
+//! which tell where the newest data of each instance is.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -62,8 +62,8 @@ fn described(home: &Home) -> String {
 
 /// Returns the entries to restore, and a line for each instance that keeps other volumes than the snapshot names.
 ///
-/// If the present state cannot tell which volumes a slot uses, only those that it used in the snapshot are restored. A user may
-/// have reattached abandoned ones since, so the scheduler has to find these and ask.
+/// If the present state cannot tell which volumes a slot uses, only those that it used in the snapshot are restored. A
+/// user may have reattached abandoned ones since, so the scheduler has to find these and ask.
 ///
 /// # Errors
 /// A record cannot be encoded.

@@ -27,8 +27,8 @@ const ACCESS: &str = "access";
 /// a stopped scheduler.
 ///
 /// Settings, such as grants, quotas and secrets, and apps and jobs that exist there are only replaced with --replace.
-/// Without it, the command shows what would be replaced. Grants that were revoked since the snapshot return, but revoked
-/// tokens stay invalid. Instances of services keep the persistent volumes that they use now.
+/// Without it, the command shows what would be replaced. Grants that were revoked since the snapshot return, but
+/// revoked tokens stay invalid. Instances of services keep the persistent volumes that they use now.
 ///
 /// In a running cluster with several masters, the leading master starts again with the restored
 /// registry. Agents and their tasks continue. A single master must be stopped first.
@@ -47,8 +47,8 @@ pub(super) struct Args {
     /// Replace what exists there
     #[arg(long)]
     replace: bool,
-    /// Whether the restored cron jobs run by their schedules. Disable them in a copy of a cluster [default: enabled. On a
-    /// terminal, you are asked first]
+    /// Whether the restored cron jobs run by their schedules. Disable them in a copy of a cluster [default: enabled. On
+    /// a terminal, you are asked first]
     #[arg(long, value_name = "STATE")]
     cron: Option<CronJobs>,
     #[command(flatten)]
@@ -143,7 +143,8 @@ fn check(args: &Args, place: &str, present: &[Entry], restored: &[Entry]) -> Res
     Ok(())
 }
 
-/// Returns the registry to store, which is the restored one with what has to remain of the present one, and notes for the user.
+/// Returns the registry to store, which is the restored one with what has to remain of the present one, and notes for
+/// the user.
 async fn merged(
     present: &[Entry],
     restored: &[Entry],

@@ -24,8 +24,8 @@ use crate::output::{self, Existing};
 
 /// Saves a snapshot of the cluster, also while it runs.
 ///
-/// Contains what the masters store, as of one moment, with the uploads that schedulers need. The file is readable by its
-/// owner only, because definitions of apps and jobs can contain secrets. An existing file is replaced.
+/// Contains what the masters store, as of one moment, with the uploads that schedulers need. The file is readable by
+/// its owner only, because definitions of apps and jobs can contain secrets. An existing file is replaced.
 ///
 /// With an access token, which needs only "view" in all roles, the master encrypts the snapshot under its key for
 /// secrets. `inspect` and `restore` then need --secrets-key-file.

@@ -91,7 +91,8 @@ pub(super) async fn restore_into_cluster(
     Ok(())
 }
 
-/// Writes the uploads of a snapshot into the work directory of a stopped master. The other masters copy them from there.
+/// Writes the uploads of a snapshot into the work directory of a stopped master. The other masters copy them from
+/// there.
 pub(super) fn restore_into_work_dir(saved: &mut SavedUploads, work_dir: &Path) -> io::Result<()> {
     let directory = work_dir.join(UPLOADS);
     for digest in saved.digests() {

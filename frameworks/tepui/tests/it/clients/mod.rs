@@ -1,4 +1,5 @@
-//! Third-party clients of Apache Mesos, unmodified, against a cluster of this build, and a comparison with Docker Compose.
+//! Third-party clients of Apache Mesos, unmodified, against a cluster of this build, and a comparison with Docker
+//! Compose.
 //!
 //! Clients are installed below the build directory, and only on request. `TEPUI_TEST_CLIENTS` says
 //! what a test does whose client is missing:

@@ -1,4 +1,5 @@
-//! Permissions to act as users of the operating system. They decide in clusters that do not apply the rules for clients.
+//! Permissions to act as users of the operating system. They decide in clusters that do not apply the rules for
+//! clients.
 
 use libproc::security::LocalUser;
 use types::Role;

@@ -54,8 +54,8 @@ impl Requester {
         Requester { client: Some(Box::new(client)), ..self }
     }
 
-    /// Returns the client for which the caller acts, if the caller is a proxy that may do everything, such as a master. Otherwise
-    /// returns the caller: it must not gain the name or the rights of a client by naming it.
+    /// Returns the client for which the caller acts, if the caller is a proxy that may do everything, such as a master.
+    /// Otherwise returns the caller: it must not gain the name or the rights of a client by naming it.
     pub fn originator(&self) -> &Requester {
         let is_trusted = self.known_as(&self.grants.rules()).is_none();
         self.client.as_deref().filter(|_| is_trusted).unwrap_or(self)

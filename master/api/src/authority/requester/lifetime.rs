@@ -9,8 +9,8 @@ use super::{NotAllowed, Requester};
 use crate::access::{EVERYONE, Grant, Level, Object, Permission, Rules};
 
 impl Requester {
-    /// Checks that the access token of the client is still valid. Sessions and event streams can outlive the token with which
-    /// they were opened.
+    /// Checks that the access token of the client is still valid. Sessions and event streams can outlive the token with
+    /// which they were opened.
     ///
     /// # Errors
     /// Fails if the token has expired or was revoked.
@@ -27,8 +27,8 @@ impl Requester {
         client.map_or(Ok(()), |client| client.check_token(now_ms))
     }
 
-    /// Returns the client with the later access token that it has sent in another request. `None`: that request has no later
-    /// token of this client.
+    /// Returns the client with the later access token that it has sent in another request. `None`: that request has no
+    /// later token of this client.
     pub fn renewed(&self, other: &Requester) -> Option<Requester> {
         let expires = |client: &Requester| client.lifetime.map(|lifetime| lifetime.expires);
         let is_same =
@@ -87,8 +87,8 @@ impl Requester {
         }
     }
 
-    /// Checks that the client may still run frameworks in the roles in which earlier rules allowed it. Roles that
-    /// the earlier rules did not allow are not checked: the framework may have subscribed before the rules were enforced.
+    /// Checks that the client may still run frameworks in the roles in which earlier rules allowed it. Roles that the
+    /// earlier rules did not allow are not checked: the framework may have subscribed before the rules were enforced.
     ///
     /// # Errors
     /// Fails if the client has lost one of the roles.
@@ -105,8 +105,9 @@ impl Requester {
         })
     }
 
-    /// Returns the client whose permissions are checked when it adds `grant`. If the grant also applies to the client itself,
-    /// its groups are left out: otherwise, it could keep the permissions of a group after it has left the group.
+    /// Returns the client whose permissions are checked when it adds `grant`. If the grant also applies to the client
+    /// itself, its groups are left out: otherwise, it could keep the permissions of a group after it has left the
+    /// group.
     #[must_use]
     pub fn granting(&self, grant: &Grant) -> Requester {
         let alone = Requester { groups: Vec::new(), ..self.clone() };

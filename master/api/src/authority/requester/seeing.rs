@@ -77,7 +77,8 @@ impl Rights {
     }
 }
 
-/// Returns the user that a framework belongs to. Tasks without a user run as the user of the agent, which is usually root.
+/// Returns the user that a framework belongs to. Tasks without a user run as the user of the agent, which is usually
+/// root.
 pub fn owner_of(framework: &FrameworkInfo) -> &str {
     let user = framework.user.as_deref();
     user.filter(|user| !user.is_empty()).unwrap_or(ROOT)
@@ -109,8 +110,8 @@ impl Requester {
         }
     }
 
-    /// Returns the names that are compared with those in the rules: names of the caller, and its groups. Empty: the caller
-    /// is unnamed, or may do everything.
+    /// Returns the names that are compared with those in the rules: names of the caller, and its groups. Empty: the
+    /// caller is unnamed, or may do everything.
     pub fn known_names(&self) -> Vec<String> {
         let rules = self.grants.rules();
         let names = self.known_as(&rules).unwrap_or_default();
