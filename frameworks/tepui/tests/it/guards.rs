@@ -92,6 +92,8 @@ const MESSAGES: &[(&str, For, &str)] = &[
         Owner,
         "Apply Deploy ForgetProject Resume SetStopTimeout Recreate Scale Restart RestartAll RollBack Revert Remove AbandonSlot ClaimVolumes ReattachVolume Undo Abandon",
     ),
+    ("services", Anyone, "RehearseCoded"),
+    ("services", Owner, "DeployCoded ScaleCoded RemoveCoded ClaimVolumesCoded"),
 ];
 
 /// HTTP routes that all users may use, by process. All others are in [`REFUSED`]. `messages` accepts what is in

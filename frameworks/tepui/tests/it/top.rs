@@ -21,9 +21,9 @@ fn top_prints_a_table_or_json() {
     let view = cluster.run(&["top", "--json", "--interval=200ms"]).json();
     let mut master = ids(&view);
     master.sort_unstable();
-    assert_eq!(master, ["allocator", "master", "uploads", "variables"]);
+    assert_eq!(master, ["allocator", "checker", "master", "uploads", "variables"]);
     let node = &view["node"];
-    assert_eq!(node["processes"], 4);
+    assert_eq!(node["processes"], 5);
     assert!(node["peers_connected"].as_u64() >= Some(1), "{node}");
     for name in ["uptime_s", "letters_per_s", "busy_ratio", "dead_letters_per_s"] {
         assert!(node[name].is_f64(), "{name}: {node}");
