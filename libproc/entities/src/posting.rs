@@ -38,7 +38,8 @@ impl<A: Entity> Scope<'_, A> {
     ///
     /// If the key is [too long](crate::EntityError::InvalidKey), the handler ends here and stores nothing, and its ask
     /// fails with [`InvalidReceiver`](AskError::InvalidReceiver). A message above 64 KiB, or more than 1,000 of one
-    /// handler, end it likewise, with [`PostsTooLarge`](AskError::PostsTooLarge).
+    /// handler, end it likewise, with [`PostsTooLarge`](AskError::PostsTooLarge). If the handler has already kept an
+    /// event, the entity restarts, and the error can be [`Panicked`](AskError::Panicked) instead.
     ///
     /// The message is handled after the reply of this handler, and after a fault within five seconds of the time at
     /// which the receiver can start. Neither entity can be without stored state.
