@@ -84,7 +84,12 @@ impl MasterProcess {
         let Some(agent) = self.cluster.connected_agent(id) else {
             return;
         };
-        ctx.tell(&agent.pid, DrainTasks { config, spared: spared.into_iter().collect() });
+        let is_spared = |framework_id: &FrameworkId| spared.contains(framework_id);
+        // An agent with only spared tasks has nothing to kill.
+        if spared.is_empty() || !agent.tasks().all(|of| is_spared(&of.framework_id)) {
+            let spared = spared.into_iter().collect();
+            ctx.tell(&agent.pid, DrainTasks { config, spared });
+        }
     }
 
     /// Returns the drain of an agent, until the agent is empty.
