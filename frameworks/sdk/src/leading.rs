@@ -14,7 +14,8 @@ use types::{FrameworkInfo, MasterInfo};
 use crate::error::{Error, Result};
 
 /// Time limit for withdrawing from an election, which cannot succeed while no master leads.
-const RESIGN: Duration = Duration::from_secs(2);
+/// It covers a failover of the masters, because the leading one often stops together with this scheduler.
+const RESIGN: Duration = Duration::from_secs(5);
 
 /// Takes part in elections until this scheduler leads.
 ///
