@@ -192,7 +192,9 @@ impl Agent {
         request: LaunchRequest,
         ctx: &mut Context<Self>,
     ) {
-        let launching = self.launch.launch(request);
+        let executor = self.state.in_container(&container_id);
+        let mem_mib = executor.map_or(0, |executor| executor.demand().mem_mib.units());
+        let launching = self.launch.launch_with_memory(request, mem_mib);
         ctx.defer(launching, move |agent, launched, ctx| match launched {
             Ok(pid) => {
                 if let Some(executor) = agent.state.in_container(&container_id) {

@@ -135,7 +135,6 @@ impl Agent {
             limits: settings.map_or_else(Vec::new, |it| it.limits.clone()),
             outlives_agent,
             grace,
-            mem_mib: executor.demand().mem_mib.units(),
             io: Io::Files,
             place,
             what,

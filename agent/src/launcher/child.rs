@@ -28,7 +28,7 @@ use executor::TaskCommand;
 
 use super::{
     ExecutorStart, Io, LaunchRequest, Program, What, attended, deleted_output,
-    executors::ANSWER_BYTES_MAX, oom_score, raw, zygote::RunExecutor,
+    executors::ANSWER_BYTES_MAX, raw, zygote::RunExecutor,
 };
 
 /// Exit status if the executor could not be set up (EX_OSERR of `sysexits.h`).
@@ -145,7 +145,6 @@ impl Prepared {
         for descriptor in inherited {
             let _ = unistd::close(*descriptor); // inherited from the zygote
         }
-        oom_score::set(self.request.mem_mib);
         raw::replace_environment(&self.request.environment);
         fchdir(&self.sandbox).map_err(|errno| step("change to sandbox", errno))?;
         let (stdin, stdout, stderr) = self.open_io()?;

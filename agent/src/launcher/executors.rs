@@ -21,7 +21,7 @@ use types::small_code::Collect;
 
 use super::{
     Destroy, ExitStatus, LaunchRequest, What, attended::ASKED, child::Prepared, descriptors,
-    orphans::Orphans, processes, raw, wire::Report, zygote::RunExecutor,
+    oom_score, orphans::Orphans, processes, raw, wire::Report, zygote::RunExecutor,
 };
 use crate::sandbox::Sandbox;
 
@@ -222,13 +222,18 @@ impl Executors {
     }
 
     /// Starts an executor.
-    pub(super) fn launch(&mut self, token: u64, request: LaunchRequest) {
-        if let Err(error) = self.try_launch(token, request) {
+    pub(super) fn launch(&mut self, token: u64, request: LaunchRequest, mem_mib: u64) {
+        if let Err(error) = self.try_launch(token, request, mem_mib) {
             self.reports.push(Report::Refused { token, error });
         }
     }
 
-    fn try_launch(&mut self, token: u64, request: LaunchRequest) -> Result<(), String> {
+    fn try_launch(
+        &mut self,
+        token: u64,
+        request: LaunchRequest,
+        mem_mib: u64,
+    ) -> Result<(), String> {
         let container_id = request.container_id.clone();
         if self.by_container.contains_key(&container_id) {
             return Err(format!("container {container_id} is already running"));
@@ -260,6 +265,7 @@ impl Executors {
         .map_err(|error| format!("open a pipe: {error}"))?;
         let pid = match raw::fork().map_err(|error| format!("fork: {error}"))? {
             ForkResult::Child => {
+                oom_score::set(mem_mib);
                 let mut inherited = mem::take(&mut self.inherited);
                 inherited.extend(self.orphans.descriptor());
                 inherited.extend(

@@ -162,6 +162,7 @@ impl Launcher {
     fn send_launch(
         &self,
         request: LaunchRequest,
+        mem_mib: u64,
     ) -> Result<oneshot::Receiver<Result<u32, LaunchError>>, LaunchError> {
         let (container_id, sandbox) = (request.container_id.clone(), request.sandbox.clone());
         let mut containers = lock(&self.line.containers);
@@ -172,14 +173,12 @@ impl Launcher {
             return Err(LaunchError::Busy);
         }
         let token = containers.token;
-        let frame =
-            encode(&Request::Launch { token, request: Box::new(request) }).map_err(|error| {
-                match error {
-                    WireError::TooLarge(bytes) => {
-                        LaunchError::TooLarge { bytes, limit: FRAME_BYTES_MAX }
-                    }
-                    WireError::Malformed(_) => unreachable!("encoding decodes nothing"),
+        let frame = encode(&Request::Launch { token, request: Box::new(request), mem_mib })
+            .map_err(|error| match error {
+                WireError::TooLarge(bytes) => {
+                    LaunchError::TooLarge { bytes, limit: FRAME_BYTES_MAX }
                 }
+                WireError::Malformed(_) => unreachable!("encoding decodes nothing"),
             })?;
         containers.token += 1;
         let (answer, receiver) = oneshot::channel();
@@ -247,7 +246,11 @@ fn await_agents(socket: &mut net::UnixStream, survival: &Survival) -> io::Result
 
 impl Launch for Launcher {
     fn launch(&self, request: LaunchRequest) -> Launching {
-        let sent = self.send_launch(request);
+        self.launch_with_memory(request, 0)
+    }
+
+    fn launch_with_memory(&self, request: LaunchRequest, mem_mib: u64) -> Launching {
+        let sent = self.send_launch(request, mem_mib);
         Box::pin(async { sent?.await.unwrap_or(Err(LaunchError::ZygoteDied)) })
     }
 

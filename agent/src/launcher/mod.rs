@@ -64,9 +64,6 @@ pub struct LaunchRequest {
     /// executor ends its tasks itself.
     #[serde(default)]
     pub grace: Option<Duration>,
-    /// Requested memory in MiB. When the machine runs out of memory, the process that exceeds this most is killed.
-    #[serde(default)]
-    pub mem_mib: u64,
     /// Standard input and output.
     #[serde(default)]
     pub io: Io,
@@ -89,7 +86,6 @@ impl LaunchRequest {
             limits: Vec::new(),
             outlives_agent: false,
             grace: None,
-            mem_mib: 0,
             io: Io::Files,
             place: ProcessPlacement::Here,
             what: What::Builtin { start: Vec::new() },
@@ -300,6 +296,12 @@ pub type Launching = Pin<Box<dyn Future<Output = Result<u32, LaunchError>> + Sen
 pub trait Launch: Send + Sync {
     /// Starts an executor. This happens even if the returned future is not polled.
     fn launch(&self, request: LaunchRequest) -> Launching;
+
+    /// Starts an executor whose tasks have requested `mem_mib` of memory. When the machine runs out of memory, the
+    /// kernel kills the process that exceeds its request most. [`launch`](Launch::launch) requests none.
+    fn launch_with_memory(&self, request: LaunchRequest, _mem_mib: u64) -> Launching {
+        self.launch(request)
+    }
 
     /// Ends a container, which is then reported as `Exited`. No effect if it does not exist.
     fn destroy(&self, container_id: &str, how: Destroy);

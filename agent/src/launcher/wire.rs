@@ -16,8 +16,13 @@ const PREFIX_BYTES: usize = 4;
 /// Message from the agent to the zygote.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Request {
-    /// Start an executor. The reply contains `token`.
-    Launch { token: u64, request: Box<LaunchRequest> },
+    /// Start an executor. The reply contains `token`. `mem_mib` is the memory that its tasks have requested.
+    Launch {
+        token: u64,
+        request: Box<LaunchRequest>,
+        #[serde(default)]
+        mem_mib: u64,
+    },
     /// End a container.
     Destroy { container_id: String, how: Destroy },
     /// Send a signal to the process group of a container.

@@ -270,9 +270,9 @@ impl Zygote {
 
     fn execute(&mut self, request: Request) {
         match request {
-            Request::Launch { token, request } => {
+            Request::Launch { token, request, mem_mib } => {
                 self.watch_hidden_files(&request.place);
-                self.executors.launch(token, *request);
+                self.executors.launch(token, *request, mem_mib);
             }
             Request::Destroy { container_id, how } => {
                 self.executors.destroy(&container_id, how, Instant::now());

@@ -249,7 +249,6 @@ impl Agent {
             limits,
             outlives_agent: ends.is_none() && self.outlasts(&name),
             grace: Some(KILL_GRACE),
-            mem_mib: 0, // killed before the task beside which it runs
             io: ends.as_ref().map_or(Io::Files, |ends| io_of(&ends.far)),
             place,
             what,

@@ -56,7 +56,6 @@ fn request_with(
         limits: Vec::new(),
         outlives_agent: true,
         grace: None,
-        mem_mib: 0,
         io: Io::Files,
         place: place.unwrap(),
         what: What::Command(Program { shell: true, value: line.to_owned(), arguments: Vec::new() }),

@@ -146,7 +146,6 @@ impl Cluster {
             limits,
             outlives_agent: false,
             grace: None,
-            mem_mib: 0,
             io: Io::Files,
             place: containers::ProcessPlacement::Here,
             what,

@@ -67,7 +67,9 @@ fn tasks_outlast_an_upgrade_and_end_before_the_network_at_a_reboot() {
     first.sh("tepui log replicas --replica=n1:5050 && tepui agents --master=10.0.0.2");
 
     let runs_task = |number: &u8| cluster.on(*number).sh(OUTPUT).contains("started");
-    first.eventually("tepui logs --stdout db", |text| text.contains("started"));
+    first.eventually("TEPUI_TOKEN_FILE=ada.token tepui compose logs db", |text| {
+        text.contains("started")
+    });
     let number = (1..=3).find(runs_task).unwrap();
     let machine = cluster.on(number);
     let started = machine.sh(OUTPUT);
@@ -75,7 +77,10 @@ fn tasks_outlast_an_upgrade_and_end_before_the_network_at_a_reboot() {
     // Not from /proc, because systemd may lack the right to lower the value here.
     let of_daemons = machine
         .sh("systemctl show --value -p OOMScoreAdjust tepui-master tepui-agent tepui-schedulers");
-    assert!(of_task >= 100 && of_daemons.matches('-').count() == 3, "{of_task}, {of_daemons}");
+    assert!(
+        (100..1000).contains(&of_task) && of_daemons.matches('-').count() == 3,
+        "{of_task}, {of_daemons}"
+    );
 
     script(machine, "prerm upgrade 2");
     script(machine, "postinst configure 1");

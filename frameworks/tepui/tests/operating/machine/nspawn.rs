@@ -133,6 +133,8 @@ impl Machine {
             format!("--bind-ro={own}/empty:/usr/lib/systemd/system-generators"),
             format!("--bind={place}:{place}:norbind"),
         ]);
+        // The agent configures the network, which is the machine's own.
+        command.env("SYSTEMD_NSPAWN_API_VFS_WRITABLE", "network");
         let log = self.directory.join("boot.log");
         command
             .env("OWN_GROUPS", container.groups().join(" "))
