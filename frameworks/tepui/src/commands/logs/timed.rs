@@ -52,6 +52,8 @@ pub(super) struct Timed {
     /// Size of the times when they were opened. `None`: new output is followed.
     end: Option<u64>,
     lines: Lines,
+    /// True if the last batch had a gap, so that a long one is reported once.
+    is_in_gap: bool,
 }
 
 /// Consecutive records, of which the selected ones are read.
@@ -59,6 +61,8 @@ struct Batch {
     pieces: Vec<(OutputPiece, Vec<u8>)>,
     /// Offset of the record after them.
     next: u64,
+    /// True if rotation has deleted records, or output that they refer to.
+    has_gap: bool,
     /// True if the task has ended.
     ended: bool,
 }
@@ -92,7 +96,8 @@ pub(super) async fn open(mut file: Follower, reading: &Reading, waits: bool) -> 
         }
     };
     let (reading, lines) = (reading.clone(), Lines::default());
-    let mut timed = Box::new(Timed { file, reading, at: 0, end: Some(size), lines });
+    let mut timed =
+        Box::new(Timed { file, reading, at: 0, end: Some(size), lines, is_in_gap: false });
     if let Some(count) = timed.reading.lines.filter(|count| *count < u64::MAX) {
         timed.read_last(count as usize, size).await?;
     }
@@ -165,12 +170,18 @@ impl Timed {
 
     /// Reads more lines, or waits for them. Returns false at the end.
     async fn read(&mut self) -> Result<bool> {
-        let Timed { file, reading, at, end, lines } = self;
+        let Timed { file, reading, at, end, lines, is_in_gap } = self;
         let records = *at..end.unwrap_or(u64::MAX);
         if !records.is_empty() {
             let (begun, follows) = (lines.begun(), reading.follows());
             let read = async |it: &Sandbox| batch(it, records.clone(), reading, begun).await;
-            let Batch { pieces, next, ended } = ask(file, follows, read).await?;
+            let Batch { pieces, next, has_gap, ended } = ask(file, follows, read).await?;
+            // The search for the last lines reads more than it prints.
+            let is_printed = reading.lines.is_none() || end.is_none();
+            if !std::mem::replace(is_in_gap, has_gap) && has_gap && is_printed {
+                let task = file.sandbox()?.task_id;
+                output::note(&format!("tepui: earlier output of {task} has already been deleted"));
+            }
             pieces.iter().for_each(|(piece, bytes)| lines.add(piece, bytes));
             if next > *at {
                 *at = next;
@@ -197,10 +208,7 @@ async fn batch(
 ) -> client::Result<Batch> {
     let length = (records.end - records.start).min(BLOCK.into()) as u32;
     let chunk = sandbox.read(OUTPUT_TIMES, records.start, length).await?;
-    if chunk.offset > records.start {
-        let task = &sandbox.task_id;
-        output::note(&format!("tepui: the times of earlier output of {task} have been deleted"));
-    }
+    let mut has_gap = chunk.offset > records.start;
     let (mut selected, mut bytes, mut next) = (Vec::new(), 0, chunk.offset);
     for record in chunk.data.split_inclusive(|byte| *byte == b'\n') {
         let whole = record.strip_suffix(b"\n");
@@ -225,9 +233,10 @@ async fn batch(
             let end = last.map_or(0, |(_, last)| last.end).min(range.start + u64::from(READ_MAX));
             *known = Block::read(sandbox, stream, range.start..end.max(range.end)).await?;
         }
+        has_gap |= known.offset > range.start;
         pieces.push((*piece, known.part(range).to_vec()));
     }
-    Ok(Batch { pieces, next, ended: chunk.ended })
+    Ok(Batch { pieces, next, has_gap, ended: chunk.ended })
 }
 
 /// A part of a log.
