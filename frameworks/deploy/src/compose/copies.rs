@@ -59,8 +59,8 @@ pub(super) fn convert(
             Fate::Edited => {
                 project.mount_read_only(&directory.path, &has_files);
                 let text = format!(
-                    "{} has changed, so it is mounted read-only. Confirm this with `:ro`. To write there, use the long \
-                     form: {{type: bind, source: ./PATH, target: /PATH, x-tepui: copy}}, or `keep`",
+                    "{} has changed, so it is mounted read-only. To write there, use the long form: \
+                     {{type: bind, source: ./PATH, target: /PATH, x-tepui: copy}}, or `keep`",
                     directory.path.display()
                 );
                 warnings.push(Flaw { path: "/".to_owned(), error: text });
