@@ -311,7 +311,7 @@ fn up_starts_nothing_while_the_registry_does_not_answer() {
     let cluster = Cluster::up(&["--agents=1"], &registry_url);
     let up = Program::start(cluster.shell(folder.path(), "exec tepui compose up"));
     let line = up.error_line(|line| line.contains("nothing was changed"));
-    assert!(line.contains("slow:1 could not be looked up"), "{line}");
+    assert!(line.contains("slow:1, which could not be looked up"), "{line}");
 }
 
 #[test]

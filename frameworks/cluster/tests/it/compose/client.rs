@@ -115,7 +115,7 @@ impl Workstation for Client {
         false
     }
 
-    /// Simulated agents run no images, so the apps are commands with volumes in their sandboxes.
+    /// Simulated agents run no images and mount no files, so the apps are commands with volumes in their sandboxes.
     fn convert(
         &self,
         project: &Project,
@@ -129,8 +129,10 @@ impl Workstation for Client {
             let words = app.args.take().filter(|words| !words.is_empty());
             app.cmd = Some(words.map_or("sleep 1000000".to_owned(), |words| words.join(" ")));
             (app.cpus, app.mem, app.resource_limits) = (0.1, 32.0, None);
+            app.secrets.clear();
             let container = app.container.as_mut().unwrap();
             container.docker = None;
+            container.volumes.retain(|mount| mount.external.is_some());
             for mount in &mut container.volumes {
                 mount.container_path.remove(0);
                 if self.planted == Some(Planted::MixesVolumes) {
@@ -303,6 +305,7 @@ impl Client {
             self.convert(&load(&file.json()), Target::default(), &BTreeSet::new()).unwrap().apps;
         for (app, service) in apps.iter_mut().zip(file.services.values()) {
             app.container.as_mut().unwrap().volumes.clear();
+            app.user = sdk::submitter();
             app.labels.retain(|name, _| name.starts_with("com.docker."));
             for (path, key) in &service.mounts {
                 let (name, path) = (key.unwrap().to_owned(), (*path).to_owned());

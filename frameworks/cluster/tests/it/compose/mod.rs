@@ -128,7 +128,8 @@ impl Team {
 
     /// Checks that the same data is always at one place, and different data at different ones.
     fn see(&mut self, name: &str, place: &Place) -> Result<(), String> {
-        let data = self.docker.volumes[name].data;
+        let data =
+            self.docker.volumes.get(name).ok_or(format!("Docker has no volume {name}"))?.data;
         let known = self.places.entry(data).or_insert_with(|| place.clone()).clone();
         match self.places.iter().find(|(other, it)| **other != data && *it == place) {
             _ if known != *place => Err(format!("{name} was {known:?}, and is now {place:?}")),
@@ -333,7 +334,7 @@ fn planted_faults_are_found() {
     for (planted, expected) in [
         (Planted::IgnoresLeftData, "has taken the place"),
         (Planted::AlwaysDeletes, "has vanished"),
-        (Planted::MixesVolumes, "refused without a reason"),
+        (Planted::MixesVolumes, "Docker has no volume"),
     ] {
         let result = Rc::new(RefCell::new(Ok(())));
         let slot = result.clone();
