@@ -154,7 +154,9 @@ impl<F: Served> SchedulerClient<F> {
         }
         let owner = pid_at::<Owning>(OWNER, address);
         let asked = route.node.ask_within(&owner, GetOwner {}, ANSWER).await;
-        let owner = asked.ok()??;
+        // Without an answer, the tasks must not get the user of the scheduler.
+        let Ok(owner) = asked else { return Some(user) };
+        let owner = owner?;
         (!knows_us || user != owner).then_some(user)
     }
 
