@@ -53,6 +53,12 @@ impl Lease {
     }
 }
 
+/// Returns whether an entry is the lease of a scheduler. A restore must leave it out, so that its holder restarts.
+#[must_use]
+pub fn is_lease(entry: &Entry) -> bool {
+    Lease::volatile(entry).is_some()
+}
+
 /// Election with a variable in a shared state.
 #[derive(Debug, Clone)]
 pub struct LeaseContest {

@@ -40,7 +40,7 @@ pub use detect::{Detector, Leader};
 pub use ensemble::{BadEnsemble, Ensemble, OpenError, REGISTRY_LOG};
 pub use imported_registry::ImportedRegistry;
 pub use kept::{VARIABLES, kept_by_masters};
-pub use lease::LeaseContest;
+pub use lease::{LeaseContest, is_lease};
 pub use log::{FIRST, LOST, LogContest};
 pub use masters::{BadMasters, HostPort, Masters};
 pub use protocol::{ELECTION, Electing, Leadership, RIGHTS, WhoLeads};

@@ -150,7 +150,9 @@ async fn merged(
     restored: &[Entry],
     restoration: audit::Entry,
 ) -> Result<(Vec<Entry>, String)> {
-    let (entries, mut notes) = keep_present(present, restored).await?;
+    let (mut entries, mut notes) = keep_present(present, restored).await?;
+    // A scheduler that found its own lease would continue with the state from before the restore.
+    entries.retain(|entry| !election::is_lease(entry));
     let superseded = superseded_frameworks(present, restored);
     let entries = with_ended_frameworks(present, entries, &superseded, unix_ms()).await?;
     let entries = with_revoked_tokens(present, entries).await?;
