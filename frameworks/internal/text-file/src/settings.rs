@@ -11,6 +11,9 @@ use libproc::text::NoText;
 pub const PREFIXES: [&str; 3] = [LIBPROCESS, "MESOS_", "TEPUI_"];
 /// Prefix of variables for all programs of Apache Mesos. Agents also set some of them for tasks.
 pub const LIBPROCESS: &str = "LIBPROCESS_";
+/// Line that makes a shell read the settings of `tepui setup`, too. systemd ignores it, because it has no `=`.
+pub const SHELL_INCLUDE: &str =
+    "[ ! -e /etc/default/tepui-cluster ] || . /etc/default/tepui-cluster";
 /// Characters that have to be escaped between double quotes. Before others a backslash stays.
 const ESCAPED: &str = "\"\\`$";
 
@@ -69,6 +72,10 @@ pub fn parse(text: &str) -> Content {
     loop {
         while reader.rest.next_if(|c| c.is_whitespace() && *c != '\n').is_some() {}
         let line = reader.line;
+        if reader.rest.clone().take_while(|c| *c != '\n').eq(SHELL_INCLUDE.chars()) {
+            reader.skip_comment();
+            continue;
+        }
         match reader.rest.peek() {
             None => return content,
             Some('\n') => drop(reader.next()),

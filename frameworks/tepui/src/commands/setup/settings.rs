@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use anyhow::{Result, bail};
 use sdk::security::{SECRET_FILE, TLS_CA, TLS_CERT, TLS_KEY};
-use text_file::settings::parse;
+use text_file::settings::{SHELL_INCLUDE, parse};
 
 use super::credentials::{CERTIFICATE, Plan};
 use crate::security::SECRETS_KEY_FILE;
@@ -45,8 +45,8 @@ impl Member {
         self.master_name.is_some()
     }
 
-    /// Returns the new texts of the settings [files](crate::settings::FILES). That of the operator only loses the lines
-    /// that would override that of `setup`.
+    /// Returns the new texts of the settings [files](crate::settings::FILES). That of the operator loses the lines
+    /// that would override that of `setup`, and includes it for scripts that read only one file.
     ///
     /// # Errors
     /// Fails if the present settings have another address or other masters.
@@ -99,6 +99,10 @@ impl Member {
                     "# `tepui setup` has replaced the next line: see {CLUSTER_FILE}.\n#{line}"
                 );
             }
+        }
+        if !of_operator.lines().any(|line| line == SHELL_INCLUDE) {
+            let why = "# For shell scripts that read this file. systemd ignores the next line.";
+            lines.insert(0, format!("{why}\n{SHELL_INCLUDE}\n\n"));
         }
         Ok([own, lines.concat()])
     }
@@ -155,6 +159,18 @@ mod tests {
             );
             assert_eq!(set_up([&after[0], &after[1]], "/key").unwrap(), after);
         }
+    }
+
+    #[test]
+    fn shell_that_reads_only_the_file_of_the_operator_gets_all_settings() {
+        let [of_setup, of_operator] = set_up(["", "TEPUI_X=1"], "/key").unwrap();
+        assert_eq!(parse(&of_operator).warnings, []);
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, of_setup).unwrap();
+        let script = of_operator.replace(CLUSTER_FILE, file.path().to_str().unwrap());
+        let script = format!("{script}\necho $MESOS_IP $TEPUI_X");
+        let output = std::process::Command::new("sh").args(["-c", &script]).output().unwrap();
+        assert_eq!(output.stdout, b"10.0.0.2 1\n");
     }
 
     #[test]
