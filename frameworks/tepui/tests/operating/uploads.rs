@@ -96,5 +96,7 @@ fn upload_is_for_its_role_and_survives_the_leader() {
     let weights = "tepui admin weights --token-file=backup.token | grep shop";
     operator.eventually(weights, |line| line.contains('3'));
     // The scheduler restarts with the restored state.
-    member.eventually("tepui services list || echo unsaved", |list| !list.contains("unsaved"));
+    operator.eventually("tepui services list --role=shop || echo unsaved", |list| {
+        !list.contains("unsaved")
+    });
 }
