@@ -19,6 +19,7 @@ use services::view::AppView;
 use types::UploadDigest;
 
 use super::facts::{Facts, Site};
+use super::mount_points::{self, MountPoints};
 use super::state::name_of;
 use super::uploads::temporary_failed;
 use crate::uploading::{exceeds_upload, remarks};
@@ -60,7 +61,8 @@ pub(super) fn convert(
                 project.mount_read_only(&directory.path, &has_files);
                 let text = format!(
                     "{} has changed, so it is mounted read-only. To write there, use the long form: \
-                     {{type: bind, source: ./PATH, target: /PATH, x-tepui: copy}}, or `keep`",
+                     {{type: bind, source: ./PATH, target: /PATH, x-tepui: keep}} ignores your edits. With `copy` in \
+                     place of `keep`, services get them, but lose what they write when they restart",
                     directory.path.display()
                 );
                 warnings.push(Flaw { path: "/".to_owned(), error: text });
@@ -73,7 +75,8 @@ pub(super) fn convert(
         converted.warnings.extend(warnings);
     }
     for (name, copied) in &converted.copies {
-        let digest = uploads.add(packed(name, copied, notes)?);
+        let points = mount_points::missing(name, converted);
+        let digest = uploads.add(packed(name, copied, &points, notes)?);
         for app in &mut converted.apps {
             let mut mounts = app.container.iter().flat_map(|container| &container.volumes);
             if mounts.any(|mount| mount.host_path.as_ref() == Some(name)) {
@@ -133,7 +136,7 @@ fn fate(
     }
     let content = match is_empty {
         true => packed_empty(&top, None)?,
-        false => packed(&top, &Copied::Path(path.clone()), notes)?,
+        false => packed(&top, &Copied::Path(path.clone()), &MountPoints::new(), notes)?,
     };
     if volume.is_none() {
         let how = if is_empty { "empty at first" } else { "filled once with its files" };
@@ -173,7 +176,12 @@ fn has_files(path: &Path) -> bool {
 
 /// Returns the archive of a copy, with `name` as its top entry. It is not compressed, so that its digest does not
 /// depend on the version of a compressor.
-fn packed(name: &str, copied: &Copied, notes: &mut Vec<String>) -> Result<Content> {
+fn packed(
+    name: &str,
+    copied: &Copied,
+    points: &MountPoints,
+    notes: &mut Vec<String>,
+) -> Result<Content> {
     let file = tempfile::NamedTempFile::new().with_context(temporary_failed)?;
     let mut packer = Packer::new(BufWriter::new(file.as_file())).content_only();
     let mut shown = name.to_owned();
@@ -187,6 +195,7 @@ fn packed(name: &str, copied: &Copied, notes: &mut Vec<String>) -> Result<Conten
             );
         }
         packer.add(path, name.as_ref()).with_context(|| format!("could not pack {shown}"))?;
+        mount_points::pack(points, name, &mut packer).with_context(temporary_failed)?;
     } else if let Copied::Bytes(content, mode) = copied {
         packer.add_bytes(content, *mode, name.as_ref()).with_context(temporary_failed)?;
     }
@@ -213,7 +222,7 @@ fn packed_empty(name: &str, like: Option<&Path>) -> Result<Content> {
         permissions = fs::metadata(like).map_or(permissions, |about| about.permissions());
     }
     fs::set_permissions(&empty, permissions).with_context(temporary_failed)?;
-    Ok(packed(name, &Copied::Path(empty.path().to_owned()), &mut Vec::new())?
+    Ok(packed(name, &Copied::Path(empty.path().to_owned()), &MountPoints::new(), &mut Vec::new())?
         .named("empty directory"))
 }
 
@@ -382,6 +391,25 @@ mod tests {
     }
 
     #[test]
+    fn edited_directory_gets_the_missing_targets_of_mounts_inside_it() {
+        let mut shop = Shop::new(&["src/main", "src/present/file", "site.conf"]);
+        let mounts = json!([
+            "./src:/app", "./uploads:/app/var/uploads", "./deep:/app/var/uploads/deep", "/app/node_modules",
+            "./site.conf:/app/site.conf:ro", "./other:/app/present", "./beside:/application",
+            {"type": "tmpfs", "target": "/app/tmp"},
+        ]);
+        shop.up(&mounts);
+        shop.write("src/main", "second");
+        shop.up(&mounts);
+        let converted = &shop.facts.converted;
+        let points =
+            converted.copies.keys().flat_map(|name| mount_points::missing(name, converted));
+        let points = points.map(|(path, kind)| format!("{} {kind:?}", path.display()));
+        let expected = "node_modules Directory, site.conf File, tmp Directory, var Directory, var/uploads Directory";
+        assert_eq!(Vec::from_iter(points).join(", "), expected);
+    }
+
+    #[test]
     fn local_directory_does_not_replace_its_volume() {
         let (mut shop, mounts) = (Shop::new(&[]), json!(["./data:/data"]));
         shop.up(&mounts);
@@ -402,7 +430,9 @@ mod tests {
     fn digest_follows_content_and_modes_but_not_times() {
         let top = tempfile::tempdir().unwrap();
         let file = top.path().join("run.sh");
-        let pack = || packed("a", &Copied::Path(top.path().to_owned()), &mut Vec::new());
+        let pack = || {
+            packed("a", &Copied::Path(top.path().to_owned()), &MountPoints::new(), &mut Vec::new())
+        };
         fs::write(&file, "").unwrap();
         let first = pack().unwrap().digest();
         fs::File::open(&file).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();

@@ -10,6 +10,7 @@ mod facts;
 mod fixtures;
 mod images;
 mod logins;
+mod mount_points;
 mod plan;
 mod run;
 mod secrets;

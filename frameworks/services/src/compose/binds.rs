@@ -191,9 +191,10 @@ impl Converter<'_> {
             && !is_copy
             && let Some(name) = self.volume_around(path)
         {
+            // Never advise to destroy the volume: other mounts may still use a part of it.
             let text = format!(
-                "the service gets the files of this machine in {shown}, and not the data in its volume {name}: `x-tepui: keep` \
-                 mounts that volume. `x-tepui: copy`, or `tepui volumes {name} --destroy`, ends this warning"
+                "the service gets the files of this machine in {shown}, and not what services have written to its \
+                 volume {name}: `x-tepui: keep` mounts that volume, and `x-tepui: copy` ends this warning"
             );
             self.findings.warnings.push(Flaw::new(at, text));
         }
