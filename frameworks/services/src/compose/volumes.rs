@@ -53,12 +53,15 @@ impl Project {
             connected.push(own);
         }
         let connected = connected.into_iter().filter(|it| it.len() > 1 && !it.is_disjoint(&names));
+        // A service of an inactive profile may get a new volume in place of one that looks unused now.
+        let is_partial =
+            !missing.is_empty() || others.iter().any(|(_, service)| self.is_active(service));
         VolumeOptions {
             retained: existing.iter().filter(is_used).cloned().collect(),
             missing,
             connected: connected.map(Vec::from_iter).collect(),
             declared: names.iter().cloned().collect(),
-            is_partial: others.iter().any(|(_, service)| self.is_active(service)),
+            is_partial,
             ..VolumeOptions::default()
         }
     }

@@ -175,7 +175,15 @@ impl Docker {
             last.any(|(_, names)| names.contains(name))
                 || self.unused.get(project).is_none_or(|all| !all.contains(&volume.data))
         };
-        after.volumes.len() > self.volumes.len() && self.left_by(file).any(is_left)
+        let exchanges = |service: &&'static str| {
+            let own: BTreeSet<String> = file.volumes_of(service).collect();
+            let mut last = self.last_mounts.get(&(project, *service)).into_iter().flatten();
+            own.iter().any(|name| !self.volumes.contains_key(name))
+                && last.any(|name| self.volumes.contains_key(name) && !own.contains(name))
+        };
+        after.volumes.len() > self.volumes.len()
+            && (self.left_by(file).any(is_left)
+                || !is_certain && file.services.keys().any(exchanges))
     }
 
     fn mounted(&self) -> impl Iterator<Item = &String> {

@@ -217,7 +217,9 @@ impl Team {
         let before = self.client.volumes().await.len();
         let predicted = self.client.up(file, up, true).await;
         let done = self.client.up(file, up, false).await;
-        if predicted.is_ok() != done.is_ok() {
+        // A machine can return between the two commands.
+        let was_away = predicted.as_ref().is_err_and(|text| text.contains("which is away"));
+        if predicted.is_ok() != done.is_ok() && !was_away {
             return Err(format!("--dry-run gives {predicted:?}, and up {done:?}"));
         }
         match done {

@@ -141,14 +141,37 @@ impl ServiceScheduler {
         if wanted.allows_new_volumes || wanted.volumes.is_empty() {
             return Ok(());
         }
-        let left = self.unused_after(draft).left;
+        let UnusedVolumes { left, earlier } = self.unused_after(draft);
         let own = self
             .named
             .own()
             .filter(|it| wanted.project.is_some() && it.label.project == wanted.project);
         let others = own.filter(|volume| left.iter().all(|left| left.id != volume.id));
         wanted.retained = others.map(|volume| volume.name().to_owned()).collect();
-        self.check_exchange(wanted, &left)
+        self.check_exchange(wanted, &left)?;
+        let mut apps = draft.change.apps.values().flatten();
+        apps.try_for_each(|app| self.check_own_exchange(app, wanted, &earlier))
+    }
+
+    /// Checks that an app gets no new volume in place of one that other apps continue to mount, such as a backup tool.
+    fn check_own_exchange(
+        &self,
+        app: &App,
+        wanted: &Wanted,
+        unused: &[&NamedVolume],
+    ) -> Result<(), Refusal> {
+        let mut dropped = self.dropped(std::iter::once((&app.id, Some(app))));
+        dropped.0.retain(|name| !name.contains("{instance}")); // other apps cannot mount these
+        if dropped.0.is_empty() {
+            return Ok(());
+        }
+        let is_left = |volume: &&NamedVolume| {
+            dropped.have_covered(volume) && unused.iter().all(|other| other.id != volume.id)
+        };
+        let (mut own, names) = (wanted.clone(), Names::of([app]));
+        own.retained.clear();
+        own.volumes.retain(|volume| names.covers(&volume.name));
+        self.check_exchange(&own, &Vec::from_iter(self.named.own().filter(is_left)))
     }
 
     /// Checks the volumes of a change without a claim, such as scaling or a rollback.

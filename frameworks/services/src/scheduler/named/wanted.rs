@@ -33,7 +33,7 @@ pub struct VolumeOptions {
     pub missing: Vec<WantedVolume>,
     /// Apps of the project that its file does not contain. Their volumes count as left behind.
     pub orphans: Vec<PathId>,
-    /// True if the request lacks active services of the file.
+    /// True if the request lacks active services of the file, or services whose volumes do not exist yet.
     pub is_partial: bool,
 }
 

@@ -114,10 +114,12 @@ fn rollback_does_not_create_a_destroyed_volume_in_place_of_the_present_one() {
 }
 
 #[test]
-fn volume_that_another_service_still_mounts_is_not_left() {
+fn volume_that_another_service_still_mounts_only_holds_back_the_service_that_drops_it() {
     let mut shop = Shop::with("db=old:/db backup=old:/db");
-    assert!(notes(&mut shop.stage, file("db=new:/db")).contains("in place of / of the volume old"));
-    shop.up(file("db=new:/db")).unwrap();
+    for after in ["db=new:/db", "db=new:/other backup=old:/db"] {
+        assert!(shop.up(file(after)).unwrap_err().contains("--new-volumes"), "{after}");
+    }
+    shop.up(file("db=old:/db backup= web=new:/uploads")).unwrap();
 }
 
 #[test]
