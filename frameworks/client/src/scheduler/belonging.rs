@@ -55,7 +55,7 @@ pub(super) enum Preference {
     Required(Role),
     /// The user has set this role for all commands.
     Set(Role),
-    /// The client may run tasks in these roles. Empty: in none, or that is unknown.
+    /// The [roles of the client](roles_of). Empty: it has none, or they are unknown.
     Granted(Vec<Role>),
 }
 
@@ -81,6 +81,16 @@ pub(super) fn prefer(mut listed: Vec<Listed>, preference: &Preference) -> Vec<Li
         listed.retain(is_shared);
     }
     listed
+}
+
+/// Returns the roles in which a client may run tasks, or else the one role that it was given to view.
+pub(super) fn roles_of(rights: &Rights) -> Vec<Role> {
+    let roles = rights.roles();
+    let mut viewed = rights.grants.iter().map(|grant| &grant.role).filter(|role| !role.is_any());
+    match viewed.next() {
+        Some(first) if roles.is_empty() && viewed.all(|role| role == first) => vec![first.clone()],
+        Some(_) | None => roles,
+    }
 }
 
 /// Returns whether the grants of a client show it no scheduler of a role. `None`: of any role.
@@ -163,6 +173,23 @@ mod tests {
             roles: Vec::new(),
             is_supervised: false,
         }
+    }
+
+    #[test]
+    fn viewer_of_one_team_uses_the_schedulers_of_that_team() {
+        let roles = |viewed: &[&str]| {
+            let grant = |role: &&str| api::access::Grant {
+                who: "viewer".to_owned(),
+                role: role.parse().unwrap(),
+                level: api::access::Level::View,
+                users: Default::default(),
+            };
+            let grants = viewed.iter().map(grant).collect();
+            roles_of(&Rights { who: None, everything: false, operator: false, grants })
+        };
+        assert_eq!(roles(&["*", "shop"]), ["shop".parse::<Role>().unwrap()]);
+        assert_eq!(roles(&["*"]), []);
+        assert_eq!(roles(&["shop", "data"]), []);
     }
 
     #[test]

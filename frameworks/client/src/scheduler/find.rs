@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 use types::{FrameworkId, Role};
 
 use super::belonging::{
-    Identity, Listed, Preference, Selection, lacks_grant, prefer, select, with_roles,
+    Identity, Listed, Preference, Selection, lacks_grant, prefer, roles_of, select, with_roles,
 };
 use super::standby;
 use crate::addresses::{look_up_one, parse, pid_at, resolve};
@@ -502,7 +502,7 @@ async fn preference(cluster: &ClusterClient) -> Result<Preference> {
     let options = cluster.options();
     let Some(role) = &options.role else {
         let access = cluster.access().await.ok().filter(|it| !it.has_acls);
-        let roles = access.and_then(|it| it.client).map(|rights| rights.roles());
+        let roles = access.and_then(|it| it.client).map(|rights| roles_of(&rights));
         return Ok(Preference::Granted(roles.unwrap_or_default()));
     };
     let role: Role = parse(role).map_err(|error| error.context("invalid TEPUI_ROLE"))?;
