@@ -7,8 +7,8 @@ use std::path::Path;
 
 use nix::sys::signal::Signal;
 use serde_json::json;
-use test_rig::images::{BUSYBOX, Layer, save};
-use test_rig::{Identity, assert_contains, ports};
+use test_rig::images::{BUSYBOX, Layer, digest, save};
+use test_rig::{Identity, assert_contains, ports, server};
 
 use crate::support::{Cluster, Done, Program, TestDir, eventually, finish, http};
 
@@ -294,6 +294,75 @@ fn logs_are_lines_in_the_order_of_their_times() {
     assert_eq!(compose(&format!("logs --no-log-prefix --since={time}")), "two\nthree\n");
     assert_eq!(compose(&format!("logs --no-log-prefix -f --until={time}")), "one\ntwo\n");
     assert_eq!(compose("logs --no-log-prefix --tail=1"), "two\nthree\n");
+}
+
+/// Serves the image `shop:1` to the login `team:word`. Returns the address of the registry.
+fn serve_private_image() -> String {
+    let layer = Layer::busybox(&["cat", "sh", "sleep"]).unwrap().finish();
+    let run = json!({"Env": ["PATH=/bin"], "Cmd": ["sleep", "600"]});
+    let config = json!({"config": run, "rootfs": {"type": "layers", "diff_ids": [digest(&layer)]}});
+    let config = config.to_string().into_bytes();
+    let part = |kind: &str, bytes: &[u8]| {
+        let kind = format!("application/vnd.oci.image.{kind}");
+        json!({"mediaType": kind, "digest": digest(bytes), "size": bytes.len()})
+    };
+    let layers = [part("layer.v1.tar", &layer)];
+    let manifest =
+        json!({"schemaVersion": 2, "config": part("config.v1+json", &config), "layers": layers});
+    let parts = [manifest.to_string().into_bytes(), config, layer];
+    let (listener, address) = server::listen();
+    server::serve(listener, move |request| {
+        if request.header("authorization") != Some("Basic dGVhbTp3b3Jk") {
+            return server::response(401, &[("WWW-Authenticate", "Basic realm=team")], b"");
+        }
+        let body = parts.iter().find(|bytes| request.target().1.ends_with(&digest(bytes)));
+        let kind = ("Content-Type", "application/vnd.oci.image.manifest.v1+json");
+        server::response(200, &[kind], body.unwrap_or(&parts[0]))
+    });
+    address
+}
+
+#[test]
+fn member_runs_a_private_image_and_fetches_the_files_of_a_command() {
+    if !Path::new(BUSYBOX).exists() || !nix::unistd::geteuid().is_root() {
+        return test_rig::not_tried(&format!("this needs root and {BUSYBOX}"));
+    }
+    let (address, folder) = (serve_private_image(), tempfile::tempdir().unwrap());
+    let write = |name: &str, text: &str| fs::write(folder.path().join(name), text).unwrap();
+    let image = format!("{address}/shop:1");
+    let services = json!({
+        "web": {"image": image, "stop_signal": "SIGKILL", "configs": ["site"]},
+        "tool": {"image": image, "stop_signal": "SIGKILL", "profiles": ["tools"], "volumes": ["data:/data"]},
+    });
+    let configs = json!({"site": {"file": "site.conf"}});
+    let file =
+        json!({"name": "shop", "services": services, "volumes": {"data": {}}, "configs": configs});
+    write("compose.yaml", &file.to_string());
+    write("site.conf", "old");
+    let url = format!("http://{address}");
+    let registry = [("MESOS_DOCKER_REGISTRY", OsStr::new(&url))];
+    let cluster = Cluster::typed_by(Identity::Token, &["--agents=1"], &registry);
+    let run = |words: &str, code: i32| {
+        let line = format!("DOCKER_CONFIG=$PWD REGISTRY_AUTH_FILE=/dev/null/none tepui {words}");
+        let done = finish(cluster.shell(folder.path(), &line));
+        assert_eq!(done.code, Some(code), "{words}: {}", done.stderr);
+        done
+    };
+    assert_contains!(run("compose up", 1).stderr, "docker login");
+    let log_in = |auth: &str| {
+        write("config.json", &json!({"auths": {&address: {"auth": auth}}}).to_string())
+    };
+    log_in("dGVhbTp3b3Jk");
+    assert_contains!(run("compose up --dry-run", 1).stderr, "sending your login");
+    assert!(!run("secrets", 0).text().contains("login"));
+    run("compose up", 0);
+    log_in("b3RoZXI6d29yZA==");
+    run("compose up --dry-run", 0); // a colleague with another login changes nothing
+
+    run("compose run tool sh -c 'echo saved > /data/backup' < /dev/null", 0);
+    assert_eq!(run("compose cp tool:/data/backup -", 0).text(), "saved\n");
+    write("site.conf", "new");
+    assert_contains!(run("compose restart web", 0).stderr, "keeps the old content of /site");
 }
 
 #[test]
