@@ -50,10 +50,15 @@ const COMMANDS: &[(&str, &[&str], &str)] = &[
         &["undeploy", "destroy"],
         "use `tepui actors remove NAME`, `tepui services remove APP` or `tepui compose down`",
     ),
-    ("", &["ask", "backup", "restore"], "programs have these commands: `tepui actors --help`"),
+    ("", &["ask"], "`tepui actors ask` sends a request to an actor"),
     (
         "",
-        &["init"],
+        &["backup", "restore"],
+        "use `tepui actors` for the data of a program, and `tepui snapshot` for the cluster",
+    ),
+    (
+        "",
+        &["init", "join"],
         "`tepui up` starts a cluster on this machine, and `tepui setup` one of several",
     ),
     ("", &["shell", "ssh"], "`tepui exec -it TASK` opens a shell beside a task"),
