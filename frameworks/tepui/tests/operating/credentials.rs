@@ -53,6 +53,9 @@ fn secrets_and_certificates_are_replaced_while_tasks_run() {
     };
 
     first.sh("cp /etc/tepui/cluster.key old.key");
+    first.sh("tepui setup --masters=n1,n2,n3 --new-secret > join");
+    let early = first.try_sh("tepui setup --masters=n1,n2,n3 --drop-old-secret > join");
+    assert!(early.stderr.contains("the new secret is missing on n2, n3"), "{early:?}");
     first.sh(&manual::block("SECURITY.md", "--new-secret"));
     verify();
     let denied = first.try_sh("TEPUI_SECRET_FILE=old.key tepui status --master=n1");

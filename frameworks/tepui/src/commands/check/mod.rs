@@ -3,7 +3,7 @@
 mod access;
 mod certificates;
 mod daemon;
-mod peers;
+pub(super) mod peers;
 mod report;
 pub(crate) mod unit;
 mod zookeeper;

@@ -72,7 +72,11 @@ pub(super) async fn problems(name: &str, address: SocketAddr, security: &Securit
     }
 }
 
-async fn ask(address: SocketAddr, security: &Security) -> Result<Result<(), AskError>> {
+/// Sends a request to a node. Only masters answer it, but each node first checks the credentials.
+pub(in crate::commands) async fn ask(
+    address: SocketAddr,
+    security: &Security,
+) -> Result<Result<(), AskError>> {
     let ours = SocketAddr::new(ip_towards(address), 0);
     let builder = Node::builder().workers(1).security(security.clone());
     let node = builder.bind(&ours.to_string()).await;

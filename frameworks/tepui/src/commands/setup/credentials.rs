@@ -21,7 +21,7 @@ const NEW_KEY: &str = "/etc/tepui/new.key";
 /// File of masters with the keys for the secrets of tasks.
 const SECRETS_KEY: &str = "/etc/tepui/secrets.key";
 /// File with the certificate of the authority.
-const AUTHORITY: &str = "/etc/tepui/ca.pem";
+pub(super) const AUTHORITY: &str = "/etc/tepui/ca.pem";
 /// File with the certificate that `setup` issues to this machine.
 pub(super) const CERTIFICATE: &str = "/etc/tepui/node.pem";
 /// File with the private key of that certificate.

@@ -19,7 +19,7 @@ use archives::Access;
 use election::HostPort;
 use nix::unistd::{User, geteuid};
 
-use self::credentials::{FOR_DAEMONS, Installed, Plan};
+use self::credentials::{AUTHORITY, FOR_DAEMONS, Installed, Plan};
 use self::join::{Join, Step};
 use self::settings::Member;
 use crate::client::ip_towards;
@@ -172,6 +172,9 @@ impl Change {
             "the list of masters has another address for this machine than {ip}: leave out --ip"
         );
         let member = Member { masters: join.masters.clone(), ip, master_name };
+        if args.drop_old_secret && installed.named.secrets.len() > 1 {
+            ready::check_new_secret(&member, &masters, &installed.named).await?;
+        }
         let plan = installed.plan(join, &member)?;
         let after = member.settings(before, &plan)?;
         let leaves_own_cluster =
@@ -189,7 +192,9 @@ impl Change {
     /// Writes the files. Returns false if none had to change.
     fn write(&self) -> Result<bool> {
         for (path, content) in &self.plan.writes {
-            write(path, Access::Private, content)?;
+            // Users get a copy of the authority's certificate, and `cp` keeps its mode.
+            let is_public = path == Path::new(AUTHORITY);
+            write(path, if is_public { Access::Shared } else { Access::Private }, content)?;
         }
         // Also keys that `tepui keygen` has made.
         let owner = master_user().map(|user| user.uid.as_raw());

@@ -1,5 +1,7 @@
 //! Asks the daemons of a machine before and after its setup.
 
+use std::collections::BTreeSet;
+use std::future::ready;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
@@ -7,6 +9,8 @@ use anyhow::{Result, bail, ensure};
 use api::master::{AgentState, FrameworkState};
 use client::Options;
 use election::HostPort;
+use futures_util::stream::{self, StreamExt as _};
+use libproc::{AskError, Denied};
 use sdk::SecurityFiles;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
@@ -14,6 +18,7 @@ use tokio::time::{sleep, timeout};
 use super::settings::Member;
 use super::units::{AGENT, MASTER, SCHEDULERS};
 use crate::client::Client;
+use crate::commands::check::peers;
 
 /// Maximum time for the daemons to start, elect a leader and register.
 const START: Duration = Duration::from_secs(60);
@@ -21,6 +26,8 @@ const START: Duration = Duration::from_secs(60);
 const CONNECT: Duration = Duration::from_secs(2);
 /// Pause between two checks.
 const POLL: Duration = Duration::from_millis(100);
+/// Maximum number of nodes whose secret is checked at the same time.
+const ASKED_AT_ONCE: usize = 16;
 
 async fn listens(address: SocketAddr) -> bool {
     matches!(timeout(CONNECT, TcpStream::connect(address)).await, Ok(Ok(_)))
@@ -40,6 +47,40 @@ pub(super) async fn check_idle(credentials: &SecurityFiles) -> Result<()> {
         "the agent gets a new address, which ends its tasks, and {why}. To end them all: `systemctl kill --kill-who=main \
          --signal=USR1 {AGENT}`"
     )
+}
+
+/// Checks that no running master or agent would be cut off if this machine kept only the first of its secrets.
+pub(super) async fn check_new_secret(
+    member: &Member,
+    masters: &[(HostPort, SocketAddr)],
+    credentials: &SecurityFiles,
+) -> Result<()> {
+    let mut nodes = Vec::from_iter(masters.iter().map(|(name, at)| (name.host.clone(), *at)));
+    let mut options = Options::default();
+    options.master = Some(member.masters.clone());
+    options.security = credentials.clone();
+    // Without a leader, only the masters are known.
+    let agents = async { Client::patient(options, CONNECT).await?.agents().await };
+    for agent in agents.await.unwrap_or_default() {
+        nodes.push((agent.hostname, agent.pid.upid().address()));
+    }
+    let mut new = credentials.clone();
+    new.secrets.truncate(1);
+    let new = &new.load()?;
+    let asked = stream::iter(nodes).map(async |(name, address)| {
+        let answer = peers::ask(address, new).await;
+        matches!(answer, Ok(Err(AskError::Denied(Denied::WrongSecret)))).then_some(name)
+    });
+    let lacking: BTreeSet<String> =
+        asked.buffer_unordered(ASKED_AT_ONCE).filter_map(ready).collect().await;
+    ensure!(
+        lacking.is_empty(),
+        "the new secret is missing on {}. Print the file again with `tepui setup --masters={} > join`, and run \
+         `tepui setup join` there first",
+        Vec::from_iter(lacking).join(", "),
+        member.masters
+    );
+    Ok(())
 }
 
 /// Waits until the master of this machine listens, if it has one.
