@@ -177,7 +177,12 @@ impl Docker {
         };
         let exchanges = |service: &&'static str| {
             let own: BTreeSet<String> = file.volumes_of(service).collect();
-            let mut last = self.last_mounts.get(&(project, *service)).into_iter().flatten();
+            // Projects with similar names share their apps.
+            let is_same = |(of, name): &(&str, &str)| {
+                name == service && of.replace('_', "-") == project.replace('_', "-")
+            };
+            let last = self.last_mounts.iter().filter(|(key, _)| is_same(key));
+            let mut last = last.flat_map(|(_, names)| names);
             own.iter().any(|name| !self.volumes.contains_key(name))
                 && last.any(|name| self.volumes.contains_key(name) && !own.contains(name))
         };
