@@ -41,6 +41,13 @@ fn secrets_and_certificates_are_replaced_while_tasks_run() {
          curl --fail --silent --header \"Authorization: Bearer $token\" n1:5050/metrics");
     assert!(metrics.contains("log_leading"), "{metrics}");
 
+    // Schedulers that keep their state with the masters restart after a restore.
+    first.eventually("tepui services list", |_| true);
+    first.sh(r#"tepui snapshot save empty.tepui
+        echo '{"id": "unsaved", "cmd": "true", "instances": 0}' | tepui services apply -
+        tepui snapshot restore empty.tepui --replace"#);
+    first.eventually("tepui services list", |list| !list.contains("unsaved"));
+
     let apply = format!("echo '{APP}' | tepui services apply --wait -");
     first.eventually(&apply, |_| true);
     let before = instances(first);

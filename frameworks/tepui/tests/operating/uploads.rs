@@ -91,12 +91,7 @@ fn upload_is_for_its_role_and_survives_the_leader() {
     operator.sh(&format!(
         "{restore} --work-dir=other; sha256sum < other/uploads/{digest} | grep {digest}"
     ));
-    member.sh("tepui services run unsaved -- sleep 1000");
     operator.sh(&format!("tepui admin weights shop=1; {restore} --replace"));
     let weights = "tepui admin weights --token-file=backup.token | grep shop";
     operator.eventually(weights, |line| line.contains('3'));
-    // The scheduler restarts with the restored state.
-    operator.eventually("tepui services list --role=shop || echo unsaved", |list| {
-        !list.contains("unsaved")
-    });
 }
