@@ -60,9 +60,9 @@ pub(super) fn convert(
             Fate::Edited => {
                 project.mount_read_only(&directory.path, &has_files);
                 let text = format!(
-                    "{} has changed, so it is mounted read-only. To write there, use the long form: \
-                     {{type: bind, source: ./PATH, target: /PATH, x-tepui: keep}} ignores your edits. With `copy` in \
-                     place of `keep`, services get them, but lose what they write when they restart",
+                    "{} has changed, so it is mounted read-only. To write there, use the long form \
+                     {{type: bind, source: ./PATH, target: /PATH, x-tepui: keep}}, which ignores your edits. With \
+                     `copy` in place of `keep`, services get your edits, but lose what they write when they restart",
                     directory.path.display()
                 );
                 warnings.push(Flaw { path: "/".to_owned(), error: text });
