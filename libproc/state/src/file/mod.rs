@@ -30,6 +30,8 @@ const AGAIN: Duration = Duration::from_secs(1);
 #[derive(Clone)]
 pub struct FileStorage {
     shared: Arc<Shared>,
+    /// True if commits fail on a full disk, and do not wait.
+    refuses_when_full: bool,
 }
 
 struct Shared {
@@ -41,6 +43,15 @@ struct Shared {
     trouble: Mutex<Option<StorageError>>,
     /// True if the last request was rejected because it did not fit on the disk.
     lacks_room: AtomicBool,
+}
+
+impl Shared {
+    /// Logs when requests begin to be rejected with `error`, and when that ends.
+    fn note_room(&self, error: Option<&StorageError>) {
+        if self.lacks_room.swap(error.is_some(), Relaxed) != error.is_some() {
+            room::log(&self.path, error);
+        }
+    }
 }
 
 impl std::fmt::Debug for FileStorage {
@@ -66,7 +77,24 @@ impl FileStorage {
             trouble: Mutex::default(),
             lacks_room: AtomicBool::default(),
         };
-        Ok(FileStorage { shared: Arc::new(shared) })
+        Ok(FileStorage { shared: Arc::new(shared), refuses_when_full: false })
+    }
+
+    /// Makes commits fail with [`StorageError::Full`] if they would leave less than 1 MiB on the disk. By default, they
+    /// wait until the disk has room.
+    #[must_use]
+    pub fn refusing_when_full(self) -> FileStorage {
+        FileStorage { refuses_when_full: true, ..self }
+    }
+
+    /// Returns false if a new commit must be refused.
+    fn admits(&self, changes: &[Change]) -> bool {
+        if !self.refuses_when_full {
+            return true;
+        }
+        let fits = room::fits(&self.shared.path, changes);
+        self.shared.note_room((!fits).then_some(&StorageError::Full));
+        fits
     }
 
     /// Runs `work` on the open database. Closes the database after a disk error.
@@ -192,13 +220,20 @@ enum Attempt {
     Made,
     /// A variable is not at its expected version.
     Refused,
+    /// The disk has no room.
+    Full,
     /// The stored entry with this name cannot be decoded.
     Damaged(String),
 }
 
 /// Applies the changes if all expected versions match. With `again`, first checks whether the
 /// previous attempt, which ended with an error, was committed after all.
-fn write(database: &Database, changes: &[Change], again: bool) -> Result<Attempt, redb::Error> {
+fn write(
+    storage: &FileStorage,
+    database: &Database,
+    changes: &[Change],
+    again: bool,
+) -> Result<Attempt, redb::Error> {
     let mut write = database.begin_write()?;
     write.set_durability(Durability::Immediate)?;
     // A two-phase commit distinguishes later damage from a write cut off by a crash, so committed
@@ -219,6 +254,9 @@ fn write(database: &Database, changes: &[Change], again: bool) -> Result<Attempt
             if entry.map(|entry| entry.version) != change.expected() {
                 return Ok(Attempt::Refused);
             }
+        }
+        if !again && !storage.admits(changes) {
+            return Ok(Attempt::Full);
         }
         for change in changes {
             match change {
@@ -325,7 +363,7 @@ impl Storage for FileStorage {
             let (changes, mut again) = (Arc::new(changes), false);
             loop {
                 let (storage, wanted) = (this.clone(), Arc::clone(&changes));
-                let work = move || Ok(storage.with(|database| write(database, &wanted, again)));
+                let work = move || Ok(storage.with(|database| write(&storage, database, &wanted, again)));
                 let path = this.shared.path.display();
                 match run_blocking(work).await? {
                     Ok(attempt) => {
@@ -336,6 +374,7 @@ impl Storage for FileStorage {
                         return match attempt {
                             Attempt::Made => Ok(true),
                             Attempt::Refused => Ok(false),
+Attempt::Full => Err(StorageError::Full),
                             Attempt::Damaged(name) => Err(StorageError::Damaged(name)),
                         };
                     }
@@ -363,10 +402,7 @@ impl Storage for FileStorage {
         async move {
             let path = shared.path.clone();
             let checked = run_blocking(move || room::check(&path, bytes)).await;
-            let lacks_room = checked.is_err();
-            if shared.lacks_room.swap(lacks_room, Relaxed) != lacks_room {
-                room::log(&shared.path, checked.as_ref().err());
-            }
+            shared.note_room(checked.as_ref().err());
             checked
         }
         .boxed()

@@ -10,12 +10,16 @@ use std::sync::Arc;
 use rustix::fs::{FallocateFlags, OFlags, fallocate, statvfs};
 use rustix::io::Errno;
 
-use crate::StorageError;
+use crate::{Change, StorageError};
 
 /// Bytes that a commit needs in addition to its values, because it also rewrites index pages.
 const PAGES: usize = 64 << 10;
 /// Number of copies of a value to reserve: the old one is kept until the new one is complete.
 const COPIES: usize = 2;
+/// Size of the page that each change rewrites, in bytes.
+const LEAF: usize = 4 << 10;
+/// Bytes that [`fits`] leaves for index pages, for removals, and for closing the file.
+const RESERVE: usize = 1 << 20;
 
 /// Checks that values of this size can be stored in a file. Respects quotas and read-only disks.
 pub(super) fn check(path: &Path, bytes: usize) -> Result<(), StorageError> {
@@ -27,12 +31,22 @@ pub(super) fn check(path: &Path, bytes: usize) -> Result<(), StorageError> {
     })
 }
 
+/// Returns false if the disk of a file reports too little free space for these changes. Quicker than [`check`], but
+/// does not notice quotas. Removals always fit, because they reuse pages of the file.
+pub(super) fn fits(path: &Path, changes: &[Change]) -> bool {
+    let stored = changes.iter().filter(|change| matches!(change, Change::Set { .. }));
+    let needed: usize = stored.map(|change| LEAF + COPIES * change.size()).sum();
+    // Some file systems report no size.
+    let disk = statvfs(path).ok().filter(|disk| disk.f_blocks > 0 && needed > 0);
+    disk.is_none_or(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) >= (RESERVE + needed) as u64)
+}
+
 /// Logs that changes are rejected because of an error, or that they are accepted again.
 pub(super) fn log(path: &Path, error: Option<&StorageError>) {
     let path = path.display();
     match error {
         Some(error) => {
-            let cause = error.source().map(ToString::to_string).unwrap_or_default();
+            let cause = error.source().unwrap_or(error).to_string();
             tracing::error!(%path, error = cause, "rejecting changes: free some space if the disk is full");
         }
         None => tracing::info!(%path, "the disk has room again, accepting changes"),
@@ -94,5 +108,16 @@ mod tests {
         assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0);
         let error = check(&file, 1 << 60).unwrap_err();
         assert!(matches!(error, StorageError::Disk { .. }), "{error:?}");
+    }
+
+    #[test]
+    fn commit_fits_unless_it_exceeds_the_free_space() {
+        let directory = tempfile::tempdir().unwrap();
+        let value = vec![0; 1 << 30].into(); // shared by all changes, and never touched
+        let entry = crate::Entry { name: "a".to_owned(), version: crate::Version::fresh(), value };
+        let small = crate::Entry { value: vec![0].into(), ..entry.clone() };
+        let set = |entry| Change::Set { entry, expected: None };
+        assert!(fits(directory.path(), &[set(small)]));
+        assert!(!fits(directory.path(), &vec![set(entry); 100_000]));
     }
 }
