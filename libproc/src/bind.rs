@@ -31,6 +31,7 @@ const ACCEPT_AGAIN: Duration = Duration::from_millis(50);
 pub struct NodeBuilder {
     workers: Option<usize>,
     reserves_worker: bool,
+    has_substitutes: bool,
     advertise: Option<SocketAddr>,
     pub(crate) limits: Limits,
     pub(crate) extension: <NodeExtension as Extension>::Options,
@@ -117,6 +118,7 @@ impl NodeBuilder {
         NodeBuilder {
             workers: None,
             reserves_worker: false,
+            has_substitutes: false,
             advertise: None,
             limits: Limits::default(),
             extension: Default::default(),
@@ -141,6 +143,15 @@ impl NodeBuilder {
     pub fn reserve_worker(mut self) -> NodeBuilder {
         self.reserves_worker = true;
         self
+    }
+
+    /// Like [`reserve_worker`](NodeBuilder::reserve_worker), and starts a substitute for each other worker that a
+    /// handler blocks. For a node that ends with its program: a shutdown does not drop its pending futures.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn substitute_workers(mut self) -> NodeBuilder {
+        self.has_substitutes = true;
+        self.reserve_worker()
     }
 
     /// Address that peers use to reach this node, if it differs from the bound one.
@@ -216,7 +227,7 @@ impl NodeBuilder {
         let port = Port::new(node.clone(), listener.unregister()?);
         let host = node.clone();
         let start = move || {
-            start_workers(&host, workers);
+            start_workers(&host, workers, self.has_substitutes);
             spawn_task(Alarms::run(host.clone()));
             spawn_task(listen(host, port));
         };
@@ -266,14 +277,15 @@ fn cannot_listen(address: SocketAddr, error: &io::Error) -> io::Error {
 }
 
 /// Starts one worker on this thread, and the others on threads of their own.
-fn start_workers(node: &Node, workers: usize) {
+fn start_workers(node: &Node, workers: usize, has_substitutes: bool) {
     worker::start(node.clone(), 0);
+    if has_substitutes && workers > 1 {
+        return worker::on_new_thread(node, move |node| {
+            spawn_task(worker::keep_workers(node, workers - 1))
+        });
+    }
     for number in 1..workers {
-        let arbiter = actix_rt::Arbiter::new();
-        let host = node.clone();
-        if arbiter.spawn_fn(move || worker::start(host, number)) {
-            node.inner().arbiters.lock().push(arbiter);
-        }
+        worker::on_new_thread(node, move |node| worker::start(node, number));
     }
 }
 

@@ -116,15 +116,15 @@ impl<T> Later<T> {
     #[doc(hidden)]
     pub fn forward(self, to: Answer<T>)
     where
-        T: 'static,
+        T: Send + 'static,
     {
         let Later { answer, guard, .. } = self;
-        spawn_task(async move {
+        crate::worker::spawn_movable(Box::pin(async move {
             match outcome_of(answer, guard.as_ref()).await {
                 Ok(value) => to.send(value),
                 Err(error) => to.fail(error),
             }
-        });
+        }));
     }
 }
 

@@ -117,6 +117,12 @@ impl Mailbox {
         self.waiters = Waiters::None;
     }
 
+    /// Returns true if the process waits for a turn, and is not pinned.
+    #[inline]
+    pub(crate) fn awaits_any_worker(&self) -> bool {
+        self.scheduled == Scheduled::Yes && self.pinned == 0 && self.body.is_some()
+    }
+
     /// Lets the process get a turn although its `async` handler waits.
     pub(crate) fn interrupt_wait(&mut self) {
         if self.scheduled == Scheduled::Awaiting {

@@ -15,7 +15,7 @@ pub(crate) fn spawn_task(task: impl Future<Output = ()> + 'static) {
     spawn(Box::pin(task));
 }
 
-fn spawn(task: Pin<Box<dyn Future<Output = ()>>>) {
+pub(crate) fn spawn(task: Pin<Box<dyn Future<Output = ()>>>) {
     tokio::task::spawn_local(task);
 }
 

@@ -76,7 +76,9 @@ async fn open(app: &App, builder: NodeBuilder, place: &Place) -> Result<(Node, S
     let store = match place {
         Place::Memory => Store::exclusive(&node, MemoryStorage::default()).await?,
         // The file is locked, so no earlier process can still run an entity.
-        Place::File(path) => Store::exclusive(&node, FileStorage::open(path)?).await?,
+        Place::File(path) => {
+            Store::exclusive(&node, FileStorage::open(path)?.refusing_when_full()).await?
+        }
         Place::Database(url) => Database::open(url, &app.name).await?.store(&node),
     };
     Ok((node, store))
@@ -88,7 +90,7 @@ async fn serve(app: App, options: &Options) -> Result {
         Error::new(format!("{error:?}: choose another address, such as --listen=127.0.0.1:8001"))
     })?;
     let workers = std::thread::available_parallelism().map_or(1, usize::from);
-    let builder = Node::builder().workers(1 + workers).reserve_worker();
+    let builder = Node::builder().workers(1 + workers).substitute_workers();
     let (name, url) = (app.name.clone(), format!("http://{}", port.address()?));
     let (host, place) = match &options.store {
         Place::Database(url) => {

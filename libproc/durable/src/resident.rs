@@ -52,7 +52,7 @@ pub fn run(app: App) -> ! {
             None => None,
         };
         let workers = cpus.ceil().max(1.0) as usize;
-        let builder = Node::builder().workers(1 + workers).reserve_worker();
+        let builder = Node::builder().workers(1 + workers).substitute_workers();
         let node = instance.bind_with(builder).await?;
         let check = match instance.settings.force {
             true => Check::Skipped,

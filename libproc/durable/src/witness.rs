@@ -32,9 +32,12 @@ impl Process for Witness {
 }
 
 impl Handler<ListKinds> for Witness {
-    type Result = Reply<Vec<String>>;
-    fn handle(&mut self, _: ListKinds, _: &mut Context<Self>) -> Self::Result {
-        Reply(self.0.clone())
+    type Result = Later<Vec<String>>;
+    fn handle(&mut self, _: ListKinds, ctx: &mut Context<Self>) -> Self::Result {
+        let (answer, later) = Later::new();
+        // The timers of the workers, and the tasks that a program spawns, have a thread that can be blocked too.
+        ctx.defer(tokio::spawn(async {}), |witness, _, _| answer.send(witness.0.clone()));
+        later
     }
 }
 

@@ -97,7 +97,7 @@ impl<A: Entity> Inner<A> {
             }
         });
         self.inbox.attempts.awaits_turn = true;
-        ctx.defer(granted, |shell, turn, ctx| {
+        ctx.defer_movable(granted, |shell, turn, ctx| {
             let inner = &mut shell.inner;
             inner.inbox.attempts.awaits_turn = false;
             let Some(turn) = turn.ok().filter(|_| !inner.is_ending()) else { return };

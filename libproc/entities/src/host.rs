@@ -178,7 +178,7 @@ impl Host {
             };
             Some((opened, lease, seat.into_seat()))
         };
-        ctx.defer(opening, |host, opening, ctx| match opening {
+        ctx.defer_movable(opening, |host, opening, ctx| match opening {
             Some((opening, lease, seat)) => host.opened(key, opening, (lease, seat), ctx),
             None => host.not_started(&key, &Err(NotStarted::HostFull)),
         });
@@ -245,7 +245,10 @@ impl Host {
     fn note_failed_start(&self, key: &str, why: &NotStarted, epoch: u64, ctx: &mut Context<Self>) {
         if self.kind.is_stored {
             let stuck = Stuck::new(Work::Start, "", &why.to_string(), 1, epoch);
-            ctx.defer(self.entity_store.note_stuck(self.kind.name, key, stuck), |_, (), _| {});
+            ctx.defer_movable(
+                self.entity_store.note_stuck(self.kind.name, key, stuck),
+                |_, (), _| {},
+            );
         }
     }
 
@@ -316,7 +319,7 @@ impl Host {
         let (entity_store, names) = (self.entity_store.clone(), Names::new(self.kind.name, &key));
         let replies_ms = self.kind.readable.replies_ms;
         let released = async move { entity_store.release(&names, epoch, replies_ms).await };
-        ctx.defer(released, move |host, released, ctx| {
+        ctx.defer_movable(released, move |host, released, ctx| {
             // Without a lease, all entities fail alike, and its loss has been logged.
             let has_lease = host.lease.borrow().as_ref().is_some_and(|lease| lease.is_valid());
             if let (Err(error), true) = (released, has_lease) {

@@ -123,7 +123,7 @@ impl<A: Entity> Inner<A> {
         };
         // Counts as a promised answer, so that a closing host waits for it.
         let promised = self.changes.clone();
-        ctx.defer(later, move |shell, reply, ctx| {
+        ctx.defer_movable(later, move |shell, reply, ctx| {
             drop(promised);
             // Only after a conversion back to `entity!`: methods reply at once.
             if let Some((then, reply)) = then.zip(reply) {
@@ -196,7 +196,7 @@ impl<A: Entity> Inner<A> {
         let prefix = mail::letters_to(A::KIND, &self.key);
         let storage = self.entity_store.storage.clone();
         let page = async move { storage.page(&prefix, &after, PAGE).await };
-        ctx.defer(page, |shell, page, ctx| {
+        ctx.defer_movable(page, |shell, page, ctx| {
             let Page { entries: mut letters, next: last, .. } = page.unwrap_or_else(|error| {
                 tracing::debug!(upid = %ctx.upid(), %error, "cannot read mail, trying again later");
                 Page::default()

@@ -112,7 +112,7 @@ impl<A: Entity> Inner<A> {
         };
         self.remember_first(request, message, Vec::new());
         let reply = async move { later.await.as_ref().map(encode) };
-        ctx.defer(reply, move |shell, reply, ctx| {
+        ctx.defer_movable(reply, move |shell, reply, ctx| {
             // An error means that the entity stops.
             let _ = shell.enter(ctx, |_, scope| scope.reply_as_promised(request, reply));
         });

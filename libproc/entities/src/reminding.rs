@@ -153,7 +153,7 @@ impl<A: Entity> Shell<A> {
             }
             shell.await_reminder(ctx);
         };
-        self.inner.hold(ctx, |_, ctx| ctx.defer(OptionFuture::from(noted), run));
+        self.inner.hold(ctx, |_, ctx| ctx.defer_movable(OptionFuture::from(noted), run));
         self.write(ctx);
     }
 

@@ -104,7 +104,7 @@ impl<A: Entity> Scope<'_, A> {
         self.inner.pending += 1;
         let work = self.inner.inbox.work.clone();
         self.inner.hold(self.ctx, move |_, ctx| {
-            ctx.defer(what, |shell: &mut Shell<A>, output, ctx| {
+            ctx.defer_movable(what, |shell: &mut Shell<A>, output, ctx| {
                 shell.resume(work, ctx, |state, scope| then(state, output, scope));
             });
         });

@@ -91,7 +91,7 @@ impl<A: Entity> Inner<A> {
                 continue;
             }
             let router = self.entity_store.router(ctx.node(), kind);
-            ctx.defer(posting::wake(router, key), |_, (), _| {});
+            ctx.defer_movable(posting::wake(router, key), |_, (), _| {});
         }
         while let Some((after, _)) = self.held.front()
             && *after <= self.journal.kept()
@@ -117,7 +117,7 @@ impl<A: Entity> Shell<A> {
         self.inner.update_json(self.state.as_ref());
         let state = || self.state.as_ref().map(encode).unwrap_or_default();
         if let Some(write) = self.inner.journal.write(state) {
-            ctx.defer(self.inner.store(write), |shell, written, ctx| {
+            ctx.defer_movable(self.inner.store(write), |shell, written, ctx| {
                 match shell.inner.written(written, ctx) {
                     Ok(()) => shell.write(ctx),
                     Err(why) => ctx.fail(why),

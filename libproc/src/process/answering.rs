@@ -130,11 +130,11 @@ impl Due<'_> {
                 let Some(owed) = owed else {
                     return;
                 };
-                spawn_task(async move {
+                crate::worker::spawn_movable(Box::pin(async move {
                     let answer = outcome_of(answer, guard.as_ref()).await;
                     owed.send(answer, encode);
                     drop(guard);
-                });
+                }));
             }
         }
     }

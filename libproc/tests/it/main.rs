@@ -66,6 +66,7 @@ mod semantics;
 mod simulation;
 mod slow_consumers;
 mod spawn_on;
+mod substitutes;
 #[cfg(feature = "sim")]
 mod successors_simulation;
 #[cfg(feature = "sim")]

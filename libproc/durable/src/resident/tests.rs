@@ -140,7 +140,7 @@ impl Deployment {
     }
 
     pub(crate) async fn start_app(&mut self, app: App) -> Result<Running> {
-        let builder = Node::builder().workers(2).reserve_worker();
+        let builder = Node::builder().workers(2).substitute_workers();
         let node = self.instance.bind_with(builder).await?;
         self.instance.seeds.push(node.address());
         let store = Store::with(&node, self.storage.clone()).lease(self.lease);

@@ -56,7 +56,7 @@ impl Handler<ListKeys> for Host {
         let (prefix, after) = (Names::record(kind, ""), Names::record(kind, &list.after));
         let storage = &self.entity_store.storage;
         let names = storage.names_after(&prefix, &after, most);
-        ctx.defer(names, move |_, names, _| {
+        ctx.defer_movable(names, move |_, names, _| {
             let key = |name: String| name[prefix.len()..].to_owned();
             let keys = names.map(|names| names.into_iter().map(key).collect());
             answer.send(keys.map_err(|error| NotStarted::Store(error.to_string())));

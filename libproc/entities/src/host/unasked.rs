@@ -34,7 +34,7 @@ impl Host {
 
     /// Starts an entity on the host where it belongs, or on another one that can run it.
     pub(super) fn start_anywhere(&self, key: String, ctx: &mut Context<Self>) {
-        ctx.defer(self.starting(key, ctx), |_, (), _| {});
+        ctx.defer_movable(self.starting(key, ctx), |_, (), _| {});
     }
 
     fn starting(&self, key: String, ctx: &Context<Self>) -> impl Future<Output = ()> + use<> {
@@ -54,7 +54,7 @@ impl Host {
             let now_ms = entity_store.now_ms();
             reminders::due(&*entity_store.storage, (kind, &after), now_ms, is_own).await
         };
-        ctx.defer(due, |host, due, ctx| {
+        ctx.defer_movable(due, |host, due, ctx| {
             let (mut keys, next) = due.unwrap_or_else(|error| {
                 tracing::debug!(%error, "cannot read reminders, retrying");
                 Default::default()
@@ -63,9 +63,11 @@ impl Host {
             keys.retain(|key| !host.entities.contains_key(key));
             let started = join_all(keys.into_iter().map(|key| host.starting(key, ctx)));
             match next {
-                Some(next) => ctx.defer(started, |host, _, ctx| host.start_reminded(next, ctx)),
+                Some(next) => {
+                    ctx.defer_movable(started, |host, _, ctx| host.start_reminded(next, ctx))
+                }
                 None => {
-                    ctx.defer(started, |_, _, _| {});
+                    ctx.defer_movable(started, |_, _, _| {});
                     ctx.after(REMINDERS, |host, ctx| host.start_reminded(String::new(), ctx));
                 }
             }

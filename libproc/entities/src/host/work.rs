@@ -35,7 +35,7 @@ impl Host {
         }
         let prefix = mail::work_of(self.kind.name);
         let names = self.entity_store.storage.names_after(&prefix, after, PAGE);
-        ctx.defer(names, |host, names, ctx| {
+        ctx.defer_movable(names, |host, names, ctx| {
             let names = names.unwrap_or_else(|error| {
                 tracing::debug!(%error, "cannot list the work of entities, retrying");
                 Vec::new()
@@ -59,7 +59,7 @@ impl Host {
         }
         if has_mail {
             let router = self.entity_store.router(ctx.node(), self.kind.name);
-            ctx.defer(posting::wake(router, key.to_owned()), |_, (), _| {});
+            ctx.defer_movable(posting::wake(router, key.to_owned()), |_, (), _| {});
         } else if !self.entities.contains_key(key) {
             self.start_anywhere(key.to_owned(), ctx);
         }
@@ -70,7 +70,7 @@ impl Host {
         host.run(move |host, ctx| {
             if !host.wake(&key) {
                 let router = host.entity_store.router(ctx.node(), host.kind.name);
-                ctx.defer(posting::wake(router, key), |_, (), _| {});
+                ctx.defer_movable(posting::wake(router, key), |_, (), _| {});
             }
         });
     }
@@ -98,7 +98,7 @@ impl Host {
                 posting::wake(router, key).await;
             }
         };
-        ctx.defer(woken, |_, (), _| {});
+        ctx.defer_movable(woken, |_, (), _| {});
     }
 
     /// Removes outdated notes about failed work, from the position `after`. Starts the entities again that could not
@@ -129,7 +129,7 @@ impl Host {
             }
             Ok::<_, StorageError>((keys, names.get(REVIEWED - 1).cloned().unwrap_or_default()))
         };
-        ctx.defer(reviewed, |host, reviewed, ctx| {
+        ctx.defer_movable(reviewed, |host, reviewed, ctx| {
             let (keys, after) = reviewed.unwrap_or_else(|error| {
                 tracing::debug!(%error, "cannot review the failed work of entities, retrying");
                 Default::default()
@@ -148,7 +148,7 @@ impl Host {
                 store.note_served(kind, &readable).await? && store.create_removed(kind).await?,
             )
         };
-        ctx.defer(noted, |_, noted, ctx| {
+        ctx.defer_movable(noted, |_, noted, ctx| {
             if !matches!(noted, Ok(true)) {
                 ctx.after(super::LOOK, Self::note_served);
             }
@@ -166,7 +166,7 @@ impl Host {
             replies::sweep(&*entity_store.storage, (kind, &position), entity_store.now_ms(), is_own)
                 .await
         };
-        ctx.defer(swept, |_, swept, ctx| {
+        ctx.defer_movable(swept, |_, swept, ctx| {
             let (pause, after) = match swept {
                 Ok(Swept { next: Some(next), was_worthwhile: true }) => (Duration::ZERO, next),
                 Ok(Swept { next: Some(next), was_worthwhile: false }) => (NEXT_SWEPT, next),
