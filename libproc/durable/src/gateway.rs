@@ -4,13 +4,18 @@
 //! pages to every client.
 //!
 //! This file checks and routes requests. `calls` converts between JSON and the types of a kind, `headers` checks what
-//! HTTP lets a client demand, `server` handles connections, and `page` serves the page of the program.
+//! HTTP lets a client demand, and `page` serves the page of the program. `server` accepts connections up to its
+//! `capacity`, and each `connection` watches its `socket` for `stalls`.
 
 mod arguments;
 mod calls;
+mod capacity;
+mod connection;
 mod headers;
 mod page;
 mod server;
+mod socket;
+mod stalls;
 #[cfg(test)]
 mod tests;
 
@@ -46,6 +51,8 @@ use crate::witness::{ListKinds, Residing};
 use calls::Sender;
 
 pub(crate) use calls::Calls;
+pub(crate) use capacity::Capacity;
+pub(crate) use headers::OwnNames;
 pub(crate) use page::PAGE;
 pub(crate) use server::{Port, STACK, Server};
 
@@ -87,6 +94,9 @@ pub(crate) struct Served {
     pub(crate) node: Node,
     pub(crate) store: Store,
     pub(crate) kinds: EntityKinds,
+    pub(crate) capacity: Capacity,
+    /// `None`: requests may name any host.
+    pub(crate) names: Option<OwnNames>,
     /// One process on each worker of the node.
     pub(crate) witnesses: Vec<Pid<Residing>>,
     /// True if the master serves the page of the program.
@@ -145,7 +155,7 @@ impl Gateway {
         if reads && path == HEALTH {
             return Ok(Route::Health);
         }
-        headers::check_host(head)?;
+        headers::check_host(head, self.served.names.as_ref())?;
         if let Some(route) = self.route_to_page(head, reads) {
             return route;
         }

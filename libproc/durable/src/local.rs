@@ -10,7 +10,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 
 use entities::{Snapshot, Store};
-use libproc::security::Keys;
+use libproc::security::{HttpAccess, Keys};
 use libproc::{Node, NodeBuilder, Security};
 use ring::digest::{Context, SHA256};
 use state::{FileStorage, MemoryStorage};
@@ -18,7 +18,7 @@ use state::{FileStorage, MemoryStorage};
 use crate::app::App;
 use crate::database::Database;
 use crate::error::{Error, Result};
-use crate::gateway::{PAGE, Port};
+use crate::gateway::{OwnNames, PAGE, Port};
 use crate::log;
 use crate::member::{Access, Protection, hex};
 use crate::resident::{Check, Resident};
@@ -67,7 +67,8 @@ pub(crate) fn run(app: App, arguments: impl Iterator<Item = OsString>) -> Result
 pub(crate) async fn private_node(builder: NodeBuilder) -> Result<Node> {
     let mut secret = [0; 32];
     getrandom::fill(&mut secret).map_err(|error| Error::new(error.to_string()))?;
-    let builder = builder.security(Security::secret(Keys::from_bytes(&[secret])?));
+    let builder =
+        builder.security(Security::secret(Keys::from_bytes(&[secret])?).http(HttpAccess::Members));
     Ok(builder.bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).await?)
 }
 
@@ -115,7 +116,8 @@ async fn serve(app: App, options: &Options) -> Result {
         }
     };
     let ready = format!("{name} serves {url}, with its data in {place}\nits page is {url}{PAGE}");
-    host.serve(workers, port, stop, || println!("{ready}")).await
+    let names = OwnNames { port: port.address()?.port(), allowed: options.host_names.clone() };
+    host.reached_as(names).serve(workers, port, stop, || println!("{ready}")).await
 }
 
 /// Returns the SHA-256 of this executable.

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use libproc::__private::{derive_secret, derive_security};
+use libproc::security::HttpAccess;
 use libproc::{Node, NodeBuilder, SEEDS_MAX, Security, SecurityError};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
@@ -173,7 +174,12 @@ impl Access {
         address: SocketAddr,
         seeds: &[SocketAddr],
     ) -> Result<Node> {
-        let builder = builder.security(self.security(address.ip())?);
+        let security = self.security(address.ip())?;
+        // The status pages of a node show the keys of entities.
+        let builder = builder.security(match self.protection {
+            Protection::None => security,
+            Protection::Secret | Protection::Tls => security.http(HttpAccess::Members),
+        });
         let builder = builder.seeds(seeds.iter().copied().take(SEEDS_MAX));
         Ok(builder.bind(address).await?)
     }

@@ -20,10 +20,10 @@ use crate::client::Client;
 use crate::database::Database;
 use crate::entity_kinds::EntityKinds;
 use crate::error::{Error, Result};
-use crate::gateway::{Port, Routes, Served, Server};
+use crate::gateway::{Capacity, OwnNames, Port, Routes, Served, Server};
 use crate::member::{Instance, Settings, variable};
 use crate::tokens::Tokens;
-use crate::witness::{Witness, witness_id};
+use crate::witness::{Hosted, Witness, hosted, witness_id};
 use crate::{log, peers};
 
 /// Interval at which a starting host reports that it waits for the store.
@@ -34,6 +34,8 @@ const AGAIN: Duration = Duration::from_millis(100);
 const DRAIN: Duration = Duration::from_secs(2);
 /// Time for which a host without masters still serves after SIGTERM, while load balancers learn that it stops.
 const BALANCERS: Duration = Duration::from_secs(5);
+/// Maximum time for which running routes delay the move of entities to other hosts.
+const ROUTES: Duration = Duration::from_secs(3);
 pub(crate) const MIB: f64 = (1 << 20) as f64;
 
 /// Runs a deployed host until it receives SIGTERM, and exits. If it cannot start, the reason is the last line of
@@ -142,6 +144,8 @@ impl Resident {
         let routes = routes.into_inner().map(|routes| routes(client.clone()));
         let is_deployed = tokens.generation().is_some();
         let served = Served {
+            capacity: Capacity::of_process(store.memory_limit()),
+            names: None,
             name,
             tokens,
             node,
@@ -157,6 +161,12 @@ impl Resident {
     /// Makes this one of several hosts that have only a database in common.
     pub(crate) fn without_masters(mut self, database: Database) -> Resident {
         (self.served.is_deployed, self.database) = (false, Some(database));
+        self
+    }
+
+    /// Refuses requests for other names than these, unless clients need a token.
+    pub(crate) fn reached_as(mut self, names: OwnNames) -> Resident {
+        self.served.names = Some(names).filter(|_| !self.served.tokens.is_required());
         self
     }
 
@@ -193,17 +203,36 @@ impl Resident {
             server.announce_end();
             self.client.announce_end();
         }
-        // The gateway still answers, from the hosts to which the entities move.
-        tokio::join!(self.served.store.retire(), sleep(linger));
         let ended = match server.transpose() {
             Ok(Some(server)) => {
-                server.finish().await;
+                self.finish(server, linger).await;
                 Ok(())
             }
-            other => other.map(drop),
+            other => {
+                self.served.store.clone().retire().await;
+                other.map(drop)
+            }
         };
         self.served.node.drain(DRAIN).await;
         ended
+    }
+
+    /// Ends the requests and the entities, so that each request finds its entities. The port stays open for `linger`.
+    async fn finish(&self, server: Server, linger: Duration) {
+        let (Served { node, store, .. }, lingered) = (&self.served, sleep(linger));
+        // The other hosts may be stopping too.
+        let _ = timeout(ROUTES, server.await_routes()).await;
+        let mut others: Vec<_> = node.members().iter().map(|member| member.address).collect();
+        others.retain(|address| *address != node.address());
+        if hosted(node, &others, &[]).await == Hosted::All {
+            // The gateway still answers, from the hosts to which the entities move.
+            tokio::join!(store.clone().retire(), lingered);
+            server.finish().await;
+        } else {
+            lingered.await;
+            server.finish().await;
+            store.clone().retire().await;
+        }
     }
 
     /// Checks the stored entities, hosts all kinds, and waits for a lease.

@@ -148,7 +148,7 @@ impl Residents {
         self.limit.get_or_init(|| bytes);
     }
 
-    fn limit(&self) -> usize {
+    pub(crate) fn limit(&self) -> usize {
         self.limit.get().copied().unwrap_or(usize::MAX)
     }
 

@@ -240,6 +240,13 @@ impl Store {
         self
     }
 
+    /// Returns the limit in bytes that [`memory`](Store::memory) has resulted in.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn memory_limit(&self) -> usize {
+        self.entity_store.residents.limit()
+    }
+
     /// Returns the addresses of the other nodes that have a lease, for [`Node::meet`]. `None`: they cannot find this
     /// node yet. Acquires a lease for this node, unless it has one. Of two nodes that get `Some`, at least one has
     /// found the other.

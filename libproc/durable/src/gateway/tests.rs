@@ -1,10 +1,20 @@
 //! Requests to the gateway of a host.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::server::{BODY_MAX, CONNECTIONS_MAX};
+use axum::extract::{ConnectInfo, State};
+use axum::routing::get;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio::sync::Notify;
+
+use super::connection::BODY_MAX;
+use crate::App;
 use crate::member::Protection;
-use crate::resident::tests::{Account, Clerk, Client, Deployment, kinds_of, run_test, send};
+use crate::resident::tests::{
+    Account, CONNECTIONS_MAX, Clerk, Client, Deployment, Deposit, kinds_of, run_test, send,
+};
 use crate::tokens::{OPERATOR_HEADER, rotate_token};
 
 const FIVE: &str = r#"{"amount": 5}"#;
@@ -122,6 +132,10 @@ fn replaced_token_ends_and_commands_keep_their_access() {
         let first = deployment.start(kinds_of::<Account>()).await?;
         assert_eq!(rotate_token(&first.store, Duration::ZERO).await?, 1);
         let second = deployment.start(kinds_of::<Account>()).await?;
+        assert_eq!(
+            Client::connect(first.node.address()).await.send("GET /processes", "").await.0,
+            401
+        );
         let access = &deployment.instance.access;
         let bearer = |number| format!("GET /\nAuthorization: Bearer {}", access.token_of(number));
         for host in [&second, &first] {
@@ -161,6 +175,64 @@ fn too_many_connections_are_refused_and_the_host_stays_healthy() {
         }
         assert_eq!(total, (200, "0".to_owned()));
         host.stop().await;
+        Ok(())
+    });
+}
+
+#[test]
+fn client_that_closes_its_side_gets_a_response() {
+    let address = async |ConnectInfo(client): ConnectInfo<SocketAddr>| client.ip().to_string();
+    let silent = || futures_util::stream::pending::<std::io::Result<String>>();
+    let router = axum::Router::new()
+        .route("/address", get(address))
+        .route("/stream", get(async move || axum::body::Body::from_stream(silent())));
+    let deposit = format!("POST /account/a/Deposit HTTP/1.0\r\nContent-Length: 13\r\n\r\n{FIVE}");
+    run_test(async {
+        let app = App::new("bank").entity::<Account>().routes(|_| router);
+        let host = Deployment::new(Protection::None).start_app(app).await?;
+        for (request, part) in [
+            (&*deposit, "\r\n\r\n5\n"),
+            ("GET /address HTTP/1.1\r\nHost: bank\r\n\r\n", "\r\n\r\n127.0.0.1"),
+            ("GET /stream HTTP/1.1\r\nHost: bank\r\n\r\n", "200 OK"),
+            ("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", "use HTTP/1.1"),
+        ] {
+            let (mut stream, mut response) = (TcpStream::connect(host.http).await?, String::new());
+            stream.write_all(request.as_bytes()).await?;
+            stream.shutdown().await?;
+            stream.read_to_string(&mut response).await?;
+            assert!(response.contains(part), "{request}: {response}");
+        }
+        host.stop().await;
+        Ok(())
+    });
+}
+
+#[test]
+fn last_host_keeps_its_entities_until_routes_have_ended() {
+    static BEGUN: Notify = Notify::const_new();
+    static CLOSED: Notify = Notify::const_new();
+    let late = async |State(bank): State<crate::Client>| {
+        BEGUN.notify_one();
+        CLOSED.notified().await;
+        bank.send::<Account, _>("ada", Deposit { amount: 5 }).await.map(axum::Json)
+    };
+    let router = axum::Router::new().route("/late", get(late));
+    run_test(async {
+        let app = App::new("bank").entity::<Account>().routes(|bank| router.with_state(bank));
+        let host = Deployment::new(Protection::None).start_app(app).await?;
+        let (mut client, address) = (Client::connect(host.http).await, host.http);
+        let stop = async {
+            BEGUN.notified().await;
+            host.stop().await;
+        };
+        let closed = async {
+            while TcpStream::connect(address).await.is_ok() {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+            CLOSED.notify_one();
+        };
+        let (response, (), ()) = tokio::join!(client.send("GET /late", ""), stop, closed);
+        assert_eq!(response, (200, "5".to_owned()));
         Ok(())
     });
 }

@@ -22,6 +22,8 @@ const MEMORY_MIN: u64 = 16;
 pub(super) struct Options {
     pub(super) action: Action,
     pub(super) listen: SocketAddr,
+    /// Names by which clients without a token may reach the program, besides `localhost`.
+    pub(super) host_names: Vec<String>,
     pub(super) store: Place,
     /// True if the program starts without checking the stored entities.
     pub(super) force: bool,
@@ -73,6 +75,7 @@ Runs {name} on this machine. `tepui actors deploy` runs the same executable on a
 
 Options:
   --listen=HOST:PORT  Address of the HTTP port (default: 127.0.0.1:8000). Other addresses than loopback need {TOKEN_VARIABLE}
+  --allow-host=NAME   Name besides localhost that clients may use without {TOKEN_VARIABLE}. Repeatable
   --store=URL         Where the data is kept: file:PATH, memory: or postgres://USER@HOST/DATABASE
                       (default: {STORE_VARIABLE}, or file:./{name}.data)
   --mem=MB            Memory that this process may use (default: its limit). Entities that were not used recently leave it
@@ -103,6 +106,7 @@ impl Options {
         let mut options = Options {
             action: Action::Serve,
             listen: (Ipv4Addr::LOCALHOST, HTTP_PORT).into(),
+            host_names: Vec::new(),
             store: Place::File(format!("./{name}.data").into()),
             force: false,
             memory: u64::MAX,
@@ -123,7 +127,14 @@ impl Options {
                 value.unwrap_or_else(|| Err(format!("{option} needs a value: see --help")))
             };
             match option {
-                "--listen" => listen = Some(address(&value()?)?),
+                "--listen" => {
+                    let text = value()?;
+                    listen = Some(address(&text)?);
+                    options
+                        .host_names
+                        .extend(text.rsplit_once(':').map(|(name, _)| name.to_owned()));
+                }
+                "--allow-host" => options.host_names.push(host_name(value()?)?),
                 "--store" => store = Some(value()?),
                 "--mem" => options.memory = memory(&value()?)?,
                 "--check" => options.choose(Action::Check(value()?.into()))?,
@@ -181,6 +192,15 @@ fn address(text: &str) -> Result<SocketAddr, String> {
     first.ok_or_else(|| {
         format!("invalid --listen={text}: expected an address such as 127.0.0.1:8000")
     })
+}
+
+fn host_name(text: String) -> Result<String, String> {
+    match !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c)) {
+        true => Ok(text),
+        false => Err(format!(
+            "invalid --allow-host={text}: expected one name without a port, such as bank.test"
+        )),
+    }
 }
 
 fn memory(text: &str) -> Result<u64, String> {
@@ -266,6 +286,7 @@ mod tests {
         let expected = Options {
             action: Action::Serve,
             listen: ([0, 0, 0, 0], 80).into(),
+            host_names: vec!["0.0.0.0".to_owned()],
             store: Place::File("/data/a=b".into()),
             force: true,
             memory: 64 << 20,
@@ -283,6 +304,7 @@ mod tests {
         for (line, part) in [
             ("--listen=0.0.0.0:80", "set TEPUI_TOKEN"),
             ("--listen=8000", "such as 127.0.0.1:8000"),
+            ("--allow-host=bank.test:8000", "without a port"),
             ("--listen", "needs a value"),
             ("--store=bank.data", "expected file:PATH"),
             ("TEPUI_STORE_PASSWORD=x", "TEPUI_STORE is not"),

@@ -17,10 +17,28 @@ pub(super) async fn run(store: &Store, decision: Option<Decision>) -> Result {
             Some(_) | None => "",
         };
         let error = error.as_deref().unwrap_or("it runs at the next start");
-        println!("{kind}/{} {what} {name}: {attempts} attempts, {error}{done}", key.escape_debug());
+        let work = one_line(&format!("{what} {name}: {attempts} attempts, {error}"));
+        println!("{kind}/{} {work}{done}", key.escape_debug());
     }
     if rows.is_empty() {
         println!("nothing has failed or is late");
     }
     Ok(())
+}
+
+/// Escapes characters that control terminals. Names and errors can contain text from clients.
+fn one_line(text: &str) -> String {
+    let escaped = |c: char| match c {
+        '"' | '\'' | '\\' => c.to_string(),
+        _ => c.escape_debug().to_string(),
+    };
+    text.chars().map(escaped).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn only_invisible_characters_are_escaped() {
+        assert_eq!(super::one_line("\"zoë\"\n\x1b[2J\u{202e}"), r#""zoë"\n\u{1b}[2J\u{202e}"#);
+    }
 }

@@ -24,6 +24,8 @@ use crate::member::{Access, Protection};
 use crate::witness::{Hosted, hosted};
 
 const HERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+/// Number of connections that each host serves.
+pub(crate) const CONNECTIONS_MAX: usize = 16;
 const POLL: Duration = Duration::from_millis(5);
 
 /// True while a handler of `Block` must block its thread, once it has begun.
@@ -117,7 +119,7 @@ pub(crate) struct Deployment {
 
 pub(crate) struct Running {
     pub(crate) http: SocketAddr,
-    node: Node,
+    pub(crate) node: Node,
     pub(crate) store: Store,
     stop: oneshot::Sender<()>,
     ended: JoinHandle<Result>,
@@ -147,7 +149,8 @@ impl Deployment {
         let check =
             if self.instance.settings.force { Check::Skipped } else { Check::Deployed(None) };
         let tokens = Tokens::derived(self.instance.access.clone());
-        let host = Resident::new(app, node.clone(), store.clone(), tokens, check);
+        let mut host = Resident::new(app, node.clone(), store.clone(), tokens, check);
+        host.served.capacity.served = CONNECTIONS_MAX;
         let (port, (stop, stopped)) = (Port::bind(HERE)?, oneshot::channel());
         let http = port.address()?;
         let ended = spawn_local(host.serve(1, port, stopped, || {}));
@@ -307,7 +310,7 @@ fn version_that_cannot_read_the_store_takes_no_entity() {
 }
 
 #[test]
-fn blocked_handler_fails_the_health_check_and_keeps_its_lease() {
+fn blocked_handler_fails_only_the_health_check() {
     run_test(async {
         let mut deployment = Deployment::new(Protection::None);
         deployment.lease = Duration::from_secs(3); // shorter than the health check takes
@@ -316,6 +319,7 @@ fn blocked_handler_fails_the_health_check_and_keeps_its_lease() {
             while !*BLOCKS.0.lock().unwrap() {
                 sleep(POLL).await;
             }
+            assert_eq!(send(&host, "POST /account/bob/Deposit", r#"{"amount": 5}"#).await.1, "5");
             let health = send(&host, "GET /health", "").await;
             *BLOCKS.0.lock().unwrap() = false;
             BLOCKS.1.notify_all();

@@ -5,7 +5,7 @@ use entities::Store;
 
 use super::database::StoreFlag;
 use crate::commands::services::ServicesFlag;
-use crate::output;
+use crate::{escaping, output};
 
 /// Number of keys that are read at once.
 const PAGE: usize = 1000;
@@ -58,7 +58,7 @@ async fn list(args: &Args, store: &Store) -> Result<()> {
             let mut names = keys.iter().map(|key| format!("{kind}/{key}"));
             match args.json {
                 true => all.extend(names),
-                false => names.try_for_each(|name| output::line(&name))?,
+                false => names.try_for_each(|name| output::line(&escaping::one_line(&name)))?,
             }
             let Some(last) = keys.pop() else { break };
             after = last;

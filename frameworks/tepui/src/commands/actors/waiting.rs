@@ -178,6 +178,7 @@ fn report(verb: &str, done: &[(&Waiting, bool)]) -> Result<()> {
     }
     for (work, _) in done.iter().filter(|(_, is_done)| *is_done) {
         let (name, entity) = (name_of(work), entity_of(work));
+        let (name, entity) = (table::plain(&name), table::plain(&entity));
         output::line(&match work.what {
             Work::Start => format!("{entity} is no longer listed, until it fails to start again"),
             _ => format!("{verb} {name} of {entity}"),

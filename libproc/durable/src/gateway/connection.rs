@@ -1,0 +1,261 @@
+//! One connection of the gateway: its requests, and the time limits of its client.
+
+use std::cell::Cell;
+use std::convert::Infallible;
+use std::future::poll_fn;
+use std::net::SocketAddr;
+use std::panic::AssertUnwindSafe;
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+use axum::extract::ConnectInfo;
+use axum_core::response::{IntoResponse as _, Response};
+use bytes::{Bytes, BytesMut};
+use futures_util::FutureExt as _;
+use http_body_util::BodyExt as _;
+use hyper::body::{Body as _, Incoming};
+use hyper::header::{self, HeaderValue};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper::{Request, StatusCode};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::io::AsyncWriteExt as _;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::capacity::Admitted;
+use super::server::{Listening, Phase};
+use super::socket::Socket;
+use super::stalls::{Awaited, CHECK, Stalls};
+use super::{REPLY, Route};
+use crate::failure::Failure;
+
+/// Maximum size of a request body, in bytes.
+pub(super) const BODY_MAX: usize = 1 << 20;
+/// Maximum size of a rejected body that is read, in bytes. Clients that are still sending often miss the response.
+const DISCARDED_MAX: usize = 16 << 20;
+/// Maximum time for receiving a body.
+const BODY: Duration = Duration::from_secs(30);
+/// Maximum size of the headers of a request, in bytes.
+const HEADERS_MAX: usize = 64 << 10;
+/// Time after which a connection without a request is closed.
+const IDLE: Duration = Duration::from_secs(120);
+/// Time for which connections stay open after the port was closed, because a request may be on its way.
+const LINGER: Duration = Duration::from_millis(250);
+/// Like [`IDLE`], for a connection beyond the capacity.
+const EXCESS_IDLE: Duration = Duration::from_secs(1);
+/// Maximum pause within a response to a client that has closed its side. Usually, such a client has disconnected.
+const HALF_CLOSED: Duration = Duration::from_millis(500);
+/// Frames of HTTP/2: empty settings, and `GOAWAY` with the code `HTTP_1_1_REQUIRED` and a text.
+const HTTP_1_REQUIRED: &[u8] =
+    b"\0\0\0\x04\0\0\0\0\0\0\0\x14\x07\0\0\0\0\0\0\0\0\0\0\0\0\x0duse HTTP/1.1";
+
+pub(super) struct Connection {
+    port: Rc<Listening>,
+    socket: Socket,
+    client: SocketAddr,
+    admitted: Admitted,
+    /// Number of requests that have begun.
+    requests: Cell<u64>,
+    /// True from the head of a request until the head of its response.
+    is_handling: Cell<bool>,
+    /// Ends the request whose body has stalled.
+    body_stalled: Notify,
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.port.served.update(|served| served - usize::from(self.is_served()));
+    }
+}
+
+impl Connection {
+    pub(super) fn new(port: Rc<Listening>, socket: Socket, client: SocketAddr) -> Connection {
+        let (admitted, (requests, is_handling, body_stalled)) = (port.admit(), Default::default());
+        let new =
+            Connection { port, socket, client, admitted, requests, is_handling, body_stalled };
+        new.port.served.update(|served| served + usize::from(new.is_served()));
+        new
+    }
+
+    fn is_served(&self) -> bool {
+        self.admitted != Admitted::OnlyHealth
+    }
+
+    pub(super) async fn serve(self) {
+        let service = service_fn(|request| self.respond(request).map(Ok::<_, Infallible>));
+        let mut http = http1::Builder::new();
+        // With `half_close`, hyper reads only when it needs a request or a body.
+        http.timer(TokioTimer::new())
+            .half_close(true)
+            .header_read_timeout(if self.is_served() { IDLE } else { EXCESS_IDLE })
+            .max_buf_size(HEADERS_MAX);
+        let mut connection =
+            pin!(http.serve_connection(TokioIo::new(self.socket.clone()), service).with_upgrades());
+        let mut lingered = pin!(self.port.closed().then(|()| sleep(LINGER)).fuse());
+        let served = poll_fn(|cx| {
+            if lingered.as_mut().poll(cx).is_ready() {
+                connection.as_mut().graceful_shutdown();
+            }
+            self.socket.traffic().is_read_pending = false; // a route may have dropped its body
+            connection.as_mut().poll(cx)
+        });
+        let served = tokio::select! {
+            biased; // the others look at what hyper has just done
+            served = served => served,
+            () = self.stalled() => return,
+            () = self.abandoned() => return,
+        };
+        // Other errors concern only the client.
+        if served.is_err_and(|error| error.is_parse_version_h2()) {
+            let _ = timeout(EXCESS_IDLE, refuse_http_2(self.socket.clone())).await;
+        }
+    }
+
+    /// Completes when the client is too slow.
+    async fn stalled(&self) {
+        let mut stalls = Stalls::default();
+        loop {
+            sleep(CHECK).await;
+            let traffic = std::mem::take(&mut *self.socket.traffic());
+            let input = if self.is_handling.get() { Awaited::Body } else { Awaited::Request };
+            let output = traffic.is_write_pending.then_some(Awaited::Reading);
+            let awaited = output.or(traffic.is_read_pending.then_some(input));
+            let wait = awaited.map(|awaited| (awaited, self.requests.get()));
+            if stalls.is_stalled(wait, traffic.bytes, self.port.admit() != Admitted::All) {
+                match awaited {
+                    Some(Awaited::Body) => self.body_stalled.notify_waiters(),
+                    _ => return,
+                }
+            }
+        }
+    }
+
+    /// Completes when the client has closed its side, and its response is overdue or pauses.
+    async fn abandoned(&self) {
+        self.socket.end_of_input().await;
+        let until = Instant::now() + REPLY;
+        loop {
+            let before = self.socket.traffic().bytes;
+            sleep(HALF_CLOSED).await;
+            let traffic = self.socket.traffic();
+            let is_due = self.is_handling.get() && Instant::now() < until;
+            if !is_due && !traffic.is_write_pending && traffic.bytes == before {
+                return;
+            }
+        }
+    }
+
+    fn is_ending(&self) -> bool {
+        *self.port.phase.borrow() != Phase::Serving
+    }
+
+    /// Returns true if the client may have more success with a new connection.
+    fn is_refused(&self, response: &Response) -> bool {
+        match self.admitted {
+            Admitted::All => false,
+            Admitted::ExceptRoutes => response.status() == StatusCode::SERVICE_UNAVAILABLE,
+            Admitted::OnlyHealth => true,
+        }
+    }
+
+    fn crowded(&self) -> Failure {
+        let served = self.port.served.get();
+        Failure::unavailable(format_args!(
+            "this host has {served} connections, and lacks memory or open files for more"
+        ))
+    }
+
+    /// Runs work that reads the body of a request.
+    async fn receive<T>(&self, work: impl Future<Output = T>) -> Result<T, Failure> {
+        tokio::select! {
+            biased;
+            done = work => Ok(done),
+            () = self.body_stalled.notified() => {
+                Err(Failure::new(408, "the body arrives too slowly: send the request again"))
+            }
+        }
+    }
+
+    async fn respond(&self, request: Request<Incoming>) -> Response {
+        self.requests.update(|requests| requests + 1);
+        self.is_handling.set(true);
+        let mut response = self.answer(request).await.into_response();
+        self.is_handling.set(false);
+        let is_upgraded = response.status() == StatusCode::SWITCHING_PROTOCOLS;
+        if (self.is_ending() || self.is_refused(&response)) && !is_upgraded {
+            let close = HeaderValue::from_static("close");
+            response.headers_mut().insert(header::CONNECTION, close);
+        }
+        response
+    }
+
+    async fn answer(&self, request: Request<Incoming>) -> Result<Response, Failure> {
+        let (mut head, body) = request.into_parts();
+        let route = self.port.gateway.route(&head)?;
+        let body = match route {
+            Route::Health if self.is_ending() => {
+                return Err(Failure::unavailable("this host is stopping"));
+            }
+            Route::Health => Bytes::new(),
+            _ if !self.is_served() => return Err(self.crowded()),
+            Route::Own(_)
+                if self.admitted != Admitted::All && self.port.admit() != Admitted::All =>
+            {
+                return Err(self.crowded());
+            }
+            Route::Own(routes) => {
+                let _running = (!self.is_ending()).then(|| self.port.routes.subscribe());
+                head.extensions.insert(ConnectInfo(self.client));
+                let response =
+                    AssertUnwindSafe(routes(Request::from_parts(head, body))).catch_unwind();
+                let text = "the route has panicked: see the log of the hosts";
+                return self.receive(response).await?.map_err(|_| Failure::internal(text));
+            }
+            Route::Kinds | Route::Metrics(_) | Route::Fixed(_) | Route::State(..) => Bytes::new(),
+            Route::Message(..) | Route::Page(_) => {
+                let read = read(body, head.headers.contains_key(header::EXPECT));
+                self.receive(timeout(BODY, read)).await?.map_err(|_| {
+                    let text =
+                        format!("the body did not arrive within {BODY:?}: send the request again");
+                    Failure::new(408, text)
+                })??
+            }
+        };
+        self.port.gateway.answer(route, body).await
+    }
+}
+
+/// Reads a body. `is_withheld` is true if the client sends it only on request.
+async fn read(mut body: Incoming, is_withheld: bool) -> Result<Bytes, Failure> {
+    let too_large = || {
+        let text = "the body is larger than 1 MiB: split the request into several messages";
+        Failure::new(413, text)
+    };
+    if is_withheld && body.size_hint().lower() > BODY_MAX as u64 {
+        return Err(too_large());
+    }
+    let (mut bytes, mut length) = (BytesMut::new(), 0);
+    while length <= DISCARDED_MAX
+        && let Some(frame) = body.frame().await
+    {
+        let frame = frame
+            .map_err(|error| Failure::bad_request(format!("cannot read the body: {error}")))?;
+        let data = frame.into_data().unwrap_or_default();
+        length += data.len();
+        if length <= BODY_MAX {
+            bytes.extend_from_slice(&data);
+        }
+    }
+    match length <= BODY_MAX {
+        true => Ok(bytes.freeze()),
+        false => Err(too_large()),
+    }
+}
+
+async fn refuse_http_2(mut socket: Socket) -> std::io::Result<u64> {
+    socket.write_all(HTTP_1_REQUIRED).await?;
+    // Closing with unread data would reset the connection.
+    tokio::io::copy(&mut socket, &mut tokio::io::sink()).await
+}

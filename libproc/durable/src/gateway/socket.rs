@@ -1,0 +1,96 @@
+//! A socket that hyper uses while its connection observes it. Routes get the body type of hyper, which cannot have a
+//! time limit, so stalls are noticed here.
+
+use std::future::poll_fn;
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+
+/// Clones share the socket, and must be polled by the same task.
+#[derive(Clone)]
+pub(super) struct Socket(Arc<Mutex<(TcpStream, Traffic)>>);
+
+#[derive(Default)]
+pub(super) struct Traffic {
+    /// Number of bytes that were read or written.
+    pub(super) bytes: usize,
+    /// True if the last read, or the last write, had to wait for the client.
+    pub(super) is_read_pending: bool,
+    pub(super) is_write_pending: bool,
+}
+
+impl Socket {
+    pub(super) fn new(stream: TcpStream) -> Socket {
+        let _ = stream.set_nodelay(true); // fails only if the client has disconnected
+        Socket(Arc::new(Mutex::new((stream, Traffic::default()))))
+    }
+
+    pub(super) fn traffic(&self) -> MappedMutexGuard<'_, Traffic> {
+        MutexGuard::map(self.0.lock(), |(_, traffic)| traffic)
+    }
+
+    /// Completes when the client has closed its side, and all its data was read.
+    pub(super) async fn end_of_input(&self) {
+        poll_fn(|cx| match self.0.lock().0.poll_peek(cx, &mut ReadBuf::new(&mut [0])) {
+            Poll::Ready(Ok(0) | Err(_)) => Poll::Ready(()),
+            Poll::Ready(Ok(_)) | Poll::Pending => Poll::Pending,
+        })
+        .await;
+    }
+}
+
+impl AsyncRead for Socket {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        to: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let (stream, traffic) = &mut *self.0.lock();
+        let before = to.filled().len();
+        let read = Pin::new(stream).poll_read(cx, to);
+        traffic.bytes += to.filled().len() - before;
+        traffic.is_read_pending = read.is_pending();
+        read
+    }
+}
+
+impl AsyncWrite for Socket {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        data: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(cx, &[IoSlice::new(data)])
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        data: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let (stream, traffic) = &mut *self.0.lock();
+        let written = Pin::new(stream).poll_write_vectored(cx, data);
+        if let Poll::Ready(Ok(bytes)) = written {
+            traffic.bytes += bytes;
+        }
+        traffic.is_write_pending = written.is_pending();
+        written
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0.lock().0).poll_shutdown(cx)
+    }
+}
