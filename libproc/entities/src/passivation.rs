@@ -15,6 +15,8 @@ use tokio::time::{Instant, sleep};
 
 /// Estimated memory of an entity without its stored data, in bytes.
 const BASE: usize = 8 << 10;
+/// Estimated bytes of memory for each stored byte.
+pub(crate) const EXPANSION: usize = 3;
 /// Change of an estimate in bytes from which it is recorded. Spares most messages the lock.
 const STEP: usize = 512;
 /// Percentage of the memory from which entities stop, and up to which others start without waiting for that.
@@ -224,7 +226,7 @@ impl Seat {
     pub(crate) fn used(&mut self, stored: usize, is_busy: bool) {
         self.flags.was_used.store(true, Relaxed);
         self.flags.is_busy.store(is_busy, Relaxed);
-        let bytes = BASE + 3 * stored;
+        let bytes = BASE + EXPANSION * stored;
         if bytes.abs_diff(self.bytes) >= STEP {
             self.bytes = bytes;
             let mut clock = self.residents.clock.lock();

@@ -15,6 +15,7 @@ use state::{Change, Storage, StorageError, Version};
 
 use crate::erasing::ERASED;
 use crate::fingerprint::Fingerprint;
+use crate::passivation::EXPANSION;
 use crate::record::{Names, Record, Replied, decode, encode_replies, set};
 
 /// Time for which a reply is kept after its id has become too old, in milliseconds. Allows for the different
@@ -35,6 +36,9 @@ const REPLY_BYTES: usize = 64;
 /// Number of batches that are listed at once, and that a sweep reads at once.
 const PAGE: usize = 1000;
 const READS: usize = 256;
+/// Number of batches that a starting entity reads first, and the intended size of its later pages in bytes.
+const FIRST_PAGE: usize = 32;
+const PAGE_BYTES: usize = 4 << 20;
 
 /// The stored status of a request.
 #[derive(Debug, PartialEq, Eq)]
@@ -98,9 +102,11 @@ impl Replies {
         Replies { named_ms, ..self }
     }
 
-    /// Returns the size of the batches in bytes.
-    pub(crate) fn bytes(&self) -> usize {
-        self.bytes
+    /// Returns the stored size in bytes of a state that needs as much memory as the batches. Their values stay encoded,
+    /// so they do not expand like a state.
+    pub(crate) fn weight(&self) -> usize {
+        let entries = REPLY_BYTES * self.moved.len();
+        entries + self.bytes.saturating_sub(entries) / EXPANSION
     }
 
     fn add(&mut self, Batch { until_ms, replies }: Batch) {
@@ -272,8 +278,11 @@ pub(crate) async fn read(
     now_ms: u64,
 ) -> Result<Vec<Batch>, StorageError> {
     let (mut batches, mut after) = (Vec::new(), format!("{}{now_ms:020}", names.batches));
+    let mut most = FIRST_PAGE;
     loop {
-        let page = storage.page(&names.batches, &after, PAGE).await?;
+        let page = storage.page(&names.batches, &after, most).await?;
+        let largest = page.entries.iter().map(|entry| entry.value.len()).fold(1, usize::max);
+        most = (PAGE_BYTES / largest).clamp(1, PAGE);
         for entry in page.entries {
             let batch = until_of(&entry.name).zip(decode(&entry.value).ok());
             let (until_ms, replies) = batch.ok_or(StorageError::Damaged(entry.name))?;
@@ -425,6 +434,7 @@ mod tests {
         record.replies.push_back(large);
         replies.move_all(&names, &mut record);
         assert_eq!(replies.recall(&record, next, now_ms), Recalled::Full);
+        assert_eq!((replies.weight() * EXPANSION) >> 20, 64, "values count once");
         assert_eq!(replies.recall(&record, first, now_ms), Recalled::Replied(&[7]));
         let later_ms = now_ms + VALID_MS + MARGIN_MS + 1;
         let later = RequestId::issued_at(later_ms);
