@@ -80,5 +80,5 @@ fn work_of_a_blocked_thread_continues_and_runs_once() {
         node.shutdown().await;
         Ok(())
     };
-    libproc::run(async { timeout(Duration::from_secs(30), test).await? }).unwrap();
+    libproc::run(async { timeout(Duration::from_secs(30), test).await? }).expect("nothing hangs");
 }
