@@ -36,6 +36,8 @@ const DRAIN: Duration = Duration::from_secs(2);
 const BALANCERS: Duration = Duration::from_secs(5);
 /// Maximum time for which running routes delay the move of entities to other hosts.
 const ROUTES: Duration = Duration::from_secs(3);
+/// Maximum time for the entities of the last host to stop. One whose handler never returns would keep it running.
+const LAST_ENTITIES: Duration = Duration::from_secs(15);
 pub(crate) const MIB: f64 = (1 << 20) as f64;
 
 /// Runs a deployed host until it receives SIGTERM, and exits. If it cannot start, the reason is the last line of
@@ -231,7 +233,9 @@ impl Resident {
         } else {
             lingered.await;
             server.finish().await;
-            store.clone().retire().await;
+            if timeout(LAST_ENTITIES, store.clone().retire()).await.is_err() {
+                tracing::warn!("ending without the entities that have not stopped in time");
+            }
         }
     }
 
