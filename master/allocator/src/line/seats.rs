@@ -3,17 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use types::constraint::Operator;
-use types::{AgentProperties, Constraint, Siblings};
+use types::{AgentProperties, Constraint, ResourceLimits, ResourceQuantities, Resources, Siblings};
 
 use super::Walk;
+use super::ledger::limits;
 use super::room::Claim;
 use crate::agents::AgentIndex;
+use crate::quotas::open_amounts;
 
 /// An agent, and a number of tasks.
 pub(crate) type Seat = (AgentIndex, u32);
 
 /// Positions of openings, and the number of tasks that each gets.
-type Chosen = Vec<(usize, u32)>;
+pub(super) type Chosen = Vec<(usize, u32)>;
 
 /// Places of the tasks of a request, for each constraint that compares them.
 #[derive(Debug, Clone)]
@@ -54,6 +56,77 @@ impl<'a> Walk<'a> {
         let (placed, groups) = (self.placed(of.ask, of.own), self.groups(of.ask, &agents));
         let filled = groups.iter().filter_map(|it| self.fill(&placed, openings, it, wanted));
         filled.min_by_key(|seats| seats.last().map(|(place, _)| *place))
+    }
+
+    /// Like [`seat`](Walk::seat), but begins with the room that needs the least of an allowance, because it is
+    /// reserved. Returns a choice for each [group](Walk::groups) that has room.
+    pub(super) fn seats_on_reservations(
+        &self,
+        of: &Claim<'_>,
+        openings: &[Seat],
+        wanted: u32,
+        allowance: &ResourceLimits,
+    ) -> Vec<Chosen> {
+        let mut parts = Vec::new();
+        for (place, &(agent, room)) in openings.iter().enumerate() {
+            let mut before = ResourceQuantities::new();
+            for tasks in 1..=room {
+                let Some(used) = self.take_seat(of.ask, (agent, tasks), allowance) else { break };
+                let used = open_amounts(&used);
+                let cost = allowance.iter().map(|(name, _)| used.get(name) - before.get(name));
+                // Without reservations, all tasks on an agent cost the same.
+                let is_plain = self.agent(agent).is_plain;
+                parts.push((Vec::from_iter(cost), place, if is_plain { room } else { 1 }));
+                if is_plain {
+                    break;
+                }
+                before = used;
+            }
+        }
+        parts.sort_unstable();
+        let seats: Vec<Seat> =
+            parts.iter().map(|(_, at, tasks)| (openings[*at].0, *tasks)).collect();
+        let agents: Vec<AgentIndex> = seats.iter().map(|(agent, _)| *agent).collect();
+        let placed = self.placed(of.ask, of.own);
+        let choose = |group: &Vec<usize>| {
+            let mut chosen = BTreeMap::<usize, u32>::new();
+            for (part, tasks) in self.fill(&placed, &seats, group, wanted)? {
+                *chosen.entry(parts[part].1).or_default() += tasks;
+            }
+            Some(Vec::from_iter(chosen))
+        };
+        self.groups(of.ask, &agents).iter().filter_map(choose).collect()
+    }
+
+    /// Like [`seat`](Walk::seat), but only takes the seats of the claim's booking.
+    pub(super) fn booked_seats(&self, of: &Claim<'_>, openings: &[Seat]) -> Option<Chosen> {
+        let booking = self.booking(of.own)?;
+        let booked = openings.iter().map(|&(agent, room)| (agent, room.min(booking.on(agent))));
+        self.seat(of, &Vec::from_iter(booked), booking.count)
+    }
+
+    /// Returns the resources for the tasks of a seat. Reservations come first, because the other seats may need the
+    /// allowance. `None`: the tasks do not fit.
+    pub(super) fn take_seat(
+        &self,
+        ask: usize,
+        (agent, count): Seat,
+        allowance: &ResourceLimits,
+    ) -> Option<Resources> {
+        let (tasks, free) = (&self.request(ask).tasks, self.view(agent).1);
+        let within = |allowance: &ResourceLimits| {
+            let (fits, used) = self.fit(ask, free, allowance, count);
+            (fits == count).then_some(used)
+        };
+        let used = within(allowance)?;
+        if self.agent(agent).is_plain || allowance.is_empty() {
+            return Some(used);
+        }
+        let mut lacks = open_amounts(&used);
+        lacks -=
+            &(free - &used).filter(|it| !it.is_unreserved() && it.is_allocatable_to(&tasks.role));
+        // Reservations with labels do not serve these tasks.
+        within(&limits(allowance.iter().map(|(name, _)| (name, lacks.get(name))))).or(Some(used))
     }
 
     /// Divides the positions of agents by the values that constraints require the tasks to share, for example by rack.

@@ -11,7 +11,7 @@ use super::bookings::{Booking, Vain};
 use super::ledger::{Ledger, count, reduced};
 use super::order::Order;
 use super::room::{Claim, Rank};
-use super::seats::Seat;
+use super::seats::{Chosen, Seat};
 use super::tasks::{self, Kind};
 use super::victims::Victims;
 use super::{Amounts, Task, UNKNOWN};
@@ -558,7 +558,7 @@ impl<'a> Walk<'a> {
         if !is_new {
             return None;
         }
-        let (list, mut allowance) = (self.list(false), self.allowance(claim));
+        let (list, allowance) = (self.list(false), self.allowance(claim));
         let open = self.changes.open[list].as_deref().unwrap_or_default();
         let open = &open[open.partition_point(|(free, _)| *free < need)..];
         let open = open.iter().filter(|(free, _)| free.contains(&need));
@@ -572,7 +572,8 @@ impl<'a> Walk<'a> {
         let rooms = open.map(|(_, agent)| (self.room_or_lent(claim, *agent), *agent));
         let mut rooms: Vec<_> = rooms.filter(|((room, _), _)| *room > 0).collect();
         // Quotas may only allow the agents that have reservations.
-        if !self.all.agents.are_plain() && !allowance.is_empty() {
+        let needs_reservations = !self.all.agents.are_plain() && !allowance.is_empty();
+        if needs_reservations {
             for ((room, _), agent) in &mut rooms {
                 *room = self.fit(ask, self.view(*agent).1, &allowance, wanted.min(*room)).0;
             }
@@ -583,14 +584,28 @@ impl<'a> Walk<'a> {
             (*terms != Terms::Free, !is_own, std::cmp::Reverse(*room.min(&wanted)))
         });
         let openings: Vec<Seat> = rooms.iter().map(|((room, _), agent)| (*agent, *room)).collect();
-        let seats = self.seat(claim, &openings, wanted)?;
-        let found = seats.into_iter().map(|(place, tasks)| {
-            let ((_, lender), agent) = rooms[place];
-            let (fits, resources) = self.fit(ask, self.view(agent).1, &allowance, tasks);
-            allowance = reduced(&allowance, &open_amounts(&resources));
-            (fits == tasks).then_some((agent, tasks, resources, lender))
-        });
-        let found: Option<Vec<Found>> = found.collect();
+        let take = |seats: Chosen| -> Option<Vec<Found>> {
+            let mut left = allowance.clone();
+            let found = seats.into_iter().map(|(place, tasks)| {
+                let ((_, terms), agent) = rooms[place];
+                let resources = self.take_seat(ask, (agent, tasks), &left)?;
+                left = reduced(&left, &open_amounts(&resources));
+                Some((agent, tasks, resources, terms))
+            });
+            found.collect()
+        };
+        let mut found = take(self.seat(claim, &openings, wanted)?);
+        let has_reservation = |(agent, _): &Seat| {
+            !super::outlook::reserved_for(&self.request(ask).tasks.role, self.agent(*agent))
+                .is_empty()
+        };
+        if found.is_none() && needs_reservations && openings.iter().any(has_reservation) {
+            found = self.booked_seats(claim, &openings).and_then(take).or_else(|| {
+                self.seats_on_reservations(claim, &openings, wanted, &allowance)
+                    .into_iter()
+                    .find_map(take)
+            });
+        }
         self.changes.asks[ask].search.has_failed = found.is_none();
         found
     }

@@ -107,6 +107,31 @@ fn large_gang_gets_one_offer_of_each_agent() {
     assert_eq!(counts, [500, 500]);
 }
 
+#[test]
+fn gang_uses_reservations_where_its_quota_is_too_small() {
+    for (agents, limit, cpus, count, rule) in [
+        (&["cpus:1;cpus(mpi):2", "cpus:2"][..], 3, 1, 2, Some("hostname:UNIQUE")),
+        (&["cpus:2;cpus(mpi):1", "cpus:2;cpus(mpi):1"], 4, 2, 2, None),
+        (&["cpus:4", "cpus:4", "cpus(mpi):1"], 3, 1, 3, None),
+        (&["cpus:2", "cpus:1;cpus(mpi):1", "cpus:4", "cpus:4"], 10, 2, 5, None),
+    ] {
+        let mut allocator = allocator([("mpi", "mpi")]);
+        for (number, total) in agents.iter().enumerate() {
+            crate::requests::add_with(&mut allocator, &format!("n{number}"), total, "");
+        }
+        let limits = ResourceLimits::new().with(ResourceName::CPUS, Scalar::from_units(limit));
+        allocator.set_quotas([(role("mpi"), Quota { limits, ..Quota::default() })]);
+        let constraints = rule.iter().map(|rule| rule.parse().unwrap()).collect();
+        set(
+            &mut allocator,
+            "mpi",
+            [TaskRequest { role: role("mpi"), constraints, ..gang(cpus, count) }],
+        );
+        assert_eq!(tasks(&allocator.allocate(0)).values().sum::<u32>(), count, "{agents:?}");
+        allocator.assert_consistent();
+    }
+}
+
 /// Launches all tasks that are offered in a round. Returns their resources.
 fn launch(allocator: &mut Allocator, now_ms: u64) -> Vec<Allocation> {
     let round = allocator.allocate(now_ms);
@@ -133,11 +158,88 @@ const RULES: [&str; 8] = [
     "hostname:WITH:cache",
 ];
 
+/// Agents are kept for a gang only if it can start there when the other tasks on them have ended. If none are kept, it
+/// cannot start even on an idle cluster.
+fn check_kept_agents(
+    seed: u64,
+    agents: Vec<(u64, u64, u64, usize, u8)>,
+    guarantees: (u64, u64),
+    limit: Option<u64>,
+    others: (u32, u32),
+    ranks: (u64, u32, bool),
+    rule: usize,
+) -> Result<(), TestCaseError> {
+    let has_reservations = agents.iter().any(|(_, own, ..)| *own > 0);
+    let mut allocator = Allocator::new(Options { seed, ..Options::default() });
+    for (name, of_role) in [("jobs", "*"), ("web", "web"), ("mpi", "mpi")] {
+        allocator.add_framework(FrameworkEntry::new(framework(name), [role(of_role)]));
+    }
+    for (number, (cpus, own, reserved, rack, kind)) in agents.into_iter().enumerate() {
+        let name = format!("n{number}");
+        let total = format!("cpus:{cpus};cpus(mpi):{own};cpus(web):{reserved}");
+        crate::requests::add_with(&mut allocator, &name, &total, &format!("rack:r{rack}"));
+        let planned = Maintenance { begins_ms: 60_000, ends_ms: None };
+        match kind {
+            0 => allocator.deactivate_agent(&agent(&name)),
+            1 => allocator.set_maintenance(&agent(&name), Some(planned), 0),
+            _ => {}
+        }
+    }
+    let quota = |guarantee: u64, limit: Option<u64>| Quota {
+        guarantees: format!("cpus:{guarantee}").parse().unwrap(),
+        limits: limit.map_or_else(ResourceLimits::new, |limit| {
+            ResourceLimits::new().with(ResourceName::CPUS, Scalar::from_units(limit))
+        }),
+    };
+    let own = quota(guarantees.1.min(limit.unwrap_or(9)), limit);
+    allocator.set_quotas([(role("web"), quota(guarantees.0, None)), (role("mpi"), own)]);
+    set(&mut allocator, "mpi", []);
+    set(&mut allocator, "jobs", [request("job", "cpus:1", others.0)]);
+    let web = TaskRequest { role: role("web"), ..request("web", "cpus:1", others.1) };
+    set(&mut allocator, "web", [web]);
+    let running = launch(&mut allocator, 0);
+    set(&mut allocator, "jobs", []);
+    set(&mut allocator, "web", []);
+    let (cpus, count, is_low) = ranks;
+    let wanted = TaskRequest {
+        role: role("mpi"),
+        constraints: RULES.get(rule).map(|rule| rule.parse().unwrap()).into_iter().collect(),
+        priority: if is_low { Priority::Low } else { Priority::Normal },
+        ..gang(cpus, count)
+    };
+    set(&mut allocator, "mpi", [wanted.clone()]);
+    let begun = [allocator.allocate(0), allocator.allocate(10_000)].concat();
+    if !begun.is_empty() {
+        prop_assert_eq!(tasks(&begun).values().sum::<u32>(), count);
+        return Ok(());
+    }
+    let outlook = allocator.outlooks(vec![(framework("mpi"), wanted.into())], 1, 10_000).remove(0);
+    let (is_booked, kept) = (outlook.booking.is_some(), outlook.booking.unwrap_or_default().agents);
+    // The end of a task of `web` can take its role below the guarantee, which comes before the booking.
+    if running.iter().any(|task| task.role == role("web") && kept.contains(&task.agent)) {
+        return Ok(());
+    }
+    for task in running.into_iter().filter(|task| kept.is_empty() || kept.contains(&task.agent)) {
+        let ended = Allocation { request: None, ..task };
+        allocator.apply(Command::Recover(ended), 11_000);
+    }
+    let started = tasks(&allocator.allocate_all(11_000)).values().sum::<u32>();
+    // A gang that can use reservations needs fewer unreserved resources, so it may start although no agent is kept.
+    if is_booked || !has_reservations {
+        prop_assert_eq!(started, if is_booked { count } else { 0 }, "kept: {:?}", kept);
+    }
+    Ok(())
+}
+
+#[test]
+fn gang_starts_on_kept_agents_of_which_one_has_its_reservation() {
+    let agents = vec![(1, 2, 0, 0, 2), (2, 0, 2, 1, 2), (1, 2, 0, 0, 0), (1, 0, 0, 0, 2)];
+    check_kept_agents(0, agents, (3, 0), Some(5), (3, 1), (1, 2, false), 3).unwrap();
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
 
-    /// Agents are kept for a gang only if it can start there when the other tasks on them have ended. If none are kept,
-    /// it cannot start even on an idle cluster.
     #[test]
     fn agents_are_kept_for_gangs_that_can_start_there(
         seed in any::<u64>(),
@@ -148,65 +250,7 @@ proptest! {
         ranks in (1u64..4, 1u32..6, any::<bool>()),
         rule in 0usize..12,
     ) {
-        let has_reservations = agents.iter().any(|(_, own, ..)| *own > 0);
-        let mut allocator = Allocator::new(Options { seed, ..Options::default() });
-        for (name, of_role) in [("jobs", "*"), ("web", "web"), ("mpi", "mpi")] {
-            allocator.add_framework(FrameworkEntry::new(framework(name), [role(of_role)]));
-        }
-        for (number, (cpus, own, reserved, rack, kind)) in agents.into_iter().enumerate() {
-            let name = format!("n{number}");
-            let total = format!("cpus:{cpus};cpus(mpi):{own};cpus(web):{reserved}");
-            crate::requests::add_with(&mut allocator, &name, &total, &format!("rack:r{rack}"));
-            let planned = Maintenance { begins_ms: 60_000, ends_ms: None };
-            match kind {
-                0 => allocator.deactivate_agent(&agent(&name)),
-                1 => allocator.set_maintenance(&agent(&name), Some(planned), 0),
-                _ => {}
-            }
-        }
-        let quota = |guarantee: u64, limit: Option<u64>| Quota {
-            guarantees: format!("cpus:{guarantee}").parse().unwrap(),
-            limits: limit.map_or_else(ResourceLimits::new, |limit| {
-                ResourceLimits::new().with(ResourceName::CPUS, Scalar::from_units(limit))
-            }),
-        };
-        let own = quota(guarantees.1.min(limit.unwrap_or(9)), limit);
-        allocator.set_quotas([(role("web"), quota(guarantees.0, None)), (role("mpi"), own)]);
-        set(&mut allocator, "mpi", []);
-        set(&mut allocator, "jobs", [request("job", "cpus:1", others.0)]);
-        let web = TaskRequest { role: role("web"), ..request("web", "cpus:1", others.1) };
-        set(&mut allocator, "web", [web]);
-        let running = launch(&mut allocator, 0);
-        set(&mut allocator, "jobs", []);
-        set(&mut allocator, "web", []);
-        let (cpus, count, is_low) = ranks;
-        let wanted = TaskRequest {
-            role: role("mpi"),
-            constraints: RULES.get(rule).map(|rule| rule.parse().unwrap()).into_iter().collect(),
-            priority: if is_low { Priority::Low } else { Priority::Normal },
-            ..gang(cpus, count)
-        };
-        set(&mut allocator, "mpi", [wanted.clone()]);
-        let begun = [allocator.allocate(0), allocator.allocate(10_000)].concat();
-        if !begun.is_empty() {
-            prop_assert_eq!(tasks(&begun).values().sum::<u32>(), count);
-            return Ok(());
-        }
-        let outlook = allocator.outlooks(vec![(framework("mpi"), wanted.into())], 1, 10_000).remove(0);
-        let (is_booked, kept) = (outlook.booking.is_some(), outlook.booking.unwrap_or_default().agents);
-        // The end of a task of `web` can take its role below the guarantee, which comes before the booking.
-        if running.iter().any(|task| task.role == role("web") && kept.contains(&task.agent)) {
-            return Ok(());
-        }
-        for task in running.into_iter().filter(|task| kept.is_empty() || kept.contains(&task.agent)) {
-            let ended = Allocation { request: None, ..task };
-            allocator.apply(Command::Recover(ended), 11_000);
-        }
-        let started = tasks(&allocator.allocate_all(11_000)).values().sum::<u32>();
-        // A gang that can use reservations needs fewer unreserved resources, so it may start although no agent is kept.
-        if is_booked || !has_reservations {
-            prop_assert_eq!(started, if is_booked { count } else { 0 }, "kept: {:?}", kept);
-        }
+        check_kept_agents(seed, agents, guarantees, limit, others, ranks, rule)?;
     }
 }
 
