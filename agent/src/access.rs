@@ -43,6 +43,15 @@ impl Agent {
         rules.acls.is_none() && levels.any(|level| matches!(level, Level::Run | Level::Manage))
     }
 
+    /// Returns whether the cluster may have several teams: it has ACLs, or grants to run tasks in different roles.
+    pub(crate) fn separates_teams(&self) -> bool {
+        let rules = self.options.grants.rules();
+        let grants =
+            rules.grants.iter().filter(|it| matches!(it.level, Level::Run | Level::Manage));
+        let mut roles = grants.map(|grant| &grant.role).filter(|role| !role.is_any());
+        rules.acls.is_some() || roles.next().is_some_and(|first| roles.any(|role| role != first))
+    }
+
     /// Returns the sender of the current message.
     pub(crate) fn requester(&self, ctx: &Context<Self>) -> Requester {
         Requester::of_message(ctx, &self.options.grants).trusting(ctx.caller(), self.master_user)

@@ -31,6 +31,9 @@ pub struct Credentials {
     /// True if other roles may not use the credentials.
     #[serde(default)]
     pub(crate) is_private: bool,
+    /// True if stored images without an owner may be used without asking their registries.
+    #[serde(default)]
+    pub(crate) takes_unowned: bool,
 }
 
 /// Credentials for one registry.
@@ -163,6 +166,13 @@ impl Credentials {
     #[must_use]
     pub fn owned_by(self, role: &str) -> Credentials {
         Credentials { is_private: true, ..self.used_by(role) }
+    }
+
+    /// Sets whether the images that 0.1.5 or earlier has pulled may be used without asking their registries. Their
+    /// owners are unknown, so allow this only if they cannot belong to another team.
+    #[must_use]
+    pub fn taking_unowned(self, takes_unowned: bool) -> Credentials {
+        Credentials { takes_unowned, ..self }
     }
 
     /// Returns a configuration with only the credentials for one registry, which names no program. `None`: there are

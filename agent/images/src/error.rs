@@ -155,6 +155,12 @@ pub enum ImageError {
     /// The content cannot be written.
     #[error("could not store the image{}", room(.0))]
     Write(#[source] io::Error),
+    /// The store has the image without an owner, and its registry has not confirmed that the request may use it.
+    #[error(
+        "release 0.1.5 or earlier has stored this image without recording its team, so its registry must confirm your \
+         access once. Try again when the registry serves the image, or push it to another one"
+    )]
+    UnknownOwner(#[source] Box<ImageError>),
 }
 
 /// Returns what helps if an image cannot be written.
@@ -202,6 +208,7 @@ impl ImageError {
     pub fn is_final(&self) -> bool {
         match self {
             ImageError::Refused { status, .. } => [401, 403, 404].contains(status),
+            ImageError::UnknownOwner(cause) => cause.is_final(),
             ImageError::Name(_)
             | ImageError::Digest(_)
             | ImageError::Unauthorized(_)

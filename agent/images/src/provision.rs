@@ -8,7 +8,7 @@ use std::time::Duration;
 use containers::{IMAGE_CHECK_VARIABLE, Image, Layers, Root, Rules, UserNamespace, signal_number};
 use serde::{Deserialize, Serialize};
 
-use crate::owner::Access;
+use crate::owner::{Access, Owner};
 use crate::source::{Blob, Found, Source};
 use crate::store::{Provisioned, Record};
 use crate::{Credentials, Digest, ImageError, Meter, Reference, Run, Store, overlay};
@@ -108,8 +108,8 @@ fn make_container(
     Ok(provisioned)
 }
 
-/// Returns the image that 0.1.5 or earlier has pulled under a name, and gives it to the request's owner. Its registry
-/// has to accept the request, but the tag may have moved. `None`: there is no such image.
+/// Returns the image that 0.1.5 or earlier has pulled under a name, and gives it to the request's owner. If it may be
+/// another team's, its registry has to accept the request, but the tag may have moved. `None`: there is no such image.
 pub(crate) fn claim(
     request: &Request,
     (access, reference): (&Access, &Reference),
@@ -120,13 +120,27 @@ pub(crate) fn claim(
     let Some(record) = store.recall_unowned(reference, &request.registry) else {
         return Ok(None);
     };
-    if request.directory_of(reference).is_none() {
+    let ask_registry = || {
         let mut source = open()?;
         if source.current(reference, meter)?.is_none() {
             source.find(reference, meter)?;
         }
-    }
-    store.claim(&access.owner, (reference, &request.registry), record).map(Some)
+        Ok(())
+    };
+    let owner = if request.directory_of(reference).is_some() {
+        access.owner.clone()
+    } else if request.credentials.takes_unowned {
+        // The image may be private, so teams that join the cluster later must not get it.
+        let Some(role) = request.credentials.role.clone() else { return Ok(Some(record)) };
+        Owner::Role(role)
+    } else {
+        ask_registry().map_err(|error: ImageError| match error.is_denial() {
+            true => error,
+            false => ImageError::UnknownOwner(Box::new(error)),
+        })?;
+        access.owner.clone()
+    };
+    store.claim(&owner, (reference, &request.registry), record).map(Some)
 }
 
 fn pull(

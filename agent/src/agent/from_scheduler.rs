@@ -49,9 +49,9 @@ impl Handler<InspectImage> for Agent {
         let public_key = recipient.public_key().to_vec();
         let fetch = FetchLentSecret { agent_id, ticket, public_key };
         let asked = ctx.ask_within(&self.options.master.clone(), fetch, SECRET);
-        ctx.defer(asked, move |_, sealed, ctx| match open_credentials(sealed, recipient) {
+        ctx.defer(asked, move |agent, sealed, ctx| match open_credentials(sealed, recipient) {
             Ok(credentials) => {
-                request.credentials = credentials;
+                request.credentials = credentials.taking_unowned(!agent.separates_teams());
                 ctx.defer(inspect(request), |_, result, _| answer.send(result));
             }
             Err(problem) => answer.send(Err(problem)),

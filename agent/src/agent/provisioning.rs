@@ -127,7 +127,7 @@ impl Agent {
             name,
             cached,
             registry: options.registry.clone(),
-            credentials: options.credentials.clone(),
+            credentials: options.credentials.clone().taking_unowned(!self.separates_teams()),
             ca_file: self.options.fetcher.ca_file.clone(),
             stall: self.options.fetcher.stall_timeout,
             user_namespace: self.options.containerizer.user_namespace(),
@@ -153,7 +153,10 @@ impl Agent {
             return Ok(()); // killed meanwhile
         };
         wanted.credentials = match asked.credentials.as_deref().map(Credentials::read) {
-            Some(own) => own.map_err(|error| error.to_string())?.owned_by(role.as_str()),
+            Some(own) => {
+                let own = own.map_err(|error| error.to_string())?;
+                own.owned_by(role.as_str()).taking_unowned(!self.separates_teams())
+            }
             None => wanted.credentials.used_by(role.as_str()),
         };
         let Some(activity) = self.state.activity(container_id) else {

@@ -154,3 +154,17 @@ fn image_of_an_earlier_version_needs_a_container_or_the_consent_of_its_registry(
     assert_eq!(stage.requests(), ["HEAD manifests"; 2]);
     assert!(stage.run("private", without_login("data")).unwrap_err().is_denial());
 }
+
+#[test]
+fn only_team_gets_an_image_of_an_earlier_version_without_its_registry() {
+    let stage = Stage::new();
+    stage.run("private", stage.login()).unwrap();
+    stage.forget_owners();
+    stage.requests();
+    inspect(&stage.request("private", stage.login().taking_unowned(true))).unwrap();
+    stage.run("private", stage.login().used_by("shop").taking_unowned(true)).unwrap();
+    // A second team joins.
+    stage.run("private", without_login("shop")).unwrap();
+    assert_eq!(stage.requests(), [""; 0]);
+    assert!(stage.run("private", without_login("data")).unwrap_err().is_denial());
+}
