@@ -21,7 +21,7 @@ fn units() -> Vec<(String, String)> {
 
 /// Returns the units that run a process.
 fn daemons() -> Vec<(String, String)> {
-    units().into_iter().filter(|(name, _)| name != "end-tepui-tasks").collect()
+    units().into_iter().filter(|(name, _)| name.starts_with("tepui-")).collect()
 }
 
 /// Returns the values of a setting in a unit.

@@ -34,14 +34,14 @@ fn script(machine: &Machine, words: &str) {
     machine.sh(&format!("DPKG_MAINTSCRIPT_PACKAGE=tepui sh {words}"));
 }
 
-/// Adds a unit that stands for the network. When it stops, it copies what tasks have printed until then.
-fn add_network(machine: &Machine) {
+/// Starts a unit that is ordered before another one. When it stops, it copies what tasks have printed until then.
+fn add_witness(machine: &Machine, name: &str, before: &str) {
     let unit = format!(
-        "[Unit]\nWants=network.target\nBefore=network.target\n[Service]\nType=oneshot\nRemainAfterExit=yes\n\
-         ExecStop=/bin/sh -c '{OUTPUT} > /var/lib/while-online'\n"
+        "[Unit]\nWants={before}\nBefore={before}\n[Service]\nType=oneshot\nRemainAfterExit=yes\n\
+         ExecStop=/bin/sh -c '{OUTPUT} > /var/lib/seen-by-{name}'\n"
     );
-    fs::write(machine.path("/etc/systemd/system/net.service"), unit).unwrap();
-    machine.sh("systemctl start net");
+    fs::write(machine.path(&format!("/etc/systemd/system/{name}.service")), unit).unwrap();
+    machine.sh(&format!("systemctl start {name}"));
 }
 
 #[test]
@@ -82,6 +82,7 @@ fn tasks_outlast_an_upgrade_and_end_before_the_network_at_a_reboot() {
         "{of_task}, {of_daemons}"
     );
 
+    add_witness(machine, "disk", "tepui-agent.service");
     script(machine, "prerm upgrade 2");
     script(machine, "postinst configure 1");
     machine.sh("systemctl restart 'tepui*'");
@@ -102,10 +103,13 @@ fn tasks_outlast_an_upgrade_and_end_before_the_network_at_a_reboot() {
         "{others}"
     );
 
-    add_network(machine);
+    add_witness(machine, "net", "network.target");
     cluster.reboot(number);
     let machine = cluster.on(number);
-    assert_eq!(machine.sh("cat /var/lib/while-online"), format!("{started}QUIT\nsaved\n"));
+    for name in ["net", "disk"] {
+        let seen = machine.sh(&format!("cat /var/lib/seen-by-{name}"));
+        assert_eq!(seen, format!("{started}QUIT\nsaved\n"), "{name}");
+    }
     machine.eventually("tepui status", |_| true);
     cluster.await_agents(number, 3);
 
