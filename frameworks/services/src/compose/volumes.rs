@@ -46,13 +46,21 @@ impl Project {
                 || others.iter().any(|(service, _)| self.is_own_volume(service, name))
         };
         let mut connected: Vec<BTreeSet<String>> = Vec::new();
-        for service in self.all.values().filter(|_| !names.is_empty()) {
-            let mut own = self.names_in(service).collect_set();
+        let shared_by = |app: &App| {
+            let shared = app.externals().filter(|(_, volume)| !volume.is_per_instance());
+            shared.map(|(_, volume)| volume.name.clone()).collect_set()
+        };
+        // These include the volumes of directories.
+        let of_others = apps.iter().flat_map(shared_by).chain(names.clone()).collect_set();
+        let declared = self.all.values().map(|service| self.names_in(service).collect_set());
+        for mut own in declared.chain(apps.iter().map(shared_by)).filter(|_| !of_others.is_empty())
+        {
             let joined: Vec<_> = connected.extract_if(.., |it| !it.is_disjoint(&own)).collect();
             own.extend(joined.into_iter().flatten());
             connected.push(own);
         }
-        let connected = connected.into_iter().filter(|it| it.len() > 1 && !it.is_disjoint(&names));
+        let connected =
+            connected.into_iter().filter(|it| it.len() > 1 && !it.is_disjoint(&of_others));
         // A service of an inactive profile may get a new volume in place of one that looks unused now.
         let is_partial =
             !missing.is_empty() || others.iter().any(|(_, service)| self.is_active(service));
@@ -62,6 +70,10 @@ impl Project {
             connected: connected.map(Vec::from_iter).collect(),
             declared: names.iter().cloned().collect(),
             is_partial,
+            unselected: Some(
+                others.iter().filter_map(|(name, _)| self.app_of(name).parse().ok()).collect(),
+            ),
+            written: apps.iter().flat_map(written_by).cloned().collect(),
             ..VolumeOptions::default()
         }
     }
@@ -160,6 +172,8 @@ mod tests {
             [("db", &["./new:/data"]), ("web", &["./logs:/logs", "./new:/backup:ro"])];
         let options = options(&mounts, &["p_.logs", "p_.old"]);
         assert_eq!(options.retained, ["p_.logs"]);
+        assert_eq!(options.written, ["p_.logs"]);
+        assert_eq!(options.connected, [["p_.logs", "p_.new"]]);
         let missing = options.missing.iter().map(|it| (it.name.as_str(), it.paths.join(" ")));
         assert_eq!(Vec::from_iter(missing), [("p_.new", "/backup".to_owned())]);
     }

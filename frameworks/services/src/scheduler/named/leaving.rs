@@ -1,4 +1,4 @@
-//! No change both creates a volume and stops using one with data, unless the user allows it. Pure.
+//! No change both creates a volume and stops using or writing one with data, unless the user allows it. Pure.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -6,7 +6,7 @@ use api::claims::{NamedVolume, Refusal, VolumeSource, Wanted};
 use types::small_code::Collect;
 
 use super::{VolumeOptions, names_of, service_of};
-use crate::app::App;
+use crate::app::{App, External};
 use crate::deployment::ActionKind;
 use crate::path::PathId;
 use crate::project::PROJECT;
@@ -39,6 +39,13 @@ impl<'a> Names<'a> {
     fn have_covered(&self, volume: &NamedVolume) -> bool {
         self.covers(volume.name()) || volume.label.former_names.iter().any(|name| self.covers(name))
     }
+}
+
+/// Returns a path at which all instances of an app can write to a volume.
+fn written_at<'a>(app: &'a App, volume: &NamedVolume) -> Option<&'a str> {
+    let is_same = |name: &String| name == volume.name() || volume.label.former_names.contains(name);
+    let (mount, _) = app.externals().find(|(mount, it)| mount.mode != "RO" && is_same(&it.name))?;
+    Some(&mount.container_path)
 }
 
 /// The volumes of a project that nothing uses after a request.
@@ -128,7 +135,10 @@ impl ServiceScheduler {
         let new = wanted.volumes.iter().filter(|volume| volume.source == VolumeSource::Create);
         let new = Vec::from_iter(new.filter(|volume| !existing.contains(volume.name.as_str())));
         let left = left.iter().map(|volume| &volume.id).collect_set();
-        wanted.check_successors(&new, self.named.own(), |volume| left.contains(&volume.id))
+        // A volume that loses its writer can still be part of the claim, so the rule gets an empty one.
+        let mut empty = Wanted::new(self.role.clone());
+        empty.project.clone_from(&wanted.project);
+        empty.check_successors(&new, self.named.own(), |volume| left.contains(&volume.id))
     }
 
     /// Checks the new volumes of a request. The master repeats this for volumes of the project that it has not listed
@@ -141,37 +151,72 @@ impl ServiceScheduler {
         if wanted.allows_new_volumes || wanted.volumes.is_empty() {
             return Ok(());
         }
-        let UnusedVolumes { left, earlier } = self.unused_after(draft);
+        let UnusedVolumes { mut left, earlier } = self.unused_after(draft);
         let own = self
             .named
             .own()
             .filter(|it| wanted.project.is_some() && it.label.project == wanted.project);
         let others = own.filter(|volume| left.iter().all(|left| left.id != volume.id));
         wanted.retained = others.map(|volume| volume.name().to_owned()).collect();
-        self.check_exchange(wanted, &left)?;
-        let mut apps = draft.change.apps.values().flatten();
-        apps.try_for_each(|app| self.check_own_exchange(app, wanted, &earlier))
+        let existing = self.named.own().map(NamedVolume::name).collect_set();
+        if wanted.volumes.iter().any(|volume| !existing.contains(volume.name.as_str())) {
+            let used = self.named.own().filter(|it| earlier.iter().all(|other| other.id != it.id));
+            let apps = self.replaced_apps(draft);
+            let mounted = Names::of(apps.iter().copied());
+            let used = used.filter(|volume| volume.has_data() && mounted.have_covered(volume));
+            left.extend(used.filter(|volume| self.loses_writer(volume, &apps, draft)));
+        }
+        self.check_exchange(wanted, &left)
     }
 
-    /// Checks that an app gets no new volume in place of one that other apps continue to mount, such as a backup tool.
-    fn check_own_exchange(
-        &self,
-        app: &App,
-        wanted: &Wanted,
-        unused: &[&NamedVolume],
-    ) -> Result<(), Refusal> {
-        let mut dropped = self.dropped(std::iter::once((&app.id, Some(app))));
-        dropped.0.retain(|name| !name.contains("{instance}")); // other apps cannot mount these
-        if dropped.0.is_empty() {
-            return Ok(());
-        }
-        let is_left = |volume: &&NamedVolume| {
-            dropped.have_covered(volume) && unused.iter().all(|other| other.id != volume.id)
+    /// Returns the last definitions of the services that a request changes, and of those that its file lacks.
+    fn replaced_apps(&self, draft: &Draft) -> Vec<&App> {
+        let (options, project) = (&draft.request.volumes, draft.request.project.as_ref());
+        let is_missing = |app: &&App| match &options.unselected {
+            Some(unselected) => !unselected.contains(&app.id),
+            None => !options.is_partial,
         };
-        let (mut own, names) = (wanted.clone(), Names::of([app]));
-        own.retained.clear();
-        own.volumes.retain(|volume| names.covers(&volume.name));
-        self.check_exchange(&own, &Vec::from_iter(self.named.own().filter(is_left)))
+        let removed = self.removed.apps().map(|app| &**app).filter(is_missing);
+        let removed = removed
+            .filter(|app| app.labels.get(PROJECT) == project && self.stored(&app.id).is_none());
+        let ids = draft.change.apps.keys().chain(&options.orphans);
+        let apps = ids.filter_map(|id| self.last_definition(id)).chain(removed);
+        apps.filter(|app| app.labels.contains_key(PROJECT)).collect()
+    }
+
+    /// Returns whether one of the `earlier` apps stops writing to a volume, and either is its last writer or continues
+    /// with a new volume. The second case covers backup tools that mount the volume without `:ro`.
+    fn loses_writer(&self, volume: &NamedVolume, earlier: &[&App], draft: &Draft) -> bool {
+        let (changed, options) = (&draft.change.apps, &draft.request.volumes);
+        let mounts = |app: &App| Names::of([app]).have_covered(volume);
+        let stored = || self.services.keys().filter_map(|id| self.stored(id));
+        let unchanged = stored()
+            .filter(|app| !changed.contains_key(&app.id) && !options.orphans.contains(&app.id));
+        let has_writer = || {
+            let mut apps = changed.values().flatten().chain(unchanged.clone());
+            options.written.iter().any(|name| name == volume.name())
+                || apps.any(|app| written_at(app, volume).is_some())
+        };
+        let is_new = |mount: &External| self.named.with_name(&mount.name_for(1)).is_none();
+        let added =
+            || changed.values().flatten().filter(|app| self.last_definition(&app.id).is_none());
+        earlier.iter().any(|last| {
+            let Some(path) = written_at(last, volume) else { return false };
+            if let Some(Some(app)) = changed.get(&last.id) {
+                return !mounts(app)
+                    && (!has_writer() || app.externals().any(|(_, it)| is_new(it)));
+            }
+            // The label names the services of the last claim. Others were removed before that, unless all are down.
+            let is_recent = volume.label.services.iter().any(|it| it.name == service_of(last));
+            if !has_writer() {
+                return is_recent || !stored().any(mounts);
+            }
+            // A renamed service is recognized by its path.
+            let mut successors = added().flat_map(App::externals);
+            is_recent
+                && successors.any(|(mount, it)| mount.container_path == path && is_new(it))
+                && added().all(|app| written_at(app, volume) != Some(path))
+        })
     }
 
     /// Checks the volumes of a change without a claim, such as scaling or a rollback.

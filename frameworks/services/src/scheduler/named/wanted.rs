@@ -35,6 +35,10 @@ pub struct VolumeOptions {
     pub orphans: Vec<PathId>,
     /// True if the request lacks active services of the file, or services whose volumes do not exist yet.
     pub is_partial: bool,
+    /// Apps of the file that the request lacks. `None`: the client has an earlier version.
+    pub unselected: Option<Vec<PathId>>,
+    /// Names of the volumes that these apps can write to.
+    pub written: Vec<String>,
 }
 
 impl VolumeOptions {

@@ -123,6 +123,45 @@ fn volume_that_another_service_still_mounts_only_holds_back_the_service_that_dro
 }
 
 #[test]
+fn volume_that_loses_its_writer_holds_back_new_ones() {
+    for (backup, after, is_refused) in [
+        ("old:/from:ro", "pg=new:/db", true),
+        ("old:/from:ro", "pg=new:/other", true),
+        ("old:/db", "pg=new:/db", true),
+        ("old:/from:ro", "pg=old:/db web=new:/db", false),
+        ("old:/from:ro", "web=", false),
+        ("old:/from", "web=new:/uploads", false),
+    ] {
+        for way in ["orphan", "removed", "down"] {
+            let mut shop = Shop::with(&format!("db=old:/db backup={backup}"));
+            let mut request = file(&format!("{after} backup={backup}"));
+            match way {
+                "orphan" => request.volumes.orphans = vec![path("/shop/db")],
+                "removed" => request.remove = vec![path("/shop/db")],
+                _ => shop.down(),
+            }
+            let refused = shop.up(request).err();
+            let advice = refused.map(|text| text.contains("old --rename=new"));
+            assert_eq!(advice, is_refused.then_some(true), "{backup}, {after}, {way}");
+        }
+    }
+}
+
+#[test]
+fn writer_that_is_only_unselected_or_was_removed_earlier_holds_back_nothing() {
+    let (mut shop, mut request) = (Shop::with("db=old:/db"), file("web=new:/db"));
+    shop.down();
+    request.volumes.unselected = Some(vec![path("/shop/db")]);
+    request.volumes.retained = vec!["old".to_owned()];
+    shop.up(request).unwrap();
+
+    let (mut shop, mut request) = (Shop::with("db=old:/db web=old:/db:ro"), file("web=old:/db:ro"));
+    request.remove = vec![path("/shop/db")];
+    shop.up(request).unwrap();
+    shop.up(file("web=old:/db:ro files=new:/db")).unwrap();
+}
+
+#[test]
 fn only_instances_without_named_volumes_leave_a_lost_machine() {
     let mut shop = Shop { stage: stage_with_disks(1), listed: Vec::new() };
     let (mut cache, mut own) = (service("cache", "pg"), service("own", "pg"));

@@ -438,7 +438,7 @@ fn app_waits_if_other_data_has_the_name_of_its_volume() {
     assert_eq!(obstacle(&stage), None);
 }
 
-/// Returns the service `db` with mounts in the form `VOLUME[/SUBPATH]:PATH`.
+/// Returns the service `db` with mounts in the form `VOLUME[/SUBPATH]:PATH[:ro]`.
 pub(super) fn with_mounts(mounts: &str) -> App {
     let mut app = service("db", "pg");
     for (source, path) in mounts.split(' ').filter_map(|it| it.split_once(':')) {
@@ -447,7 +447,7 @@ pub(super) fn with_mounts(mounts: &str) -> App {
         let subpath = subpath.map(str::to_owned);
         let mut external = External::named(name);
         external.subpath = subpath;
-        app.add_external(external, path, false);
+        app.add_external(external, path.trim_end_matches(":ro"), path.ends_with(":ro"));
     }
     app
 }
