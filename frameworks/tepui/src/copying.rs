@@ -44,18 +44,43 @@ pub(crate) async fn download(sandbox: &Sandbox, path: &[u8], to: &Path) -> Resul
     let (done, received) = oneshot::channel();
     let destination = to.to_owned();
     thread::spawn(move || {
-        let reader = BufReader::with_capacity(READ_BYTES, reader);
-        let received = match destination == Path::new(STDIO) {
-            true => receive_to_stream(reader, &mut io::stdout().lock()),
-            false => receive(reader, &destination, MissingDirectories::CreatedForDirectories),
-        };
-        let _ = done.send(received); // the command may have been interrupted
+        let _ = done.send(unpack(reader, &destination)); // the command may have been interrupted
     });
     let copy = FileCopy { path: path.to_vec(), direction: CopyDirection::FromTask };
     let sent = run(sandbox, copy, writer, mpsc::channel(1).1).await;
-    match received.await? {
+    outcome(sent, received.await?, to)
+}
+
+/// Copies a file or directory of this machine, by the rules of [`download`].
+///
+/// # Errors
+/// Fails if something cannot be read or written.
+pub(crate) fn copy_here(from: &Path, to: &Path) -> Result<()> {
+    let (reader, writer) = io::pipe()?;
+    thread::scope(|scope| {
+        let receiver = scope.spawn(|| unpack(reader, to));
+        let sent = match pack(from, writer) {
+            Ok(missing) if missing.is_empty() => Ok(()),
+            Ok(missing) => Err(incomplete(&missing)),
+            Err(error) => Err(error.into()),
+        };
+        outcome(sent, receiver.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)), to)
+    })
+}
+
+fn unpack(archive: io::PipeReader, to: &Path) -> Result<(), ArchiveError> {
+    let archive = BufReader::with_capacity(READ_BYTES, archive);
+    match to == Path::new(STDIO) {
+        true => receive_to_stream(archive, &mut io::stdout().lock()),
+        false => receive(archive, to, MissingDirectories::CreatedForDirectories),
+    }
+}
+
+/// Combines the results of both ends of a copy to this machine.
+fn outcome(sent: Result<()>, received: Result<(), ArchiveError>, to: &Path) -> Result<()> {
+    match received {
         Ok(()) => sent,
-        // The archive has ended early: the agent knows why.
+        // The archive has ended early: the sender has the reason.
         Err(ArchiveError::Read(error)) => Err(sent.err().unwrap_or_else(|| anyhow!("{error}"))),
         // A closed pipe is a success on standard output only.
         Err(ArchiveError::Write { error, .. }) if to == Path::new(STDIO) => {

@@ -2,6 +2,7 @@
 //!
 //! A writable directory becomes a volume, which is filled once, and never merged with later files. If it had files and
 //! these are edited, it is source code: services then get the new files read-only, and the volume keeps its data.
+//! Directories inside it that have their own volumes are judged separately.
 
 use std::fs;
 use std::io::{self, BufWriter};
@@ -43,7 +44,7 @@ pub(super) fn convert(
     facts: &mut Facts,
     convert: impl Fn(&Project) -> Result<Converted>,
 ) -> Result<()> {
-    let Facts { project, converted, state, uploads, notes, .. } = facts;
+    let Facts { project, converted, state, uploads, notes, ignores_edits, .. } = facts;
     *converted = convert(project)?;
     let (mut fillings, mut warnings) = (Vec::new(), Vec::new());
     for (name, directory) in &converted.written {
@@ -57,8 +58,17 @@ pub(super) fn convert(
         match fate(name, directory, volume, notes)? {
             Fate::Filling(content) => digest = Some(uploads.add(content)),
             Fate::Kept => {}
+            Fate::Edited if *ignores_edits => {}
             Fate::Edited => {
-                project.mount_read_only(&directory.path, &has_files);
+                let is_edited = |path: &Path| {
+                    let is_root =
+                        |it: &&Path| converted.written.values().any(|root| root.path == *it);
+                    match path.ancestors().find(is_root) {
+                        Some(root) => root == directory.path && has_files(path),
+                        None => directory.path.starts_with(path), // mounted by a service that is not selected
+                    }
+                };
+                project.mount_read_only(Path::new("/"), &is_edited);
                 let text = format!(
                     "{} has changed, so it is mounted read-only. To write there, use the long form \
                      {{type: bind, source: ./PATH, target: /PATH, x-tepui: keep}}, which ignores your edits. With \
@@ -379,8 +389,36 @@ mod tests {
     }
 
     #[test]
+    fn inner_directories_keep_their_volumes_until_they_are_edited_themselves() {
+        let mut shop = Shop::new(&["app/main", "app/seeded/db"]);
+        let mounts = json!(["./app:/app", "./app/seeded:/app/seeded", "./app/new:/app/new"]);
+        let first = shop.up(&mounts);
+        let names = first.externals().map(|(_, volume)| &volume.name);
+        assert_eq!(Vec::from_iter(names), ["shop_.app", "shop_.app_seeded", "shop_.app_new"]);
+        assert_eq!(shop.up(&mounts), first);
+        shop.write("app/main", "second");
+        shop.write("app/new/photo", "fetched");
+        let second = shop.up(&mounts);
+        assert_eq!(kinds(&second), [(false, "RO"), (true, "RW"), (true, "RW")]);
+        assert!(second.externals().eq(first.externals().skip(1)));
+        shop.write("app/seeded/db", "second");
+        assert_eq!(kinds(&shop.up(&mounts)), [(false, "RO"), (false, "RO"), (true, "RW")]);
+    }
+
+    #[test]
+    fn keep_covers_inner_directories() {
+        let mut shop = Shop::new(&["app/seeded/db"]);
+        let kept = json!({"type": "bind", "source": "./app", "target": "/app", "x-tepui": "keep"});
+        let mounts = json!([kept, "./app/seeded:/seeded"]);
+        let first = shop.up(&mounts);
+        shop.write("app/seeded/db", "second");
+        assert_eq!(shop.up(&mounts), first);
+    }
+
+    #[test]
     fn data_inside_an_edited_directory_remains_in_the_volume() {
         let mut shop = Shop::new(&["app/main", "app/seeded/db"]);
+        shop.up(&json!(["./app:/app"])); // one volume for all, as 0.1.6 has stored it
         let kept = json!({"type": "bind", "source": "./app/seeded", "target": "/seeded", "x-tepui": "keep"});
         let mounts = json!(["./app:/app", "./app/db:/db", kept]);
         let first = shop.up(&mounts);

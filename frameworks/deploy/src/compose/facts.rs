@@ -52,13 +52,25 @@ pub(super) struct Facts {
     pub(super) missing_secrets: Vec<String>,
     /// Remarks about the files of the project.
     pub(super) notes: Vec<String>,
+    /// True if edited directories stay in their volumes.
+    pub(super) ignores_edits: bool,
 }
 
 impl Facts {
     /// Reads the state of the cluster, converts the selected services, and packs their files. Shows nothing.
     pub(super) async fn read(site: Site<'_>, project: Project) -> Result<Facts> {
+        Facts::read_with(site, project, false).await
+    }
+
+    /// Like [`Facts::read`], with a value for [`Facts::ignores_edits`].
+    pub(super) async fn read_with(
+        site: Site<'_>,
+        project: Project,
+        ignores_edits: bool,
+    ) -> Result<Facts> {
         let Site { cluster, scheduler, here } = site;
-        let mut facts = Facts { project, agents: cluster.agents().await?, ..Facts::default() };
+        let mut facts =
+            Facts { project, ignores_edits, agents: cluster.agents().await?, ..Facts::default() };
         facts.submitter = cluster.submitter();
         if let Some(scheduler) = scheduler {
             facts.state = State::read(scheduler, &facts.project).await?;

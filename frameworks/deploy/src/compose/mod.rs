@@ -5,6 +5,7 @@ mod built;
 mod copies;
 mod deletion;
 mod down;
+mod edited;
 mod facts;
 #[cfg(test)]
 mod fixtures;
@@ -25,6 +26,7 @@ mod waiting;
 pub use builder::Builder;
 pub use built::{Building, processors};
 pub use down::{DownOptions, down};
+pub use edited::edited_mounts;
 pub use facts::{unsupported, warn};
 pub use images::{image_of, warn_about_instances};
 pub use logins::pull;

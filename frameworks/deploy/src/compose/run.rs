@@ -41,6 +41,8 @@ pub struct RunOptions {
     pub build: bool,
     /// User of the task, and of the services that start.
     pub user: UserChoice,
+    /// Mounts the volumes of edited directories instead of their new files.
+    pub ignores_edits: bool,
 }
 
 /// A single task that has passed the checks of the client.
@@ -73,7 +75,7 @@ pub fn run<'a>(
             return Err(error.clone().into());
         }
         let site = Site { cluster, scheduler: scheduler.as_ref().ok(), here };
-        let mut facts = Facts::read(site, selected).await?;
+        let mut facts = Facts::read_with(site, selected, options.ignores_edits).await?;
         facts.show(here, false)?;
         let building = if options.build { Building::All } else { Building::Missing };
         facts.add_images(site, building, service, true).await?;

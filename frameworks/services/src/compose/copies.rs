@@ -207,18 +207,42 @@ impl Converter<'_> {
         self.with_volume(path).map(|it| self.volume_of(it))
     }
 
-    /// Notes the directory whose volume contains a directory: the innermost one that has a volume already, so that data
-    /// stays where it is when other mounts change, or else the outermost written one. Returns the mount of its volume.
-    /// `None`: no service writes there, and the directory has no volume or does not `stay` in it.
+    /// Returns whether a written directory inside the written directory `outer` gets a volume of its own, so that an
+    /// edit of `outer` does not affect it.
+    fn is_separate(&self, inner: &Path, outer: &Path) -> bool {
+        let may_be_edited = self.files.exists(outer) && !self.files.is_empty_directory(outer);
+        // Agents cannot create a missing mount point in a volume that is mounted read-only.
+        let mounts = self.project.all.values().filter_map(|it| it["volumes"].as_array()).flatten();
+        let mut read = mounts
+            .filter(|it| it["read_only"] == true)
+            .filter_map(|it| self.project.mounted_path(it));
+        let is_between =
+            |path: PathBuf| path != inner && inner.starts_with(&path) && path.starts_with(outer);
+        may_be_edited && (self.files.exists(inner) || !read.any(is_between))
+    }
+
+    /// Returns the directory whose volume contains a directory: the innermost one that has a volume already, so that
+    /// data stays where it is when mounts change, or else the innermost [separate](Self::is_separate) one. `None`: no
+    /// service writes there, and the directory has no volume or does not `stay` in it.
+    fn root_of<'p>(&self, path: &'p Path, stays: bool) -> Option<&'p Path> {
+        let mut written = path.ancestors().filter(|it| self.written_paths.contains_key(*it));
+        let outermost = written.clone().last();
+        self.with_volume(path).filter(|_| stays || outermost.is_some()).or_else(|| {
+            let outermost = outermost?;
+            written.find(|it| *it == outermost || self.is_separate(it, outermost))
+        })
+    }
+
+    /// Notes the [root](Self::root_of) of a directory, and returns the mount of its volume.
     pub(super) fn note_written(&mut self, path: &Path, stays: bool) -> Option<External> {
-        let outermost = path.ancestors().filter(|it| self.written_paths.contains_key(*it)).last();
-        let with_volume = self.with_volume(path).filter(|_| stays || outermost.is_some());
-        let root = with_volume.or(outermost)?;
+        let root = self.root_of(path, stays)?;
         let name = self.volume_of(root);
-        let keeps = self.written_paths.get(root).copied().unwrap_or_else(|| {
+        let keeps = if self.written_paths.contains_key(root) {
+            root.ancestors().any(|it| self.written_paths.get(it) == Some(&true))
+        } else {
             let related = |it: &Path| it.starts_with(root) || root.starts_with(it);
             self.written_paths.iter().filter(|(it, _)| related(it)).all(|(_, keeps)| *keeps)
-        });
+        };
         let is_mounted = self.target.is_local;
         self.written
             .insert(name.clone(), WrittenDirectory { path: root.into(), keeps, is_mounted });
@@ -229,12 +253,12 @@ impl Converter<'_> {
         Some(volume)
     }
 
-    /// Notes the directories inside a written one that have volumes of their own, because they were mounted before it.
+    /// Notes the directories inside a written one that have volumes of their own.
     pub(super) fn note_inner_volumes(&mut self, path: &Path, outer: &str, is_read_only: bool) {
         let named = self.existing.iter().filter_map(|name| self.project.path_of_volume(name));
         let named = named.map(|it| self.project.directory.join(it));
         let mut inner = named.chain(self.written_paths.keys().cloned()).collect_set();
-        inner.retain(|it| it != path && self.existing.contains(&self.volume_of(it)));
+        inner.retain(|it| it != path && self.root_of(it, true) == Some(it.as_path()));
         for directory in &inner {
             let Ok(below) = directory.strip_prefix(path) else { continue };
             let target = Path::new(outer).join(below).display().to_string();

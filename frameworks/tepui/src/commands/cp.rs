@@ -69,6 +69,11 @@ impl Args {
         Args { framework, ..self }
     }
 
+    /// Returns the same command with another destination.
+    pub(super) fn with_destination(self, to: PathBuf) -> Args {
+        Args { to: to.into(), ..self }
+    }
+
     /// Returns the same command for other tasks. `task`: returns the new name of a task, or `None` to keep it.
     pub(super) fn with_tasks(mut self, task: impl Fn(&str) -> Option<String>) -> Args {
         for text in [&mut self.from, &mut self.to] {

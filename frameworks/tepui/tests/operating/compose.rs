@@ -103,6 +103,21 @@ fn check_users_of_images(teams: &Teams, member: &Terminal<'_>) {
     assert_eq!(teams.operator().sh("stat -c %U /var/lib/own/inner"), "shop\n");
 }
 
+/// Checks that `cp` fetches the files that a service has written before its directory was edited.
+fn check_copy_after_an_edit(member: &Terminal<'_>) {
+    let web = "{image: orders, init: true, entrypoint: [sleep, '1000'], volumes: ['./app:/app', './app/in:/app/in']}";
+    member.write("compose.yaml", &format!("{{name: edited, services: {{web: {web}}}}}"));
+    member.sh(
+        "mkdir -p app/in && echo old > app/main && echo seed > app/in/seed && tepui compose up",
+    );
+    member.sh(
+        "tepui compose exec -T web sh -c 'echo outer > /app/log && echo inner >> /app/in/seed'",
+    );
+    member.sh("echo new > app/main && tepui compose up && tepui compose cp web:/app fetched");
+    assert_eq!(member.sh("cd fetched && cat main log in/seed"), "new\nouter\nseed\ninner\n");
+    member.sh("tepui compose down");
+}
+
 #[test]
 fn member_restores_a_dump_and_reads_it_through_the_published_port() {
     let Some(teams) = Teams::start("member") else {
@@ -119,6 +134,7 @@ fn member_restores_a_dump_and_reads_it_through_the_published_port() {
     assert!(taken.code == Some(1) && taken.stderr.contains("9000"), "{taken:?}");
     check_orders(&member, "tea");
     member.sh("tepui compose down -v");
+    check_copy_after_an_edit(&member);
     crate::building::check_built_project(&teams);
     teams.check_other_team();
 }
