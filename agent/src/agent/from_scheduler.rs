@@ -136,7 +136,7 @@ impl Agent {
             Err(RejectReason::Invalid(why)) => Some(why),
             Ok(()) | Err(_) => None,
         };
-        let closed = planned.published.iter().filter(|port| (1..first_port).contains(port)).min();
+        let closed = planned.published.iter().filter(|port| (1..first_port).contains(*port)).min();
         let mut verdict = Verdict::default();
         let files = task.command.iter().flat_map(|command| &command.uris);
         let home = self.options.fetcher.ways().home;
