@@ -181,6 +181,10 @@ pub struct OutputCopies {
     thread: JoinHandle<()>,
 }
 
+// A `JoinHandle` lacks these traits. Only `finish` uses it, which consumes the value.
+impl std::panic::UnwindSafe for OutputCopies {}
+impl std::panic::RefUnwindSafe for OutputCopies {}
+
 impl OutputCopies {
     /// Copies [`OutputPipes::untimed`] in the background.
     ///

@@ -3,7 +3,8 @@
 use std::any::Any;
 
 use libproc::prelude::*;
-use sdk::server::{ApiServer, CodedAnswer, CodedError, FrameworkHandle, Transport};
+use sdk::Calls;
+use sdk::server::{Answers, ApiServer, CodedAnswer, CodedError, FrameworkHandle, Transport};
 
 use crate::protocol::{ClaimVolumes, ClaimVolumesCoded, Deploy, DeployCoded, Rehearse};
 use crate::protocol::{RehearseCoded, Remove, RemoveCoded, Scale, ScaleCoded, Serving};
@@ -13,16 +14,35 @@ use crate::scheduler::{apply, claim_for_tasks, refresh_known_volumes};
 
 type Handle = FrameworkHandle<ServiceScheduler>;
 
-macro_rules! pairs {
-    ($($first:ident, $second:ident: $serve:ident -> $value:ty;)+) => {
+macro_rules! answer_with_text {
+    ($($first:ident: $serve:ident -> $value:ty;)+) => {
         $(impl Handler<$first> for ApiServer<ServiceScheduler> {
             type Result = Later<Result<$value, String>>;
             fn handle(&mut self, first: $first, ctx: &mut Context<Self>) -> Self::Result {
                 self.later(ctx, |handle| async { Ok(Box::pin($serve(handle, first)).await?) })
             }
-        }
+        })+
+    };
+}
 
-        impl Handler<$second> for ApiServer<ServiceScheduler> {
+answer_with_text! {
+    Deploy: deploy -> Applied;
+    Rehearse: rehearse -> Applied;
+    ClaimVolumes: claim -> Claimed;
+    Scale: scale -> Deployed;
+}
+
+// Programs can call this implementation, and the SDK derives the `Handler` from it.
+impl Answers<Remove> for ServiceScheduler {
+    fn answer(&mut self, message: Remove, calls: &mut Calls) -> Result<Deployed, String> {
+        let Remove { path, force, volumes } = message;
+        super::in_words(self.remove_with_volumes(&path, force, volumes, calls))
+    }
+}
+
+macro_rules! pairs {
+    ($($first:ident, $second:ident: $serve:ident -> $value:ty;)+) => {
+        $(impl Handler<$second> for ApiServer<ServiceScheduler> {
             type Result = Later<Result<$value, CodedError>>;
             fn handle(&mut self, second: $second, ctx: &mut Context<Self>) -> Self::Result {
                 self.later(ctx, |handle| Box::pin($serve(handle, second.first)))
