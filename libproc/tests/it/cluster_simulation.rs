@@ -249,8 +249,7 @@ fn heal(sim: &turmoil::Sim<'_>) {
 
 #[test]
 fn cluster_recovers_from_faults_without_duplicate_children() {
-    let seeds: u64 = std::env::var("TEPUI_SEEDS").map_or(2, |n| n.parse().expect("a number"));
-    for seed in 0..seeds {
+    for seed in libproc::sim::seeds(2) {
         let (first, events) = run(seed);
         println!("seed {seed}: {} letters, {}", first.letters, events[events.len() - 1]);
         assert_eq!(run(seed).0, first, "seed {seed} replays");

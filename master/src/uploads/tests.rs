@@ -320,18 +320,10 @@ impl World {
     }
 }
 
-fn seeds() -> std::ops::Range<u64> {
-    let number = |name| std::env::var(name).ok()?.parse::<u64>().ok();
-    match number("TEPUI_SEED") {
-        Some(seed) => seed..seed + 1,
-        None => 0..number("TEPUI_SEEDS").unwrap_or(100),
-    }
-}
-
 #[test]
 fn confirmed_uploads_survive_the_loss_of_any_master() {
     let (mut confirmations, mut removals) = (0, 0);
-    for seed in seeds() {
+    for seed in libproc::sim::seeds(100) {
         let mut world = World::new(seed, None);
         assert_eq!(world.run(), Ok(()), "TEPUI_SEED={seed}");
         confirmations += world.confirmations;

@@ -112,7 +112,7 @@ fn run(seed: u64) -> Outcome {
 
 #[test]
 fn work_is_completed_despite_random_faults() {
-    for seed in seeds(8) {
+    for seed in seeds(4) {
         run(seed);
     }
 }

@@ -31,9 +31,15 @@ struct Random {
 }
 
 pub(crate) fn for_seeds(count: u64, test: impl Fn(u64)) {
-    let number = |name| std::env::var(name).ok().map(|it| it.parse::<u64>().unwrap());
-    let seeds =
-        number("TEPUI_SEED").map_or(0..number("TEPUI_SEEDS").unwrap_or(count), |it| it..it + 1);
+    let number = |text: &str| text.parse::<u64>().unwrap();
+    let seeds = match (std::env::var("TEPUI_SEED"), std::env::var("TEPUI_SEEDS")) {
+        (Ok(one), _) => number(&one)..number(&one) + 1,
+        (_, Ok(many)) => {
+            let (from, to) = many.split_once("..").unwrap_or(("0", &many));
+            number(from)..number(to)
+        }
+        _ => 0..count,
+    };
     for seed in seeds {
         println!("TEPUI_SEED={seed}");
         test(seed);

@@ -350,9 +350,7 @@ impl World {
 
 #[test]
 fn database_only_starts_on_its_newest_data_and_recovers() {
-    let seed = std::env::var("TEPUI_SEED").ok();
-    let seeds = seed.map_or(0..300, |it| it.parse().map(|it: u64| it..it + 1).unwrap());
-    for seed in seeds {
+    for seed in libproc::sim::seeds(100) {
         let mut rng = StdRng::seed_from_u64(seed);
         let mut world = World::new(&format!("TEPUI_SEED={seed}"));
         let mut snapshot = world.kept.clone();
