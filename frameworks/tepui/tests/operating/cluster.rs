@@ -36,7 +36,16 @@ impl Cluster {
 
     /// Like [`Cluster::install`], with machines that [boot](Machine::boot) real systemd.
     pub(crate) fn boot(test: &str, machines: u8) -> Option<Cluster> {
-        Cluster::of(test, machines, Machine::boot)
+        Cluster::of(test, machines, |name, network, directory, program| {
+            Machine::boot(name, network, directory, Some(program))
+        })
+    }
+
+    /// Like [`Cluster::boot`], without any file of the package.
+    pub(crate) fn boot_empty(test: &str, machines: u8) -> Option<Cluster> {
+        Cluster::of(test, machines, |name, network, directory, _| {
+            Machine::boot(name, network, directory, None)
+        })
     }
 
     fn of(test: &str, machines: u8, create: Create) -> Option<Cluster> {

@@ -21,6 +21,7 @@ mod compose;
 mod credentials;
 mod growing;
 mod names;
+mod package;
 mod publishing;
 mod recovery;
 mod replacing_masters;

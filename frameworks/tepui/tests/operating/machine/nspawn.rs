@@ -21,7 +21,8 @@ exec setpriv --pdeathsig=KILL "$@""#;
 pub(super) struct Container {
     /// Unique among all tests that run.
     name: String,
-    program: PathBuf,
+    /// `None`: the test installs a package, so `/usr` has a writable layer.
+    program: Option<PathBuf>,
 }
 
 impl Container {
@@ -61,12 +62,12 @@ impl Drop for Container {
 
 impl Machine {
     /// Unpacks the package on a new machine, and boots it. The scripts of the package are in the home directory, and
-    /// have not run. Returns the reason if this system cannot boot it.
+    /// have not run. Without `program`, nothing is unpacked. Returns the reason if this system cannot boot it.
     pub(crate) fn boot(
         name: &str,
         network: Vec<OsString>,
         directory: PathBuf,
-        program: &Path,
+        program: Option<&Path>,
     ) -> Result<Machine, String> {
         if !Path::new("/usr/bin/systemd-nspawn").exists()
             || !Path::new("/usr/bin/deb-systemd-helper").exists()
@@ -75,9 +76,10 @@ impl Machine {
         }
         let source = Path::new(env!("CARGO_MANIFEST_DIR"));
         let mut make = Command::new(source.join("tests/operating/machine/make-root"));
-        assert!(make.arg(&directory).arg(source.join("package")).status().unwrap().success());
+        make.arg(&directory).args(program.map(|_| source.join("package")));
+        assert!(make.status().unwrap().success());
         let namespace = network.last().unwrap().to_string_lossy().into_owned();
-        let container = Some(Container { name: namespace, program: program.to_owned() });
+        let container = Some(Container { name: namespace, program: program.map(Path::to_owned) });
         let mut machine =
             Machine { name: name.to_owned(), network, directory, first: None, container };
         machine.start_systemd()?;
@@ -121,18 +123,21 @@ impl Machine {
             "--link-journal=no",
             "--console=passive",
         ]);
+        let access = if container.program.is_some() { "-ro" } else { "" };
         command.args([
             "--capability=CAP_NET_ADMIN".to_owned(),
             format!("--machine={}", container.name),
             format!("--hostname={}", self.name),
             format!("--network-namespace-path=/run/netns/{}", container.name),
             format!("--directory={own}/root"),
-            format!("--overlay-ro=/usr:{own}/package:/usr"),
-            format!("--bind-ro={}:/usr/bin/tepui", container.program.display()),
-            format!("--bind-ro={own}/units:/usr/lib/systemd/system"),
+            format!("--overlay{access}=/usr:{own}/package:/usr"),
+            format!("--bind{access}={own}/units:/usr/lib/systemd/system"),
             format!("--bind-ro={own}/empty:/usr/lib/systemd/system-generators"),
             format!("--bind={place}:{place}:norbind"),
         ]);
+        if let Some(program) = &container.program {
+            command.arg(format!("--bind-ro={}:/usr/bin/tepui", program.display()));
+        }
         // The agent configures the network, which is the machine's own.
         command.env("SYSTEMD_NSPAWN_API_VFS_WRITABLE", "network");
         let log = self.directory.join("boot.log");
