@@ -1,20 +1,10 @@
 //! Runs every example and checks its output.
 
-use std::path::PathBuf;
 use std::process::Command;
 
-/// Runs an example, which `cargo test` has built, and returns its output.
+/// Runs an example, and returns its output.
 fn run(name: &str) -> String {
-    let mut path: PathBuf = std::env::current_exe().expect("a test has a path");
-    path.pop(); // the name of this test
-    path.pop(); // `deps`
-    path.push("examples");
-    path.push(name);
-    let output = Command::new(&path).output();
-    let output = output.unwrap_or_else(|error| {
-        let path = path.display();
-        panic!("{path}: {error}; a test that is run alone needs `cargo build --examples` before")
-    });
+    let output = Command::new(test_rig::built::example(name)).output().expect("the example starts");
     let printed = String::from_utf8_lossy(&output.stdout).into_owned();
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{name}: {printed}{errors}");

@@ -47,12 +47,7 @@ fn main() {
     if argument.as_deref() == Some(rootless::AS_USER) {
         return rootless::run_as_user();
     }
-    machine::leave_network();
-    let _groups = machine::ControlGroups;
-    if let Some(why) = machine::obstacle() {
-        return test_rig::not_tried(&format!("all tests of containers: {why}"));
-    }
-    test_rig::run_tests! {
+    let tests = test_rig::select_tests! {
         limits::exceeding_the_memory_limit_is_the_reason_of_failure,
         limits::fork_bomb_does_not_affect_other_tasks,
         limits::exceeding_the_disk_limit_is_the_reason_of_failure,
@@ -112,5 +107,11 @@ fn main() {
         surviving::container_outlives_its_agent_and_is_cleaned_up,
         surviving::unknown_containers_are_removed,
         surviving::plain_command_keeps_its_sandbox_when_hidden_files_are_replaced,
+    };
+    machine::leave_network();
+    let _groups = machine::ControlGroups;
+    if let Some(why) = machine::obstacle() {
+        return test_rig::not_tried(&format!("containers: {why}"));
     }
+    test_rig::harness::run(&tests);
 }

@@ -12,7 +12,7 @@ use std::{
     io::{self, Read, Write},
     os::{fd::OwnedFd, unix::fs::MetadataExt, unix::net::UnixStream},
     path::PathBuf,
-    process::{Child, Command, ExitCode, Stdio},
+    process::{Child, Command, Stdio},
     time::Duration,
 };
 
@@ -27,6 +27,7 @@ use nix::{
     unistd::{Pid, User, geteuid, mkfifo},
 };
 use tempfile::TempDir;
+use test_rig::harness;
 use tokio::{runtime, sync::mpsc, task, time};
 
 use alone::*;
@@ -39,17 +40,12 @@ const TEST_MAX: Duration = Duration::from_secs(60);
 
 macro_rules! tests {
     ($($name:ident)*) => {
-        fn main() -> ExitCode {
-            let filter = std::env::args().nth(1).unwrap_or_default();
-            if filter == "zygote" {
+        fn main() {
+            if std::env::args().nth(1).as_deref() == Some("zygote") {
                 zygote::main(run_executor)
             }
             umask(Mode::S_IWOTH); // inherited by tasks
-            $(if stringify!($name).contains(&filter) {
-                println!("test {} ...", stringify!($name));
-                run_test($name);
-            })*
-            ExitCode::SUCCESS
+            harness::run(&harness::select(&[$((stringify!($name), || run_test($name)),)*]));
         }
     };
 }

@@ -4,8 +4,9 @@
 
 use std::io::{BufRead as _, BufReader};
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::LazyLock;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -21,24 +22,21 @@ const REPEATED: Duration = Duration::from_secs(300);
 /// Links that each client creates before and after each event.
 const LINKS: usize = 10;
 
+static PROGRAM: LazyLock<PathBuf> = LazyLock::new(|| test_rig::built::example("links"));
+
 /// One node of the example. Killed when dropped.
 struct Server(Killed);
 
 impl Server {
     fn start(http: SocketAddr, nodes: &[SocketAddr], number: usize, directory: &Path) -> Server {
-        let deps = std::env::current_exe().unwrap();
-        let program = deps.parent().unwrap().with_file_name("examples").join("links");
         let others = nodes.iter().filter(|node| **node != nodes[number]);
         let addresses = [&http, &nodes[number]].into_iter().chain(others);
-        let child = Command::new(&program)
+        let child = Command::new(&*PROGRAM)
             .args(addresses.map(ToString::to_string))
             .current_dir(directory)
             .stdout(Stdio::piped())
             .spawn();
-        Server(Killed(child.unwrap_or_else(|error| {
-            let program = program.display();
-            panic!("{program}: {error}; run `cargo build -p entities --examples` first")
-        })))
+        Server(Killed(child.unwrap()))
     }
 
     fn wait_until_listening(&mut self) {

@@ -114,10 +114,16 @@ fn main() -> std::io::Result<()> {
         let own = nodes.remove(0);
         return libproc::run(serve(own, nodes, &directory));
     }
+    test_rig::run_tests! { entity_survives_a_stopped_and_a_killed_node, }
+    Ok(())
+}
+
+fn entity_survives_a_stopped_and_a_killed_node() {
     let nodes = ports::addresses::<3>();
-    let directory = tempfile::tempdir()?;
+    let directory = tempfile::tempdir().unwrap();
     libproc::run(async {
         stop_and_kill(&nodes, directory.path()).await;
         Ok(())
     })
+    .unwrap();
 }

@@ -4,6 +4,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
+pub mod built;
+pub mod harness;
 pub mod hosts;
 pub mod http;
 mod identity;
@@ -85,7 +87,7 @@ pub async fn retry_async<T, E: Debug, F: Future<Output = Result<T, E>>>(
     }
 }
 
-/// Reports that a test cannot run on this machine.
+/// Reports that a test cannot run on this machine. `.ci/test.py` lists the tests that print such a line.
 pub fn not_tried(why: &str) {
     // Not `eprintln!`: the test harness hides its output when the test passes.
     let _ = std::io::stderr().write_all(format!("NOT TRIED: {why}\n").as_bytes());
@@ -95,19 +97,4 @@ pub fn not_tried(why: &str) {
 pub fn not_installed(why: &str) {
     assert!(std::env::var(CLIENTS).as_deref() != Ok("required"), "{why}");
     not_tried(why);
-}
-
-/// Runs the tests of a program without the test harness: all, or those whose names contain its first argument.
-#[macro_export]
-macro_rules! run_tests {
-    ($($test:path,)*) => {
-        let filter = std::env::args().nth(1).filter(|word| !word.starts_with('-'));
-        for (name, test) in [$((stringify!($test), $test as fn()),)*] {
-            if filter.as_deref().is_none_or(|filter| name.contains(filter)) {
-                let started = std::time::Instant::now();
-                test();
-                println!("test {name} ... ok ({} ms)", started.elapsed().as_millis());
-            }
-        }
-    };
 }

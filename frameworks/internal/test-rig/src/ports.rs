@@ -5,6 +5,8 @@
 //! retries such a port may even connect to itself.
 
 use std::net::{SocketAddr, TcpListener};
+use std::os::linux::net::SocketAddrExt as _;
+use std::os::unix::net::{self as unix, UnixListener};
 use std::sync::atomic::{AtomicU16, Ordering::Relaxed};
 
 /// Ports for the programs that a test starts. System services use lower ones.
@@ -14,7 +16,7 @@ const TASKS: std::ops::Range<u16> = 20_000..30_000;
 /// Number of ports for the tasks of a cluster.
 const TASKS_EACH: u16 = 100;
 
-/// Returns `N` free ports. No port is returned twice by the same process.
+/// Returns `N` free ports. No test gets them again until this process has exited.
 pub fn free<const N: usize>() -> [u16; N] {
     [(); N].map(|()| one())
 }
@@ -32,8 +34,11 @@ pub fn silent_address() -> String {
 /// Returns a range of ports for the tasks of a cluster, as in the resources of an agent.
 pub fn for_tasks() -> String {
     static CLUSTERS: AtomicU16 = AtomicU16::new(0);
-    let cluster = offset(&CLUSTERS, TASKS.len() / usize::from(TASKS_EACH));
-    let first = TASKS.start + cluster * TASKS_EACH;
+    let count = TASKS.len() / usize::from(TASKS_EACH);
+    let first = (0..count)
+        .map(|_| TASKS.start + offset(&CLUSTERS, count) * TASKS_EACH)
+        .find(|first| claim(*first))
+        .expect("a free range of ports");
     format!("[{first}-{}]", first + TASKS_EACH - 1)
 }
 
@@ -41,8 +46,14 @@ fn one() -> u16 {
     static TRIED: AtomicU16 = AtomicU16::new(0);
     PROGRAMS
         .map(|_| PROGRAMS.start + offset(&TRIED, PROGRAMS.len()))
-        .find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok())
+        .find(|port| claim(*port) && TcpListener::bind(("127.0.0.1", *port)).is_ok())
         .expect("a free port")
+}
+
+/// Reserves a port among all test processes, until this one exits. Returns false if it is reserved already.
+fn claim(port: u16) -> bool {
+    let name = unix::SocketAddr::from_abstract_name(format!("tepui-test-port-{port}")).unwrap();
+    UnixListener::bind_addr(&name).map(std::mem::forget).is_ok()
 }
 
 /// Returns the next number below `count`. Each process starts with a different one.

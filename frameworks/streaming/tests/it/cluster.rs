@@ -1,32 +1,23 @@
 //! Streaming jobs on a real cluster, which each test starts with `tepui up`: on a directory, on HDFS, and
-//! through mrjob. Prints NOT TRIED where `tepui` is not built or mrjob is not installed.
+//! through mrjob. Prints NOT TRIED where mrjob is not installed.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Output};
 
 use test_rig::{assert_contains, not_tried};
 
 use crate::{HADOOP, clean, said, webhdfs};
 
-/// Returns the path of `tepui`, which a build of the workspace leaves beside the tested program.
-fn tepui() -> Option<PathBuf> {
-    let tepui = Path::new(HADOOP).with_file_name("tepui");
-    if !tepui.exists() {
-        not_tried(&format!("{} is missing; build it with `cargo build -p tepui`", tepui.display()));
-    }
-    Some(tepui).filter(|tepui| tepui.exists())
-}
-
 /// Runs a script on a cluster of two agents, with `hadoop` in the PATH.
-fn run(tepui: &Path, directory: &Path, hdfs: &str, script: &str) -> Output {
+fn run(directory: &Path, hdfs: &str, script: &str) -> Output {
     let home = directory.join("home");
     fs::create_dir_all(home.join("bin")).unwrap();
     std::os::unix::fs::symlink(HADOOP, home.join("bin/hadoop")).unwrap();
     let jar = Path::new(env!("CARGO_MANIFEST_DIR")).join("share/hadoop-streaming-tepui.jar");
     fs::copy(jar, home.join("hadoop-streaming-tepui.jar")).unwrap();
     let path = std::env::var("PATH").unwrap();
-    let mut command: Command = clean(tepui);
+    let mut command: Command = clean(test_rig::built::binary("tepui"));
     command
         .args(["up", "--port=0", "--agents=2", "--agent-resources=cpus:2;mem:4096;disk:4096", "--"])
         .args(["sh", "-ec", script])
@@ -40,7 +31,6 @@ fn run(tepui: &Path, directory: &Path, hdfs: &str, script: &str) -> Output {
 
 #[test]
 fn words_are_counted_across_agents() {
-    let Some(tepui) = tepui() else { return };
     let directory = tempfile::tempdir().unwrap();
     let input = directory.path().join("input");
     fs::create_dir(&input).unwrap();
@@ -52,7 +42,7 @@ fn words_are_counted_across_agents() {
          -files words.sh -input input -output output -mapper words.sh -combiner 'uniq -c' \
          -reducer 'uniq -c'; cat output/part-*; ls -A output";
     // A combiner must not change keys. This one does, to show that it ran.
-    let output = run(&tepui, directory.path(), "", script);
+    let output = run(directory.path(), "", script);
     let said = said(&output);
     assert!(output.status.success(), "{said}");
     let counted = said.lines().filter(|line| line.trim_start().starts_with("3 ")).count();
@@ -67,7 +57,6 @@ fn words_are_counted_across_agents() {
 
 #[test]
 fn maps_of_a_killed_agent_run_again() {
-    let Some(tepui) = tepui() else { return };
     let directory = tempfile::tempdir().unwrap();
     fs::write(directory.path().join("input"), "b\na\n".repeat(500)).unwrap();
     // Each agent has room for two maps. They wait until the third agent, which the script starts, has been killed.
@@ -84,7 +73,7 @@ fn maps_of_a_killed_agent_run_again() {
         touch killed
         wait $job
         cat output/part-*"#;
-    let output = run(&tepui, directory.path(), "", script);
+    let output = run(directory.path(), "", script);
     let said = said(&output);
     assert!(output.status.success(), "{said}");
     assert!(said.contains("was lost, running it again"), "{said}");
@@ -115,7 +104,6 @@ if __name__ == '__main__':
 
 #[test]
 fn mrjob_runs_with_a_directory_and_with_an_hdfs() {
-    let Some(tepui) = tepui() else { return };
     if !Command::new("python3").args(["-c", "import mrjob"]).status().unwrap().success() {
         return not_tried("Python has no module mrjob; install it with `pip install mrjob`");
     }
@@ -129,7 +117,7 @@ fn mrjob_runs_with_a_directory_and_with_an_hdfs() {
         };
         fs::write(directory.path().join("job.py"), JOB).unwrap();
         fs::write(directory.path().join("text"), "b a\nc b\n".repeat(100)).unwrap();
-        let output = run(&tepui, directory.path(), &hdfs, "python3 job.py -r hadoop text");
+        let output = run(directory.path(), &hdfs, "python3 job.py -r hadoop text");
         let said = said(&output);
         assert!(output.status.success(), "{said}");
         assert!(said.contains("\"most\"\t[200, \"b\"]"), "{said}");

@@ -13,6 +13,7 @@ mod rig;
 use std::sync::{Mutex, MutexGuard};
 
 /// Returns the lock of tests that load the machine or measure daemons under load: one runs at a time.
+/// Under nextest, the group `load` of .config/nextest.toml has this effect.
 fn alone() -> MutexGuard<'static, ()> {
     static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
     ONE_AT_A_TIME.lock().unwrap_or_else(|poisoned| poisoned.into_inner())

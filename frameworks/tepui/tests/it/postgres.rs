@@ -20,15 +20,6 @@ const MANIFEST: &str = include_str!("../../../../docs/kubernetes.yaml");
 const OPERATOR: u8 = 7;
 const ACCOUNTS: usize = 12;
 
-/// Returns the example. `None`: it was not built.
-fn bank() -> Option<PathBuf> {
-    let built = Path::new(env!("CARGO_BIN_EXE_tepui")).with_file_name("examples/bank");
-    if !built.exists() {
-        test_rig::not_tried("the bank needs `cargo test -p actors --no-run`");
-    }
-    built.exists().then_some(built)
-}
-
 /// Returns the text between two marks in the manifest, for each line that has them.
 fn in_manifest(before: &str, after: &str) -> impl Iterator<Item = &'static str> {
     MANIFEST.lines().filter_map(move |line| Some(line.split_once(before)?.1.split_once(after)?.0))
@@ -110,7 +101,7 @@ impl Pods {
 
 #[test]
 fn pods_restart_with_new_addresses_and_outlast_their_database() {
-    let Some(bank) = bank() else { return };
+    let bank = test_rig::built::example("bank");
     let hosts = match Hosts::new(OPERATOR) {
         Ok(hosts) => hosts,
         Err(why) => return test_rig::not_tried(&why),
@@ -225,7 +216,8 @@ fn pods_restart_with_new_addresses_and_outlast_their_database() {
 
 #[test]
 fn backups_move_a_deployed_program_to_postgres_and_back() {
-    let (Some(built), Some(postgres)) = (bank(), Postgres::start()) else { return };
+    let Some(postgres) = Postgres::start() else { return };
+    let built = test_rig::built::example("bank");
     let (bank, backup) =
         (postgres.file("bank"), postgres.file("bank.backup").display().to_string());
     assert!(Command::new("strip").arg(built).arg("-o").arg(&bank).status().unwrap().success());

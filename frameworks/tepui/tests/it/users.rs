@@ -149,7 +149,7 @@ const THIRD: &str = "daemon";
 #[test]
 fn cluster_of_a_person_is_only_for_that_person() {
     let (Some(other), Ok(Some(third))) = (other(), User::from_name(THIRD)) else {
-        return;
+        return not_tried(&format!("needs root, and users named {OTHER} and {THIRD}"));
     };
     let place = TestDir::new();
     fs::set_permissions(place.path(), Permissions::from_mode(0o777)).unwrap();

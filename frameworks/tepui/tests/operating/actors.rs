@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use serde_json::Value;
@@ -82,21 +81,19 @@ impl Shell<'_> {
 /// Gives a machine the examples as `built` and `variants` in [`HOME`], and the stand-in for Cargo. Returns false and
 /// prints the reason if the test cannot run.
 fn prepare(machine: &Machine, test: &str) -> bool {
-    let examples = Path::new(env!("CARGO_BIN_EXE_tepui")).with_file_name("examples");
-    if !examples.join("bank").exists()
-        || machine.try_sh("for it in bash curl python3 strip; do command -v $it; done").code
-            != Some(0)
+    if machine.try_sh("for it in bash curl python3 strip; do command -v $it; done").code != Some(0)
     {
-        test_rig::not_tried(&format!(
-            "{test} needs bash, curl, python3, strip and `cargo test -p actors --no-run`"
-        ));
+        test_rig::not_tried(&format!("{test} needs bash, curl, python3 and strip"));
         return false;
     }
     machine.sh(&format!("mkdir {HOME}"));
     for (example, name) in [("bank", "built"), ("bank-variants", "variants")] {
         // A smaller file is uploaded sooner.
         let mut strip = Command::new("strip");
-        strip.arg(examples.join(example)).arg("-o").arg(machine.path(&format!("{HOME}/{name}")));
+        strip
+            .arg(test_rig::built::example(example))
+            .arg("-o")
+            .arg(machine.path(&format!("{HOME}/{name}")));
         assert!(strip.status().unwrap().success());
     }
     machine.add_program("cargo", CARGO);
@@ -146,11 +143,9 @@ fn await_totals(shell: &Shell<'_>, machine: u8, totals: &BTreeMap<String, i64>) 
     shell.eventually(&ask, |text| text.split_whitespace().eq(&expected));
 }
 
-/// Selects the machine that is lost: 0 is that of the leading master, 1 and 2 are the next ones. Without `TEPUI_SEED`,
-/// the choice changes from build to build, and stays the same when a failed test is repeated.
+/// Selects the machine that is lost: 0 is that of the leading master, 1 and 2 are the next ones. `.ci/seeds` tries all.
 fn distance_from_leader() -> u8 {
-    let built = fs::metadata(env!("CARGO_BIN_EXE_tepui")).unwrap().len();
-    let seed = std::env::var("TEPUI_SEED").map_or(built, |seed| seed.parse().unwrap());
+    let seed: u64 = std::env::var("TEPUI_SEED").map_or(0, |seed| seed.parse().unwrap());
     println!("TEPUI_SEED={seed}");
     (seed % 3) as u8
 }

@@ -1,7 +1,6 @@
 //! Programs and files reach machines that share no file: a program with actors, and `--file`.
 
 use std::fs;
-use std::path::Path;
 
 use serde_json::Value;
 use test_rig::hosts::address;
@@ -43,9 +42,7 @@ fn program_and_files_reach_machines_that_share_no_file() {
         cluster.on(number).add_user("dev", 4003);
     }
     cluster.configure("");
-    let examples = Path::new(env!("CARGO_BIN_EXE_tepui")).with_file_name("examples");
-    let built = examples.join("counters");
-    assert!(built.exists(), "run `cargo build -p actors --examples`");
+    let built = test_rig::built::example("counters");
     terminal.sh(&format!("install --directory --owner=dev {HOME}"));
     // Not `fs::copy`: a program cannot be executed while a process of another test has inherited it open for writing.
     let mut install = std::process::Command::new("install");

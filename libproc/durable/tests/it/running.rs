@@ -12,19 +12,13 @@ use test_rig::{Program, assert_contains, eventually, finish, server};
 const TOKEN: (&str, &str) = ("Authorization", "Bearer sesame");
 const JSON: (&str, &str) = ("Content-Type", "application/json");
 
-/// Returns the command of the shop. `None`: it was not built.
-fn shop(directory: &Path, provider: &str) -> Option<Command> {
-    let tests = std::env::current_exe().unwrap();
-    let program = tests.ancestors().nth(2).unwrap().join("examples/shop");
-    if !program.exists() {
-        test_rig::not_tried("the shop needs `cargo test -p durable --no-run`");
-        return None;
-    }
-    let mut command = Command::new(program);
+/// Returns the command of the shop.
+fn shop(directory: &Path, provider: &str) -> Command {
+    let mut command = Command::new(test_rig::built::example("shop"));
     command.current_dir(directory).arg("--listen=127.0.0.1:0").env("TEPUI_TOKEN", "sesame");
     command.env("PAYMENT_URL", format!("http://{provider}/charges"));
     command.envs([("PAYMENT_KEY", "key"), ("WEBHOOK_SECRET", "secret"), ("NO_PROXY", "*")]);
-    Some(command)
+    command
 }
 
 /// Returns the running shop, and its address.
@@ -46,7 +40,7 @@ fn send(to: &str, line: &str, headers: &[(&str, &str)], body: &Value) -> (u16, S
 fn payment_that_is_cut_off_by_a_kill_continues_with_its_key() {
     let (directory, (listener, provider)) = (tempfile::tempdir().unwrap(), server::listen());
     let command = || shop(directory.path(), &provider);
-    let Some(first) = command() else { return };
+    let first = command();
     let (seen, keys) = mpsc::channel();
     let is_up = std::sync::Arc::new(std::sync::atomic::AtomicBool::new(false));
     let answers = is_up.clone();
@@ -76,11 +70,11 @@ fn payment_that_is_cut_off_by_a_kill_continues_with_its_key() {
         "503",
         &id
     );
-    assert_contains!(finish(command().unwrap()).stderr, "shop.data");
+    assert_contains!(finish(command()).stderr, "shop.data");
     drop(program);
 
     is_up.store(true, std::sync::atomic::Ordering::SeqCst);
-    let (_program, at) = start(command().unwrap());
+    let (_program, at) = start(command());
     let live =
         ureq::get(format!("http://{at}/live/{id}")).config().proxy(None).build().call().unwrap();
     let mut events = BufReader::new(live.into_body().into_reader()).lines().map(Result::unwrap);

@@ -9,7 +9,6 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, Stdio};
-use std::sync::OnceLock;
 use std::sync::mpsc::{self, Receiver};
 use std::time::Duration;
 
@@ -27,14 +26,8 @@ const PATIENCE: Duration = Duration::from_secs(400);
 /// Last output of a failing task. Contains HTML, which the console must escape.
 const LAST_WORDS: &str = "no <b>room</b> left<img src=x onerror=document.title=1>";
 
-/// Returns the directory with the tools from npm and our scripts. Installs it once per process,
-/// because other tests may be reading it.
+/// Returns the directory with the tools from npm and our scripts.
 fn install() -> Result<PathBuf, String> {
-    static INSTALLED: OnceLock<Result<PathBuf, String>> = OnceLock::new();
-    INSTALLED.get_or_init(install_now).clone()
-}
-
-fn install_now() -> Result<PathBuf, String> {
     program(BROWSER)?;
     program("node").and_then(|()| program("npm"))?;
     let ours = script("console");
@@ -57,9 +50,13 @@ fn install_now() -> Result<PathBuf, String> {
     Ok(directory)
 }
 
+/// Copies the files that differ. Other tests may be reading the others.
 fn copy(from: &Path, to: &Path) {
     for entry in fs::read_dir(from).unwrap().flatten() {
-        fs::copy(entry.path(), to.join(entry.file_name())).unwrap();
+        let (content, copy) = (fs::read(entry.path()).unwrap(), to.join(entry.file_name()));
+        if !fs::read(&copy).is_ok_and(|present| present == content) {
+            fs::write(copy, content).unwrap();
+        }
     }
 }
 

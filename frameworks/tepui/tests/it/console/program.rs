@@ -15,11 +15,7 @@ use crate::support::finish;
 /// `None`: the test cannot run.
 fn shop(directory: &Path) -> Option<(PathBuf, [(&'static str, String); 4])> {
     get("the console in a browser", install)?;
-    let built = Path::new(env!("CARGO_BIN_EXE_tepui")).with_file_name("examples/shop");
-    if !built.exists() {
-        test_rig::not_tried("the page of a program needs `cargo test -p durable --no-run`");
-        return None;
-    }
+    let built = test_rig::built::example("shop");
     let copy = directory.join("shop");
     assert!(Command::new("strip").arg(built).arg("-o").arg(&copy).status().unwrap().success());
     let (listener, provider) = server::listen();
