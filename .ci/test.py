@@ -1,184 +1,158 @@
 #!/usr/bin/env python3
-"""Runs all tests of `cargo test --workspace`, two test programs at a time.
+"""Runs tests with nextest, which it installs into target/tools if it is missing.
 
-Cargo runs one test program after another. The end-to-end tests mostly wait for clusters, and the others mostly compute,
-so this script runs the two kinds side by side. It prints the output of each program when that has ended.
+    .ci/test.py                       all tests, and those of the documentation
+    .ci/test.py restore               the tests with `restore` in their names
+    .ci/test.py -p jobs --lib share   other arguments of `cargo nextest run`
 
-A failed test is repeated alone, twice. The script fails if the test fails again, and otherwise lists it as flaky.
+A failed test is repeated alone, twice. The script fails if the test fails again, and otherwise lists it as flaky. It
+also lists the slowest tests and the skipped ones, and writes all durations to target/nextest/PROFILE/durations.tsv.
 """
-import json
+import argparse
 import os
+import re
 import subprocess
 import sys
 import tempfile
-import time
-from collections import deque
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
 from pathlib import Path
+from typing import NamedTuple
+from xml.etree import ElementTree
 
 ROOT = Path(__file__).resolve().parents[1]
-CARGO = ["cargo", "test", "--workspace", "--locked"]
 # If more tests fail, chance is not the reason, and repeating them would take long.
-MOST_REPEATED = 10
+MOST_REPEATED = 20
+# Number of tests that run in addition to one per core: the four clusters of .config/nextest.toml, and one that waits.
+WAITING_TESTS = 5
+# Exit code of nextest if tests have run, and some have failed.
+TESTS_FAILED = 100
+# nextest cannot run the tests of the documentation, so they have one time limit together.
+DOCTESTS = ["timeout", "--foreground", "--verbose", "45m",
+            "cargo", "test", "--workspace", "--locked", "--doc", "--no-fail-fast"]
 
 
-@dataclass
-class Program:
-    """A test program, with the directory and the variables that cargo gives it."""
+class Test(NamedTuple):
+    """The result of one test."""
 
+    program: str
     name: str
-    command: list[str]
-    directory: str
-    variables: dict[str, str]
-
-
-@dataclass
-class Outcome:
-    """The result of one run of a program."""
-
-    program: Program
-    passed: bool
-    output: str
     seconds: float
-    cpu_seconds: float
+    failed: bool
+    not_tried: list[str]
+    """Reasons why the test has skipped all or some of its checks."""
+
+    def __str__(self) -> str:
+        return f"{self.program} {self.name}"
 
 
-def record(listing: str, command: list[str]) -> None:
-    """Appends a program to the file `listing`. Cargo calls this in place of running the program."""
-    name = f"{os.environ['CARGO_PKG_NAME']} {Path(command[0]).name.rpartition('-')[0]}"
-    with open(listing, "a") as file:
-        print(json.dumps([name, command, os.getcwd(), dict(os.environ)]), file=file)
+def parse(report: str) -> list[Test]:
+    r"""Reads a JUnit report of nextest.
 
-
-def build() -> list[Program]:
-    """Builds the tests, and the examples that some of them start. Returns the test programs."""
-    if subprocess.run([*CARGO, "--no-run"], check=False).returncode != 0:
-        sys.exit("the tests could not be built")
-    with tempfile.NamedTemporaryFile("r") as listing:
-        runner = json.dumps([sys.executable, str(Path(__file__).resolve()), "--record", listing.name])
-        subprocess.run([*CARGO, "--quiet", "--tests", "--config", f"target.'cfg(all())'.runner={runner}"], check=True)
-        programs = [Program(*json.loads(line)) for line in listing]
-    if not programs:
-        sys.exit("cargo has listed no test programs: remove the `runner` from its configuration")
-    return [*programs, Program("documentation", [*CARGO, "--doc", "--no-fail-fast"], str(ROOT), dict(os.environ))]
-
-
-def is_end_to_end(name: str) -> bool:
-    """Returns true for programs that start whole clusters. Two of them at once would give tasks the same ports.
-
-    >>> [is_end_to_end(name) for name in ["tepui it", "tepui operating", "tepui tepui", "master it"]]
-    [True, True, False, False]
+    >>> for test in parse('''<testsuites><testsuite>
+    ...     <testcase classname="a" name="b" time="1.5"><system-err>\uffff\nNOT TRIED: no root</system-err></testcase>
+    ...     <testcase classname="a" name="c" time="2"><failure type="test timeout"/></testcase>
+    ...     </testsuite></testsuites>'''): print(*test)
+    a b 1.5 False ['no root']
+    a c 2.0 True []
     """
-    return name.startswith("tepui ") and name != "tepui tepui"
+    tests = []
+    # Tests can print characters that XML does not allow.
+    for case in ElementTree.fromstring(re.sub("[\0-\x08\x0b-\x1f\ufffe\uffff]", "", report)).iter("testcase"):
+        failed = any(child.tag in ("failure", "error") for child in case)
+        reasons = sorted(set(re.findall("NOT TRIED: (.*)", "\n".join(case.itertext()))))
+        tests.append(Test(case.attrib["classname"], case.attrib["name"], float(case.attrib["time"]), failed, reasons))
+    return tests
 
 
-def run(program: Program, *arguments: str) -> Outcome:
-    """Runs a program, and prints its output."""
-    begun = time.monotonic()
+def run(arguments: list[str], report: Path) -> list[Test]:
+    """Runs nextest. Exits if the build fails, no test is selected, or the run is interrupted."""
+    report.unlink(missing_ok=True)
+    code = subprocess.run(["cargo", "nextest", "run", "--locked", *arguments], check=False).returncode
+    if code not in (0, TESTS_FAILED) or not report.exists():
+        sys.exit(code)
+    tests = parse(report.read_text(errors="replace"))
+    if code and not any(test.failed for test in tests):
+        sys.exit(code)
+    return tests
+
+
+def run_doctests() -> tuple[bool, str]:
+    """Returns whether the tests of the documentation have passed, and their output."""
     # A file, because processes that outlive their test would keep a pipe open.
     with tempfile.TemporaryFile("w+", errors="replace") as log:
-        process = subprocess.Popen([*program.command, *arguments], cwd=program.directory, env=program.variables,
-                                   stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-        _, status, usage = os.wait4(process.pid, 0)
-        process.returncode = os.waitstatus_to_exitcode(status)
+        done = subprocess.run(DOCTESTS, stdin=subprocess.DEVNULL, stdout=log, stderr=log, check=False)
         log.seek(0)
-        output = log.read()
-    outcome = Outcome(program, status == 0, output, time.monotonic() - begun, usage.ru_utime + usage.ru_stime)
-    print(f"\n     Running {program.name}: exit code {process.returncode}\n{output}", end="", flush=True)
-    return outcome
+        return done.returncode == 0, log.read()
 
 
-def run_all(*queues: deque[Program]) -> list[Outcome]:
-    """Runs the programs of the queues one after another. Another thread may take from the same queues."""
-    outcomes = []
-    for queue in queues:
-        while True:
-            try:
-                program = queue.popleft()
-            except IndexError:
-                break
-            outcomes.append(run(program))
-    return outcomes
-
-
-def failed_tests(output: str) -> list[str]:
-    """Returns the names of the failed tests in the output of a test program. Empty if it has crashed.
-
-    >>> failed_tests('''
-    ... failures:
-    ...
-    ... ---- jobs::second stdout ----
-    ... failures:
-    ...     printed by the test
-    ...
-    ... failures:
-    ...     jobs::first
-    ...     jobs::second
-    ...
-    ... test result: FAILED. 1 passed; 2 failed; 0 ignored''')
-    ['jobs::first', 'jobs::second']
-    >>> failed_tests("running 5 tests")
-    []
-    """
-    listing, ended, _ = output.rpartition("\nfailures:\n")[2].partition("\n\ntest result: FAILED")
-    return [line.strip() for line in listing.splitlines()] if ended else []
-
-
-def passes_alone(program: Program, test: str) -> bool:
-    """Runs one test again, or the whole program if `test` is empty."""
-    outcome = run(program, "--exact", test) if test else run(program)
-    # Without a test of this name, the program would succeed.
-    return outcome.passed and (not test or " 1 passed;" in outcome.output)
-
-
-def check(outcomes: list[Outcome]) -> None:
-    """Repeats the failed tests, and exits with an error unless all of them are flaky."""
-    failed: list[tuple[Program, str]] = []
-    broken: list[str] = []
-    for outcome in (outcome for outcome in outcomes if not outcome.passed):
-        program, tests = outcome.program, failed_tests(outcome.output)
-        if program.command[0] == "cargo":
-            failed.append((program, ""))  # rustdoc cannot select a test by its exact name
-        elif tests:
-            failed += [(program, test) for test in tests]
-        elif "\nrunning " in outcome.output:
-            broken.append(f"{program.name} has crashed")
-        else:
-            failed.append((program, ""))  # a program without the usual harness
-    for program, test in failed:
-        if len(failed) <= MOST_REPEATED and all(passes_alone(program, test) for _ in range(2)):
-            print(f"FLAKY: {program.name} {test} failed, and then passed twice on its own. Fix the test or the code.")
-        else:
-            broken.append(f"{program.name} {test}")
-    if broken:
-        sys.exit("\n    ".join(["\nThese tests failed:", *broken]))
+def section(title: str, lines: list[str]) -> str:
+    return "\n    ".join([f"{title}: {len(lines)}", *lines]) + "\n"
 
 
 def main() -> None:
+    parser = argparse.ArgumentParser(usage=__doc__, allow_abbrev=False)
+    parser.add_argument("-p", "--package", action="append", default=[], help="default: the whole workspace")
+    parser.add_argument("-E", "--filterset", action="append", default=[], help="selects tests by an expression")
+    parser.add_argument("-P", "--profile", default="default", help="a profile of .config/nextest.toml")
+    options, others = parser.parse_known_args()
+    # With test-features, dependencies have the features that they have in the workspace, and are not compiled again.
+    packages = [f"--package={name}" for name in [*options.package, "test-features"]]
+    common = [f"--profile={options.profile}", *(packages if options.package else ["--workspace"])]
+    common += [word for word in others if word not in ("--workspace", "--locked")]
+    results = ROOT / "target/nextest" / options.profile
+    report, is_complete = results / "junit.xml", not sys.argv[1:]
+
     os.chdir(ROOT)
-    # Two tests per core, because many tests of both kinds also wait.
-    os.environ.setdefault("RUST_TEST_THREADS", str(2 * len(os.sched_getaffinity(0))))
-    programs = build()
-    end_to_end = deque(program for program in programs if is_end_to_end(program.name))
-    others = deque(program for program in programs if not is_end_to_end(program.name))
+    os.environ["PATH"] = f"{ROOT}/target/tools/bin:{os.environ['PATH']}"
+    os.environ.setdefault("NEXTEST_TEST_THREADS", str(len(os.sched_getaffinity(0)) + WAITING_TESTS))
+    subprocess.run([".ci/tools", "nextest"], check=True)
+    ignored = []
+    if is_complete:
+        subprocess.run(["cargo", "test", "--workspace", "--locked", "--no-run"], check=True)
+        os.environ["TEPUI_TEST_BUILT"] = "1"
+        listing = ["cargo", "nextest", "list", "--run-ignored=only", "--message-format=oneline", *common]
+        ignored = subprocess.check_output(listing, text=True).splitlines()
     with ThreadPoolExecutor() as pool:
-        beside = pool.submit(run_all, others)
-        try:
-            outcomes = run_all(end_to_end, others) + beside.result()
-        finally:
-            others.clear()  # after Ctrl-C, no further program starts
-    print("\nThe slowest programs:")
-    for outcome in sorted(outcomes, key=lambda outcome: -outcome.seconds)[:15]:
-        print(f"{outcome.seconds:6.0f} s, {outcome.cpu_seconds:5.0f} s of CPU: {outcome.program.name}")
-    check(outcomes)
-    print(f"The tests of all {len(outcomes)} programs have passed.")
+        doctests = pool.submit(run_doctests) if is_complete else None
+        tests = run([*(f"--filterset={it}" for it in options.filterset), *common], report)
+    tests.sort(key=lambda test: -test.seconds)
+    (results / "durations.tsv").write_text("".join(f"{it.seconds:.3f}\t{it.program}\t{it.name}\n" for it in tests))
+
+    flaky: list[str] = []
+    broken: list[str] = []
+    if doctests:
+        passed, output = doctests.result()
+        print(output, flush=True)
+        if not passed:
+            (flaky if all(run_doctests()[0] for _ in range(2)) else broken).append("the tests of the documentation")
+    failed = [test for test in tests if test.failed]
+    # With these options, nextest has not run the remaining tests, so a repetition must not turn the result.
+    has_stopped = any(word.startswith(("--fail-fast", "--ff", "--max-fail")) for word in others)
+    for test in failed:
+        alone = [f"--filterset=binary_id(={test.program}) & test(={test.name})", *common]
+        repeats = (not run(alone, report)[0].failed for _ in range(2))
+        (flaky if len(failed) <= MOST_REPEATED and not has_stopped and all(repeats) else broken).append(str(test))
+
+    skipped = [f"{test}: {'; '.join(test.not_tried)}" for test in tests if test.not_tried and not test.failed]
+    summary = (
+        section("Slowest tests", [f"{test.seconds:6.1f} s  {test}" for test in tests[:20]])
+        + f"All durations: {results.relative_to(ROOT)}/durations.tsv\n"
+        + section("NOT TRIED, wholly or in part", sorted(skipped))
+        + (section("IGNORED by their attribute", ignored) if ignored else "")
+        + section("FLAKY (failed, and then passed twice alone)", flaky)
+        + section("FAILED", broken)
+        + f"{len(tests)} tests run: {len(tests) - len(failed) - len(skipped)} passed, {len(skipped)} not tried, "
+        + f"{len(flaky)} flaky, {len(broken)} failed\n"
+    )
+    (results / "summary.txt").write_text(summary)
+    print(f"\n{summary}", end="")
+    sys.exit(1 if broken else 0)
 
 
 if __name__ == "__main__":
-    if sys.argv[1:2] == ["--record"]:
-        record(sys.argv[2], sys.argv[3:])
-    elif sys.argv[1:]:
-        sys.exit(__doc__)
-    else:
+    try:
         main()
+    except subprocess.CalledProcessError as error:
+        sys.exit(f"error: {error}")
+    except KeyboardInterrupt:
+        sys.exit(130)
