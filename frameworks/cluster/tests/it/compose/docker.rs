@@ -176,15 +176,24 @@ impl Docker {
                 || self.unused.get(project).is_none_or(|all| !all.contains(&volume.data))
         };
         let exchanges = |service: &&'static str| {
-            let own: BTreeSet<String> = file.volumes_of(service).collect();
-            // Projects with similar names share their apps.
+            let own = &BTreeSet::from_iter(file.volumes_of(service));
+            // Projects with similar names share their apps. A service that the file lacks may have been renamed.
             let is_same = |(of, name): &(&str, &str)| {
-                name == service && of.replace('_', "-") == project.replace('_', "-")
+                (name == service || !file.services.contains_key(name))
+                    && of.replace('_', "-") == project.replace('_', "-")
             };
             let last = self.last_mounts.iter().filter(|(key, _)| is_same(key));
-            let mut last = last.flat_map(|(_, names)| names);
+            let mut last = last.flat_map(|((_, owner), names)| {
+                let is_own = owner == service;
+                let is_used = |name: &String| {
+                    file.volumes().contains(name) || self.mounted().any(|it| it == name)
+                };
+                names
+                    .iter()
+                    .filter(move |name| if is_own { !own.contains(*name) } else { is_used(name) })
+            });
             own.iter().any(|name| !self.volumes.contains_key(name))
-                && last.any(|name| self.volumes.contains_key(name) && !own.contains(name))
+                && last.any(|name| self.volumes.contains_key(name))
         };
         after.volumes.len() > self.volumes.len()
             && (self.left_by(file).any(is_left)

@@ -165,3 +165,16 @@ fn only_up_repeats_a_failed_migration() {
         assert_ne!(failed_task().await, first);
     });
 }
+
+#[test]
+fn service_that_is_renamed_with_its_volume_is_refused_beside_a_backup() {
+    simulate(1, Shape { masters: 1, ..shape() }, async |cluster| {
+        let (client, options) = (start(&cluster).await, UpOptions::default());
+        let backup = json!({"volumes": ["data:/b"]});
+        let first = shop(json!({"db": {"volumes": ["data:/a"]}, "backup": backup}));
+        client.up_with(&first, &options).await.unwrap();
+        let renamed = shop(json!({"pg": {"volumes": ["files:/a"]}, "backup": backup}));
+        let refused = client.up_with(&renamed, &options).await.unwrap_err();
+        assert!(refused.to_string().contains("--rename=shop_files"), "{refused:#}");
+    });
+}
