@@ -17,7 +17,7 @@ use crate::mastered::{SILENCE, registered};
 use crate::rig::{Rig, custom};
 
 mod every {
-    every_message! {
+    test_inputs::every_message! {
     Registered, Reregistered, Refused, Ping, RunTask, RunGroup, Convert, LabelVolume, Drain, KillTask,
     AcknowledgeUpdate, TellAgain, SetAccess, SetRoutes, ChangeRoutes, GetEnded, ShutdownFramework, ShutdownExecutor, ToExecutor,
     RegisterExecutor, ExecutorUpdate, ToFramework, InspectImage, CheckTasks, ReadFile, ListFiles, GetAgent, WriteFile,

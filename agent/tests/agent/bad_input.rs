@@ -8,13 +8,13 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 use serde_json::{Value, json};
+use test_inputs::strange;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 use crate::client::{Ask, Chunks, Heard, JSON, PROTOBUF, mangle};
 use crate::executor_api::{PATH, real};
 use crate::rig::Rig;
-use crate::strange;
 
 /// Maximum number of mutations to send of each recorded call.
 const OF_EACH: usize = 25;

@@ -5,9 +5,6 @@
 
 mod access;
 mod authentication;
-#[macro_use]
-#[path = "../../../master/mesos-api/tests/support/every_message.rs"]
-mod every_message;
 mod authority;
 mod bad_input;
 mod client;
@@ -28,6 +25,4 @@ mod recovery;
 mod registration;
 mod rig;
 mod simulated;
-#[path = "../../../master/mesos-api/tests/support/strange.rs"]
-mod strange;
 mod tasks;

@@ -345,10 +345,6 @@ impl Command {
 }
 
 #[cfg(test)]
-#[path = "../tests/released/commands.rs"]
-mod released;
-
-#[cfg(test)]
 mod tests {
     use clap::CommandFactory as _;
 
@@ -395,7 +391,7 @@ mod tests {
             let benches = command == "log bench" || command.starts_with("bench ");
             (here || !benches).then_some(command) // the others are commands of `tepui-bench`
         };
-        let lost = released::lost(Cli::command(), ours);
+        let lost = test_inputs::released::lost(Cli::command(), ours);
         assert!(lost.is_empty(), "{lost:#?}");
     }
 

@@ -1,14 +1,17 @@
-//! The files of the page of a program. This module is part of two crates: `durable` serves them without a cluster, and
-//! the master for deployed programs. Hosts never do, because their scripts would get the credentials of the console.
+//! The files of the page of a program. `durable` serves them without a cluster, and the master for deployed programs.
+//! Hosts never do, because their scripts would get the credentials of the console.
 
-pub(super) struct File {
+/// A file of the page.
+pub struct File {
     name: &'static str,
-    pub(super) media_type: &'static str,
-    pub(super) text: &'static str,
+    /// Value of the header `Content-Type`.
+    pub media_type: &'static str,
+    /// Content of the file.
+    pub text: &'static str,
 }
 
 /// Headers of each file. The policy allows only these files, and requests to the same server.
-pub(super) const HEADERS: [(&str, &str); 4] = [
+pub const HEADERS: [(&str, &str); 4] = [
     (
         "content-security-policy",
         "default-src 'none'; script-src 'self'; style-src 'self'; img-src data:; connect-src 'self'; base-uri 'none'; \
@@ -51,6 +54,6 @@ const FILES: &[File] = &[
 ];
 
 /// Returns the file with this name. The page itself has an empty name.
-pub(super) fn find(name: &str) -> Option<&'static File> {
+pub fn find(name: &str) -> Option<&'static File> {
     FILES.iter().find(|file| file.name == name)
 }

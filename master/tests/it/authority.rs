@@ -6,7 +6,7 @@ use libproc::{AskError, Denied, Node};
 
 use crate::world::options;
 
-every_message! {
+test_inputs::every_message! {
     SetUploads, FetchUpload, ReportUploads, GetUploads, LocateUpload, FindUploads, SendUpload, RemoveUpload,
     GetVolumes, Claim, ChangeVolume, LendSecret, FetchLentSecret,
     Subscribe, Teardown, Accept, Decline, AnswerInverseOffers, Revive, Suppress, SetRequests, Wait, Kill,

@@ -4,9 +4,6 @@
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 mod agents;
-#[macro_use]
-#[path = "../../mesos-api/tests/support/every_message.rs"]
-mod every_message;
 mod authority;
 mod chaos;
 mod elections;

@@ -224,10 +224,6 @@ fn tepui() -> Result<PathBuf> {
 }
 
 #[cfg(test)]
-#[path = "../../../../frameworks/tepui/tests/released/commands.rs"]
-mod released;
-
-#[cfg(test)]
 mod tests {
     use clap::CommandFactory as _;
 
@@ -262,7 +258,7 @@ mod tests {
             "log bench" => Some("log"),
             _ => command.strip_prefix("bench "),
         };
-        let lost = released::lost(Args::command(), ours);
+        let lost = test_inputs::released::lost(Args::command(), ours);
         assert!(lost.is_empty(), "{lost:#?}");
     }
 

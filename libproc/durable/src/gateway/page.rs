@@ -1,9 +1,6 @@
 //! What a host contributes to the page of its program: the [endpoints](crate::inspector) that need the types of the
 //! entities or the metrics of this host. Without masters, it also serves the page itself.
 
-#[path = "../../page/files.rs"]
-mod files;
-
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
@@ -42,7 +39,7 @@ impl Gateway {
         }
         let path = path.strip_prefix(PAGE)?;
         // The files contain no data, and the page needs them to ask for the token.
-        Some(match files::find(path).filter(|_| reads) {
+        Some(match program_page::find(path).filter(|_| reads) {
             Some(file) => Ok(Route::Fixed(Box::new(response_with(file)))),
             None => self.admit(&head.headers, reads).map(|()| {
                 let query = head.uri.query().unwrap_or_default().to_owned();
@@ -133,6 +130,6 @@ impl Gateway {
     }
 }
 
-fn response_with(file: &files::File) -> Response {
-    (files::HEADERS, [(header::CONTENT_TYPE, file.media_type)], file.text).into_response()
+fn response_with(file: &program_page::File) -> Response {
+    (program_page::HEADERS, [(header::CONTENT_TYPE, file.media_type)], file.text).into_response()
 }

@@ -9,9 +9,6 @@
 //! | `store/census`, `entities/kinds`, `hosts/ADDRESS/activity`, `hosts/ADDRESS/metrics/snapshot` | a task | to see the role |
 //! | the other paths below `store/`, `entities/` and `hosts/`, which have keys and data | a task | to run tasks as its user |
 
-#[path = "../../../../libproc/durable/page/files.rs"]
-mod files;
-
 use std::net::SocketAddr;
 
 use api::access::{Object, Permission};
@@ -65,7 +62,7 @@ fn split(path: &str) -> Option<(&str, &str, Option<&str>)> {
 
 /// Returns whether a path is that of a file of the page. The files are the same for all names, so they reveal nothing.
 pub(in crate::http) fn is_file(path: &str) -> bool {
-    split(path).is_some_and(|(_, _, rest)| files::find(rest.unwrap_or_default()).is_some())
+    split(path).is_some_and(|(_, _, rest)| program_page::find(rest.unwrap_or_default()).is_some())
 }
 
 fn serve(master: &mut MasterProcess, request: Request, ctx: &mut Context<MasterProcess>) -> Answer {
@@ -79,9 +76,9 @@ fn file(name: &str, path: Option<&str>) -> Option<Response> {
         moved.headers_mut().insert(header::LOCATION, format!("./{name}/").try_into().ok()?);
         return Some(moved);
     };
-    let file = files::find(path)?;
+    let file = program_page::find(path)?;
     let mut response = Response::with(StatusCode::OK, file.media_type, file.text);
-    for (name, value) in files::HEADERS {
+    for (name, value) in program_page::HEADERS {
         response.headers_mut().insert(name, header::HeaderValue::from_static(value));
     }
     Some(response)

@@ -12,8 +12,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 use super::mutations::{cluster, mangle};
-use super::strange::{self, Strange};
 use super::*;
+use test_inputs::strange::{self, Strange};
 
 /// Number of wrong calls that are made from each recorded call.
 const OF_EACH: usize = 25;

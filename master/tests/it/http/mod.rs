@@ -25,8 +25,6 @@ mod quotas;
 mod refusals;
 mod requests;
 mod shape;
-#[path = "../../../mesos-api/tests/support/strange.rs"]
-mod strange;
 mod streams;
 mod terms;
 

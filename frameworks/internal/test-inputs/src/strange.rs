@@ -5,16 +5,17 @@ use serde_json::{Value, json};
 
 /// A call with a single error.
 #[derive(Debug, Clone)]
-pub(crate) struct Strange {
-    pub(crate) call: Value,
+pub struct Strange {
+    /// The call as JSON.
+    pub call: Value,
     /// Names of the fields that lead to the error, starting with the outermost.
-    pub(crate) place: Vec<String>,
+    pub place: Vec<String>,
 }
 
 impl Strange {
     /// Returns true if the text mentions the field or one that contains it, by its current or
     /// previous name.
-    pub(crate) fn is_named_in(&self, text: &str) -> bool {
+    pub fn is_named_in(&self, text: &str) -> bool {
         let named = |name: &String| {
             let today = name.replace("slave_", "agent_");
             text.contains(name.as_str()) || text.contains(&today)
@@ -46,7 +47,7 @@ fn others(there: &Value) -> Vec<Value> {
 }
 
 /// Returns all variations of this call with a single error.
-pub(crate) fn all(call: &Value) -> Vec<Strange> {
+pub fn all(call: &Value) -> Vec<Strange> {
     let mut all = Vec::new();
     let mut places = Vec::new();
     find(call, &mut Vec::new(), &mut places);

@@ -2,6 +2,7 @@
 
 /// Defines `say_all`, which sends each of these messages to a process and returns their names with
 /// the resulting errors.
+#[macro_export]
 macro_rules! every_message {
     ($($message:ident),+ $(,)?) => {
         libproc::protocol! {

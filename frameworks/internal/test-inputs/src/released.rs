@@ -1,10 +1,12 @@
-//! The command lines of the release, `commands.tsv`, beside what a program takes today. Part of the tests of
-//! each program that has some of them.
+//! Compares the options of a program with those of the release, which `commands.tsv` lists.
 
 /// Lists the options that the release had in the commands `chosen`, and `program` has not, or not in full.
 ///
 /// `chosen` gives the words of a command as `program` knows it, or nothing when it is another program's.
-pub(crate) fn lost<'a>(
+///
+/// # Panics
+/// If a line of `commands.tsv` is invalid.
+pub fn lost<'a>(
     mut program: clap::Command,
     chosen: impl Fn(&'a str) -> Option<&'a str>,
 ) -> Vec<String> {
