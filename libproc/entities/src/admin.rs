@@ -2,6 +2,7 @@
 //! entities.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -13,6 +14,7 @@ use state::StorageError;
 use tokio::time::timeout;
 
 use crate::key::{escape, escaped_prefixes, unescape};
+use crate::level::{Level, is_marker};
 use crate::loading::{self, MAIL, NotEmpty, STAGE};
 use crate::record::{Names, RECORDS};
 use crate::served::{self, MAIL_PART};
@@ -103,6 +105,26 @@ pub enum AdminError {
     /// The store cannot be read or written.
     #[error("{}", Chain(.0))]
     Storage(StorageError),
+    /// The [level](Level) was not raised, because a build of an earlier release is running.
+    #[error(
+        "the host at {address} was built with an earlier release: run cargo update, build the program, and \
+         replace all its hosts first"
+    )]
+    #[non_exhaustive]
+    EarlierHost {
+        /// Address of its node.
+        address: SocketAddr,
+    },
+    /// A later release has raised the [level](Level) of the store.
+    #[error(
+        "the store has level {level}, and this build only supports levels up to {}: use a build of a later release",
+        Level::LATEST
+    )]
+    #[non_exhaustive]
+    LaterLevel {
+        /// Number of the store's level.
+        level: u32,
+    },
 }
 
 impl From<StorageError> for AdminError {
@@ -227,7 +249,7 @@ impl Store {
                 let kind = name.split('/').nth(1).unwrap_or_default();
                 // `0` follows `/`, so this skips the other names of the kind.
                 after = format!("{prefix}{kind}0").max(name.clone());
-                kinds.insert(kind.to_owned());
+                kinds.extend((!is_marker(&name)).then(|| kind.to_owned()));
             }
         }
         Ok(kinds.into_iter().collect())

@@ -10,6 +10,7 @@ use tokio::time::sleep;
 
 use crate::admin::{AdminError, loaded};
 use crate::lease::{self, LEASES};
+use crate::level::{LEVEL, MARKERS, is_marker};
 use crate::loading::{self, LOADING, MAIL, NotEmpty, OPEN, PART, STAGE, UNSAVED};
 use crate::record::{RECORDS, set};
 use crate::store::Store;
@@ -69,7 +70,8 @@ impl Store {
     /// Fills a store that is blank or has no entities from a [snapshot](Store::snapshot). If this is cut off, a
     /// replicated store is blank. Its hosts may keep running; stop those of [other stores](Store::with) first.
     ///
-    /// [Fencing tokens](crate::Scope::token) continue from their values in the snapshot.
+    /// [Fencing tokens](crate::Scope::token) continue from their values in the snapshot. The store gets the
+    /// [level](crate::Level) of the snapshot, unless its running hosts have a higher one.
     ///
     /// # Errors
     /// [`AdminError`] if the store has entities, is too small or cannot be written, or the snapshot is not one of
@@ -80,11 +82,30 @@ impl Store {
         }
         let snapshot = snapshot.clone();
         let Some(remote) = self.remote() else {
-            return loaded(loading::load(&*self.entity_store().storage, snapshot.entries).await);
+            loaded(loading::load(&*self.entity_store().storage, snapshot.entries).await)?;
+            return self.keep_level().await;
         };
         self.check_size(snapshot.entries.iter().map(Entry::weight).sum()).await?;
         let encoded = libproc::blocking(move || snapshot.encode()).await;
-        loaded(remote.load(Some(encoded.into())).await)
+        let encoded = bytes::Bytes::from(encoded);
+        let mut outcome = remote.load(Some(encoded.clone())).await?;
+        // Replicas of earlier releases take a marker for an entity.
+        if outcome.as_ref().is_err_and(|NotEmpty(name)| is_marker(&[RECORDS, name].concat())) {
+            self.check_empty().await?;
+            let store = self.entity_store();
+            let removals = store.removals(&[&MARKERS[..], &[LEVEL]].concat()).await?;
+            loading::commit(&*store.storage, removals).await?;
+            outcome = remote.load(Some(encoded)).await?;
+        }
+        loaded(Ok(outcome))
+    }
+
+    /// Records the level of this node again after a restore, if it hosts entities.
+    async fn keep_level(&self) -> Result<(), AdminError> {
+        match self.entity_store().level.known() {
+            Some(_) => self.entity_store().settle_level().await,
+            None => Ok(()),
+        }
     }
 
     /// Like [`restore`](Store::restore), from a file. A replicated log gets all of it at once. Other stores get it in

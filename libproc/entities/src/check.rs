@@ -28,7 +28,7 @@ const CHECKED: [&str; 3] = [RECORDS, FAILED, WORK];
 const PAGE: usize = 256;
 const READ_AT_ONCE: usize = 32;
 /// Name of the variable with the [`CheckProgress`] of the latest deployments.
-const PROGRESS: &str = "store/checks";
+pub(crate) const PROGRESS: &str = "store/checks";
 /// Maximum number of deployments in this variable, and of types of one kind that are remembered as having served.
 const REMEMBERED_MAX: usize = 32;
 
@@ -395,6 +395,10 @@ impl EntityStore {
         kind: &str,
         readable: &Readable,
     ) -> Result<bool, StorageError> {
+        // Without a recorded level, this variable would show that 0.1.6 has served the store.
+        if self.settle_level().await.is_err() {
+            return Ok(false);
+        }
         let (name, own) = (served_of(kind), types_of(readable));
         let (mut served, was) = self.list::<u64>(&name).await?;
         if served.contains(&own) {
@@ -488,7 +492,8 @@ impl EntityStore {
         }
         for prefix in CHECKED {
             while !progress.is_complete {
-                let names = self.storage.names_after(prefix, &progress.after, PAGE).await?;
+                let mut names = self.storage.names_after(prefix, &progress.after, PAGE).await?;
+                names.retain(|name| !crate::level::is_marker(name));
                 let Some(last) = names.last() else { break };
                 for names in names.chunks(READ_AT_ONCE) {
                     let checks = names.iter().map(|it| self.check_variable(it, kinds, &served));

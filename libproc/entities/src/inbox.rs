@@ -261,6 +261,7 @@ impl<A: Entity> Shell<A> {
     /// Begins to handle a letter. Returns the reason if this version cannot decode it.
     fn handle_letter(&mut self, entry: &Entry, ctx: &mut Context<Self>) -> Result<(), String> {
         let posted = Posted::of(entry).ok_or(mail::LATER_FORMAT)?;
+        self.inner.entity_store.level.note_format(posted.letter.format);
         if let Some((order, reminder)) = Order::of(&posted.letter) {
             self.inner.journal.add(posted.removal());
             self.carry_out(order, &reminder, ctx);

@@ -12,6 +12,9 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 use crate::commit::commit;
+use crate::leases::LIST;
+use crate::level::Level;
+use crate::opening::EntityStore;
 use crate::record::{decode, encode, set};
 
 /// Beginning of the names of all leases, and of their list.
@@ -39,7 +42,7 @@ pub(crate) struct Lease {
 
 impl Lease {
     fn new(address: SocketAddr, now: Instant) -> Lease {
-        let id = format!("{LEASES}{:?}", Version::fresh());
+        let id = format!("{LEASES}{}.{:?}", Level::LATEST, Version::fresh());
         Lease { id, address, began: now, until: AtomicU64::new(ENDED + 1) }
     }
 
@@ -84,9 +87,29 @@ impl Lease {
 
 /// The stored content of a lease.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-struct LeaseContent {
-    address: SocketAddr,
+pub(crate) struct LeaseContent {
+    pub(crate) address: SocketAddr,
     length_ms: u64,
+    /// Level of the store, as the owner knows it. `None`: its release has no levels.
+    #[serde(default)]
+    pub(crate) level: Option<u32>,
+    /// See [`Store::set_certificate`](crate::Store::set_certificate). `None`: the owner has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) certificate: Option<String>,
+}
+
+impl LeaseContent {
+    pub(crate) fn of(lease: &Entry) -> Result<LeaseContent, StorageError> {
+        decode(&lease.value).map_err(|_| StorageError::Damaged(lease.name.clone()))
+    }
+}
+
+/// Returns true if this is the name of a lease whose owner cannot serve a store of this level. From level 3 on, the
+/// name has the level of the build: `leases/LEVEL.ID`. The schema in PostgreSQL applies the same rule.
+pub(crate) fn is_below(name: &str, level: u32) -> bool {
+    let Some(id) = name.strip_prefix(LEASES).filter(|_| name != LIST) else { return false };
+    let own = id.split_once('.').and_then(|(own, _)| own.parse().ok());
+    own.unwrap_or(Level::Two.number()) < level
 }
 
 /// Returns the time after the removal of a lease by which its owner has stopped acting.
@@ -99,19 +122,26 @@ pub(crate) fn expiry_of(lease: &Entry) -> Duration {
 /// Acquires a lease and renews it, until all receivers of `tell` are dropped. Acquires another one
 /// if it is lost. Publishes the current lease on `tell`.
 pub(crate) async fn keep(
-    storage: Arc<dyn Storage>,
+    entity_store: &EntityStore,
     address: SocketAddr,
     length: Duration,
     tell: &watch::Sender<Option<Arc<Lease>>>,
 ) {
-    let length_ms = length.as_millis() as u64;
-    let terms = encode(&LeaseContent { address, length_ms });
+    let (storage, length_ms) = (entity_store.urgent.clone(), length.as_millis() as u64);
+    let terms = || {
+        encode(&LeaseContent {
+            address,
+            length_ms,
+            level: Some(entity_store.level().number()),
+            certificate: entity_store.certificate.get().cloned(),
+        })
+    };
     while !tell.is_closed() {
         let mut lease = Arc::new(Lease::new(address, Instant::now()));
         let (mut version, losses) = (None, storage.losses());
         loop {
             let (sent, next) = (Instant::now(), Version::fresh());
-            let change = set(&lease.id, next, terms.clone(), version);
+            let change = set(&lease.id, next, terms(), version);
             if !renew(&*storage, &[change].into(), &lease.id, (version, next)).await {
                 break;
             }
@@ -199,15 +229,23 @@ pub(crate) async fn is_over(
     sightings: &parking_lot::Mutex<Sightings>,
     lease: &str,
 ) -> Result<bool, StorageError> {
+    Ok(live(storage, sightings, lease).await?.is_none())
+}
+
+/// Reads a lease. `None`: it [is over](is_over).
+pub(crate) async fn live(
+    storage: &dyn Storage,
+    sightings: &parking_lot::Mutex<Sightings>,
+    lease: &str,
+) -> Result<Option<Entry>, StorageError> {
     let Some(entry) = storage.get(lease).await? else {
-        return Ok(true);
+        return Ok(None);
     };
-    let damaged = |_| StorageError::Damaged(lease.to_owned());
-    let terms: LeaseContent = decode(&entry.value).map_err(damaged)?;
+    let terms = LeaseContent::of(&entry)?;
     let length = Duration::from_millis(terms.length_ms);
     let now = Instant::now(); // taken after reading, while the owner counts from before writing
     if !sightings.lock().has_expired(lease, entry.version, length, now) {
-        return Ok(false);
+        return Ok(Some(entry));
     }
     let expunge = Change::Expunge { name: lease.to_owned(), expected: entry.version };
     let over = storage.commit(vec![expunge]).await?;
@@ -215,7 +253,7 @@ pub(crate) async fn is_over(
         tracing::info!(lease, address = %terms.address, "the lease of a node has expired, its entities can be taken over");
         sightings.lock().0.remove(lease);
     }
-    Ok(over)
+    Ok((!over).then_some(entry))
 }
 
 #[cfg(test)]

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use state::{StorageError, Version};
+use state::{Entry, StorageError, Version};
 use tokio::sync::watch::Sender;
 use tokio::time::{Instant, sleep};
 
-use crate::lease::{Lease, RENEWALS, is_over};
+use crate::lease::{Lease, LeaseContent, RENEWALS, is_over, live};
 use crate::opening::EntityStore;
 use crate::record::{decode, encode, set};
 use crate::rendezvous;
@@ -80,25 +80,34 @@ async fn check(
     Ok(())
 }
 
-/// Returns the addresses of the other hosts whose leases have not expired. `None`: the list does not have `own` yet.
+/// The lease of another host.
+#[derive(Debug, Clone)]
+pub struct OtherLease {
+    /// Name of its variable.
+    pub id: String,
+    /// Changes with each renewal.
+    pub version: Version,
+    /// Address of the host's node.
+    pub address: SocketAddr,
+    /// `None`: the host has published none.
+    pub certificate: Option<String>,
+}
+
+/// Returns the leases of other hosts that have not expired. `None`: the list does not have `own` yet.
 pub(crate) async fn others(
     entity_store: &EntityStore,
     own: &Lease,
-) -> Result<Option<Vec<SocketAddr>>, StorageError> {
+) -> Result<Option<Vec<OtherLease>>, StorageError> {
     let (mut list, _) = read(entity_store).await?;
     if list.remove(&own.id).is_none() {
         return Ok(None);
     }
-    let over =
-        list.keys().map(|lease| is_over(&*entity_store.storage, &entity_store.sightings, lease));
-    let over = try_join_all(over).await?;
-    Ok(Some(
-        list.values()
-            .zip(over)
-            .filter(|(_, is_over)| !is_over)
-            .map(|(address, _)| *address)
-            .collect(),
-    ))
+    let read = list.keys().map(|id| live(&*entity_store.storage, &entity_store.sightings, id));
+    let decoded = |entry: Entry| {
+        let LeaseContent { address, certificate, .. } = LeaseContent::of(&entry)?;
+        Ok(OtherLease { id: entry.name, version: entry.version, address, certificate })
+    };
+    try_join_all(read).await?.into_iter().flatten().map(decoded).collect::<Result<_, _>>().map(Some)
 }
 
 /// Returns the addresses of the hosts that renew their leases within this time.

@@ -12,6 +12,7 @@ use tokio::time::sleep;
 
 use crate::key::unescape;
 use crate::lease::{self, LEASES};
+use crate::level::is_marker;
 use crate::record::{RECORDS, Record, set};
 
 pub(crate) const STAGE: &str = "store/stage";
@@ -33,6 +34,7 @@ impl NotEmpty {
     /// Returns the error for a variable that is a stored entity, or mail. `None`: it is neither.
     pub(crate) fn of(entry: &Entry) -> Option<NotEmpty> {
         let has_data = match entry.name.starts_with(RECORDS) {
+            true if is_marker(&entry.name) => false,
             true => !Record::from_bytes(&entry.value).is_ok_and(|record| record.is_blank()),
             false => MAIL.iter().any(|prefix| entry.name.starts_with(prefix)),
         };

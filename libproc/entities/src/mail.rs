@@ -17,7 +17,8 @@ use state::{Change, Entry, Version};
 
 use crate::encoded_fields::EncodedFields;
 use crate::error::{Kind, decode_kind};
-use crate::record::{FIRST_FORMAT, FORMAT, encode, encode_with, set};
+use crate::level::Level;
+use crate::record::{FORMAT, encode, encode_with, set};
 use crate::stuck::shortened;
 
 pub(crate) const WORK: &str = "work/";
@@ -153,7 +154,7 @@ impl Letter {
         posted_ms: u64,
     ) -> Letter {
         Letter {
-            format: FIRST_FORMAT,
+            format: Level::One.number(),
             from,
             message: message.into(),
             body: body.into(),
@@ -165,9 +166,15 @@ impl Letter {
         }
     }
 
-    /// Adds the receiver of the reply. Releases that would discard the reply do not handle such a letter.
+    /// Adds the receiver of the reply.
     pub(crate) fn followed_by(self, then: Option<Continuation>) -> Letter {
-        Letter { format: if then.is_some() { FORMAT } else { self.format }, then, ..self }
+        Letter { then, ..self }
+    }
+
+    /// Sets the format for a store of this level. Releases that would discard a reply do not handle its letter.
+    pub(crate) fn at_level(self, level: Level) -> Letter {
+        let content = if self.then.is_some() { Level::Two } else { Level::One };
+        Letter { format: level.format(content), ..self }
     }
 
     /// Returns the change that posts this letter. It has this `number` in this `epoch` of its sender.

@@ -20,9 +20,10 @@ use crate::commit::commit;
 use crate::entity::Entity;
 use crate::journal::{Journal, Sizes, Stored};
 use crate::lease::{Lease, Sightings, is_over};
+use crate::level::{Level, SharedLevel};
 use crate::meters::Meters;
 use crate::passivation::Residents;
-use crate::record::{FIRST_FORMAT, FORMAT, Names, Owner, Record, decode, encode, set};
+use crate::record::{FORMAT, Names, Owner, Record, decode, encode, set};
 use crate::replies::{self, MARGIN_MS, Replies};
 use crate::router::Router;
 use crate::schema::{Schema, Schemas};
@@ -36,6 +37,14 @@ pub(crate) struct EntityStore {
     pub(crate) storage: Arc<dyn Storage>,
     /// The same storage, for renewals of the lease, which must not wait behind other requests.
     pub(crate) urgent: Arc<dyn Storage>,
+    /// See [`EntityStore::level`].
+    pub(crate) level: Arc<SharedLevel>,
+    /// Highest level that the kinds of this node [need](Level::needed_by).
+    pub(crate) needed_level: SharedLevel,
+    /// See [`Store::starting_at`](crate::Store::starting_at).
+    pub(crate) first_level: SharedLevel,
+    /// See [`Store::set_certificate`](crate::Store::set_certificate).
+    pub(crate) certificate: OnceLock<String>,
     pub(crate) residents: Arc<Residents>,
     pub(crate) sightings: Mutex<Sightings>,
     /// Known locations of entities, by kind.
@@ -143,6 +152,10 @@ impl EntityStore {
     pub(crate) fn new(storage: Arc<dyn Storage>) -> EntityStore {
         EntityStore {
             urgent: storage.urgent().unwrap_or_else(|| storage.clone()),
+            level: Arc::default(),
+            needed_level: SharedLevel::default(),
+            first_level: SharedLevel::default(),
+            certificate: OnceLock::new(),
             residents: Arc::default(),
             storage,
             sightings: Mutex::default(),
@@ -200,7 +213,8 @@ impl EntityStore {
                 changes.push(Change::Check { name: names.removed(), expected: removed.version });
             }
             record.epoch += 1;
-            record.format = record.format.max(FIRST_FORMAT);
+            self.level.note_format(record.format);
+            record.format = record.format.max(self.level().format(Level::One));
             record.owner = Some(Owner { lease: lease.id.clone(), address: lease.address });
             let becomes = Version::fresh();
             changes.push(set(&names.record, becomes, record.to_bytes(), was));
@@ -262,6 +276,7 @@ impl EntityStore {
             Stored { snapshot, archives, unfinished, due, json, sizes, ..Stored::new(version) };
         let own_schema = knows_all.then(|| own_snapshot.to_bytes());
         let mut journal = Journal::new(names, record, stored, own_schema, replies);
+        journal.set_level(self.level.clone());
         journal.set_archives_early(self.storage.rewrites_values());
         journal.repair_derived(readable.has_json);
         if !knows_all {
@@ -354,6 +369,7 @@ impl EntityStore {
                     self.remove(names, &record, was, &batches).await?
                 }
                 false => {
+                    record.format = record.format.max(self.level().format(Level::One));
                     let becomes = Version::fresh();
                     let change = set(&names.record, becomes, record.to_bytes(), Some(was));
                     let versions = (Some(was), Some(becomes));

@@ -90,7 +90,7 @@ impl<A: Entity> Inner<A> {
     ) {
         let from = [A::KIND, "/", &self.key].concat();
         let letter = Letter::new(from, message, body.into_vec(), self.entity_store.now_ms());
-        self.journal.post(kind, key, &letter.followed_by(then));
+        self.journal.post(kind, key, &letter.followed_by(then).at_level(self.entity_store.level()));
     }
 
     /// Posts an encoded reply, or the result of a step.

@@ -14,16 +14,14 @@ use serde_bytes::ByteBuf;
 use state::{Change, Entry, Version};
 
 use crate::fingerprint::Fingerprint;
+use crate::level::Level;
 use crate::scheduled::Scheduled;
 
 pub(crate) use encoding::encode_replies;
 
 /// Format of records, and of the replies and letters that belong to them. Nodes do not use later formats. Releases
 /// that do not know this number can use format 1, and ignore its batches of replies and its letters.
-pub(crate) const FORMAT: u32 = 2;
-/// Format of records without reminders, delayed posts, steps and a JSON copy, and of letters whose reply is discarded.
-/// All releases can use them.
-pub(crate) const FIRST_FORMAT: u32 = 1;
+pub(crate) const FORMAT: u32 = Level::LATEST.number();
 
 /// Beginning of the names of all records.
 pub(crate) const RECORDS: &str = "entities/";
@@ -174,11 +172,11 @@ impl Record {
         self.reminders.values().min().copied()
     }
 
-    /// Sets the lowest format that can hold this record.
-    pub(crate) fn set_format(&mut self) {
-        let is_plain =
-            self.reminders.is_empty() && self.scheduled.is_empty() && self.json_at.is_none();
-        self.format = if is_plain { FIRST_FORMAT } else { FORMAT };
+    /// Sets the lowest format that can hold this record in a store of this level.
+    pub(crate) fn set_format(&mut self, level: Level) {
+        let is_indexed = level > Level::One && !self.reminders.is_empty();
+        let is_plain = !is_indexed && self.scheduled.is_empty() && self.json_at.is_none();
+        self.format = level.format(if is_plain { Level::One } else { Level::Two });
     }
 
     pub(crate) fn from_bytes(bytes: &[u8]) -> Result<Record, rmp_serde::decode::Error> {

@@ -4,7 +4,7 @@
 //! An entity with reminders has one empty variable `due/KIND/TIME/KEY`, with the time of the next one. It changes in
 //! the same commit as the record, which has the reminders themselves. Hosts list these names up to the present time.
 
-mod earlier;
+pub(crate) mod earlier;
 
 use futures_util::future::try_join_all;
 use state::{Change, Storage, StorageError};

@@ -24,7 +24,8 @@ use crate::host::{Host, Kind};
 use crate::in_memory::ENDLESS;
 use crate::key::escape;
 use crate::lease::{self, Lease};
-use crate::leases;
+use crate::leases::{self, OtherLease};
+use crate::level::Level;
 use crate::opening::{EntityStore, Readable};
 use crate::protocol::{Close, Finish, Hosting, KeepRunning, host_id};
 use crate::replicas::{self, Replicas};
@@ -249,11 +250,24 @@ impl Store {
 
     /// Returns the addresses of the other nodes that have a lease, for [`Node::meet`]. `None`: they cannot find this
     /// node yet. Acquires a lease for this node, unless it has one. Of two nodes that get `Some`, at least one has
-    /// found the other.
+    /// found the other. A copy of a store also has the leases of the original, which [`hosts`](Store::hosts) omits.
     ///
     /// # Errors
     /// [`StorageError`] if the store cannot be read.
     pub async fn other_hosts(&self) -> Result<Option<Vec<SocketAddr>>, StorageError> {
+        let leases = self.other_leases().await?;
+        Ok(leases.map(|leases| leases.iter().map(|lease| lease.address).collect()))
+    }
+
+    /// Publishes a certificate in the lease of this node. Only the first call has an effect.
+    #[doc(hidden)]
+    pub fn set_certificate(&self, certificate: &str) {
+        self.entity_store.certificate.get_or_init(|| certificate.to_owned());
+    }
+
+    /// Like [`other_hosts`](Store::other_hosts), and returns their leases.
+    #[doc(hidden)]
+    pub async fn other_leases(&self) -> Result<Option<Vec<OtherLease>>, StorageError> {
         let Some(own) = self.leased().borrow().clone() else { return Ok(None) };
         leases::others(&self.entity_store, &own).await
     }
@@ -293,6 +307,7 @@ impl Store {
             Ok(pid.upid().clone())
         };
         let kind = Kind { name: A::KIND, is_stored, readable: Arc::new(Readable::of::<A>()), make };
+        self.need_level(Level::needed_by::<A>());
         let host = Host::new(kind, self.entity_store.clone(), self.leased());
         let host = self.node.try_spawn(&host_id(A::KIND), host)?;
         self.local.lock().hosts.push(host);
@@ -317,6 +332,10 @@ impl Store {
     pub async fn ready(&self) {
         while !self.leased().borrow().as_ref().is_some_and(|lease| lease.is_valid()) {
             sleep(READY).await;
+        }
+        // A kind may have been added since the lease began. After an error, the next renewal raises the level.
+        if self.level() < self.entity_store.needed_level.get() {
+            let _ = self.entity_store.settle_level().await;
         }
     }
 
@@ -396,13 +415,18 @@ impl Store {
     fn leased(&self) -> Leased {
         let renewed = || {
             let (tell, lease) = watch::channel(None);
-            let storage = self.entity_store.urgent.clone();
             let (address, length) = (self.node.address(), self.length);
             let entity_store = self.entity_store.clone();
             let work = async move {
                 tokio::select! {
                     biased; // the same order in each run of a simulation
-                    () = lease::keep(storage, address, length, &tell) => {}
+                    true = entity_store.learn_level() => {}
+                    () = tell.closed() => return,
+                }
+                tokio::select! {
+                    biased;
+                    () = lease::keep(&entity_store, address, length, &tell) => {}
+                    () = entity_store.follow_level(length / lease::RENEWALS) => {}
                     () = leases::watch(&entity_store, &tell, address, length) => {}
                 }
             };

@@ -16,6 +16,7 @@ use crate::host::Host;
 use crate::journal::Write;
 use crate::opening::EntityStore;
 use crate::record::encode;
+use crate::reminders::earlier;
 use crate::shell::{Inner, Shell};
 use crate::{changes, json, mail, posting};
 
@@ -149,6 +150,11 @@ fn store(
     Box::pin(async move {
         let storage = &*entity_store.storage;
         // Rare steps are boxed, so that this future stays small.
+        if let Some(Some(time_ms)) = write.earlier_index
+            && let Err(error) = Box::pin(earlier::announce(storage, write.entity(), time_ms)).await
+        {
+            return (Err(error), write);
+        }
         let stored = match write.removes.as_deref() {
             Some((names, record, erase)) => {
                 Box::pin(async {
@@ -164,6 +170,10 @@ fn store(
                 commit(storage, &write.changes, write.record(), versions, PATIENCE).await
             }
         };
+        if let (Some(time_ms), Ok(true)) = (write.earlier_index, &stored) {
+            // If this fails, the entity is started without need.
+            let _ = Box::pin(earlier::update(storage, write.entity(), move |_| time_ms)).await;
+        }
         if version > 0 && matches!(stored, Ok(true)) && write.removes.is_none() {
             Box::pin(entity_store.note_version(kind, version, mail::key_of(write.record()))).await;
         }

@@ -4,6 +4,7 @@
 use state::{Change, Version};
 
 use super::{Journal, Stored};
+use crate::level::Level;
 use crate::record::set;
 
 impl Journal {
@@ -26,14 +27,29 @@ impl Journal {
     /// Adds a new JSON copy to the write that begins next, if one is needed. Call it while no handler is in progress.
     pub(crate) fn update_json(&mut self, json: impl FnOnce() -> Vec<u8>) {
         let writes = !self.is_writing && !self.is_settled() && !self.is_deleted;
-        if writes && !self.is_state_unknown && self.is_json_outdated() {
+        if writes
+            && self.level.get() > Level::One
+            && !self.is_state_unknown
+            && self.is_json_outdated()
+        {
             self.json = Some(json());
         }
     }
 
+    /// Returns [`Write::earlier_index`](super::Write::earlier_index).
+    pub(super) fn update_earlier_index(&mut self, level: Level) -> Option<Option<u64>> {
+        let next = if level == Level::One { self.record.next_reminder() } else { None };
+        (std::mem::replace(&mut self.earlier_due_ms, next) != next).then_some(next)
+    }
+
     /// Adds the changes of these variables to a write.
-    pub(super) fn write_derived(&mut self, stored: &mut Stored, changes: &mut Vec<Change>) {
-        let next = self.record.next_reminder();
+    pub(super) fn write_derived(
+        &mut self,
+        level: Level,
+        stored: &mut Stored,
+        changes: &mut Vec<Change>,
+    ) {
+        let next = self.record.next_reminder().filter(|_| level > Level::One);
         if stored.due.map(|(time_ms, _)| time_ms) != next {
             let name = |time_ms| self.names.due(time_ms);
             changes.extend(

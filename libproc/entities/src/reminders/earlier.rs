@@ -1,17 +1,22 @@
-//! The index of reminders that releases up to 0.1.5 have written: 64 maps `reminders/KIND/NUMBER` for each kind. Their
-//! entries are removed when they have been due, and a map when it is empty.
+//! The index of reminders in a store of [level](crate::Level) 1: 64 maps `reminders/KIND/NUMBER` for each kind. At
+//! higher levels, their entries are removed when they have been due, and a map when it is empty.
 //!
-//! These releases add an entry before they store its reminder, and may leave an earlier time in it than the record has.
+//! An entry is added before its reminder is stored, and may have an earlier time than the record, never a later one.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
+use libproc::__private::fnv1a;
 use state::{Change, Entry, Storage, StorageError, Version};
 
 use super::OVERDUE_MS;
+use crate::commit::commit;
 use crate::opening;
 use crate::record::{Names, decode, encode, set};
 
 const MAPS: usize = 64;
+/// Timeout for changing the index.
+const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Times by entity key, in milliseconds since 1970.
 type Map = BTreeMap<String, u64>;
@@ -22,6 +27,51 @@ fn prefix_of(kind: &str) -> String {
 
 fn map_of(entry: &Entry) -> Result<Map, StorageError> {
     decode(&entry.value).map_err(|_| StorageError::Damaged(entry.name.clone()))
+}
+
+/// Makes the entry of an entity no later than this time. Called before the reminder is stored.
+pub(crate) async fn announce(
+    storage: &dyn Storage,
+    entity: (&str, &str),
+    time_ms: u64,
+) -> Result<(), StorageError> {
+    // Hosts of 0.1.5 read the maps only if this variable exists.
+    let used = format!("reminders/{}", entity.0);
+    if storage.get(&used).await?.is_none() {
+        replace(storage, &used, Vec::new(), None).await?;
+    }
+    update(storage, entity, |before| Some(before.unwrap_or(time_ms).min(time_ms))).await
+}
+
+/// Replaces the time in the entry of an entity. `None`: it has no entry.
+pub(crate) async fn update(
+    storage: &dyn Storage,
+    (kind, key): (&str, &str),
+    time_ms: impl Fn(Option<u64>) -> Option<u64>,
+) -> Result<(), StorageError> {
+    let name = format!("{}{}", prefix_of(kind), fnv1a(key) % MAPS as u64);
+    loop {
+        let entry = storage.get(&name).await?;
+        let mut map = entry.as_ref().map(map_of).transpose()?.unwrap_or_default();
+        let before = map.remove(key);
+        let after = time_ms(before);
+        map.extend(after.map(|after| (key.to_owned(), after)));
+        let was = entry.map(|entry| entry.version);
+        if before == after || replace(storage, &name, encode(&map), was).await? {
+            return Ok(());
+        }
+    }
+}
+
+async fn replace(
+    storage: &dyn Storage,
+    name: &str,
+    value: Vec<u8>,
+    was: Option<Version>,
+) -> Result<bool, StorageError> {
+    let version = Version::fresh();
+    let changes = [set(name, version, value, was)].into();
+    commit(storage, &changes, name, (was, Some(version)), PATIENCE).await
 }
 
 /// Returns the entities that must be running now, from the maps for whose names `is_own` returns true.
@@ -54,7 +104,7 @@ pub(super) async fn due(
             }
             _ => continue,
         };
-        // Fails if a host of such a release has changed the map meanwhile. It is then checked again.
+        // Fails if an entity has changed the map meanwhile. It is then checked again.
         storage.commit(vec![change]).await?;
     }
     Ok(keys)

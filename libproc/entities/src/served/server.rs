@@ -22,6 +22,8 @@ use super::{
     LargeValue, ListNames, ListNamesAfter, Load, Measure, Measured, RejectReason, Request,
     Response, SERVER, SNAPSHOT_MAX, Serving, Step, Value,
 };
+use crate::lease::{self, LEASES};
+use crate::level::{self, LEVEL};
 use crate::loading::{self, MAIL, NotEmpty};
 use crate::record::{decode, encode};
 
@@ -227,9 +229,24 @@ impl Server {
         later
     }
 
+    /// Returns an error if these changes acquire or renew the lease of a build below the level of the store.
+    fn check_lease(&self, changes: &[Change]) -> Result<(), RejectReason> {
+        if let [Change::Set { entry, .. }] = changes
+            && entry.name.starts_with(LEASES)
+            && let Some(level) =
+                self.storage.cached(LEVEL).and_then(|it| level::number_in(&it.value))
+            && lease::is_below(&entry.name, level)
+        {
+            return Err(RejectReason::Failed(format!(
+                "the store has level {level}, which this build cannot serve: use a build of a later release"
+            )));
+        }
+        Ok(())
+    }
+
     /// Commits changes if this replica leads the log, and the quota allows them.
     fn commit(&mut self, changes: Arc<[Change]>, answer: Responder, ctx: &mut Context<Self>) {
-        if let Err(reason) = self.check_phase(ctx) {
+        if let Err(reason) = self.check_phase(ctx).and_then(|()| self.check_lease(&changes)) {
             return answer.send(Err(reason));
         }
         let quota = &mut self.quota;

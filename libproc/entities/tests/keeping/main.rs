@@ -6,6 +6,7 @@ mod awaiting;
 mod gated;
 mod grouped;
 mod large;
+mod levels;
 mod panics;
 mod released;
 mod replies;

@@ -1,0 +1,211 @@
+//! Levels of stores. Hosts of earlier releases appear as the variables that they write.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use entities::{AdminError, Entity, Kinds, Level, Scope, Store, entity};
+use libproc::Node;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use state::{Change, Entry, MemoryStorage, Storage, Version};
+use tokio::task::JoinHandle;
+use tokio::time::{sleep, timeout};
+
+use crate::gated::run;
+
+const MINUTE: Duration = Duration::from_secs(60);
+const EARLIER_LEASE: &str = "leases/3dad";
+
+#[derive(Default, Serialize, Deserialize)]
+struct Alarm {
+    rings: u32,
+}
+
+impl Entity for Alarm {
+    const KIND: &'static str = "alarm";
+    const IDLE: Duration = Duration::from_secs(10);
+    type Protocol = Alarming;
+    type Event = ();
+    fn apply(&mut self, (): ()) {
+        self.rings += 1;
+    }
+    fn reminded(&mut self, _: &str, scope: &mut Scope<'_, Self>) {
+        scope.keep(self, ());
+    }
+}
+
+entity! { protocol Alarming for Alarm with scope {
+    fn Set(&mut self) { scope.remind("ring", MINUTE); }
+    fn Notify(&mut self) { scope.post::<Report, _>("a", Touch {}); }
+}}
+
+/// Declares a feature of level 2.
+#[derive(Default, Serialize, Deserialize)]
+struct Report {}
+
+impl Entity for Report {
+    const KIND: &'static str = "report";
+    const SQL: bool = true;
+    type Protocol = Reporting;
+    type Event = ();
+    fn apply(&mut self, (): ()) {}
+}
+
+entity! { protocol Reporting for Report with scope {
+    fn Touch(&mut self) { scope.keep(self, ()); }
+}}
+
+async fn put(storage: &dyn Storage, name: &str, value: Vec<u8>) -> bool {
+    let expected = storage.get(name).await.unwrap().map(|entry| entry.version);
+    let entry = Entry { name: name.to_owned(), version: Version::fresh(), value: value.into() };
+    storage.commit(vec![Change::Set { entry, expected }]).await.unwrap_or(false)
+}
+
+async fn values<T: DeserializeOwned>(storage: &MemoryStorage, prefix: &str) -> Vec<T> {
+    let entries = storage.entries_of(prefix).await.unwrap();
+    entries.iter().map(|entry| rmp_serde::from_slice(&entry.value).unwrap()).collect()
+}
+
+/// Returns the formats of records or letters.
+async fn formats(storage: &MemoryStorage, prefix: &str) -> Vec<u32> {
+    #[derive(Deserialize)]
+    struct Numbered {
+        format: Option<u32>,
+        later: Option<Box<Numbered>>,
+    }
+    let format = |it: Numbered| it.later.map_or(it.format, |later| later.format).unwrap();
+    values(storage, prefix).await.into_iter().map(format).collect()
+}
+
+/// Renews a lease as releases without levels do, until the task is aborted.
+async fn earlier_host(storage: &MemoryStorage) -> JoinHandle<()> {
+    let lease = rmp_serde::to_vec(&(SocketAddr::from(([10, 0, 0, 7], 5050)), 5000)).unwrap();
+    let storage = storage.clone();
+    put(&storage, EARLIER_LEASE, lease.clone()).await;
+    tokio::task::spawn_local(async move {
+        while put(&storage, EARLIER_LEASE, lease.clone()).await {
+            sleep(Duration::from_secs(1)).await;
+        }
+    })
+}
+
+async fn other_node(storage: &MemoryStorage) -> Store {
+    Store::with(&Node::bind("127.0.0.1:0").await.unwrap(), storage.clone())
+}
+
+#[test]
+fn rebuilt_program_keeps_the_level_and_the_formats_of_its_store() {
+    for (trace, level, record, letter) in [
+        ("removed/other", Level::One, 1, 1),
+        ("served/other", Level::Two, 2, 1),
+        ("unrelated", Level::Three, 3, 3),
+    ] {
+        run(async |_, store, _, storage| {
+            put(&storage, trace, Vec::new()).await;
+            let alarms = store.host::<Alarm>().unwrap();
+            alarms.ask("a", Set {}).await.unwrap();
+            let mut kinds = Kinds::new();
+            kinds.add::<Alarm>();
+            store.check(&kinds).await.unwrap();
+            assert_eq!(store.kinds().await.unwrap(), ["alarm"]);
+            alarms.ask("a", Notify {}).await.unwrap();
+            assert_eq!(formats(&storage, "entities/alarm/").await, [record]);
+            assert_eq!(formats(&storage, "work/report/").await, [letter]);
+
+            let restored = other_node(&MemoryStorage::default()).await;
+            restored.restore(&store.snapshot().await.unwrap()).await.unwrap();
+            restored.ready().await;
+            assert_eq!((store.level(), restored.level()), (level, level));
+        });
+    }
+}
+
+#[test]
+fn reminder_of_level_one_is_in_the_earlier_index_and_runs_before_and_after_a_rise() {
+    for rises in [false, true] {
+        run(async |_, store, _, storage| {
+            let store = store.starting_at(Level::One);
+            store.host::<Alarm>().unwrap().ask("a", Set {}).await.unwrap();
+            let index = || values::<BTreeMap<String, u64>>(&storage, "reminders/alarm/");
+            assert!(index().await[0].contains_key("a"));
+            assert_eq!(storage.entries_of("due/").await.unwrap(), []);
+            if rises {
+                store.raise_level().await.unwrap();
+            }
+            sleep(3 * MINUTE).await;
+            assert_eq!(store.read::<Alarm>("a").await.unwrap().unwrap().rings, 1);
+            assert!(index().await.is_empty());
+        });
+    }
+}
+
+#[test]
+fn level_rises_only_without_earlier_hosts_and_running_hosts_know_it() {
+    run(async |_, store, _, storage| {
+        let earlier = earlier_host(&storage).await;
+        store.check_once(&Kinds::new(), "first").await.unwrap();
+        let alarms = store.host::<Alarm>().unwrap();
+        alarms.ask("a", Set {}).await.unwrap();
+        let operator = other_node(&storage).await;
+        let error = operator.raise_level().await.unwrap_err().to_string();
+        assert!(error.contains("10.0.0.7:5050 was built with an earlier release"), "{error}");
+        assert_eq!(operator.read_level().await.unwrap(), Level::One);
+
+        earlier.abort();
+        operator.raise_level().await.unwrap();
+        assert_eq!(store.level(), Level::Three);
+        assert_eq!(storage.get(EARLIER_LEASE).await.unwrap(), None);
+        assert_eq!(store.check_progress("first").await.unwrap(), None);
+        alarms.ask("a", Set {}).await.unwrap();
+        assert_eq!(formats(&storage, "entities/alarm/").await, [3]);
+    });
+}
+
+#[test]
+fn declared_feature_raises_the_level_after_the_last_earlier_host() {
+    run(async |_, store, _, storage| {
+        let earlier = earlier_host(&storage).await;
+        store.host::<Report>().unwrap().ask("a", Touch {}).await.unwrap();
+        sleep(MINUTE).await;
+        assert_eq!((store.level(), formats(&storage, "entities/").await), (Level::One, vec![1]));
+        earlier.abort();
+        sleep(MINUTE).await;
+        assert_eq!(store.level(), Level::Three);
+    });
+}
+
+#[test]
+fn restore_does_not_lower_the_level_of_a_running_host() {
+    run(async |_, store, _, _| {
+        let earlier = other_node(&MemoryStorage::default()).await.starting_at(Level::Two);
+        tokio::join!(earlier.ready(), store.ready());
+        store.restore(&earlier.snapshot().await.unwrap()).await.unwrap();
+        assert_eq!(store.read_level().await.unwrap(), Level::Three);
+    });
+}
+
+#[test]
+fn store_of_a_later_level_stops_running_and_new_hosts() {
+    run(async |_, store, _, storage| {
+        store.ready().await;
+        put(&storage, "store/level", b"4".to_vec()).await;
+        assert!(timeout(MINUTE, other_node(&storage).await.ready()).await.is_err());
+        assert!(timeout(MINUTE, store.ready()).await.is_err());
+        assert!(matches!(store.raise_level().await, Err(AdminError::LaterLevel { level: 4, .. })));
+    });
+}
+
+#[test]
+fn replica_refuses_the_lease_of_an_earlier_host() {
+    let directory = tempfile::tempdir().unwrap();
+    let test = async {
+        let node = Node::bind("127.0.0.1:0").await?;
+        let store = Store::open(&node, [node.address()], directory.path()).await?;
+        store.ready().await;
+        assert!(!put(&*store.storage(), EARLIER_LEASE, Vec::new()).await);
+        node.shutdown().await;
+        Ok(())
+    };
+    libproc::run_alone(test).unwrap();
+}
