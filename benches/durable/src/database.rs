@@ -8,7 +8,7 @@ use std::net::Ipv4Addr;
 use std::process::{Child, Command, Stdio};
 use std::time::Instant;
 
-use durable::__private::{Access, Protection, client_of};
+use durable::__private::{Credentials, Peers, client_of};
 use durable::entities::Store;
 use durable::libproc::{Node, env};
 use durable::prelude::*;
@@ -116,12 +116,13 @@ impl Bench<'_> {
         Ok(64.0 * tps.ok_or("pgbench has printed no rate")?.parse::<f64>()?)
     }
 
-    async fn client(&self, store: &Store) -> Result<(Node, Client)> {
-        let access = Access::new(&self.storage.key(), Protection::Tls);
-        let node = access
-            .join(Ipv4Addr::LOCALHOST.into(), &store.hosts().await?)
-            .await
-            .map_err(|error| format!("{error:?}"))?;
+    async fn client(&self) -> Result<(Node, Client)> {
+        let credentials = Credentials::new(&self.storage.key(), Ipv4Addr::LOCALHOST.into())?;
+        let builder = Node::builder().workers(1).security(credentials.security()?);
+        let node = builder.seeds([]).bind("127.0.0.1:0").await?;
+        let store = Store::with(&node, self.storage.clone());
+        let joined = Peers::join(NAME, (&node, &store), Some(credentials), Default::default());
+        joined.await.map_err(|error| format!("{error:?}"))?;
         let client = client_of(&node, app().kinds());
         Ok((node, client))
     }
@@ -155,13 +156,12 @@ impl Bench<'_> {
     }
 
     async fn measure(&self, many: usize) -> Result {
-        let store = Store::with(&Node::bind("127.0.0.1:0").await?, self.storage.clone());
         let first = self.start_host()?;
-        self.client(&store).await?.1.send::<WithEvents, _>("model", Add { amount: 1 }).await?;
+        self.client().await?.1.send::<WithEvents, _>("model", Add { amount: 1 }).await?;
         drop(first); // releases the entity
         self.fill(0, FEW)?;
         let hosts = [self.start_host()?, self.start_host()?, self.start_host()?];
-        let (_node, client) = self.client(&store).await?;
+        let (_node, client) = self.client().await?;
         let few = self.costs(&client, FEW).await?;
         self.fill(FEW, many)?;
         self.sql("CHECKPOINT").unwrap_or_else(|_| {

@@ -13,9 +13,10 @@ pub use crate::error::{Error, Result};
 pub use crate::inspector::inspect_store;
 pub use crate::local::{STORE_VARIABLE, run_on_database};
 pub use crate::member::{Access, Instance, JOIN, KEY_VARIABLE, Protection, Settings};
+pub use crate::peers::{Credentials, Peers};
 pub use crate::resident::run as run_host;
 pub use crate::step::{StepResult, prepare_step, step_outcome};
-pub use crate::tokens::{OPERATOR_HEADER, rotate_token, token_generation};
+pub use crate::tokens::{OPERATOR_HEADER, access_of_database, rotate_token};
 pub use crate::witness::{Hosted, hosted};
 
 /// Time for which the id of a call is valid. Calls are repeated for a minute, and clocks may differ by another.

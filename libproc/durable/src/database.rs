@@ -26,6 +26,13 @@ mod available {
             self.0.key()
         }
 
+        /// Makes the database refuse hosts below the level of the store.
+        pub(crate) async fn guard_leases(&self) {
+            if let Err(error) = self.0.guard_leases().await {
+                tracing::warn!(%error, "the database will not stop earlier hosts that are paused or use --force");
+            }
+        }
+
         /// Records for commands whether the hosts use that key.
         pub(crate) async fn set_deployed(&self, is_deployed: bool) -> Result {
             Ok(self.0.set_deployed(is_deployed).await?)
@@ -60,6 +67,10 @@ mod available {
         }
 
         pub(crate) fn key(&self) -> [u8; 32] {
+            match *self {}
+        }
+
+        pub(crate) async fn guard_leases(&self) {
             match *self {}
         }
 

@@ -231,7 +231,12 @@ impl Gateway {
         }
         let problem = if tokens::bearer(headers).is_some() { "wrong" } else { "missing" };
         let advice = match tokens.generation() {
-            Some(_) => format!("the header that `tepui actors token {}` prints", self.served.name),
+            Some(0) => format!("the header that `tepui actors token {}` prints", self.served.name),
+            Some(_) => format!(
+                "the header that `tepui actors token {}` prints. If you did, upgrade `tepui`: earlier releases use a \
+                 token that was replaced",
+                self.served.name
+            ),
             None => "`Authorization: Bearer TOKEN`, with the value of TEPUI_TOKEN".to_owned(),
         };
         Err(Failure::new(401, format!("the token is {problem}: send {advice}")))

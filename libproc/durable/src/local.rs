@@ -1,5 +1,6 @@
 //! Runs a program without masters: one process with its data in a file, or several with their data in PostgreSQL.
 
+mod admin;
 mod options;
 mod waiting;
 
@@ -20,7 +21,8 @@ use crate::database::Database;
 use crate::error::{Error, Result};
 use crate::gateway::{OwnNames, PAGE, Port};
 use crate::log;
-use crate::member::{Access, Protection, hex};
+use crate::member::hex;
+use crate::peers::Credentials;
 use crate::resident::{Check, Resident};
 use crate::tokens::Tokens;
 use options::{Action, Options, Place};
@@ -55,6 +57,7 @@ pub(crate) fn run(app: App, arguments: impl Iterator<Item = OsString>) -> Result
             }
             Action::Check(backup) => check(&app, backup).await,
             Action::Serve => serve(app, &options).await,
+            Action::Admin(task) => admin::run(&app, &options.store, task).await,
             Action::Waiting(decision) => {
                 let (_node, store) = open(&app, Node::builder().workers(1), &options.store).await?;
                 waiting::run(&store, *decision).await
@@ -96,14 +99,15 @@ async fn serve(app: App, options: &Options) -> Result {
     let (host, place) = match &options.store {
         Place::Database(url) => {
             let database = Database::open(url, &name).await?;
-            let (access, place) =
-                (Access::new(&database.key(), Protection::Tls), database.to_string());
-            let node = access.bind(builder, options.node, &[]).await?;
+            let (key, place) = (database.key(), database.to_string());
+            let credentials = Credentials::new(&key, options.node.ip())?;
+            let node =
+                builder.security(credentials.security()?).seeds([]).bind(options.node).await?;
             let check = if options.force { Check::Skipped } else { Check::Build(own_digest()?) };
             let store = database.store(&node).memory(options.memory);
             (
-                Resident::new(app, node, store, Tokens::derived(access), check)
-                    .without_masters(database),
+                Resident::new(app, node, store, Tokens::of_database(&key), check)
+                    .without_masters(database, credentials),
                 place,
             )
         }

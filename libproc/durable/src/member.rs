@@ -114,6 +114,12 @@ impl Access {
         Access { key: key.as_ref().into(), protection }
     }
 
+    /// Returns the credentials that need both the key and this secret. `None`: only the key.
+    pub(crate) fn with_secret(&self, secret: Option<[u8; 32]>) -> Access {
+        let key = secret.map(|secret| derive_secret(&self.key, &hex(&secret)));
+        key.map_or_else(|| self.clone(), |key| Access::new(&key, self.protection))
+    }
+
     /// Returns the token that HTTP clients send as `Authorization: Bearer TOKEN`, until it is replaced for the first
     /// time. It does not reveal the key.
     pub fn token(&self) -> String {
@@ -128,8 +134,7 @@ impl Access {
         }
     }
 
-    /// Returns the token of commands, which get the key from the master each time. It is never printed, and never
-    /// replaced.
+    /// Returns the token of commands, which get the key from the master or the database each time. It is never printed.
     #[doc(hidden)]
     pub fn operator_token(&self) -> String {
         hex(&derive_secret(&self.key, "operator"))

@@ -1,38 +1,99 @@
 //! How hosts that share a database find each other: by the addresses in their leases. They need neither DNS nor a list
 //! of seeds.
 
+mod credentials;
+mod trust;
+
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use entities::{StorageError, Store};
+use entities::Store;
 use libproc::Node;
-use libproc::text::Chain;
+use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::error::{Error, Result};
+use trust::Trust;
+
+pub use credentials::Credentials;
 
 /// Interval at which a starting host looks for the others, and at which a running one does.
 const STARTING: Duration = Duration::from_millis(100);
-const RUNNING: Duration = Duration::from_secs(2);
+const RUNNING: Duration = Duration::from_secs(1);
 /// Interval at which a host reports whom it cannot reach. Longer than the lease of a host that has ended lasts.
 const REPORT: Duration = Duration::from_secs(10);
 
-/// Greets the other hosts, and returns the addresses of those that are not members yet. `None`: they cannot find this
-/// host yet.
-async fn meet(
-    node: &Node,
-    store: &Store,
-) -> std::result::Result<Option<Vec<SocketAddr>>, StorageError> {
-    let Some(mut others) = store.other_hosts().await? else { return Ok(None) };
-    let members = node.members();
-    // A lease with the own address is that of an earlier process, or of a host on another machine with a wrong address.
-    others.retain(|other| {
-        *other == node.address() || members.iter().all(|member| member.address != *other)
-    });
-    let _ = node.meet(others.clone()); // fails only while the node shuts down
-    Ok(Some(others))
+/// Finds the other hosts of a database.
+struct Search {
+    node: Node,
+    store: Store,
+    trust: Trust,
+    /// `None`: the host is deployed, and has its key from the masters.
+    credentials: Option<Credentials>,
+}
+
+impl Search {
+    /// Greets the other hosts, and returns the addresses of those that are not members yet. `None`: they cannot find
+    /// this host yet.
+    async fn meet(&mut self) -> Result<Option<Vec<SocketAddr>>> {
+        let Search { node, store, trust, credentials } = self;
+        let Some(leases) = store.other_leases().await? else { return Ok(None) };
+        let mut others: Vec<SocketAddr> = leases.iter().map(|lease| lease.address).collect();
+        trust.observe(leases, Instant::now());
+        if let Some(credentials) = credentials {
+            credentials.apply(node.security(), store.level(), &trust.certificates())?;
+        }
+        let _ = node.meet(trust.to_greet()); // fails only while the node shuts down
+        let members = node.members();
+        // A lease with the own address is that of an earlier process, or of a host with a wrong address.
+        others.retain(|other| {
+            *other == node.address() || members.iter().all(|member| member.address != *other)
+        });
+        Ok(Some(others))
+    }
+}
+
+/// Keeps a node in touch with the other hosts of its database.
+pub struct Peers {
+    store: Store,
+    following: JoinHandle<()>,
+}
+
+impl Peers {
+    /// Waits until the node has a lease, and knows another host of the program `name` or is the only one. From then on,
+    /// updates `is_cut_off`. `credentials`: those with which the node was started, or `None` if it is deployed.
+    ///
+    /// # Errors
+    /// If the store is blank.
+    pub async fn join(
+        name: &str,
+        (node, store): (&Node, &Store),
+        credentials: Option<Credentials>,
+        is_cut_off: Arc<AtomicBool>,
+    ) -> Result<Peers> {
+        if let Some(credentials) = &credentials {
+            store.set_certificate(credentials.certificate());
+        }
+        let mut search = Search {
+            node: node.clone(),
+            store: store.clone(),
+            trust: Trust::default(),
+            credentials,
+        };
+        join(name, &mut search).await?;
+        Ok(Peers { store: store.clone(), following: tokio::spawn(follow(search, is_cut_off)) })
+    }
+
+    /// Called after the last request. Until then the host has a lease, even without entities, so that it can forward
+    /// requests to hosts that have just started.
+    pub(crate) async fn leave(self) {
+        self.following.abort();
+        let _ = self.following.await; // it was cancelled
+        self.store.close().await;
+    }
 }
 
 fn unreachable(others: &[SocketAddr]) -> String {
@@ -45,14 +106,15 @@ fn unreachable(others: &[SocketAddr]) -> String {
 }
 
 /// Waits until this host has a lease, and knows another host or is the only one.
-pub(crate) async fn join(name: &str, node: &Node, store: &Store) -> Result {
+async fn join(name: &str, search: &mut Search) -> Result {
+    let (node, store) = (search.node.clone(), search.store.clone());
     let mut report = Instant::now() + REPORT;
     loop {
-        let why = match meet(node, store).await {
+        let why = match search.meet().await {
             Ok(Some(missing)) if missing.is_empty() || node.members().len() > 1 => break,
             Ok(Some(missing)) => unreachable(&missing),
             Ok(None) => "this host has no lease".to_owned(),
-            Err(error) => Chain(&error).to_string(),
+            Err(error) => format!("{error:?}"),
         };
         if report <= Instant::now() {
             tracing::warn!("{name} is not ready: {why}");
@@ -87,12 +149,13 @@ impl Contacts {
 
 /// Keeps greeting hosts that are not members, so that groups which have started apart merge, and updates `is_cut_off`.
 /// Never completes.
-pub(crate) async fn follow(node: &Node, store: &Store, is_cut_off: &AtomicBool) {
+async fn follow(mut search: Search, is_cut_off: Arc<AtomicBool>) {
+    let node = search.node.clone();
     let (mut report, mut contacts, mut since) =
         (Instant::now() + REPORT, Contacts::default(), Instant::now());
     loop {
         // Without the database, nothing is known about the others.
-        let missing = timeout(REPORT, meet(node, store)).await.ok().and_then(|met| met.ok()?);
+        let missing = timeout(REPORT, search.meet()).await.ok().and_then(|met| met.ok()?);
         let members = node.members().into_iter().map(|member| member.address);
         let members: Vec<SocketAddr> = members.filter(|member| *member != node.address()).collect();
         // Hosts that have ended are missing, too, until their leases expire.

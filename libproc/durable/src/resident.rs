@@ -11,7 +11,7 @@ use std::pin::pin;
 use std::process::exit;
 use std::time::Duration;
 
-use entities::{CheckError, Store};
+use entities::{AdminError, CheckError, Level, Store};
 use libproc::prelude::*;
 use tokio::time::{sleep, timeout};
 
@@ -21,10 +21,11 @@ use crate::database::Database;
 use crate::entity_kinds::EntityKinds;
 use crate::error::{Error, Result};
 use crate::gateway::{Capacity, OwnNames, Port, Routes, Served, Server};
+use crate::log;
 use crate::member::{Instance, Settings, variable};
+use crate::peers::{Credentials, Peers};
 use crate::tokens::Tokens;
 use crate::witness::{Hosted, Witness, hosted, witness_id};
-use crate::{log, peers};
 
 /// Interval at which a starting host reports that it waits for the store.
 const REPORT: Duration = Duration::from_secs(10);
@@ -131,6 +132,10 @@ pub(crate) struct Resident {
     check: Check,
     /// `None`: the store is not a database.
     pub(crate) database: Option<Database>,
+    /// `None`: the host has masters or no database, or has begun to join its peers.
+    credentials: Option<Credentials>,
+    /// `None`: the store is not a database, or the host has not joined them yet.
+    peers: Option<Peers>,
 }
 
 impl Resident {
@@ -157,11 +162,16 @@ impl Resident {
             is_deployed,
             is_cut_off: Default::default(),
         };
-        Resident { served, client, routes, check, database: None }
+        Resident { served, client, routes, check, database: None, credentials: None, peers: None }
     }
 
     /// Makes this one of several hosts that have only a database in common.
-    pub(crate) fn without_masters(mut self, database: Database) -> Resident {
+    pub(crate) fn without_masters(
+        mut self,
+        database: Database,
+        credentials: Credentials,
+    ) -> Resident {
+        self.credentials = Some(credentials);
         (self.served.is_deployed, self.database) = (false, Some(database));
         self
     }
@@ -193,11 +203,10 @@ impl Resident {
         let mut linger = Duration::ZERO;
         if let Some(Ok(server)) = &server {
             ready();
-            let Served { tokens, node, store, is_deployed, is_cut_off, .. } = &self.served;
+            let Served { tokens, store, is_deployed, .. } = &self.served;
             tokio::select! {
                 _ = stop => {}
                 () = tokens.follow(store) => {}
-                () = peers::follow(node, store, is_cut_off), if self.database.is_some() => {}
             }
             if self.database.is_some() && !is_deployed {
                 linger = BALANCERS;
@@ -215,6 +224,9 @@ impl Resident {
                 other.map(drop)
             }
         };
+        if let Some(peers) = self.peers {
+            peers.leave().await;
+        }
         self.served.node.drain(DRAIN).await;
         ended
     }
@@ -241,10 +253,16 @@ impl Resident {
 
     /// Checks the stored entities, hosts all kinds, and waits for a lease.
     async fn start(&mut self, workers: usize) -> Result {
-        let Served { name, node, store, kinds, witnesses, tokens, is_deployed, .. } =
+        let Served { name, node, store, kinds, witnesses, tokens, is_deployed, is_cut_off, .. } =
             &mut self.served;
+        // Other errors are retried below.
+        if let Err(error @ AdminError::LaterLevel { .. }) = store.read_level().await {
+            return Err(error.into());
+        }
         if let Some(database) = &self.database {
-            peers::join(name, node, store).await?;
+            let joined =
+                Peers::join(name, (node, store), self.credentials.take(), is_cut_off.clone());
+            self.peers = Some(joined.await?);
             database.set_deployed(*is_deployed).await?;
         }
         let checked = kinds.for_check();
@@ -278,6 +296,15 @@ impl Resident {
         kinds.host(store)?;
         while timeout(REPORT, store.ready()).await.is_err() {
             waiting(&"this host has no lease");
+        }
+        let level = store.level();
+        if level < Level::LATEST {
+            tracing::info!(
+                "the store of {name} has level {level}, which earlier builds can serve. Once you need no rollback, run \
+                 `tepui actors raise-level {name}`, or this program with --raise-level"
+            );
+        } else if let Some(database) = &self.database {
+            database.guard_leases().await;
         }
         for worker in 0..=workers {
             let (id, names) = (witness_id(worker), kinds.names());

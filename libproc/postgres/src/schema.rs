@@ -7,10 +7,13 @@ use tokio_postgres::types::Type;
 
 use crate::database::{Connection, Database};
 use crate::error::{PostgresError, code_of};
+use crate::storage::PostgresStorage;
 
-/// Format of the schema that this release creates and uses. Later formats may only add to it, or must raise
-/// `oldest_format`.
-const FORMAT: i32 = 1;
+/// Format of a new schema. Later formats may only add to it, or must raise `oldest_format`.
+const FIRST_FORMAT: i32 = 1;
+/// Latest format that this release can use. In format 2, tokens no longer follow from the key alone.
+const FORMAT: i32 = 2;
+const LEVELS: &str = include_str!("levels.sql");
 /// Settings with which a function keeps one plan, and finds each row by its index whatever the statistics say.
 const BY_INDEX: &str = "SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off \
     SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off";
@@ -23,6 +26,31 @@ const UNSAFE: [(&str, &str); 2] = [("fsync", "off"), ("synchronous_commit", "off
 
 /// The random secret of a schema.
 pub(crate) type Key = [u8; 32];
+
+impl PostgresStorage {
+    /// Makes the database refuse the leases of builds below the level of their store. Only a schema that 0.1.6 has
+    /// created needs this.
+    ///
+    /// # Errors
+    /// If the database cannot be written, or the user does not own the schema.
+    #[doc(hidden)]
+    pub async fn guard_leases(&self) -> Result<(), PostgresError> {
+        self.query(LEVELS).await.map(drop)
+    }
+
+    /// Makes commands of earlier releases ask for an upgrade, because the tokens that they compute are no longer valid.
+    ///
+    /// # Errors
+    /// If the database cannot be written.
+    #[doc(hidden)]
+    pub async fn refuse_earlier_commands(&self) -> Result<(), PostgresError> {
+        let sql = format!(
+            "UPDATE {{schema}}.meta SET format = greatest(format, {FORMAT}), oldest_format = {FORMAT} \
+             WHERE oldest_format < {FORMAT}"
+        );
+        self.query(&sql).await.map(drop)
+    }
+}
 
 impl Database {
     /// Creates the schema. Returns false if it exists already. The user needs the privilege `CREATE` on the database,
@@ -56,10 +84,12 @@ impl Database {
             getrandom::fill(&mut key).expect("the system provides random numbers");
             // `IF NOT EXISTS` would need the privilege to create schemas in any case.
             let create = if lacks_schema { "CREATE SCHEMA {schema};" } else { "" };
-            let sql = [create, include_str!("schema.sql")].concat();
+            let sql = [create, include_str!("schema.sql"), LEVELS].concat();
             let sql = sql.replace("{schema}", schema).replace("{by_index}", BY_INDEX);
             transaction.batch_execute(&sql).await.map_err(failed)?;
-            let insert = format!("INSERT INTO {schema}.meta VALUES ($1, {FORMAT}, {FORMAT}, $2)");
+            let insert = format!(
+                "INSERT INTO {schema}.meta VALUES ($1, {FIRST_FORMAT}, {FIRST_FORMAT}, $2)"
+            );
             let row = [(&self.program as _, Type::TEXT), (&key.as_slice() as _, Type::BYTEA)];
             transaction.query_typed(&insert, &row).await.map_err(failed)?;
         }

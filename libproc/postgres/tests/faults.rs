@@ -35,6 +35,20 @@ async fn names(storage: &PostgresStorage) -> Vec<String> {
 }
 
 #[tokio::test]
+async fn lease_below_the_level_is_refused_also_in_an_earlier_schema() {
+    let Some(postgres) = Postgres::start() else { return };
+    let storage = open(&postgres, &postgres.url()).await;
+    postgres.sql("DROP FUNCTION bank.check_lease CASCADE");
+    storage.guard_leases().await.unwrap();
+    storage.guard_leases().await.unwrap();
+    for name in ["leases/1a", "store/level", "leases/list", "leases/3.1a", "leases/10.1a"] {
+        assert!(storage.commit(create(name, "3")).await.unwrap(), "{name}");
+    }
+    let error = storage.commit(create("leases/4b", "")).await.unwrap_err();
+    assert_contains!(format!("{error:?}"), "the store has level 3");
+}
+
+#[tokio::test]
 async fn unfit_database_is_refused_with_the_next_step() {
     let Some(postgres) = Postgres::start() else { return };
     let url = postgres.url();
@@ -67,8 +81,8 @@ async fn unfit_database_is_refused_with_the_next_step() {
         error(database(&postgres, &url.replace("127.0.0.1", "localhost"))).await,
         "not valid for name"
     );
-    postgres.sql("UPDATE bank.meta SET format = 3, oldest_format = 2");
-    assert_contains!(error(usual()).await, "format 2 or later, and this one has format 1");
+    postgres.sql("UPDATE bank.meta SET format = 4, oldest_format = 3");
+    assert_contains!(error(usual()).await, "format 3 or later, and this one has format 2");
 
     postgres.sql("UPDATE bank.meta SET oldest_format = 1");
     let storage = usual().open().await.unwrap();

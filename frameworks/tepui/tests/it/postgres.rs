@@ -212,6 +212,14 @@ fn pods_restart_with_new_addresses_and_outlast_their_database() {
     assert!((4..=6).all(Pods::is_ready));
     postgres.restart();
     eventually("the entities continue", has_totals);
+
+    let header = succeeded(pods.tepui("actors token bank --rotate --overlap=0s"));
+    let tokens = [token, header.trim().trim_start_matches("Authorization: ")];
+    let status = |token| pods.send(1, "POST /account/0/Total", token, "{}").0;
+    eventually("only the new token is accepted", || tokens.map(status) == [401, 200]);
+    succeeded(
+        pods.tepui(&format!("actors ask bank account/0 Total --url=http://{}", Pods::http(5))),
+    );
 }
 
 #[test]

@@ -42,6 +42,13 @@ pub(super) enum Action {
     Check(PathBuf),
     /// Lists the work that has failed or is late. `None`: it is left as it is.
     Waiting(Option<Decision>),
+    Admin(Task),
+}
+
+/// A task that needs only the store.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Task {
+    RaiseLevel,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -83,6 +90,7 @@ Options:
   --check=BACKUP      Only check that this version can read a file of `tepui actors backup`
   --waiting           Only list the stored posts and steps that have failed or are late
   --retry, --drop     Only list them, and have the next start repeat or discard them
+  --raise-level       Only raise the level of the store, so that it can hold all values, and refuses earlier builds
 
 Environment:
   {TOKEN_VARIABLE}         Token that clients must send as `Authorization: Bearer TOKEN`, except to the program's own routes
@@ -142,6 +150,7 @@ impl Options {
                 "--waiting" => options.choose(Action::Waiting(None))?,
                 "--retry" => options.choose(Action::Waiting(Some(Decision::Retry)))?,
                 "--drop" => options.choose(Action::Waiting(Some(Decision::Drop)))?,
+                "--raise-level" => options.choose(Action::Admin(Task::RaiseLevel))?,
                 "--help" | "-h" => return Ok(Options { action: Action::Help, ..options }),
                 _ => return Err(format!("unknown argument {argument:?}: see --help")),
             }
@@ -180,7 +189,9 @@ impl Options {
                 self.action = action
             }
             (Action::Waiting(_), Action::Waiting(None)) => {}
-            _ => return Err("use only one of --check, --retry and --drop".to_owned()),
+            _ => {
+                return Err("use only one of --check, --retry, --drop and --raise-level".to_owned());
+            }
         }
         Ok(())
     }

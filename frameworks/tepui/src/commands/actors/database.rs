@@ -3,12 +3,12 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use actors::durable::__private::STORE_VARIABLE;
+use actors::durable::__private::{STORE_VARIABLE, access_of_database};
 use actors::member::{Access, Protection};
 use anyhow::{Context as _, Result};
 use entities::Store;
 use libproc::Node;
-use state_postgres::{Database, PostgresStorage, Report};
+use state_postgres::{Database, Report};
 
 use super::deployed::{Cluster, Member};
 use crate::commands::services::ServicesFlag;
@@ -80,9 +80,29 @@ impl StoreFlag {
     }
 }
 
-/// Returns the credentials for hosts without masters. `None`: the last host that has started was deployed on a cluster.
-pub(super) async fn access(storage: &PostgresStorage) -> Result<Option<Access>> {
-    Ok((!storage.report().await?.is_deployed).then(|| Access::new(&storage.key(), Protection::Tls)))
+impl Member {
+    /// Returns the credentials for hosts without masters, and the generation of their token. `None`: the last host that
+    /// has started was deployed on a cluster.
+    pub(super) async fn access_without_masters(&self) -> Result<Option<(Access, u64)>> {
+        match &self.database {
+            Some(storage) if !storage.report().await?.is_deployed => {
+                Ok(Some(access_of_database(&storage.key(), &self.store).await?))
+            }
+            Some(_) | None => Ok(None),
+        }
+    }
+
+    /// Makes a database refuse hosts below the level of the store. Replicas always do.
+    pub(super) async fn guard_leases(&self) {
+        if let Some(storage) = &self.database
+            && let Err(error) = storage.guard_leases().await
+        {
+            output::note(&format!(
+                "tepui: the database will not stop earlier hosts that are paused or use --force: {error}. Run `tepui \
+                 actors raise-level` as the owner of the schema"
+            ));
+        }
+    }
 }
 
 /// Returns what an operator should know about a database.

@@ -16,7 +16,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use services::view::AppView;
 
-use super::database::{self, StoreFlag};
+use super::database::StoreFlag;
 use super::deployed::{Cluster, ready_addresses};
 use crate::commands::services::ServicesFlag;
 use crate::{output, table};
@@ -86,11 +86,8 @@ impl HostsFlags {
     async fn find(&self, name: &str) -> Result<(Access, Vec<SocketAddr>)> {
         let access = match self.store.open(name).await? {
             Some(member) => {
-                let access = database::access(
-                    member.database.as_ref().context("the store is not a database")?,
-                )
-                .await;
-                member.leave(access).await?
+                let access = member.access_without_masters().await;
+                member.leave(access).await?.map(|(access, _)| access)
             }
             None => None,
         };

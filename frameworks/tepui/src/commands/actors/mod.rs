@@ -7,6 +7,7 @@ mod deployed;
 mod gateway;
 mod keys;
 mod left;
+mod level;
 mod listed;
 mod progress;
 mod remove;
@@ -59,6 +60,7 @@ enum Command {
     Scale(show::ScaleArgs),
     Ask(gateway::AskArgs),
     Token(token::Args),
+    RaiseLevel(level::Args),
     Backup(backup::BackupArgs),
     Restore(backup::RestoreArgs),
     Remove(remove::Args),
@@ -80,6 +82,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
         Command::Scale(args) => super::alone(show::scale(args)),
         Command::Ask(args) => super::alone(gateway::ask(args)),
         Command::Token(args) => super::alone(token::run(args)),
+        Command::RaiseLevel(args) => super::alone(level::raise(args)),
         Command::Backup(args) => super::alone(backup::backup(args)),
         Command::Restore(args) => super::alone(backup::restore(args)),
         Command::Remove(args) => super::alone(remove::run(args)),

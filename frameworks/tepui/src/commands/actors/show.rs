@@ -4,7 +4,7 @@ use actors::deployment;
 use actors::protocol::{LIST_MAX, ListActors, SetHosts};
 use anyhow::{Context as _, Result, anyhow, bail};
 use api::master::FrameworkState;
-use entities::{Condition, FailedPost, Store, Work};
+use entities::{Condition, FailedPost, Level, Store, Work};
 use hyper::Method;
 use libproc::AskError;
 use serde_json::{Value, json};
@@ -17,7 +17,7 @@ use super::listed::{self, Listed};
 use super::replica::state_of;
 use super::room::Part;
 use super::runs::{self, Program};
-use super::{database, waiting};
+use super::{database, level, waiting};
 use crate::client::Client;
 use crate::commands::services::ServicesFlag;
 use crate::schedulers::SchedulerFlag as _;
@@ -275,8 +275,9 @@ async fn show_summary(
         None => Vec::new(),
     };
     let (condition, most) = (member.store.condition().await, args.most as usize);
-    let (kinds, mut failed, (mut others, has_more_others)) = match condition {
+    let (level, kinds, mut failed, (mut others, has_more_others)) = match condition {
         Condition::Serving(_) => (
+            Some(member.store.read_level().await?),
             member.store.kinds().await?,
             failed_posts(&member.store, most + 1).await?,
             waiting::rows(&member.store, None, most).await?,
@@ -292,6 +293,7 @@ async fn show_summary(
             json["warnings"] = json!(warnings);
         }
         json["store"] = json!(state);
+        json["level"] = json!(level.map(Level::number));
         json["kinds"] = json!(kinds);
         json["failed_posts"] = failed.iter().map(post).collect();
         json["has_more_failed_posts"] = json!(has_more);
@@ -301,8 +303,9 @@ async fn show_summary(
     }
     output::line(&first_line)?;
     let kinds = if kinds.is_empty() { format::NOTHING.to_owned() } else { kinds.join(", ") };
-    if let Some(usage) = state.usage() {
-        output::line(&table::pairs(&[("store", usage), ("kinds", kinds)]))?;
+    if let Some((usage, level)) = state.usage().zip(level) {
+        let level = level::described(level, &member.name);
+        output::line(&table::pairs(&[("store", usage), ("level", level), ("kinds", kinds)]))?;
     }
     for trouble in member.trouble(&condition).iter().chain(&warnings) {
         output::line(&format!("! {trouble}"))?;

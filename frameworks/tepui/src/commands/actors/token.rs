@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
-use actors::durable::__private::{rotate_token, token_generation};
+use actors::durable::__private::rotate_token;
 use actors::member::Access;
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Result, anyhow, bail};
+use entities::Level;
 use futures_util::future::join_all;
 use hyper::{Method, StatusCode};
 use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::database::{self, StoreFlag};
+use super::database::StoreFlag;
 use super::deployed::{Apps, Cluster, Member, ready_addresses};
 use super::gateway;
 use crate::commands::services::ServicesFlag;
@@ -39,7 +40,7 @@ Examples:
 pub(super) struct Args {
     /// Name of the program
     program: String,
-    /// Replace the token, and print the new one
+    /// Replace the token, and print the new one. Raises the level of the store
     #[arg(long)]
     rotate: bool,
     /// Time for which the previous token is still accepted
@@ -101,23 +102,36 @@ pub(super) async fn run(args: &Args) -> Result<()> {
 
 /// Returns the token of hosts that have only a database. `None`: the program is deployed on a cluster.
 async fn without_masters(args: &Args, member: &Member) -> Result<Option<String>> {
-    let storage = member.database.as_ref().context("the store is not a database")?;
-    let Some(access) = database::access(storage).await? else { return Ok(None) };
-    if args.rotate {
+    if args.rotate
+        && let Some(storage) = &member.database
+        && member.access_without_masters().await?.is_some()
+    {
         replace(member, args.overlap).await?;
+        match member.store.level() {
+            Level::One | Level::Two => output::note(&format!(
+                "tepui: copies of the database still give access to {}, because it was built with an earlier release: \
+                 run cargo update, build it, replace all hosts, and run this command again",
+                member.name
+            )),
+            _ => storage.refuse_earlier_commands().await?,
+        }
         sleep(READING).await;
     }
-    Ok(Some(access.token_of(token_generation(&member.store).await?)))
+    let access = member.access_without_masters().await?;
+    Ok(access.map(|(access, generation)| access.token_of(generation)))
 }
 
 async fn replace(member: &Member, overlap: Duration) -> Result<u64> {
-    let unknown = || {
-        format!(
-            "it is unknown whether the token of {} was replaced: run this command again",
-            member.name
-        )
-    };
-    rotate_token(&member.store, overlap).await.with_context(unknown)
+    let (name, before) = (&member.name, member.store.read_level().await?);
+    member.guard_leases().await;
+    let rotated = rotate_token(&member.store, overlap).await;
+    let level = member.store.level();
+    if level > before {
+        output::note(&format!(
+            "tepui: the store of {name} now has level {level}, and refuses earlier builds"
+        ));
+    }
+    rotated.map_err(|error| anyhow!("could not replace the token of {name}: {error:?}"))
 }
 
 /// Replaces the token, and returns its generation once all hosts use it.

@@ -1,0 +1,95 @@
+//! Decides which hosts of a database this one trusts and greets. Performs no I/O.
+//!
+//! A copy of a database has the leases of the original's hosts, but they never change there. So a host counts only once
+//! its lease has changed or appeared.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use entities::__private::OtherLease;
+use tokio::time::Instant;
+
+/// Time in which a host notices another one. Longer than the intervals at which leases are renewed and read.
+const NOTICE: Duration = Duration::from_millis(1500);
+/// Time for which a host is still trusted without a lease. It forwards requests while it cannot reach the database.
+const REMEMBERED: Duration = Duration::from_secs(600);
+
+struct Seen {
+    lease: OtherLease,
+    first: Instant,
+    last: Instant,
+    has_written: bool,
+}
+
+/// The leases of other hosts, by id.
+#[derive(Default)]
+pub(super) struct Trust {
+    seen: BTreeMap<String, Seen>,
+    /// Time of the last reading. `None`: there was none.
+    read: Option<Instant>,
+}
+
+impl Trust {
+    /// Called with all leases of other hosts.
+    pub(super) fn observe(&mut self, leases: Vec<OtherLease>, now: Instant) {
+        for lease in leases {
+            let (first, has_written) = match self.seen.get(&lease.id) {
+                Some(seen) => (seen.first, seen.has_written || seen.lease.version != lease.version),
+                None => (now, self.read.is_some()),
+            };
+            self.seen.insert(lease.id.clone(), Seen { lease, first, last: now, has_written });
+        }
+        self.seen.retain(|_, seen| now < seen.last + REMEMBERED);
+        self.read = Some(now);
+    }
+
+    /// Returns the certificates of the hosts that may connect to this one.
+    pub(super) fn certificates(&self) -> BTreeSet<&str> {
+        let trusted = self.seen.values().filter(|seen| seen.has_written);
+        trusted.filter_map(|seen| seen.lease.certificate.as_deref()).collect()
+    }
+
+    /// Returns the trusted hosts that have a lease, and have had time to trust this one.
+    pub(super) fn to_greet(&self) -> Vec<SocketAddr> {
+        let is_ready = |seen: &&Seen| {
+            seen.has_written && Some(seen.last) == self.read && seen.first + NOTICE <= seen.last
+        };
+        self.seen.values().filter(is_ready).map(|seen| seen.lease.address).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use state::Version;
+
+    use super::*;
+
+    fn lease(port: u16) -> OtherLease {
+        OtherLease {
+            id: port.to_string(),
+            version: Version::fresh(),
+            address: ([10, 0, 0, 1], port).into(),
+            certificate: Some(port.to_string()),
+        }
+    }
+
+    #[test]
+    fn only_hosts_whose_leases_change_or_appear_are_trusted_and_greeted() {
+        let (mut trust, copied, mut now) = (Trust::default(), lease(1), Instant::now());
+        for (renewed, trusted, greeted) in [
+            (&[2][..], "", &[][..]),
+            (&[2, 3], "23", &[2]),
+            (&[2, 3], "23", &[2, 3]),
+            (&[3], "23", &[3]),
+        ] {
+            now += NOTICE;
+            trust
+                .observe(renewed.iter().copied().map(lease).chain([copied.clone()]).collect(), now);
+            assert_eq!(String::from_iter(trust.certificates()), trusted);
+            assert_eq!(Vec::from_iter(trust.to_greet().iter().map(SocketAddr::port)), greeted);
+        }
+        trust.observe(vec![copied], now + REMEMBERED);
+        assert!(trust.certificates().is_empty());
+    }
+}
