@@ -125,6 +125,16 @@ pub enum AdminError {
         /// Number of the store's level.
         level: u32,
     },
+    /// An entity was not deleted, because a host can read it and is running it.
+    #[error(
+        "the entity is running on the host at {address}: delete it with one of its methods, or repeat this when it is \
+         idle or that host has stopped"
+    )]
+    #[non_exhaustive]
+    Running {
+        /// Address of the host's node.
+        address: SocketAddr,
+    },
 }
 
 impl From<StorageError> for AdminError {

@@ -40,7 +40,12 @@ pub(crate) struct Names {
 impl Names {
     /// Returns the name of an archive. They are numbered from zero.
     pub(crate) fn archive(&self, number: u32) -> String {
-        format!("{}/{number}", self.record.replacen("entities", "archives", 1))
+        format!("{}{number}", self.archives())
+    }
+
+    /// Returns the beginning of the names of its archives.
+    pub(crate) fn archives(&self) -> String {
+        self.record.replacen("entities", "archives", 1) + "/"
     }
 
     /// Returns the name of the variable with the highest epoch of all removed entities of this kind.

@@ -1,4 +1,4 @@
-//! `--raise-level` of a program that runs without a cluster.
+//! `--raise-level`, `--export` and `--delete` of a program that runs without a cluster.
 
 use entities::Level;
 use libproc::Node;
@@ -21,7 +21,15 @@ pub(super) async fn run(app: &App, place: &Place, task: &Task) -> Result {
         )));
     }
     let (_node, store) = super::open(app, Node::builder().workers(1), place).await?;
+    let missing = |kind, key| Error::new(format!("{name} has not stored the entity {kind}/{key}"));
     match task {
+        Task::Export((kind, key)) => {
+            println!("{:#}", store.export(kind, key).await?.ok_or_else(|| missing(kind, key))?);
+        }
+        Task::Delete((kind, key)) => match store.delete(kind, key).await? {
+            true => println!("deleted {kind}/{key}"),
+            false => return Err(missing(kind, key)),
+        },
         Task::RaiseLevel => {
             if let Place::Database(url) = place {
                 Database::open(url, name).await?.guard_leases().await;

@@ -49,6 +49,9 @@ pub(super) enum Action {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Task {
     RaiseLevel,
+    /// With the kind and the key of an entity.
+    Export((String, String)),
+    Delete((String, String)),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -90,6 +93,8 @@ Options:
   --check=BACKUP      Only check that this version can read a file of `tepui actors backup`
   --waiting           Only list the stored posts and steps that have failed or are late
   --retry, --drop     Only list them, and have the next start repeat or discard them
+  --export=KIND/KEY   Only print what an entity has stored, as JSON, even if this version cannot read it
+  --delete=KIND/KEY   Only delete an entity that is not running
   --raise-level       Only raise the level of the store, so that it can hold all values, and refuses earlier builds
 
 Environment:
@@ -150,6 +155,8 @@ impl Options {
                 "--waiting" => options.choose(Action::Waiting(None))?,
                 "--retry" => options.choose(Action::Waiting(Some(Decision::Retry)))?,
                 "--drop" => options.choose(Action::Waiting(Some(Decision::Drop)))?,
+                "--export" => options.choose(Action::Admin(Task::Export(entity(&value()?)?)))?,
+                "--delete" => options.choose(Action::Admin(Task::Delete(entity(&value()?)?)))?,
                 "--raise-level" => options.choose(Action::Admin(Task::RaiseLevel))?,
                 "--help" | "-h" => return Ok(Options { action: Action::Help, ..options }),
                 _ => return Err(format!("unknown argument {argument:?}: see --help")),
@@ -190,7 +197,7 @@ impl Options {
             }
             (Action::Waiting(_), Action::Waiting(None)) => {}
             _ => {
-                return Err("use only one of --check, --retry, --drop and --raise-level".to_owned());
+                return Err("use only one of --check, --retry, --drop, --export, --delete and --raise-level".to_owned());
             }
         }
         Ok(())
@@ -212,6 +219,15 @@ fn host_name(text: String) -> Result<String, String> {
             "invalid --allow-host={text}: expected one name without a port, such as bank.test"
         )),
     }
+}
+
+/// Parses `KIND/KEY`. The key can contain slashes.
+fn entity(text: &str) -> Result<(String, String), String> {
+    let parts = text.split_once('/').filter(|(kind, key)| !kind.is_empty() && !key.is_empty());
+    let parts = parts.map(|(kind, key)| (kind.to_owned(), key.to_owned()));
+    parts.ok_or_else(|| {
+        format!("invalid entity {text:?}: expected a kind and a key, such as account/ada")
+    })
 }
 
 fn memory(text: &str) -> Result<u64, String> {
@@ -322,6 +338,8 @@ mod tests {
             ("--mem=2GB", "a number of MB"),
             ("LIBPROCESS_IP=0.0.0.0 --store=postgres://db", "other machines reach"),
             ("--force=no", "takes no value"),
+            ("--delete ada", "a kind and a key"),
+            ("--export a/b --delete a/b", "only one"),
             ("--port=80", "unknown argument"),
             ("--retry --drop", "only one"),
         ] {

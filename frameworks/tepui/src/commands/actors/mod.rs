@@ -4,6 +4,7 @@ mod backup;
 mod database;
 mod deploy;
 mod deployed;
+mod entity;
 mod gateway;
 mod keys;
 mod left;
@@ -57,6 +58,12 @@ enum Command {
     List(show::ListArgs),
     Show(show::ShowArgs),
     Keys(keys::Args),
+    /// Prints what an entity has stored as JSON, even if its program cannot read it. Needs no host.
+    Export(entity::Args),
+    /// Deletes an entity that is not running, such as one that its program cannot read.
+    ///
+    /// Hosts that have failed to start it try again within 30 seconds. Waiting posts then reach its default state.
+    Delete(entity::Args),
     Scale(show::ScaleArgs),
     Ask(gateway::AskArgs),
     Token(token::Args),
@@ -79,6 +86,8 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
         Command::List(args) => super::alone(show::list(args)),
         Command::Show(args) => super::alone(show::show(args)),
         Command::Keys(args) => super::alone(keys::run(args)),
+        Command::Export(args) => super::alone(entity::export(args)),
+        Command::Delete(args) => super::alone(entity::delete(args)),
         Command::Scale(args) => super::alone(show::scale(args)),
         Command::Ask(args) => super::alone(gateway::ask(args)),
         Command::Token(args) => super::alone(token::run(args)),
