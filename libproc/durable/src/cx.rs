@@ -80,7 +80,7 @@ impl<A> Cx<A> {
     }
 
     /// Removes the delayed post or the step with this [name](Post::named). No effect if there is none, or if its
-    /// message was already posted. An attempt that is running continues, and its result is discarded.
+    /// message has left for another entity. An attempt that is running continues, and its result is discarded.
     pub fn cancel(&self, name: impl Into<String>) {
         self.inner.effects.borrow_mut().push(Effect::Cancel(name.into()));
     }

@@ -16,6 +16,7 @@ use crate::entity::Entity;
 use crate::mail::{self, Posted};
 use crate::shell::{Inner, Shell};
 use crate::store::run_in_background;
+use crate::timing::is_set_back;
 
 /// Number of counted attempts after which a letter fails.
 const ATTEMPTS_MAX: u32 = 3;
@@ -23,7 +24,7 @@ const ATTEMPTS_MAX: u32 = 3;
 const TURN: Duration = Duration::from_secs(30);
 
 /// The right to run a letter alone. Ends when it is dropped.
-type Turn = oneshot::Sender<()>;
+pub(crate) type Turn = oneshot::Sender<()>;
 
 /// The counted letters of one instance of an entity.
 #[derive(Default)]
@@ -44,18 +45,40 @@ pub(crate) enum Attempt {
     Fail(String),
 }
 
+impl Attempt {
+    /// Returns the next step after this number of stored `attempts`. `is_counted`: they include the next one.
+    pub(crate) fn after(attempts: u32, is_counted: bool, is_taken_over: bool) -> Attempt {
+        if attempts == 0 || is_counted {
+            Attempt::Run
+        } else if attempts >= ATTEMPTS_MAX && is_taken_over {
+            Attempt::Fail(format!("its host ended in {attempts} attempts"))
+        } else {
+            Attempt::CountAlone
+        }
+    }
+}
+
 impl<A: Entity> Inner<A> {
+    /// Returns true if work from this time may have ended the previous host.
+    pub(crate) fn is_suspect(&self, since_ms: u64) -> bool {
+        self.taken_over_ms.is_some_and(|at_ms| {
+            since_ms <= at_ms || is_set_back(since_ms, self.entity_store.now_ms())
+        })
+    }
+
     /// Adds the first attempt of the letters of a new page to the journal, if they may have ended the previous host.
     /// Returns true if there are any.
     pub(crate) fn count_page(&mut self, page: &mut [Entry]) -> bool {
         self.inbox.attempts.counted.clear();
-        let Some(taken_over_ms) = self.taken_over_ms else { return false };
+        if self.taken_over_ms.is_none() {
+            return false;
+        }
         for entry in page {
             let is_suspect = |Posted { name, letter, .. }: &Posted| {
                 let is_new = letter.attempts == 0 && !letter.is_begun && letter.error.is_none();
                 let is_blocked = self.inbox.blocked.contains_key(mail::sender_of(name));
                 is_new
-                    && letter.posted_ms <= taken_over_ms
+                    && self.is_suspect(letter.posted_ms)
                     && !is_blocked
                     && !self.inbox.open.knows(name)
             };
@@ -76,17 +99,12 @@ impl<A: Entity> Inner<A> {
 
     pub(crate) fn attempt(&mut self, posted: &Posted) -> Attempt {
         let attempts = posted.letter.attempts;
-        if attempts == 0 || self.inbox.attempts.counted.remove(&posted.name) {
-            Attempt::Run
-        } else if attempts >= ATTEMPTS_MAX && self.taken_over_ms.is_some() {
-            Attempt::Fail(format!("its host ended in {attempts} attempts"))
-        } else {
-            Attempt::CountAlone
-        }
+        let is_counted = attempts > 0 && self.inbox.attempts.counted.remove(&posted.name);
+        Attempt::after(attempts, is_counted, self.taken_over_ms.is_some())
     }
 
-    /// Waits for the turn of a letter, stores its attempt, and then continues with the mail.
-    pub(crate) fn count_alone(&mut self, posted: Posted, ctx: &mut Context<Shell<A>>) {
+    /// Requests the right to run a letter or a timer alone on this host.
+    pub(crate) fn request_turn(&self, ctx: &Context<Shell<A>>) -> oneshot::Receiver<Turn> {
         let ((grant, granted), entity_store) = (oneshot::channel(), self.entity_store.clone());
         // Not on the worker of this entity, which a handler may block.
         run_in_background(ctx.node(), async move {
@@ -96,11 +114,18 @@ impl<A: Entity> Inner<A> {
                 let _ = timeout(TURN, ended).await; // the next letter runs in either case
             }
         });
+        granted
+    }
+
+    /// Waits for the turn of a letter, stores its attempt, and then continues with the mail.
+    pub(crate) fn count_alone(&mut self, posted: Posted, ctx: &mut Context<Shell<A>>) {
         self.inbox.attempts.awaits_turn = true;
-        ctx.defer_movable(granted, |shell, turn, ctx| {
+        ctx.defer_movable(self.request_turn(ctx), |shell, turn, ctx| {
             let inner = &mut shell.inner;
             inner.inbox.attempts.awaits_turn = false;
-            let Some(turn) = turn.ok().filter(|_| !inner.is_ending()) else { return };
+            let Some(turn) = turn.ok().filter(|_| !inner.is_ending()) else {
+                return shell.handle_mail(ctx);
+            };
             let entry = inner.count(&posted);
             inner.inbox.letters.push_front(entry);
             inner.inbox.attempts.turn = Some((posted.name, turn));

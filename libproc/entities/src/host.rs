@@ -6,6 +6,7 @@
 //! decides when an entity that has failed may start again, and `closing` stops the host.
 
 mod closing;
+mod corrections;
 mod pauses;
 mod placement;
 mod requests;
@@ -34,6 +35,7 @@ use crate::shell::Seed;
 use crate::stuck::Stuck;
 use crate::waiting::Work;
 use closing::Closing;
+use corrections::Corrections;
 use pauses::Pauses;
 use placement::Placement;
 use unasked::REMINDERS;
@@ -54,6 +56,8 @@ pub(crate) struct Controls {
     pub(crate) close: Box<dyn Fn(CloseReason) + Send>,
     /// Notifies the entity of mail.
     pub(crate) wake: Box<dyn Fn() + Send>,
+    /// Notifies the entity that the clock was corrected.
+    pub(crate) follow_clock: Box<dyn Fn() + Send>,
 }
 
 /// Why a host asks an entity to stop.
@@ -87,6 +91,7 @@ pub(crate) struct Host {
     pauses: Pauses,
     placement: Placement,
     closing: Closing,
+    corrections: Corrections,
     /// Keys of entities that run even if no message is sent to them.
     always: BTreeSet<String>,
 }
@@ -117,6 +122,8 @@ struct Running {
     controls: Controls,
     /// True if it was notified of mail, so that it may leave letters behind.
     was_woken: bool,
+    /// True if it ends although a timer is due.
+    leaves_timer: bool,
 }
 
 impl Host {
@@ -127,6 +134,7 @@ impl Host {
     ) -> Host {
         Host {
             kind,
+            corrections: Corrections::new(entity_store.now_ms()),
             entity_store,
             lease,
             entities: BTreeMap::new(),
@@ -259,6 +267,13 @@ impl Host {
         }
     }
 
+    /// Called by an entity with a due timer, before it exits. It is then started again.
+    pub(crate) fn leaves_timer(&mut self, key: &str) {
+        if let Some(Entity::Running(running)) = self.entities.get_mut(key) {
+            running.leaves_timer = true;
+        }
+    }
+
     fn not_started(&mut self, key: &str, why: &Result<SocketAddr, NotStarted>) {
         if let Some(Entity::Starting { waiting, .. } | Entity::Leaving { waiting }) =
             self.entities.remove(key)
@@ -286,8 +301,14 @@ impl Host {
             if !self.used_leases.iter().any(|used| Arc::ptr_eq(used, &lease)) {
                 self.used_leases.push(lease.clone());
             }
-            *entity =
-                Entity::Running(Running { epoch, refused, lease, controls, was_woken: false });
+            *entity = Entity::Running(Running {
+                epoch,
+                refused,
+                lease,
+                controls,
+                was_woken: false,
+                leaves_timer: false,
+            });
             self.pauses.started(key);
             tell(waiting, &Ok(address));
         }
@@ -299,6 +320,7 @@ impl Host {
             return;
         };
         let was_woken = matches!(entity, Entity::Running(running) if running.was_woken);
+        let leaves_timer = matches!(entity, Entity::Running(running) if running.leaves_timer);
         let (epoch, failed) = match entity {
             Entity::Starting { epoch, waiting, unreadable, .. } => {
                 let why = unreadable.take().map_or(why, NotStarted::Unreadable);
@@ -325,7 +347,9 @@ impl Host {
             if let (Err(error), true) = (released, has_lease) {
                 tracing::warn!(key, %error, "cannot release an entity after its exit: other nodes must wait until the lease expires");
             }
-            if was_woken {
+            if leaves_timer && !host.closing.has_begun() {
+                Host::notify(&ctx.local(), key.clone());
+            } else if was_woken {
                 host.wake_for_remaining_mail(key.clone(), ctx);
             }
             host.left(key, ctx);
@@ -367,6 +391,7 @@ impl Host {
 
     fn check_entities(&mut self, ctx: &mut Context<Self>) {
         self.end_outdated(ctx);
+        self.check_clock();
         self.move_away(ctx);
         self.start_always(ctx);
         ctx.after(LOOK, Self::check_entities);
@@ -393,6 +418,7 @@ impl Actor for Host {
         ctx.after(work::SWEEP, |host, ctx| host.sweep_replies(String::new(), ctx));
         if self.kind.is_stored {
             self.note_served(ctx);
+            Self::await_search(ctx);
             ctx.after(LOOK, |host, ctx| host.review_stuck(String::new(), ctx));
         }
     }
@@ -411,6 +437,9 @@ impl Handler<GroupEvent> for Host {
             GroupEvent::Left { upid, .. } => (upid.address(), false),
         };
         self.placement.changed(address, is_host);
+        if !is_host {
+            self.corrections.request_search(); // its clock may have been ahead
+        }
         for entity in self.entities.values_mut() {
             if let Entity::Running(Running { refused, .. }) | Entity::Starting { refused, .. } =
                 entity

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use libproc::Soon;
 use libproc::prelude::*;
 use serde::Serialize;
@@ -29,6 +30,20 @@ const PAGE: usize = 64;
 const STALLS_MAX: u32 = 7;
 const STALL: Duration = Duration::from_secs(4);
 
+/// Pause before the letters that timers wait for are read again after a failure.
+const RETRY: Duration = Duration::from_millis(250);
+
+/// The letters of an entity to itself that it has not handled. Its timers wait for them.
+#[derive(Default, PartialEq, Eq)]
+pub(crate) enum OwnPosts {
+    /// An earlier instance may have left some.
+    #[default]
+    Unknown,
+    /// The last one has this name.
+    Through(String),
+    Handled,
+}
+
 /// Progress of an entity with its mail.
 #[derive(Default)]
 pub(crate) struct Inbox {
@@ -51,6 +66,11 @@ pub(crate) struct Inbox {
     /// wait too.
     pub(crate) blocked: BTreeMap<String, String>,
     pub(crate) attempts: Attempts,
+    pub(crate) own: OwnPosts,
+    /// Timers wait for the entity's letters to itself that sort before this name. `None`: no timers wait.
+    awaited: Option<String>,
+    /// Set if the current page has these letters. True if it has the last of them.
+    own_page: Option<bool>,
     /// Number of notifications since the round has made progress, and the time of the last one. `None`: there were
     /// none.
     stalls: Option<(u32, Instant)>,
@@ -94,7 +114,46 @@ impl<A: Entity> Inner<A> {
 
     /// Returns true if the remaining letters are left to the next instance.
     pub(crate) fn is_ending(&self) -> bool {
-        self.is_over() || self.is_closing || self.finishing.is_some() || !self.lease.is_valid()
+        let is_finishing = self.finishing.is_some() && self.inbox.own_page.is_none();
+        self.is_over() || self.is_closing || is_finishing || !self.lease.is_valid()
+    }
+
+    /// Handles the letters that the entity has posted to itself so far, ahead of others. Then runs the due timers.
+    pub(crate) fn handle_own_posts(&mut self, ctx: &mut Context<Shell<A>>) {
+        let end = self.next_own_name();
+        self.hold(ctx, |inner, ctx| {
+            inner.inbox.awaited = Some(end);
+            if !inner.inbox.is_reading {
+                inner.read_mail(ctx);
+            }
+        });
+    }
+
+    /// Reads a page of the entity's letters to itself that sort before `end`.
+    fn read_own_posts(&mut self, end: String, ctx: &mut Context<Shell<A>>) {
+        (self.inbox.is_reading, self.inbox.stalls) = (true, None);
+        self.inbox.open.begin_page();
+        // An operator may have dropped a timer while the entity was not running.
+        let orders = (self.inbox.own == OwnPosts::Unknown)
+            .then(|| mail::name_of(mail::OPERATOR, (A::KIND, &self.key), 0, 0));
+        let senders: Vec<String> =
+            orders.iter().chain([&end]).map(|name| mail::sender_of(name).to_owned()).collect();
+        let storage = self.entity_store.storage.clone();
+        let pages =
+            async move { try_join_all(senders.iter().map(|it| storage.page(it, "", PAGE))).await };
+        ctx.defer_movable(pages, move |shell, pages, ctx| {
+            let Ok(mut pages) = pages else {
+                ctx.after(RETRY, |shell, ctx| shell.inner.read_mail(ctx));
+                return;
+            };
+            let Page { entries, next, .. } = pages.pop().unwrap_or_default();
+            let own = entries.into_iter().filter(|entry| entry.name < end);
+            let letters: Vec<Entry> =
+                pages.into_iter().flat_map(|page| page.entries).chain(own).collect();
+            shell.inner.inbox.own_page = Some(next.is_none_or(|last| last >= end));
+            shell.inner.inbox.unblock(&letters);
+            shell.handle_page(letters, ctx);
+        });
     }
 
     /// Removes a letter whose handler has returned `reply`, unless it has only begun to wait for something.
@@ -187,6 +246,13 @@ impl<A: Entity> Inner<A> {
 
     /// Reads the next page of this round, or the first of the next one.
     fn read_mail(&mut self, ctx: &mut Context<Shell<A>>) {
+        if let Some(end) = self.inbox.awaited.clone() {
+            return self.read_own_posts(end, ctx);
+        }
+        if self.is_ending() {
+            self.inbox.is_reading = false;
+            return;
+        }
         let inbox = &mut self.inbox;
         let next = inbox.next.take();
         let next = next.or_else(|| std::mem::take(&mut inbox.is_due).then(String::new));
@@ -197,7 +263,7 @@ impl<A: Entity> Inner<A> {
         let storage = self.entity_store.storage.clone();
         let page = async move { storage.page(&prefix, &after, PAGE).await };
         ctx.defer_movable(page, |shell, page, ctx| {
-            let Page { entries: mut letters, next: last, .. } = page.unwrap_or_else(|error| {
+            let Page { entries: letters, next: last, .. } = page.unwrap_or_else(|error| {
                 tracing::debug!(upid = %ctx.upid(), %error, "cannot read mail, trying again later");
                 Page::default()
             });
@@ -206,17 +272,21 @@ impl<A: Entity> Inner<A> {
             let is_open = |last: &String| !inbox.blocked.contains_key(mail::sender_of(last));
             inbox.is_due |= last.as_ref().is_some_and(is_open);
             inbox.next = last.as_deref().map(mail::after_sender);
-            let is_counted = !shell.inner.is_ending() && shell.inner.count_page(&mut letters);
-            shell.inner.inbox.letters = letters.into();
-            match is_counted {
-                true => shell.handle_mail_when_stored(ctx),
-                false => shell.handle_mail(ctx),
-            }
+            shell.handle_page(letters, ctx);
         });
     }
 }
 
 impl<A: Entity> Shell<A> {
+    fn handle_page(&mut self, mut letters: Vec<Entry>, ctx: &mut Context<Self>) {
+        let is_counted = !self.inner.is_ending() && self.inner.count_page(&mut letters);
+        self.inner.inbox.letters = letters.into();
+        match is_counted {
+            true => self.handle_mail_when_stored(ctx),
+            false => self.handle_mail(ctx),
+        }
+    }
+
     pub(crate) fn handle_mail_when_stored(&mut self, ctx: &mut Context<Self>) {
         self.inner.hold(ctx, |_, ctx| ctx.local().run(Shell::handle_mail));
         self.write(ctx);
@@ -228,7 +298,11 @@ impl<A: Entity> Shell<A> {
         self.inner.end_turn(ctx);
         while let Some(entry) = self.inner.inbox.letters.pop_front() {
             if self.inner.is_ending() {
-                return; // the next instance reads the letters again
+                // The next instance reads the letters again.
+                if self.inner.inbox.own_page.is_some() {
+                    return;
+                }
+                continue;
             }
             let (inbox, sender) = (&self.inner.inbox, mail::sender_of(&entry.name));
             if inbox.blocked.contains_key(sender) || inbox.open.knows(&entry.name) {
@@ -250,12 +324,39 @@ impl<A: Entity> Shell<A> {
             if inbox.attempts.awaits_turn {
                 return;
             }
+            if matches!(&inbox.own, OwnPosts::Through(last) if *last == entry.name) {
+                inbox.own = OwnPosts::Handled;
+            }
             inbox.is_held_up = !inbox.is_handling && inbox.open.blocks_mail();
             if inbox.is_handling || inbox.is_held_up {
                 return;
             }
         }
+        let inbox = &mut self.inner.inbox;
+        if let Some(is_last) = inbox.own_page.take()
+            && let Some(end) = inbox
+                .awaited
+                .take_if(|end| is_last || inbox.blocked.contains_key(mail::sender_of(end)))
+        {
+            if !matches!(&inbox.own, OwnPosts::Through(last) if *last >= end) {
+                inbox.own = OwnPosts::Handled;
+            }
+            self.run_batch(ctx);
+        }
         self.inner.hold(ctx, |inner, ctx| inner.read_mail(ctx));
+    }
+
+    /// Passes a stored message to its handler. Returns the reason if this version cannot decode it.
+    pub(crate) fn handle_stored(
+        &mut self,
+        name: &str,
+        body: &[u8],
+        ctx: &mut Context<Self>,
+    ) -> Result<(), String> {
+        ctx.handle_encoded(self, name, body).map_err(|error| {
+            let why = Messages::of::<A>().decode(name, body).err();
+            why.unwrap_or_else(|| error.to_string())
+        })
     }
 
     /// Begins to handle a letter. Returns the reason if this version cannot decode it.
@@ -276,12 +377,9 @@ impl<A: Entity> Shell<A> {
             Attempt::Run => {
                 self.inner.origin = Some(Origin::Letter(Box::new(posted)));
                 self.inner.inbox.work = Some(WorkToken::default());
-                let handled = ctx.handle_encoded(self, &name, &body);
+                let handled = self.handle_stored(&name, &body, ctx);
                 (self.inner.origin, self.inner.inbox.work) = (None, None);
-                handled.map_err(|error| {
-                    let why = Messages::of::<A>().decode(&name, &body).err();
-                    why.unwrap_or_else(|| error.to_string())
-                })
+                handled
             }
             Attempt::CountAlone => {
                 self.inner.count_alone(posted, ctx);

@@ -23,6 +23,8 @@ use crate::stuck::shortened;
 
 pub(crate) const WORK: &str = "work/";
 pub(crate) const FAILED: &str = "failed/";
+/// Sender of the requests of operators.
+pub(crate) const OPERATOR: &str = "(operator)";
 const UNFINISHED: &str = "unfinished";
 /// Reason why [`Posted::of`] returns `None`.
 pub(crate) const LATER_FORMAT: &str = "it is damaged, or has the format of a later release";
@@ -178,19 +180,42 @@ impl Letter {
     }
 
     /// Returns the change that posts this letter. It has this `number` in this `epoch` of its sender.
-    pub(crate) fn post(&self, (kind, key): (&str, &str), epoch: u64, number: u64) -> Change {
-        let mut name = letters_to(kind, key);
-        name.reserve_exact(3 * 17);
-        // Like `{:016x}`, which takes several times as long.
-        for part in [fnv1a(&self.from), epoch, number] {
-            for shift in (0..16).rev() {
-                name.push(b"0123456789abcdef"[(part >> (4 * shift)) as usize % 16].into());
-            }
-            name.push('/');
-        }
-        name.pop();
+    pub(crate) fn post(&self, to: (&str, &str), epoch: u64, number: u64) -> Change {
+        let name = name_of(&self.from, to, epoch, number);
         set(&name, Version::fresh(), encode_with(160 + self.body.len(), self), None)
     }
+
+    /// Like [`post`](Letter::post), for a letter that has failed before it was stored.
+    pub(crate) fn post_failed(
+        self,
+        error: &str,
+        to: (&str, &str),
+        epoch: u64,
+        number: u64,
+    ) -> Change {
+        let name = name_of(&self.from, to, epoch, number).replacen(WORK, FAILED, 1);
+        set(
+            &name,
+            Version::fresh(),
+            encode(&Letter { error: Some(error.to_owned()), ..self }),
+            None,
+        )
+    }
+}
+
+/// Returns the name of the letter with this `number` in this `epoch` of its sender.
+pub(crate) fn name_of(from: &str, (kind, key): (&str, &str), epoch: u64, number: u64) -> String {
+    let mut name = letters_to(kind, key);
+    name.reserve_exact(3 * 17);
+    // Like `{:016x}`, which takes several times as long.
+    for part in [fnv1a(from), epoch, number] {
+        for shift in (0..16).rev() {
+            name.push(b"0123456789abcdef"[(part >> (4 * shift)) as usize % 16].into());
+        }
+        name.push('/');
+    }
+    name.pop();
+    name
 }
 
 impl Posted {

@@ -11,11 +11,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::{try_join, try_join_all, try_join5};
 use libproc::Node;
-use libproc::env::{self, SteadyClock};
 use parking_lot::Mutex;
 use serde_bytes::ByteBuf;
 use state::{Change, Entry, Storage, StorageError, Version};
 
+use crate::clock::Clock;
 use crate::commit::commit;
 use crate::entity::Entity;
 use crate::journal::{Journal, Sizes, Stored};
@@ -59,7 +59,7 @@ pub(crate) struct EntityStore {
     pub(crate) watched: Watched,
     /// See [`Store::set_context`](crate::Store::set_context).
     pub(crate) context: OnceLock<Arc<dyn Any + Send + Sync>>,
-    clock: SteadyClock,
+    clock: Clock,
     /// True while the [`Store`](crate::Store) closes.
     pub(crate) is_closing: Arc<AtomicBool>,
 }
@@ -166,7 +166,7 @@ impl EntityStore {
             meters: Meters::default(),
             watched: Watched::default(),
             context: OnceLock::new(),
-            clock: SteadyClock::start(),
+            clock: Clock::start(),
             is_closing: Arc::default(),
         }
     }
@@ -174,7 +174,7 @@ impl EntityStore {
     /// Returns the time for reminders, in milliseconds since 1970. It follows the system's clock, and
     /// in tests a paused clock of tokio.
     pub(crate) fn now_ms(&self) -> u64 {
-        self.clock.now_ms().max(env::unix_ms())
+        self.clock.now_ms()
     }
 
     /// Returns the router that all entities of this node share for a kind.

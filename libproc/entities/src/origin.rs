@@ -5,7 +5,7 @@ use libproc::Context;
 
 use crate::entity::Entity;
 use crate::fingerprint::Fingerprint;
-use crate::mail::Posted;
+use crate::mail::{Letter, Posted};
 use crate::shell::{Inner, Shell};
 use crate::store::run_in_background;
 
@@ -14,6 +14,8 @@ pub(crate) enum Origin {
     /// A request that must be handled once, and its message.
     Request(RequestId, Fingerprint),
     Letter(Box<Posted>),
+    /// A timer of the entity for itself. Its letter is only stored if the method fails.
+    Timer(Box<Letter>),
     /// A reminder, and the number of times that it has panicked before.
     Reminder {
         name: String,
@@ -25,7 +27,7 @@ impl Origin {
     pub(crate) fn request(&self) -> Option<RequestId> {
         match self {
             Origin::Request(request, _) => Some(*request),
-            Origin::Letter(_) | Origin::Reminder { .. } => None,
+            Origin::Letter(_) | Origin::Timer(_) | Origin::Reminder { .. } => None,
         }
     }
 }
@@ -43,6 +45,14 @@ impl<A: Entity> Inner<A> {
                 for change in posted.failed(error) {
                     self.journal.add(change);
                 }
+            }
+            Some(Origin::Timer(letter)) => {
+                tracing::error!(
+                    %upid, name = letter.message, error,
+                    "the method of a timer or of a step's result has failed, and is kept as a failed post"
+                );
+                let (epoch, number) = (self.journal.epoch(), self.journal.length());
+                self.journal.add(letter.post_failed(error, (A::KIND, &self.key), epoch, number));
             }
             Some(Origin::Reminder { name, panics }) => {
                 let pause_s =

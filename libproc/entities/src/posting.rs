@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use crate::async_scope::AsyncScope;
 use crate::entity::Entity;
+use crate::inbox::OwnPosts;
 use crate::key::{entity_id, escape, unescape};
 use crate::mail::{self, Continuation, Letter, Posted};
 use crate::router::Router;
@@ -88,9 +89,41 @@ impl<A: Entity> Inner<A> {
         body: ByteBuf,
         then: Option<Continuation>,
     ) {
-        let from = [A::KIND, "/", &self.key].concat();
-        let letter = Letter::new(from, message, body.into_vec(), self.entity_store.now_ms());
-        self.journal.post(kind, key, &letter.followed_by(then).at_level(self.entity_store.level()));
+        if self.is_own_method(kind, key) {
+            self.inbox.own = OwnPosts::Through(self.next_own_name());
+        }
+        self.journal.post(kind, key, &self.letter(message, body, then));
+    }
+
+    /// Returns a letter from this entity.
+    pub(crate) fn letter(
+        &self,
+        message: String,
+        body: ByteBuf,
+        then: Option<Continuation>,
+    ) -> Letter {
+        Letter::new(self.sender_name(), message, body.into_vec(), self.entity_store.now_ms())
+            .followed_by(then)
+            .at_level(self.entity_store.level())
+    }
+
+    fn sender_name(&self) -> String {
+        [A::KIND, "/", &self.key].concat()
+    }
+
+    /// Returns true if a message to this kind and escaped key is for a method of this entity.
+    pub(crate) fn is_own_method(&self, kind: &str, key: &str) -> bool {
+        A::METHODS.is_some() && key == self.key && kind == A::KIND
+    }
+
+    /// Returns the name that a letter of this entity to itself would get now.
+    pub(crate) fn next_own_name(&self) -> String {
+        mail::name_of(
+            &self.sender_name(),
+            (A::KIND, &self.key),
+            self.journal.epoch(),
+            self.journal.length(),
+        )
     }
 
     /// Posts an encoded reply, or the result of a step.

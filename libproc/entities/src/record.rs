@@ -16,6 +16,7 @@ use state::{Change, Entry, Version};
 use crate::fingerprint::Fingerprint;
 use crate::level::Level;
 use crate::scheduled::Scheduled;
+use crate::timing::Timing;
 
 pub(crate) use encoding::encode_replies;
 
@@ -128,6 +129,9 @@ pub(crate) struct Record {
     /// Delayed posts and steps, by the names of their reminders.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) scheduled: BTreeMap<String, Scheduled>,
+    /// Details of the reminders, by name. Missing for those that an earlier release has written.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) timings: BTreeMap<String, Timing>,
     /// [Length](Record::length) at which the JSON copy was written. `None`: there is no copy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) json_at: Option<u64>,

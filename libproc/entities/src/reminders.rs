@@ -1,7 +1,7 @@
 //! The index of reminders: which entities must be started, and when. Without it, an entity that is
 //! not running could not notice that a reminder is due.
 //!
-//! An entity with reminders has one empty variable `due/KIND/TIME/KEY`, with the time of the next one. It changes in
+//! An entity with reminders has one variable `due/KIND/TIME/KEY`, with the time of the next one. It changes in
 //! the same commit as the record, which has the reminders themselves. Hosts list these names up to the present time.
 
 pub(crate) mod earlier;
@@ -10,7 +10,8 @@ use futures_util::future::try_join_all;
 use state::{Change, Storage, StorageError};
 
 use crate::opening;
-use crate::record::Names;
+use crate::record::{Names, Record, decode, encode};
+use crate::timing::is_set_back;
 
 /// Number of entries that are listed at once.
 const PAGE: usize = 256;
@@ -24,6 +25,27 @@ fn prefix_of(kind: &str) -> String {
 
 pub(crate) fn name_of(kind: &str, time_ms: u64, key: &str) -> String {
     format!("{}{time_ms:020}/{key}", prefix_of(kind))
+}
+
+/// Returns the value of the entry for a record: the time at which its latest reminder was set. Releases up to 0.1.6
+/// write empty values, and read none.
+pub(crate) fn value_for(record: &Record) -> Vec<u8> {
+    encode(&record.timings.values().map(|timing| timing.delay.from_ms).max())
+}
+
+/// Returns the entities whose reminders were set before the clock was set back, from a position in the index. Also
+/// returns the next position, or `None` at the end.
+pub(crate) async fn set_in_future(
+    storage: &dyn Storage,
+    (kind, after): (&str, &str),
+    now_ms: u64,
+) -> Result<(Vec<String>, Option<String>), StorageError> {
+    let page = storage.page(&prefix_of(kind), after, PAGE).await?;
+    let keys = page.entries.iter().filter_map(|entry| {
+        let (set_ms, key) = (decode(&entry.value).ok()?, entry.name.splitn(4, '/').last()?);
+        is_set_back(set_ms, now_ms).then(|| key.to_owned())
+    });
+    Ok((keys.collect(), page.next))
 }
 
 /// Returns the time and the key of up to `most` entries after a position, as far as they are due.
@@ -110,7 +132,7 @@ mod tests {
     use state::{MemoryStorage, Version};
 
     use super::*;
-    use crate::record::{Record, encode, set};
+    use crate::record::set;
 
     async fn put(storage: &MemoryStorage, name: &str, value: Vec<u8>) {
         assert!(storage.commit(vec![set(name, Version::fresh(), value, None)]).await.unwrap());

@@ -1,13 +1,12 @@
 //! Runs the reminders of a running entity. [`reminders`](crate::reminders) has the index by which hosts start the
 //! others.
 
-use std::time::Duration;
-
 use futures_util::future::{BoxFuture, OptionFuture};
 use libproc::prelude::*;
 
 use crate::entity::Entity;
-use crate::mail::Letter;
+use crate::journal::DueTimer;
+use crate::mail::{Letter, OPERATOR};
 use crate::open_letters::WorkToken;
 use crate::origin::Origin;
 use crate::shell::{Inner, Shell};
@@ -32,7 +31,7 @@ impl Order {
     }
 
     pub(crate) fn letter(self, reminder: &str, now_ms: u64) -> Letter {
-        Letter::new("(operator)".to_owned(), self.name(), reminder.into(), now_ms)
+        Letter::new(OPERATOR.to_owned(), self.name(), reminder.into(), now_ms)
     }
 
     /// Returns the order in a letter, and the name of its reminder. `None` for other letters.
@@ -57,56 +56,27 @@ impl<A: Entity> Inner<A> {
 }
 
 impl<A: Entity> Shell<A> {
-    /// Sets a timer for the next reminder. If the entity is stopped before, its host starts it again
-    /// in time.
-    pub(crate) fn await_reminder(&mut self, ctx: &mut Context<Self>) {
-        let next = self
-            .inner
-            .journal
-            .next_reminder()
-            .filter(|_| !self.inner.is_over() && !self.inner.has_queued_reminder());
-        let awaited = self.inner.awaited.as_ref().map(|(due, _)| *due);
-        if next == awaited {
-            return;
+    /// Runs a due reminder, begins an attempt of a step, or posts a timer to another entity.
+    pub(crate) fn run_due(
+        &mut self,
+        DueTimer { name, due_ms, .. }: DueTimer,
+        ctx: &mut Context<Self>,
+    ) -> Result<(), AskError> {
+        let (now_ms, journal) = (self.inner.entity_store.now_ms(), &mut self.inner.journal);
+        let panics = journal.failures_of(&name);
+        journal.begin();
+        journal.remind(&name, None);
+        if journal.scheduled(&name).is_some() {
+            return self.run(ctx, |_, scope| scope.run_scheduled(&name, panics));
         }
-        if let Some((_, timer)) = self.inner.awaited.take() {
-            ctx.cancel(timer);
+        // The reminder may have ended the previous host.
+        let is_suspect = |taken_over_ms| panics > 0 || due_ms <= taken_over_ms;
+        if self.inner.taken_over_ms.is_some_and(is_suspect) && !self.inner.reminders.has_name(&name)
+        {
+            self.count_reminder(name, panics, now_ms, ctx);
+            return Ok(());
         }
-        if let Some(due) = next {
-            let after = Duration::from_millis(due.saturating_sub(self.inner.entity_store.now_ms()));
-            self.inner.awaited = Some((due, ctx.after(after, Self::run_due_reminders)));
-        }
-    }
-
-    fn run_due_reminders(&mut self, ctx: &mut Context<Self>) {
-        self.inner.awaited = None;
-        self.inner.was_asked = true;
-        // Reminders that these handlers set are later than this, and wait for another turn.
-        let now_ms = self.inner.entity_store.now_ms();
-        while !self.inner.is_over() && !self.inner.has_queued_reminder() {
-            self.inner.journal.begin();
-            let due_ms = self.inner.journal.next_reminder();
-            let Some((name, panics)) = self.inner.journal.take_due(now_ms) else {
-                break;
-            };
-            if self.inner.journal.scheduled(&name).is_some() {
-                if self.run(ctx, |_, scope| scope.run_scheduled(&name, panics)).is_err() {
-                    return;
-                }
-                continue;
-            }
-            // The reminder may have ended the previous host.
-            let is_suspect = |taken_over_ms| panics > 0 || due_ms <= Some(taken_over_ms);
-            if self.inner.taken_over_ms.is_some_and(is_suspect)
-                && !self.inner.reminders.has_name(&name)
-            {
-                return self.count_reminder(name, panics, now_ms, ctx);
-            }
-            if self.run_reminder(name, panics, now_ms, ctx).is_err() {
-                return;
-            }
-        }
-        self.await_reminder(ctx);
+        self.run_reminder(name, panics, now_ms, ctx)
     }
 
     /// Runs a reminder that was taken from the journal.

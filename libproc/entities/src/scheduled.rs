@@ -2,7 +2,8 @@
 //!
 //! A step is a call to the outside. It starts when it is stored, runs beside the handlers of its entity, and is
 //! repeated until it succeeds. One commit then removes it and posts its result. So it runs at least once, and its
-//! result arrives exactly once.
+//! result arrives exactly once. A result for its own entity takes the place of the step as a due timer, so that it can
+//! be cancelled until its method runs.
 
 use std::any::Any;
 use std::panic::AssertUnwindSafe;
@@ -22,6 +23,7 @@ use crate::scope::Scope;
 use crate::shell::Inner;
 use crate::store::run_in_background;
 use crate::stuck::Stuck;
+use crate::timing::Delay;
 use crate::waiting::Work;
 
 /// Maximum duration of an attempt.
@@ -93,7 +95,7 @@ pub type PreparedStep =
     Result<Box<dyn FnOnce(Attempt) -> BoxFuture<'static, StepOutcome> + Send>, String>;
 
 /// Returns the pause after the failed attempt with this number, in milliseconds.
-fn pause_ms(attempt: u32) -> u64 {
+pub(crate) fn pause_ms(attempt: u32) -> u64 {
     (PAUSE_MS << attempt.saturating_sub(1).min(20)).min(PAUSE_MAX_MS)
 }
 
@@ -131,8 +133,8 @@ impl<A: Entity> Scope<'_, A> {
         let is_running = !inner.running_steps.insert(idempotency_key.clone());
         let number = earlier.saturating_add(u32::from(!is_running));
         // With the pause, a step that ends its host runs ever less often.
-        let lost_ms = inner.entity_store.now_ms() + LOST_MS.max(pause_ms(number));
-        inner.journal.attempt_again(name, number, lost_ms);
+        let lost = Delay::new(inner.entity_store.now_ms(), LOST_MS.max(pause_ms(number)));
+        inner.journal.attempt_again(name, number, lost);
         if is_running {
             return;
         }
@@ -170,8 +172,16 @@ impl<A: Entity> Scope<'_, A> {
         match outcome {
             Ok(result) => {
                 inner.journal.schedule(name, None);
-                if let Some(then) = then {
-                    inner.send_reply(&then, &result);
+                match then {
+                    Some(then) if inner.is_own_method(then.kind, &then.key) => {
+                        let body = then.body_with(&result).into();
+                        let task = Task::Post { kind: then.kind, key: then.key };
+                        let timer = Scheduled { task, message: then.message, body, then: None };
+                        let delay = Delay::new(inner.entity_store.now_ms(), 0);
+                        inner.journal.schedule(name, Some((timer, delay)));
+                    }
+                    Some(then) => inner.send_reply(&then, &result),
+                    None => {}
                 }
             }
             Err(error) => {
@@ -185,7 +195,11 @@ impl<A: Entity> Scope<'_, A> {
                     pause_s = pause_ms / 1000,
                     "a step has failed, and runs again after a pause"
                 );
-                inner.journal.attempt_again(name, attempts, inner.entity_store.now_ms() + pause_ms);
+                inner.journal.attempt_again(
+                    name,
+                    attempts,
+                    Delay::new(inner.entity_store.now_ms(), pause_ms),
+                );
                 let noted = inner.note_step(name, step, attempts, &error);
                 inner.hold(self.ctx, |_, ctx| run_in_background(ctx.node(), noted));
             }

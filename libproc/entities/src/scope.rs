@@ -10,6 +10,7 @@ use crate::erasing::Erase;
 use crate::error::EntityError;
 use crate::record::encode;
 use crate::shell::{Inner, Shell};
+use crate::timing::Delay;
 
 /// Stores events of an entity, and lets it send messages and start timers.
 ///
@@ -167,8 +168,8 @@ impl<A: Entity> Scope<'_, A> {
         }
         let after = u64::try_from(after.as_millis()).unwrap_or(u64::MAX);
         let after = after.max(1); // or a reminder that sets itself again would never yield
-        let due = self.inner.entity_store.now_ms().saturating_add(after);
-        self.inner.journal.remind(name, Some(due));
+        let delay = Delay::new(self.inner.entity_store.now_ms(), after);
+        self.inner.journal.remind(name, Some(delay));
     }
 
     /// Removes a reminder.

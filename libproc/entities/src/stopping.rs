@@ -26,7 +26,7 @@ const BACKGROUND: Duration = Duration::from_secs(2);
 const COUNTING_MS: u64 = 6000;
 
 /// Handles a stashed request.
-type Stashed<A> = Box<dyn FnOnce(&mut Shell<A>, &mut Context<Shell<A>>) + Send>;
+pub(crate) type Stashed<A> = Box<dyn FnOnce(&mut Shell<A>, &mut Context<Shell<A>>) + Send>;
 
 /// State of an entity that stops once its requests are answered.
 pub(crate) struct Finishing<A: Entity> {
@@ -89,8 +89,10 @@ impl<A: Entity> Shell<A> {
                 // A request that has waited for longer than the idle time is probably given up.
                 let is_awaited = self.owes_answer() && self.inner.was_asked;
                 let now_ms = self.inner.entity_store.now_ms();
-                let may_count =
-                    self.inner.taken_over_ms.is_some_and(|at_ms| now_ms < at_ms + COUNTING_MS);
+                let may_count = self
+                    .inner
+                    .taken_over_ms
+                    .is_some_and(|at_ms| now_ms.abs_diff(at_ms) < COUNTING_MS);
                 if self.inner.pending == self.inner.timers.repeated && !is_awaited && !may_count {
                     self.close(ctx);
                 }
@@ -110,19 +112,25 @@ impl<A: Entity> Shell<A> {
         }
     }
 
-    /// Handles a new request, unless the entity is finishing and stashes it.
-    pub(crate) fn respond_unless_finishing<M: Wire>(
+    /// Handles a request, unless it must wait for due timers or for the next instance. `continues`: work in progress
+    /// depends on it.
+    pub(crate) fn respond_in_turn<M: Wire>(
         &mut self,
         message: M,
         request: Option<RequestId>,
+        continues: bool,
         ctx: &mut Context<Self>,
     ) -> Soon<M::Result>
     where
         A: On<M>,
     {
-        let finishing = self.inner.finishing.as_mut();
-        let Some(stash) = finishing.and_then(|finishing| finishing.stash.as_mut()) else {
-            return self.respond_to_new(message, request, ctx);
+        let stash = match self.inner.finishing.as_deref_mut() {
+            Some(Finishing { stash: Some(stash), .. }) if !continues => stash,
+            _ => match self.inner.calls_behind_timers(ctx) {
+                Some(calls) => calls,
+                None if continues => return self.respond(message, request, ctx),
+                None => return self.respond_to_new(message, request, ctx),
+            },
         };
         if stash.len() >= HELD_MAX {
             return Soon::Later(Later::failed(AskError::Busy));
@@ -152,13 +160,18 @@ impl<A: Entity> Shell<A> {
                 finishing.stash = None;
                 return;
             };
-            respond(self, ctx);
+            match self.inner.calls_behind_timers(ctx) {
+                Some(calls) => calls.push_back(respond),
+                None => respond(self, ctx),
+            }
         }
     }
 
     /// Returns true if the entity has promised an answer that it has not sent yet.
     fn owes_answer(&self) -> bool {
-        Arc::strong_count(&self.inner.changes) > 1 || !self.inner.queued.is_empty()
+        Arc::strong_count(&self.inner.changes) > 1
+            || !self.inner.queued.is_empty()
+            || self.inner.alarm.has_calls()
     }
 
     /// Stops the entity if all its requests are answered or the time is over, and checks again later

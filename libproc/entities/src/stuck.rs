@@ -30,7 +30,7 @@ pub(crate) struct Stuck {
     pub(crate) what: Work,
     /// Name of the reminder. Empty for a start.
     pub(crate) name: String,
-    /// Name of the step that the reminder runs. Empty for other work.
+    /// Name of the step or the method that the reminder runs. Empty for other work.
     #[serde(default)]
     pub(crate) step: String,
     pub(crate) error: String,
@@ -66,7 +66,7 @@ impl Stuck {
     fn is_current(&self, record: &Record, now_ms: u64) -> bool {
         match self.what {
             Work::Start if record.is_blank() => {
-                record.epoch <= self.epoch && now_ms < self.last_ms + BLANK_MS
+                record.epoch <= self.epoch && now_ms.abs_diff(self.last_ms) < BLANK_MS
             }
             Work::Start => record.epoch <= self.epoch,
             Work::Other => true,

@@ -21,6 +21,7 @@ use crate::posting::check_limits;
 use crate::record::{decode, encode};
 use crate::scheduled::{Scheduled, Task};
 use crate::scope::Scope;
+use crate::timing::Delay;
 
 /// Size of a state from which each change is slow, and its maximum, in bytes. Each commit contains the whole state.
 const STATE_WARNING: usize = 64 << 10;
@@ -221,8 +222,9 @@ impl<A: Entity> Scope<'_, A> {
         };
         // Rounded up, because the clock is rounded down.
         let delay_ms = delay.map_or(0, |delay| delay.as_micros().div_ceil(1000) + 1);
-        let due_ms = inner.entity_store.now_ms().saturating_add(delay_ms.min(DELAY_MAX_MS) as u64);
-        journal.schedule(&name, Some((scheduled, due_ms)));
+        let from_ms = journal.handler_time(|| inner.entity_store.now_ms());
+        let due = Delay::new(from_ms, delay_ms.min(DELAY_MAX_MS) as u64);
+        journal.schedule(&name, Some((scheduled, due)));
         if is_step && delay.is_none() {
             self.run_scheduled(&name, 0);
         }

@@ -124,7 +124,7 @@ impl Waiting {
     }
 
     fn of_note(variable: &str, Noted { stuck, removal, .. }: Noted, now_ms: u64) -> Waiting {
-        let name = if stuck.what == Work::Step { stuck.step } else { stuck.name.clone() };
+        let name = if stuck.step.is_empty() { stuck.name.clone() } else { stuck.step };
         Waiting {
             reminder: matches!(stuck.what, Work::Reminder | Work::Step).then_some(stuck.name),
             age: Some(age(stuck.since_ms, now_ms)),

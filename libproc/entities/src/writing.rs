@@ -129,6 +129,9 @@ impl<A: Entity> Shell<A> {
             ctx.fail("the store is too slow: too many replies are waiting for events to be stored");
         }
         if self.inner.journal.is_settled() {
+            if self.inner.has_panicked() || self.inner.is_closing {
+                self.inner.report_due_timer();
+            }
             if let Some(panic) = self.inner.panic.take() {
                 resume_unwind(panic);
             }

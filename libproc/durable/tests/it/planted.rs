@@ -22,6 +22,10 @@ pub(crate) enum Fault {
     ChangingKeys,
     /// A host of an earlier release takes a record with delayed posts, and drops what it does not know.
     FirstFormat,
+    /// The order in which timers were set is not stored.
+    NoTimings,
+    /// Timers lose the names by which they are cancelled, as they would as posts.
+    LostNames,
 }
 
 #[derive(Clone)]
@@ -69,7 +73,13 @@ impl Unreliable {
 
     fn altered(&self, mut entry: Entry) -> Entry {
         let mut bytes = entry.value.to_vec();
+        while self.fault == Some(Fault::LostNames)
+            && let Some(at) = position(&bytes, "scheduled:=")
+        {
+            bytes[at] = b'X';
+        }
         let place = match self.fault {
+            Some(Fault::NoTimings) => position(&bytes, "timings"),
             // After the name and the two bytes that begin the text.
             Some(Fault::ChangingKeys) => position(&bytes, "idempotency_key").map(|at| at + 17),
             // The first letter of the field, not that of the names of its reminders.

@@ -42,6 +42,35 @@ impl Clock {
         cx.delete();
     }
 
+    /// Sets timers with one delay, after this number of posts to itself.
+    pub fn plan(&self, cx: &Cx<Self>, posts: u32, actions: Vec<String>, delay: Duration) {
+        for _ in 0..posts {
+            cx.me().ring("post".into());
+        }
+        for action in actions {
+            cx.me().act(action.clone()).after(delay).named(action);
+        }
+    }
+
+    fn act(&mut self, cx: &Cx<Self>, action: String) -> Result<(), Failure> {
+        self.rung.push(action.clone());
+        match action.as_str() {
+            "cancel" => cx.cancel("x"),
+            "replace" => self.set(cx, "x".into(), "new".into(), SECOND),
+            "delete" => cx.delete(),
+            "fail" => return Err(Failure::conflict("as requested")),
+            other => assert_ne!(other, "panic", "as requested"),
+        }
+        Ok(())
+    }
+
+    /// Starts a step that ends long before the last post, which may cancel it.
+    pub fn race(&self, cx: &Cx<Self>, cancels: String) {
+        self.plan(cx, 200, Vec::new(), SECOND);
+        cx.me().unset(cancels);
+        self.start(cx, "it".into(), Duration::ZERO);
+    }
+
     pub fn rung(&self) -> Vec<String> {
         self.rung.clone()
     }
@@ -95,6 +124,58 @@ fn delayed_posts_are_replaced_and_cancelled_by_name() {
         assert!(clock.erase(true).await.is_err(), "the step would never run");
         Ok(())
     });
+}
+
+fn words(text: &str) -> Vec<String> {
+    text.split_whitespace().map(str::to_owned).collect()
+}
+
+#[test]
+fn due_timers_run_in_order_and_can_still_be_cancelled() {
+    for (actions, expected, failures) in [
+        ("warn lock erase", "warn lock erase", 0),
+        ("cancel x y", "cancel y", 0),
+        ("replace x y", "replace y new", 0),
+        ("delete x", "", 0),
+        ("y fail panic x", "y x", 2),
+    ] {
+        clocks(&IsDown::default()).test(async |test| {
+            test.get::<Clock>("a").plan(0, words(actions), DAY).await?;
+            assert_eq!(rung_after(&test, DAY + 9 * SECOND).await, words(expected));
+            let rows = test.store().waiting(9).await.unwrap();
+            assert_eq!(rows.len(), failures);
+            for row in rows {
+                assert_eq!((row.what, &*row.name), (Work::FailedPost, "Act"));
+                assert!(test.store().discard(&row).await.unwrap());
+            }
+            Ok(())
+        });
+    }
+}
+
+#[test]
+fn overdue_timers_run_before_the_call_that_starts_their_entity() {
+    clocks(&IsDown::default()).test(async |test| {
+        let actions: Vec<String> = (0..150).map(|number| number.to_string()).collect();
+        test.get::<Clock>("a").plan(0, actions.clone(), DAY).await?;
+        for _ in 0..4 {
+            test.pass(DAY / 8).await;
+        }
+        tokio::time::advance(DAY).await;
+        assert_eq!(test.get::<Clock>("a").rung().await?, actions);
+        Ok(())
+    });
+}
+
+#[test]
+fn result_of_a_step_follows_earlier_posts_which_can_cancel_it() {
+    for (cancels, expected) in [("fetch", &[][..]), ("other", &["got it in attempt 1"])] {
+        clocks(&IsDown::default()).test(async |test| {
+            test.get::<Clock>("a").race(cancels.into()).await?;
+            assert_eq!(rung_after(&test, SECOND).await[200..], *expected);
+            Ok(())
+        });
+    }
 }
 
 #[test]

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use durable::entities::{Entities, Store};
+use durable::libproc::env::unix_ms;
 use durable::libproc::sim::{self, Simulation, World};
 use durable::libproc::{ClusterOptions, Node};
 use durable::prelude::*;
@@ -23,7 +24,7 @@ use crate::planted::{Fault, Stalling, Unreliable};
 const SECOND: Duration = Duration::from_secs(1);
 const HOSTS: [&str; 3] = ["a", "b", "c"];
 const KEYS: [&str; 3] = ["x", "y", "z"];
-/// Delay of the posts. Those of odd jobs are cancelled by the next job, if that comes in time.
+/// Delay of the timers. Odd jobs are cancelled at about that time, and some others when their steps end.
 const DELAY: Duration = Duration::from_secs(4);
 
 /// Each job posts to another worker, starts a step, and sets a delayed post.
@@ -40,7 +41,11 @@ struct Job {
     replies: u32,
     results: u32,
     alarms: u32,
-    is_cancelled: bool,
+    /// Numbers of alarms and results when the job was cancelled. `None`: it was not.
+    cancelled_at: Option<(u32, u32)>,
+    is_prepared: bool,
+    is_warned: bool,
+    was_overtaken: bool,
     was_early: bool,
     due: Option<SystemTime>,
 }
@@ -51,21 +56,47 @@ struct Outside(Arc<Mutex<BTreeMap<u32, BTreeSet<String>>>>);
 
 #[entity]
 impl Worker {
-    pub fn begin(&mut self, cx: &Cx<Self>, job: u32, other: String) -> Result<(), Failure> {
-        let is_pending = |it: &Job| it.due > Some(cx.now() + SECOND);
-        if let Some((earlier, it)) =
-            self.jobs.iter_mut().find(|(n, it)| *n % 2 == 1 && is_pending(it))
+    pub fn begin(
+        &mut self,
+        cx: &Cx<Self>,
+        job: u32,
+        other: String,
+        sent: SystemTime,
+    ) -> Result<(), Failure> {
+        for earlier in
+            self.jobs.values_mut().filter(|it| it.alarms == 0 && it.cancelled_at.is_none())
         {
-            cx.cancel(earlier.to_string());
-            it.is_cancelled = true;
+            earlier.was_overtaken |= earlier.due.is_some_and(|due| due + SECOND / 10 < sent);
         }
         let own = self.jobs.entry(job).or_default();
         (own.starts, own.due) = (own.starts + 1, Some(cx.now() + DELAY));
         cx.post::<Worker>(other).serve(job).then(cx.me().replied(job));
-        cx.me().call(job).then(cx.me().called());
+        cx.me().prepare(job);
+        cx.me().call(job).named(format!("call {job}")).then(cx.me().called());
+        if job % 2 == 1 {
+            cx.me().cancel(job).after(DELAY - SECOND / 20 * (job % 3));
+        } else if job % 12 == 6 {
+            cx.me().cancel(job).after(SECOND + SECOND / 20 * (job % 5));
+        }
+        cx.me().warn(job).after(DELAY).named(format!("warn {job}"));
         cx.me().alarm(job).after(DELAY).named(job.to_string());
         assert!(!job.is_multiple_of(11), "as requested");
         if job.is_multiple_of(7) { Err(Failure::conflict("as requested")) } else { Ok(()) }
+    }
+
+    fn prepare(&mut self, job: u32) {
+        self.jobs.entry(job).or_default().is_prepared = true;
+    }
+
+    fn warn(&mut self, job: u32) {
+        self.jobs.entry(job).or_default().is_warned = true;
+    }
+
+    fn cancel(&mut self, cx: &Cx<Self>, job: u32) {
+        cx.cancel(job.to_string());
+        cx.cancel(format!("call {job}"));
+        let job = self.jobs.entry(job).or_default();
+        job.cancelled_at = Some((job.alarms, job.results));
     }
 
     fn serve(&mut self, job: u32) -> Result<(), Failure> {
@@ -86,12 +117,15 @@ impl Worker {
     }
 
     fn called(&mut self, #[reply] job: u32) {
-        self.jobs.entry(job).or_default().results += 1;
+        let job = self.jobs.entry(job).or_default();
+        job.results += 1;
+        job.was_overtaken |= !job.is_prepared;
     }
 
     fn alarm(&mut self, cx: &Cx<Self>, job: u32) {
         let job = self.jobs.entry(job).or_default();
         job.alarms += 1;
+        job.was_overtaken |= !job.is_prepared || !job.is_warned;
         // The simulated hosts read their clocks up to one step apart.
         job.was_early |= Some(cx.now() + SECOND / 10) < job.due;
     }
@@ -167,7 +201,8 @@ fn violations(seed: u64, fault: Option<Fault>) -> BTreeSet<&'static str> {
             let mut calls = Vec::new();
             for job in (1..).take_while(|_| !is_over.get()) {
                 let (key, other) = (KEYS[job as usize % 3], KEYS[job as usize / 3 % 3]);
-                let call = client.get::<Worker>(key).begin(job, other.into());
+                let sent = SystemTime::UNIX_EPOCH + Duration::from_millis(unix_ms());
+                let call = client.get::<Worker>(key).begin(job, other.into(), sent);
                 calls.push((job, tokio::task::spawn_local(call.into_future())));
                 sleep(SECOND / 3).await;
             }
@@ -230,12 +265,14 @@ fn check(
             "a post is handled once, and its `Err` changes nothing",
         );
         require(job.replies == starts, "each post with `then` gets one reply");
+        require(!job.was_overtaken, "timers run in order, after own posts and before later calls");
+        if let Some(before) = job.cancelled_at {
+            require((job.alarms, job.results) == before, "no cancelled timer or result arrives");
+            continue;
+        }
         require(keys == starts, "a step starts after its commit, and keeps its key");
         require(job.results == starts, "a step delivers one result");
-        require(
-            job.alarms == starts * u32::from(!job.is_cancelled) && !job.was_early,
-            "a delayed post arrives once, in time",
-        );
+        require(job.alarms == starts && !job.was_early, "a delayed post arrives once, in time");
     }
     violated
 }
@@ -251,6 +288,8 @@ fn planted_faults_are_found() {
         (Fault::StateApart, "replies match the stored state"),
         (Fault::RepliesApart, "each post with `then` gets one reply"),
         (Fault::ChangingKeys, "a step starts after its commit, and keeps its key"),
+        (Fault::NoTimings, "timers run in order, after own posts and before later calls"),
+        (Fault::LostNames, "no cancelled timer or result arrives"),
         (Fault::FirstFormat, "a delayed post arrives once, in time"),
     ] {
         let is_found = (1..=8).any(|seed| violations(seed, Some(fault)).contains(property));
@@ -323,6 +362,57 @@ fn call_that_ends_its_hosts_is_given_up_after_two() {
                 }
             }
             assert_eq!((call.await.unwrap().unwrap_err().status(), crashes), (504, 2));
+        });
+    });
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Mine {
+    log: Vec<String>,
+}
+
+#[entity]
+impl Mine {
+    pub fn arm(&self, cx: &Cx<Self>) {
+        cx.me().note("before".into()).after(SECOND);
+        cx.me().explode().after(SECOND);
+        cx.me().note("after".into()).after(SECOND);
+    }
+
+    fn note(&mut self, text: String) {
+        self.log.push(text);
+    }
+
+    fn explode(&mut self) {
+        self.log.push("boom".into());
+    }
+}
+
+#[test]
+fn timer_that_ends_its_hosts_becomes_a_failed_post() {
+    sim::check(sim::seeds(1), |seed| {
+        Simulation::new(seed).step(SECOND / 50).run(async |world| {
+            let storage = Stalling::new(MemoryStorage::default());
+            let (node, client) =
+                start(&world, storage.clone(), || App::new("mines").entity::<Mine>()).await;
+            storage.stall_commits_with("boom");
+            client.get::<Mine>("x").arm().await.unwrap();
+            let mut crashes = 0;
+            for _ in 0..70 {
+                world.sleep(SECOND).await;
+                if storage.take_stalled() {
+                    let address =
+                        Entities::<Mine>::of(&node).whereis("x").await.unwrap().upid().address();
+                    let host = HOSTS.into_iter().find(|it| world.address(it) == address).unwrap();
+                    world.crash(host).await;
+                    world.bounce(host).await;
+                    crashes += 1;
+                }
+            }
+            let store = Store::with(&node, storage);
+            let failed = store.failed_posts::<Mine>(9).await.unwrap();
+            assert_eq!((crashes, failed.len()), (4, 1));
+            assert_eq!(store.read::<Mine>("x").await.unwrap().unwrap().log, ["before", "after"]);
         });
     });
 }

@@ -378,3 +378,22 @@ fn version_that_would_lose_a_stored_argument_is_refused() {
     }
     assert_eq!(deposit!(charging, &storage).unwrap(), 1);
 }
+
+#[test]
+fn timer_from_a_clock_that_was_a_year_ahead_runs_after_its_delay() {
+    let storage = MemoryStorage::default();
+    serve::<scheduling::Account, _>(&storage, async |bank| {
+        tokio::time::advance(Duration::from_secs(365 * 24 * 3600)).await;
+        bank.get::<scheduling::Account>("a").later().await
+    })
+    .unwrap();
+    // Each run begins at the real time. No call starts the entity.
+    let pending = serve::<scheduling::Account, _>(&storage, async |bank| {
+        tokio::time::sleep(Duration::from_secs(10)).await;
+        let pending = bank.store().next_work().await.unwrap().unwrap();
+        tokio::time::advance(pending).await;
+        Ok(pending.as_secs())
+    });
+    assert!((3590..3600).contains(&pending.unwrap()));
+    assert_eq!(deposit!(plain, &storage).unwrap(), 6);
+}

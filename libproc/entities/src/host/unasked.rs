@@ -34,15 +34,23 @@ impl Host {
 
     /// Starts an entity on the host where it belongs, or on another one that can run it.
     pub(super) fn start_anywhere(&self, key: String, ctx: &mut Context<Self>) {
-        ctx.defer_movable(self.starting(key, ctx), |_, (), _| {});
+        ctx.defer_movable(self.starting(key, ctx), |_, _, _| {});
     }
 
-    fn starting(&self, key: String, ctx: &Context<Self>) -> impl Future<Output = ()> + use<> {
+    /// Returns a future that starts an entity, and yields true if it runs.
+    pub(super) fn starting(
+        &self,
+        key: String,
+        ctx: &Context<Self>,
+    ) -> impl Future<Output = bool> + use<> {
         let router = self.entity_store.router(ctx.node(), self.kind.name);
         async move {
-            if let Err(error) = router.find(&key, Instant::now() + START).await {
-                tracing::warn!(%error, "cannot start an entity, trying again later");
-            }
+            let found = router.find(&key, Instant::now() + START).await;
+            found
+                .inspect_err(
+                    |error| tracing::warn!(%error, "cannot start an entity, trying again later"),
+                )
+                .is_ok()
         }
     }
 

@@ -6,6 +6,7 @@ use state::{Change, Version};
 use super::{Journal, Stored};
 use crate::level::Level;
 use crate::record::set;
+use crate::reminders;
 
 impl Journal {
     /// Makes a write necessary if these variables do not fit the record, because another version has stored it.
@@ -58,9 +59,9 @@ impl Journal {
                     .map(|(time_ms, expected)| Change::Expunge { name: name(time_ms), expected }),
             );
             stored.due = next.map(|time_ms| (time_ms, Version::fresh()));
-            changes.extend(
-                stored.due.map(|(time_ms, version)| set(&name(time_ms), version, Vec::new(), None)),
-            );
+            changes.extend(stored.due.map(|(time_ms, version)| {
+                set(&name(time_ms), version, reminders::value_for(&self.record), None)
+            }));
         }
         if let Some(json) = self.json.take() {
             let version = Version::fresh();

@@ -183,6 +183,7 @@ impl Record {
             panics,
             raised_at,
             scheduled,
+            timings,
             json_at,
             format,
         } = self;
@@ -198,6 +199,7 @@ impl Record {
             !panics.is_empty(),
             raised_at.is_some(),
             !scheduled.is_empty(),
+            !timings.is_empty(),
             json_at.is_some(),
         ];
         to.fields(11 + optional.into_iter().filter(|is_present| *is_present).count());
@@ -224,6 +226,9 @@ impl Record {
         }
         if !scheduled.is_empty() {
             to.field(b"scheduled").value(scheduled);
+        }
+        if !timings.is_empty() {
+            to.field(b"timings").value(timings);
         }
         if let Some(json_at) = json_at {
             to.field(b"json_at").number(*json_at);
@@ -311,6 +316,10 @@ mod tests {
                 panics: has(5).then(|| ("a".to_owned(), 10)).into_iter().collect(),
                 raised_at: has(6).then_some(11),
                 scheduled: has(7).then(|| ("a".to_owned(), step.clone())).into_iter().collect(),
+                timings: has(7)
+                    .then(|| ("a".to_owned(), (1, 2, 3, 4).into()))
+                    .into_iter()
+                    .collect(),
                 json_at: has(8).then_some(12),
                 format: 13,
             };

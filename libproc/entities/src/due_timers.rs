@@ -1,0 +1,307 @@
+//! Runs the due timers of an entity in batches: by time and then by creation, after the entity's earlier posts to itself,
+//! and before later calls.
+//!
+//! A timer for a method of its own entity stays in the record until that method runs, and the same commit removes it.
+//! So cancelling or replacing it always wins.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use libproc::prelude::*;
+
+use crate::attempts::{Attempt, Turn};
+use crate::clock::Reading;
+use crate::entity::Entity;
+use crate::inbox::OwnPosts;
+use crate::journal::DueTimer;
+use crate::origin::Origin;
+use crate::scheduled::{Scheduled, Task, pause_ms};
+use crate::shell::{Inner, Shell};
+use crate::stopping::Stashed;
+use crate::store::run_in_background;
+use crate::stuck::Stuck;
+use crate::timing::Delay;
+use crate::waiting::Work;
+
+/// Maximum number of methods that a batch runs before it waits for the store. Bounds the size of a commit.
+const METHODS_MAX: usize = 64;
+/// Number of unstored changes above which a batch waits for the store. Slows down a timer that keeps setting itself.
+const UNSTORED_MAX: u64 = 256;
+
+/// Progress of an entity with its timers.
+#[derive(Default)]
+pub(crate) enum Alarm<A: Entity> {
+    #[default]
+    Off,
+    /// The next timer is due at this time, in milliseconds since 1970.
+    Set {
+        due_ms: u64,
+        timer: Timer,
+        clock: Reading,
+    },
+    Ringing(Box<Batch<A>>),
+}
+
+/// The timers that were due at one moment, and the calls that wait for them.
+pub(crate) struct Batch<A: Entity> {
+    timers: VecDeque<DueTimer>,
+    calls: VecDeque<Stashed<A>>,
+    /// Number of calls that had arrived at that moment. The others also wait for the next batch.
+    earlier_calls: usize,
+    /// Set while the first timer may run alone on its host.
+    turn: Option<Turn>,
+}
+
+impl<A: Entity> Alarm<A> {
+    fn batch(&mut self) -> Option<&mut Batch<A>> {
+        match self {
+            Alarm::Ringing(batch) => Some(batch),
+            Alarm::Off | Alarm::Set { .. } => None,
+        }
+    }
+
+    pub(crate) fn has_calls(&self) -> bool {
+        matches!(self, Alarm::Ringing(batch) if !batch.calls.is_empty())
+    }
+
+    /// Turns off an alarm that is set. Returns the time that the clock would show without the corrections since then.
+    fn cancel(&mut self, ctx: &mut Context<Shell<A>>) -> Option<u64> {
+        let Alarm::Set { timer, clock, .. } = *self else { return None };
+        *self = Alarm::Off;
+        ctx.cancel(timer);
+        Some(clock.uncorrected_ms())
+    }
+
+    /// Makes calls wait from now on. Returns the same as [`cancel`](Alarm::cancel).
+    fn ring(&mut self, ctx: &mut Context<Shell<A>>) -> Option<u64> {
+        let uncorrected_ms = self.cancel(ctx);
+        if matches!(self, Alarm::Off) {
+            let (timers, calls) = Default::default();
+            *self = Alarm::Ringing(Box::new(Batch { timers, calls, earlier_calls: 0, turn: None }));
+        }
+        uncorrected_ms
+    }
+}
+
+impl<A: Entity> Inner<A> {
+    /// Returns the queue in which a new call must wait for due timers. `None`: it can run now.
+    pub(crate) fn calls_behind_timers(
+        &mut self,
+        ctx: &mut Context<Shell<A>>,
+    ) -> Option<&mut VecDeque<Stashed<A>>> {
+        A::METHODS?;
+        if matches!(self.alarm, Alarm::Set { due_ms, .. } if due_ms <= self.entity_store.now_ms()) {
+            self.alarm.ring(ctx);
+            ctx.local().run(Shell::begin_batch);
+        }
+        self.alarm.batch().map(|batch| &mut batch.calls)
+    }
+
+    /// Asks the host to start the entity again if it ends although a timer for one of its methods is due.
+    pub(crate) fn report_due_timer(&self) {
+        let due = self.journal.due_timers(self.entity_store.now_ms());
+        if !self.journal.is_deleted() && due.iter().any(|timer| self.is_own_timer(timer)) {
+            let key = self.key.clone();
+            self.host.run(move |host, _| host.leaves_timer(&key));
+        }
+    }
+
+    fn is_own_timer(&self, timer: &DueTimer) -> bool {
+        let task = self.journal.scheduled(&timer.name).map(|scheduled| &scheduled.task);
+        matches!(task, Some(Task::Post { kind, key }) if self.is_own_method(kind, key))
+    }
+
+    /// Sets a timer again that this version cannot decode, and lists it for operators.
+    fn postpone_unreadable(
+        &mut self,
+        (name, timer): (&str, Scheduled),
+        attempts: u32,
+        error: &str,
+        ctx: &mut Context<Shell<A>>,
+    ) {
+        tracing::warn!(upid = %ctx.upid(), error, "a timer cannot run: upgrade this host, or drop the timer");
+        let mut stuck = Stuck::new(Work::Reminder, name, error, attempts, self.journal.epoch());
+        stuck.step.clone_from(&timer.message);
+        let pause = Delay::new(self.entity_store.now_ms(), pause_ms(attempts));
+        self.journal.schedule(name, Some((timer, pause)));
+        self.journal.attempt_again(name, attempts, pause);
+        let noted = self.entity_store.note_stuck(A::KIND, &self.key, stuck);
+        self.hold(ctx, |_, ctx| run_in_background(ctx.node(), noted));
+    }
+}
+
+impl<A: Entity> Shell<A> {
+    /// Sets the alarm for the next timer. If the entity is stopped before, its host starts it again in time.
+    pub(crate) fn await_reminder(&mut self, ctx: &mut Context<Self>) {
+        let inner = &mut self.inner;
+        let awaited = match inner.alarm {
+            Alarm::Off => None,
+            Alarm::Set { due_ms, .. } => Some(due_ms),
+            Alarm::Ringing(_) => return,
+        };
+        let next = inner
+            .journal
+            .next_reminder()
+            .filter(|_| !inner.is_over() && !inner.has_queued_reminder());
+        if next == awaited {
+            return;
+        }
+        inner.alarm.cancel(ctx);
+        if let Some(due_ms) = next {
+            let now_ms = inner.entity_store.now_ms();
+            let timer =
+                ctx.after(Duration::from_millis(due_ms.saturating_sub(now_ms)), Self::begin_batch);
+            inner.alarm = Alarm::Set { due_ms, timer, clock: Reading::new(now_ms) };
+        }
+    }
+
+    /// Adapts the timers and the alarm to a clock that may have been corrected.
+    pub(crate) fn follow_clock(&mut self, ctx: &mut Context<Self>) {
+        let uncorrected_ms = self.inner.alarm.cancel(ctx);
+        self.adapt_timers(uncorrected_ms, ctx);
+        self.await_reminder(ctx);
+    }
+
+    /// Adapts the timers to the current time, and returns that time.
+    fn adapt_timers(&mut self, uncorrected_ms: Option<u64>, ctx: &mut Context<Self>) -> u64 {
+        let now_ms = self.inner.entity_store.now_ms();
+        if !self.inner.is_over() && self.inner.journal.follow_clock(now_ms, uncorrected_ms) {
+            self.write(ctx);
+        }
+        now_ms
+    }
+
+    fn begin_batch(&mut self, ctx: &mut Context<Self>) {
+        self.inner.was_asked = true;
+        let uncorrected_ms = self.inner.alarm.ring(ctx);
+        let now_ms = self.adapt_timers(uncorrected_ms, ctx);
+        let timers = self.inner.journal.due_timers(now_ms);
+        let runs_methods = timers.iter().any(|timer| self.inner.is_own_timer(timer));
+        let Some(batch) = self.inner.alarm.batch() else { return };
+        (batch.timers, batch.earlier_calls) = (timers.into(), batch.calls.len());
+        // After a takeover, a timer may end this host too. The next one can only count its attempts if it is stored.
+        let awaits_store =
+            self.inner.taken_over_ms.is_some() || self.inner.journal.unstored() > UNSTORED_MAX;
+        if runs_methods && self.inner.inbox.own != OwnPosts::Handled {
+            self.inner.handle_own_posts(ctx);
+        } else if runs_methods && awaits_store {
+            self.run_batch_when_stored(ctx);
+        } else {
+            self.run_batch(ctx);
+        }
+    }
+
+    fn run_batch_when_stored(&mut self, ctx: &mut Context<Self>) {
+        self.inner.hold(ctx, |_, ctx| ctx.local().run(Shell::run_batch));
+        self.write(ctx);
+    }
+
+    /// Runs the remaining timers of the batch, and then its calls. If the entity ends first, the callers repeat these
+    /// for its next instance.
+    pub(crate) fn run_batch(&mut self, ctx: &mut Context<Self>) {
+        let mut methods = 0;
+        while !self.inner.has_queued_reminder()
+            && let Some(batch) = self.inner.alarm.batch()
+            && let Some(timer) = batch.timers.pop_front()
+        {
+            let turn = batch.turn.take();
+            if self.inner.is_over() {
+                return;
+            }
+            if !self.inner.journal.is_current(&timer) {
+                continue;
+            }
+            let continues = if self.inner.is_own_timer(&timer) {
+                methods += 1;
+                !self.inner.is_closing && self.attempt_timer(timer, ctx)
+            } else {
+                self.run_due(timer, ctx) != Err(AskError::NoProcess)
+            };
+            if let Some(turn) = turn {
+                self.inner.hold(ctx, |_, _| drop(turn));
+            }
+            if !continues {
+                return;
+            }
+            if methods == METHODS_MAX {
+                return self.run_batch_when_stored(ctx);
+            }
+        }
+        if !self.inner.is_over() {
+            self.end_batch(ctx);
+        }
+    }
+
+    fn end_batch(&mut self, ctx: &mut Context<Self>) {
+        let Some(batch) = self.inner.alarm.batch() else { return };
+        let calls: Vec<_> = batch.calls.drain(..std::mem::take(&mut batch.earlier_calls)).collect();
+        match batch.calls.is_empty() {
+            true => self.inner.alarm = Alarm::Off,
+            false => ctx.local().run(Shell::begin_batch),
+        }
+        calls.into_iter().for_each(|call| call(self, ctx));
+        self.await_reminder(ctx);
+    }
+
+    /// Runs the method of a timer, unless its [attempt](crate::attempts) must be counted first. Returns true if the batch
+    /// can continue now.
+    fn attempt_timer(&mut self, mut timer: DueTimer, ctx: &mut Context<Self>) -> bool {
+        let inner = &mut self.inner;
+        let attempts = inner.journal.counted_attempts(&timer.name);
+        match Attempt::after(attempts, timer.is_counted, inner.taken_over_ms.is_some()) {
+            Attempt::Run if attempts == 0 && inner.is_suspect(timer.due_ms) => {
+                let Some(batch) = inner.alarm.batch() else { return false };
+                batch.timers.push_front(timer);
+                for timer in batch.timers.iter_mut().take(METHODS_MAX) {
+                    if inner.journal.counted_attempts(&timer.name) == 0 {
+                        inner.journal.count_attempt(timer);
+                    }
+                }
+                self.run_batch_when_stored(ctx);
+                false
+            }
+            Attempt::CountAlone => {
+                ctx.defer_movable(inner.request_turn(ctx), |shell, turn, ctx| {
+                    let is_over = shell.inner.is_over();
+                    let Some(batch) = shell.inner.alarm.batch().filter(|_| !is_over) else {
+                        return;
+                    };
+                    shell.inner.journal.count_attempt(&mut timer);
+                    batch.timers.push_front(timer);
+                    batch.turn = turn.ok();
+                    shell.run_batch_when_stored(ctx);
+                });
+                false
+            }
+            Attempt::Run => self.deliver_timer(&timer.name, None, ctx),
+            Attempt::Fail(error) => self.deliver_timer(&timer.name, Some(&error), ctx),
+        }
+    }
+
+    /// Removes a timer and runs its method. With a `failure`, it becomes a failed post instead. Returns false if the
+    /// entity has lost its lease, and so stores nothing more.
+    fn deliver_timer(
+        &mut self,
+        name: &str,
+        failure: Option<&str>,
+        ctx: &mut Context<Self>,
+    ) -> bool {
+        let inner = &mut self.inner;
+        let Some(timer) = inner.journal.scheduled(name).cloned() else { return true };
+        let attempts = inner.journal.failures_of(name).saturating_add(1);
+        // No write begins before the method has returned, and its failure does not undo this.
+        inner.journal.schedule(name, None);
+        let letter = inner.letter(timer.message.clone(), timer.body.clone(), timer.then.clone());
+        inner.origin = Some(Origin::Timer(Box::new(letter)));
+        if let Some(error) = failure {
+            inner.record_failure(error, ctx);
+        } else {
+            let handled = self.handle_stored(&timer.message, &timer.body, ctx);
+            let has_run = self.inner.origin.take().is_none();
+            let Err(error) = handled else { return has_run };
+            self.inner.postpone_unreadable((name, timer), attempts, &error, ctx);
+        }
+        self.write(ctx);
+        true
+    }
+}

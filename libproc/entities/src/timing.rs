@@ -1,0 +1,125 @@
+//! When a timer was set, and how its due time follows a clock that is set back. Performs no I/O.
+//!
+//! A timer that appears to be set in the future would be late by the whole correction, which may be years. It is moved
+//! to an earlier time instead. Its [`Timing`] is kept, so the move is undone if the clock returns.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::clock::CORRECTION_MS;
+
+/// The delay of a timer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Delay {
+    /// When the timer was set, in milliseconds since 1970.
+    pub(crate) from_ms: u64,
+    pub(crate) length_ms: u64,
+}
+
+impl Delay {
+    pub(crate) fn new(from_ms: u64, length_ms: u64) -> Delay {
+        Delay { from_ms, length_ms }
+    }
+
+    pub(crate) fn due_ms(self) -> u64 {
+        self.from_ms.saturating_add(self.length_ms)
+    }
+}
+
+/// Stored details of a timer. Releases up to 0.1.6 ignore them, and drop them with their next write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "Compact", into = "Compact")]
+pub(crate) struct Timing {
+    /// Higher for timers of the same entity that were set later.
+    pub(crate) sequence: u64,
+    pub(crate) delay: Delay,
+    /// Number of attempts that were counted because its method may have ended a host.
+    pub(crate) attempts: u32,
+}
+
+/// A [`Timing`] without the names of its fields, because each commit of an entity contains all its timers.
+type Compact = (u64, u64, u64, u32);
+
+impl From<Compact> for Timing {
+    fn from((sequence, from_ms, length_ms, attempts): Compact) -> Timing {
+        Timing { sequence, delay: Delay { from_ms, length_ms }, attempts }
+    }
+}
+
+impl From<Timing> for Compact {
+    fn from(Timing { sequence, delay, attempts }: Timing) -> Compact {
+        (sequence, delay.from_ms, delay.length_ms, attempts)
+    }
+}
+
+/// Returns true if the clock was set back since it showed `then_ms`.
+pub(crate) fn is_set_back(then_ms: u64, now_ms: u64) -> bool {
+    then_ms > now_ms + CORRECTION_MS
+}
+
+/// Adapts the due times of an entity to the clock. Returns true if one has changed. `uncorrected_ms` is the time that
+/// the clock would show without its last correction, if that is known.
+pub(crate) fn follow_clock(
+    due: &mut BTreeMap<String, u64>,
+    timings: &BTreeMap<String, Timing>,
+    now_ms: u64,
+    uncorrected_ms: Option<u64>,
+) -> bool {
+    // Timers that were not moved yet move by the same amount, and so keep their order.
+    let unmoved = timings.iter().filter(|(name, it)| due.get(*name) == Some(&it.delay.due_ms()));
+    let reached_ms = unmoved.map(|(_, it)| it.delay.from_ms).chain(uncorrected_ms).max();
+    let correction_ms = reached_ms.unwrap_or(now_ms).saturating_sub(now_ms);
+    let mut has_changed = false;
+    for (name, Timing { delay, .. }) in timings {
+        let Some(due_ms) = due.get_mut(name) else { continue };
+        let adapted_ms = if !is_set_back(delay.from_ms, now_ms) {
+            delay.due_ms()
+        } else if *due_ms == delay.due_ms() {
+            due_ms.saturating_sub(correction_ms)
+        } else {
+            now_ms.saturating_add(delay.length_ms).min(*due_ms)
+        };
+        has_changed |= std::mem::replace(due_ms, adapted_ms) != adapted_ms;
+    }
+    has_changed
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the due times of timers after the clock has shown these times. All numbers are seconds.
+    fn due_after(delays: &[(u64, u64)], readings: &[(u64, Option<u64>)]) -> Vec<u64> {
+        let (mut due, mut timings) = (BTreeMap::new(), BTreeMap::new());
+        for (sequence, (from, length)) in (0..).zip(delays) {
+            let timing = Timing::from((sequence, from * 1000, length * 1000, 0));
+            due.insert(sequence.to_string(), timing.delay.due_ms());
+            timings.insert(sequence.to_string(), timing);
+        }
+        for (now, uncorrected) in readings {
+            follow_clock(&mut due, &timings, now * 1000, uncorrected.map(|it| it * 1000));
+        }
+        due.values().map(|due_ms| due_ms / 1000).collect()
+    }
+
+    #[test]
+    fn timers_from_the_future_move_together() {
+        let delays = [(900, 10), (908, 5), (50, 2000)];
+        assert_eq!(due_after(&delays, &[(909, None)]), [910, 913, 2050]);
+        assert_eq!(due_after(&delays, &[(100, None)]), [102, 105, 2050]);
+        assert_eq!(due_after(&delays, &[(100, Some(909))]), [101, 104, 2050]);
+        assert_eq!(due_after(&delays, &[(100, None), (101, None)]), [102, 105, 2050]);
+        assert_eq!(due_after(&delays, &[(100, None), (60, None)]), [70, 65, 2050]);
+    }
+
+    #[test]
+    fn clock_that_returns_does_not_make_timers_early() {
+        assert_eq!(due_after(&[(900, 50)], &[(0, None), (910, Some(5))]), [950]);
+    }
+
+    #[test]
+    fn earlier_correction_does_not_apply_to_later_timers() {
+        assert_eq!(due_after(&[(900, 50), (100, 30)], &[(100, None), (90, None)]), [140, 120]);
+    }
+}
