@@ -60,7 +60,7 @@ pub(crate) fn run(app: App, arguments: impl Iterator<Item = OsString>) -> Result
             Action::Admin(task) => admin::run(&app, &options.store, task).await,
             Action::Waiting(decision) => {
                 let (_node, store) = open(&app, Node::builder().workers(1), &options.store).await?;
-                waiting::run(&store, *decision).await
+                waiting::run(&store, &app.kinds.for_check(), *decision).await
             }
         }
     })

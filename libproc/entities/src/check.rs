@@ -98,7 +98,7 @@ pub enum CheckError {
     },
     /// A delayed post or a step of an entity does not fit this program.
     #[error(
-        "{kind}/{key} has a delayed post or a step that cannot be read: {error}: keep its method as it is until all of them have run"
+        "{kind}/{key} has a delayed post or a step that cannot be read: {error}: keep its method as it is until all of them have run, or drop them: run this version with --drop, or use `tepui actors show NAME --timers KIND/METHOD --drop`"
     )]
     #[non_exhaustive]
     UnreadableScheduled {
@@ -302,6 +302,12 @@ impl Kinds {
             },
         }
         self.check_continuation(then.as_ref())
+    }
+
+    /// Returns why this version cannot run a timer or a step of an entity of this kind. `None`: it can, or it lacks the
+    /// whole kind.
+    pub(crate) fn unreadable_timer(&self, kind: &str, timer: &Scheduled) -> Option<String> {
+        self.check_scheduled(self.0.get(kind)?, timer).err()
     }
 
     /// Adds the kind `A`.

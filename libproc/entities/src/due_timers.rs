@@ -1,5 +1,5 @@
-//! Runs the due timers of an entity in batches: by time and then by creation, after the entity's earlier posts to itself,
-//! and before later calls.
+//! Runs the due timers of an entity in batches: by time and then by creation, after the entity's earlier posts to
+//! itself, and before later calls.
 //!
 //! A timer for a method of its own entity stays in the record until that method runs, and the same commit removes it.
 //! So cancelling or replacing it always wins.
@@ -243,8 +243,8 @@ impl<A: Entity> Shell<A> {
         self.await_reminder(ctx);
     }
 
-    /// Runs the method of a timer, unless its [attempt](crate::attempts) must be counted first. Returns true if the batch
-    /// can continue now.
+    /// Runs the method of a timer, unless its [attempt](crate::attempts) must be counted first. Returns true if the
+    /// batch can continue now.
     fn attempt_timer(&mut self, mut timer: DueTimer, ctx: &mut Context<Self>) -> bool {
         let inner = &mut self.inner;
         let attempts = inner.journal.counted_attempts(&timer.name);

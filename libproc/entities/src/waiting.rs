@@ -1,6 +1,8 @@
 //! Lists the work that waits or has failed, and retries or discards it. Needs neither hosts nor the types of the
 //! entities.
 
+mod timers;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -70,7 +72,8 @@ pub struct Waiting {
     pub name: String,
     /// Sender of a post, as `KIND/KEY`. `None` for other work.
     pub from: Option<String>,
-    /// Time since the work was posted, became due or first failed. `None`: an earlier release has posted it.
+    /// Time since the work was posted, became due or first failed. `None`: an earlier release has posted it, or it
+    /// is a pending timer.
     pub age: Option<Duration>,
     /// Number of recorded attempts. Those of a post are recorded if it fails, or after its host has ended.
     pub attempts: u32,
@@ -82,6 +85,8 @@ pub struct Waiting {
     removal: Option<Change>,
     /// `None`: the work is not a letter, or has the format of a later release.
     posted: Option<Posted>,
+    /// Set for a timer or a step that is listed because of its method.
+    pending: Option<Scheduled>,
 }
 
 impl Waiting {
@@ -103,6 +108,7 @@ impl Waiting {
             reminder: None,
             removal: None,
             posted: None,
+            pending: None,
         }
     }
 
@@ -278,7 +284,7 @@ impl Store {
         let now_ms = self.entity_store().now_ms();
         let changes = match (work.what, &work.posted) {
             (Work::FailedPost, Some(posted)) => posted.retried(now_ms).into(),
-            (Work::Reminder | Work::Step, _) if work.error.is_some() => {
+            (Work::Reminder | Work::Step, _) if work.removal.is_some() => {
                 order(work, Order::Retry, now_ms)
             }
             _ => return Ok(false),
@@ -292,6 +298,9 @@ impl Store {
     /// # Errors
     /// [`StorageError`] if the store cannot be written. Calling this again is safe.
     pub async fn discard(&self, work: &Waiting) -> Result<bool, StorageError> {
+        if work.pending.is_some() {
+            return self.entity_store().drop_timer(work).await;
+        }
         let changes = match work.what {
             Work::Reminder | Work::Step => {
                 order(work, Order::Discard, self.entity_store().now_ms())

@@ -1,13 +1,21 @@
 //! `--waiting`, `--retry` and `--drop` of a program that runs without a cluster.
 
-use entities::{Store, Waiting};
+use std::collections::BTreeSet;
+
+use entities::{Kinds, Store, Waiting};
 
 use super::options::Decision;
 use crate::error::Result;
 
-/// Lists the stored work that has failed or is late, and applies a decision to all of it that has failed.
-pub(super) async fn run(store: &Store, decision: Option<Decision>) -> Result {
-    let rows = store.waiting(usize::MAX).await?;
+/// Lists the stored work that has failed or is late, and applies a decision to all of it that has failed. Timers
+/// and steps that this version cannot run count as failed.
+pub(super) async fn run(store: &Store, kinds: &Kinds, decision: Option<Decision>) -> Result {
+    let unreadable = store.unreadable_timers(kinds).await?;
+    let listed: BTreeSet<_> =
+        unreadable.iter().map(|row| (&row.kind, &row.key, row.id())).collect();
+    let mut rows = store.waiting(usize::MAX).await?;
+    rows.retain(|row| !listed.contains(&(&row.kind, &row.key, row.id())));
+    rows.extend(unreadable);
     for row in &rows {
         let Waiting { kind, key, what, name, attempts, error, .. } = row;
         // Other work is only late because the program is not running.

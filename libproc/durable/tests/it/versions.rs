@@ -397,3 +397,27 @@ fn timer_from_a_clock_that_was_a_year_ahead_runs_after_its_delay() {
     assert!((3590..3600).contains(&pending.unwrap()));
     assert_eq!(deposit!(plain, &storage).unwrap(), 6);
 }
+
+#[test]
+fn timers_of_a_removed_method_can_be_dropped_while_their_entity_runs() {
+    let storage = MemoryStorage::default();
+    serve::<scheduling::Account, _>(&storage, async |bank| {
+        let (account, store) = (bank.get::<scheduling::Account>("a"), bank.store());
+        for _ in 0..2 {
+            account.later().await?;
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+        for (method, expected) in [("fetch", 2), ("fetched", 2), ("deposit", 0)] {
+            assert_eq!(store.timers_for("account", method).await.unwrap().len(), expected);
+        }
+        let mut kinds = Kinds::new();
+        kinds.add::<plain::Account>();
+        for row in store.unreadable_timers(&kinds).await.unwrap() {
+            assert_eq!(storage.names_after("due/", "", 9).await.unwrap().len(), 1);
+            assert!(store.discard(&row).await.unwrap() && !store.discard(&row).await.unwrap());
+        }
+        account.deposit(1).await
+    })
+    .unwrap();
+    assert_eq!(deposit!(plain, &storage).unwrap(), 2);
+}

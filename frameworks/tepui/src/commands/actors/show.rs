@@ -69,6 +69,10 @@ pub(super) struct ShowArgs {
     /// List the posts, reminders and starts of entities that have failed, or are ten seconds late
     #[arg(long)]
     waiting: bool,
+    /// List the pending timers and steps that need this method. With --drop, delete them
+    #[arg(long, value_name = "KIND/METHOD", value_parser = gateway::entity)]
+    #[arg(conflicts_with_all = ["entity", "from", "waiting", "retry"])]
+    timers: Option<EntityName>,
     /// Post the failed posts again. With --waiting, also run failed reminders now
     #[arg(long, conflicts_with_all = ["drop", "json"])]
     retry: bool,
@@ -185,7 +189,8 @@ pub(super) async fn show(args: &ShowArgs) -> Result<()> {
     if let Some(member) = args.hosts.store.open(&args.program).await? {
         return show_store(args, member, None).await;
     }
-    let only_deployed = args.deployed || args.waiting || resolves || args.entity.is_some();
+    let only_deployed =
+        args.deployed || args.waiting || args.timers.is_some() || resolves || args.entity.is_some();
     let (cluster, apps) = match find(&args.hosts.services, &args.program, only_deployed).await? {
         Named::Deployed(found) => *found,
         Named::Running(found) => {
@@ -214,7 +219,7 @@ async fn show_store(
     deployed: Option<(&Cluster, &Apps)>,
 ) -> Result<()> {
     let result = match args.retry || args.drop {
-        _ if args.waiting => show_waiting(args, &member).await,
+        _ if args.waiting || args.timers.is_some() => show_waiting(args, &member).await,
         true => resolve(args, &member).await,
         false => show_summary(args, &member, deployed).await,
     };
@@ -224,6 +229,13 @@ async fn show_store(
 async fn show_waiting(args: &ShowArgs, member: &Member) -> Result<()> {
     member.check().await?;
     let (store, entity) = (&member.store, args.entity.as_ref());
+    if let Some(EntityName { kind, key: method }) = &args.timers {
+        let rows = store.timers_for(kind, method).await?;
+        return match args.drop {
+            true => waiting::discard_rows(store, &rows).await,
+            false => waiting::show_timers(&rows, args.most as usize, args.json),
+        };
+    }
     match (args.retry, args.drop) {
         (true, _) => waiting::retry(store, entity).await,
         (_, true) => waiting::discard(store, entity).await,

@@ -115,6 +115,19 @@ pub(super) async fn show(
     ))
 }
 
+/// Prints the first `most` pending timers and steps.
+pub(super) fn show_timers(all: &[Waiting], most: usize, as_json: bool) -> Result<()> {
+    let (rows, total) = (&all[..all.len().min(most)], all.len());
+    if as_json {
+        let rows: Vec<Value> = rows.iter().map(json).collect();
+        return output::json(&json!({"timers": rows, "total": total}));
+    }
+    if rows.is_empty() {
+        return output::line("no timer or step needs this method");
+    }
+    output::line(&format!("{}\n\n{total} in total. Add --drop to delete them", table(rows)))
+}
+
 /// Returns the rows that `--retry` or `--drop` can apply to.
 async fn all_rows(store: &Store, entity: Option<&EntityName>) -> Result<Vec<Waiting>> {
     let (rows, has_more) = rows(store, entity, RESOLVED_MAX).await?;
@@ -158,14 +171,19 @@ pub(super) async fn discard(store: &Store, entity: Option<&EntityName>) -> Resul
             late.len()
         ));
     }
+    discard_rows(store, &chosen).await
+}
+
+/// Deletes work after a confirmation.
+pub(super) async fn discard_rows(store: &Store, chosen: &[Waiting]) -> Result<()> {
     if !chosen.is_empty() {
-        let question = format!("{}\n\nThis deletes these rows for good.", table(&chosen));
+        let question = format!("{}\n\nThis deletes these rows for good.", table(chosen));
         if !output::confirm(&question)? {
             bail!("nothing was deleted");
         }
     }
     let mut done = Vec::new();
-    for work in &chosen {
+    for work in chosen {
         done.push((work, store.discard(work).await?));
     }
     report("deleted", &done)
