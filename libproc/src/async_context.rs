@@ -128,7 +128,7 @@ impl<A: Process> AsyncContext<A> {
         let waits = WaitsFor::new(node, from, to.upid(), M::NAME);
         let (sender, answer) = oneshot::channel();
         let reply = ReplyTo(waits.asker(sender, false)).until(Some(until), Tags::NONE);
-        let ask = node.post_from_handler(Some(from), to, message, reply);
+        let ask = node.post_from_handler(Some(from), to, message, None, reply);
         async move { unbox(&mut waits.outcome(ask, answer, until).await) }
     }
 

@@ -214,6 +214,7 @@ impl Directory {
             from: None,
             within: deadline.map_or(ATTEMPT, |deadline| deadline - sent),
             tags: Tags::NONE,
+            body: None,
         };
         // Unlike `ask`, this counts as a wait of the calling handler, so that deadlocks are detected.
         let answer = Box::pin(self.node.request(&pid, message, request));

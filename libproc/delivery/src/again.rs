@@ -57,6 +57,7 @@ pub async fn at_least_once<P: Accepts<M>, M: Wire + Clone>(
             from: None,
             within: until.saturating_duration_since(Instant::now()),
             tags: Tags::NONE,
+            body: None,
         };
         let asked = node.request(to, message.clone(), request).await;
         if matches!(&asked, Err(AskError::Panicked)) {

@@ -4,7 +4,8 @@ pub mod probes;
 
 use std::time::Duration;
 
-pub use entities::__private::{Method, NoEvent, PreparedStep, Recode, recode};
+pub use entities::__private::{Method, NoEvent, PreparedStep, codec};
+pub use values::{Decoder, decoder};
 
 pub use crate::client::{Target, client_of};
 pub use crate::cx::{Recipient, change, finish, read};

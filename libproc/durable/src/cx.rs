@@ -6,12 +6,14 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use entities::__private::{Effect, Message, Outgoing};
+use entities::__private::{Effect, Message, Outgoing, encode, encode_post};
 use entities::{Entity, Scope};
 use libproc::metrics::Counter;
-use libproc::{Accepts, Wire};
+use libproc::{Accepts, AskError, Wire};
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 use tracing::span::EnteredSpan;
+use values::Purpose;
 
 use crate::shared::{self, Shared};
 use crate::{Methods, log};
@@ -76,7 +78,8 @@ impl<A> Cx<A> {
     where
         B::Protocol: Accepts<M>,
     {
-        self.inner.recipient(B::KIND, key.as_ref()).post(M::NAME, &message)
+        let recipient = self.inner.recipient(B::KIND, key.as_ref());
+        Post { handle: recipient.add(M::NAME, encode_post(&message), false), of: PhantomData }
     }
 
     /// Removes the delayed post or the step with this [name](Post::named). No effect if there is none, or if its
@@ -96,7 +99,9 @@ impl<A> Cx<A> {
     where
         A: Entity,
     {
-        self.inner.effects.borrow_mut().push(Effect::Keep(encode("an event", &event)));
+        let effect =
+            encode(&"an event", &event, Purpose::Stored).map_or_else(Effect::Refuse, Effect::Keep);
+        self.inner.effects.borrow_mut().push(effect);
     }
 
     /// Returns the value of this type that was passed to [`App::with`](crate::App::with), such as settings.
@@ -129,12 +134,10 @@ impl Inner {
     }
 }
 
-/// # Panics
-/// If serde cannot encode the value.
-fn encode(what: &str, value: &impl Serialize) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    assert!(libproc::__private::encode(value, &mut bytes), "{what} cannot be encoded");
-    bytes
+type Encoded = Result<Vec<u8>, AskError>;
+
+fn arguments(name: &str, fields: &(impl Serialize + DeserializeOwned)) -> Encoded {
+    encode(&format_args!("an argument of `{name}`"), fields, Purpose::Stored)
 }
 
 /// Begins a method with `&self`.
@@ -160,19 +163,33 @@ pub fn change<A: Entity>(state: &A, scope: &mut Scope<'_, A>) -> Cx<A> {
 }
 
 /// Stores what a method has done, or undoes it if it has returned an `error`.
-pub fn finish<A: Entity>(
+pub fn finish<A: Entity, M: Wire>(
     state: &mut A,
     scope: &mut Scope<'_, A>,
     cx: Cx<A>,
     error: Option<String>,
+    reply: &M::Result,
 ) {
-    let Inner { before, effects, counts, .. } = cx.inner;
-    if let Some(error) = error {
-        return scope.roll_back(state, before.as_deref(), error);
-    }
-    scope.commit(state, before.as_deref(), effects.into_inner());
-    let counts = counts.into_inner();
-    if !counts.is_empty() {
+    let reply = scope.encode_reply::<M>(reply);
+    finish_encoded(state, scope, cx.inner, error, reply);
+}
+
+/// Compiled once for each kind, and not for each method.
+fn finish_encoded<A: Entity>(
+    state: &mut A,
+    scope: &mut Scope<'_, A>,
+    cx: Inner,
+    error: Option<String>,
+    reply: Encoded,
+) {
+    let (has_succeeded, counts) = (error.is_none(), cx.counts.into_inner());
+    scope.finish(
+        state,
+        cx.before.as_deref(),
+        error.map_or(Ok(cx.effects.into_inner()), Err),
+        reply,
+    );
+    if has_succeeded && !counts.is_empty() {
         scope.when_stored(move || counts.iter().for_each(|(counter, by)| counter.add(*by)));
     }
 }
@@ -186,30 +203,41 @@ pub struct Recipient<'a> {
 
 impl<'a> Recipient<'a> {
     /// Adds a post to the effects of the method.
-    pub fn post<R>(&self, name: &'static str, fields: &impl Serialize) -> Post<'a, R> {
-        Post { handle: self.add(name, encode(name, fields), false), of: PhantomData }
+    pub fn post<R>(
+        &self,
+        name: &'static str,
+        fields: &(impl Serialize + DeserializeOwned),
+    ) -> Post<'a, R> {
+        Post { handle: self.add(name, arguments(name, fields), false), of: PhantomData }
     }
 
     /// Adds a step to the effects of the method.
-    pub fn step<R>(&self, name: &'static str, fields: &impl Serialize) -> Post<'a, R> {
-        Post { handle: self.add(name, encode(name, fields), true), of: PhantomData }
+    pub fn step<R>(
+        &self,
+        name: &'static str,
+        fields: &(impl Serialize + DeserializeOwned),
+    ) -> Post<'a, R> {
+        Post { handle: self.add(name, arguments(name, fields), true), of: PhantomData }
     }
 
     /// Returns a message that lacks the field with the name `reply`.
     pub fn then<R>(
         &self,
         name: &'static str,
-        fields: &impl Serialize,
+        fields: &(impl Serialize + DeserializeOwned),
         reply: &'static str,
     ) -> Then<R> {
-        Then { message: self.message(name, encode(name, fields)), field: reply, of: PhantomData }
+        Then { message: self.message(name, arguments(name, fields)), field: reply, of: PhantomData }
     }
 
-    fn message(&self, name: &'static str, body: Vec<u8>) -> Message {
+    fn message(&self, name: &'static str, body: Encoded) -> Message {
+        let body = body
+            .map_err(|error| self.effects.borrow_mut().push(Effect::Refuse(error)))
+            .unwrap_or_default();
         Message { kind: self.kind, key: self.key.clone(), name, body }
     }
 
-    fn add(&self, name: &'static str, body: Vec<u8>, is_step: bool) -> Handle<'a> {
+    fn add(&self, name: &'static str, body: Encoded, is_step: bool) -> Handle<'a> {
         let message = self.message(name, body);
         let mut effects = self.effects.borrow_mut();
         effects.push(Effect::Send(Outgoing {

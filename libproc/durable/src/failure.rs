@@ -115,7 +115,8 @@ impl Failure {
         match why {
             AskError::InvalidReceiver => Failure::bad_request(why.to_string()),
             AskError::StoreFull => Failure::new(507, why.to_string()),
-            AskError::StateTooLarge | AskError::PostsTooLarge => {
+            AskError::InvalidValue(_) => Failure::new(422, format!("{kind}/{key}: {why}")),
+            AskError::StateTooLarge | AskError::RepliesFull | AskError::PostsTooLarge => {
                 Failure::new(507, format!("{kind}/{key}: {why}"))
             }
             AskError::IdReused => Failure::new(

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use entities::__private::{Attempt, PreparedStep, StepOutcome};
+use entities::__private::{Attempt, PreparedStep, StepOutcome, encode};
 use futures_util::future::BoxFuture;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -59,11 +59,11 @@ impl<T, E> StepResult for Result<T, E> {
 }
 
 /// Decodes the arguments of a step.
-pub fn prepare_step<M: DeserializeOwned + Send + 'static>(
+pub fn prepare_step<M: Serialize + DeserializeOwned + Send + 'static>(
     body: &[u8],
     run: fn(M, Step) -> BoxFuture<'static, StepOutcome>,
 ) -> PreparedStep {
-    let arguments: M = libproc::decode(body)
+    let arguments: M = values::decode(body)
         .map_err(|error| format!("its arguments do not fit this version: {error}"))?;
     Ok(Box::new(move |attempt: Attempt| {
         let span = log::span(attempt.kind, &attempt.entity_key);
@@ -78,10 +78,10 @@ pub fn prepare_step<M: DeserializeOwned + Send + 'static>(
 }
 
 /// Encodes the result of an attempt. Without a `value`, it has failed with `error`.
-pub fn step_outcome(value: Option<impl Serialize>, error: Option<String>) -> StepOutcome {
-    let (value, mut bytes) = (value.ok_or_else(|| error.unwrap_or_default())?, Vec::new());
-    match libproc::__private::encode(&value, &mut bytes) {
-        true => Ok(bytes),
-        false => Err("its result cannot be encoded".to_owned()),
-    }
+pub fn step_outcome(
+    value: Option<impl Serialize + DeserializeOwned>,
+    error: Option<String>,
+) -> StepOutcome {
+    let value = value.ok_or_else(|| error.unwrap_or_default())?;
+    encode(&"its result", &value, values::Purpose::Stored).map_err(|error| error.to_string())
 }

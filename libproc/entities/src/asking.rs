@@ -6,15 +6,20 @@ use std::marker::PhantomData;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use bytes::Bytes;
 use delivery::RequestId;
 use futures_util::future::{BoxFuture, TryFutureExt as _};
 use libproc::__private::{Request, Tags};
 use libproc::{Accepts, AskError, Node, Pid, Upid, Wire};
 use tokio::time::{Instant, sleep};
+use values::Purpose;
 
 use crate::error::EntityError;
+use crate::fingerprint::Fingerprint;
 use crate::key::escape;
+use crate::protocol::NotStarted;
 use crate::router::Router;
+use crate::value;
 
 /// Longest time limit. Longer ones, such as `Duration::MAX`, would overflow the clock.
 const LONGEST: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
@@ -42,19 +47,50 @@ pub(crate) trait Ask: Send {
 /// A message of the protocol `P`.
 pub(crate) struct Asked<P, M: Wire> {
     message: M,
+    /// The JSON from which the message was decoded. `None`: it was created in Rust.
+    json: Option<Bytes>,
+    /// The message for other nodes. `None`: it was not needed yet.
+    body: Option<Vec<u8>>,
     /// `None`: no attempt has succeeded.
     reply: Option<M::Result>,
     of: PhantomData<fn() -> P>,
 }
 
 impl<P, M: Wire> Asked<P, M> {
-    pub(crate) fn new(message: M) -> Self {
-        Asked { message, reply: None, of: PhantomData }
+    /// Fails if another node would not get the same message, also if the entity runs on this one.
+    pub(crate) fn new(message: M, json: Option<Bytes>) -> Result<Self, EntityError> {
+        let body = if json.is_none() { verified(&message)? } else { None };
+        Ok(Asked { message, json, body, reply: None, of: PhantomData })
+    }
+
+    /// Encodes a message from JSON. The receiver decodes that too, because `Serialize` may omit a part of it.
+    fn body_with(&self, json: &[u8], is_repeated: bool) -> Option<Vec<u8>> {
+        let encoded = values::encode(&self.message, Purpose::Arguments).ok();
+        if !M::IS_VERIFIED {
+            return encoded.filter(|body| !values::is_extended(body));
+        }
+        // With a random default, a repeat would be refused as another request with the same id.
+        let differs =
+            |again: M| Fingerprint::of(&again).differs_from(&Fingerprint::of(&self.message));
+        if encoded.is_some() && is_repeated && serde_json::from_slice(json).is_ok_and(differs) {
+            return encoded;
+        }
+        let mut body = encoded.unwrap_or_default();
+        values::attach_json(&mut body, json);
+        Some(body)
     }
 
     pub(crate) fn into_reply(self) -> Result<M::Result, EntityError> {
         self.reply.ok_or(EntityError::Ask(AskError::Lost))
     }
+}
+
+/// Encodes a message. `None`: `protocol!` has declared it, so it has the encoding of processes.
+pub(crate) fn verified<M: Wire>(message: &M) -> Result<Option<Vec<u8>>, EntityError> {
+    let encode = || {
+        value::encode(&format_args!("an argument of `{}`", M::NAME), message, Purpose::Arguments)
+    };
+    M::IS_VERIFIED.then(encode).transpose().map_err(EntityError::Ask)
 }
 
 impl<P: Accepts<M>, M: Wire + Clone> Ask for Asked<P, M> {
@@ -68,6 +104,12 @@ impl<P: Accepts<M>, M: Wire + Clone> Ask for Asked<P, M> {
         to: &Upid,
         request: Request<'_>,
     ) -> BoxFuture<'_, Result<(), AskError>> {
+        if let (Some(json), None) = (&self.json, &self.body)
+            && to.address() != node.address()
+        {
+            self.body = self.body_with(json, request.tags.request.is_some());
+        }
+        let request = Request { body: self.body.as_deref(), ..request };
         let asked = node.request(&Pid::<P>::assume(to.clone()), self.message.clone(), request);
         let place = &mut self.reply;
         Box::pin(asked.map_ok(move |reply| *place = Some(reply)))
@@ -115,6 +157,7 @@ impl<'a> Sending<'a> {
     pub(crate) fn attempt(&self, router: &Router, to: &Upid) -> Request<'a> {
         Request {
             from: self.from,
+            body: None,
             within: self.until.saturating_duration_since(Instant::now()),
             tags: Tags {
                 request: self.request.map(RequestId::to_bits),
@@ -149,8 +192,12 @@ impl<'a> Sending<'a> {
                         "hosts have failed during a call: it is not repeated"
                     );
                 }
-                let is_final =
-                    ends_hosts || !may_ask_again(&error) || Instant::now() + AGAIN >= self.until;
+                let is_unreadable = self.is_method
+                    && matches!(error, EntityError::NotStarted(NotStarted::Unreadable(_)));
+                let is_final = ends_hosts
+                    || is_unreadable
+                    || !may_ask_again(&error)
+                    || Instant::now() + AGAIN >= self.until;
                 // The result must not claim that the message was not handled if an earlier attempt may have been.
                 let earlier = last.filter(|last| error.is_unhandled() && !last.is_unhandled());
                 let error = earlier.unwrap_or(error);
@@ -240,6 +287,8 @@ fn may_ask_again(error: &EntityError) -> bool {
                 | AskError::PostsTooLarge
                 | AskError::Erased
                 | AskError::StoreFull
+                | AskError::RepliesFull
+                | AskError::InvalidValue(_)
                 | AskError::Deadlock
                 | AskError::Denied(_)
         ),

@@ -15,7 +15,7 @@ use crate::async_scope::{AsyncOn, AsyncScope};
 use crate::entity::Entity;
 use crate::open_letters::{OpenLetter, WorkToken};
 use crate::origin::Origin;
-use crate::record::encode;
+
 use crate::scope::Scope;
 use crate::shell::{Inner, Shell};
 
@@ -83,11 +83,15 @@ impl<A: Entity> Scope<'_, A> {
                 scope.inner.get_mut().audit.begin(state);
                 let value = state.on_async(message, scope).await;
                 scope.inner.get_mut().audit.finish(state);
-                if let Some(request) = request {
-                    scope.remember(request, &value);
-                }
-                if let Some(then) = then {
-                    scope.inner.get_mut().send_reply(&then, &encode(&value));
+                let inner = scope.inner.get_mut();
+                if request.is_some() || then.is_some() {
+                    let reply = inner.reply_to_store(&value);
+                    if let Some(then) = then {
+                        inner.send_reply(&then, &reply);
+                    }
+                    if let Some(request) = request {
+                        inner.remember(request, reply);
+                    }
                 }
                 scope.check_lease().await;
                 scope.delete_if_requested();

@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 
 use crate::entity::Entity;
 use crate::key::unescape;
-use crate::opening::{EntityStore, StoredState};
+use crate::opening::{EntityStore, Readable, StoredState};
 use crate::protocol::host_id;
 use crate::record::Names;
 use crate::shell::Shell;
@@ -52,6 +52,12 @@ pub(crate) fn report(node: &Node, kind: &str, key: &str) {
         let key = key.to_owned();
         node.tell(&follower, Stored { key });
     }
+}
+
+/// Logs why this program cannot read a record, and returns the error for it.
+fn unreadable(name: String, error: &dyn std::fmt::Display) -> StorageError {
+    tracing::error!(%error, name, "cannot read a changed entity");
+    StorageError::Damaged(name)
 }
 
 /// The latest state of an entity.
@@ -95,6 +101,7 @@ struct Comparison {
 /// The states of all entities of a kind, and their changes. Returned by [`Store::changes`].
 pub struct Changes<A: Entity> {
     entity_store: Arc<EntityStore>,
+    readable: Arc<Readable>,
     queue: Arc<Queue>,
     /// The read in progress, which continues with the next call if one is cancelled. The mutex only makes it `Sync`.
     reading: Mutex<Option<BoxFuture<'static, Read>>>,
@@ -163,6 +170,7 @@ impl Store {
         let follower = self.node().spawn_anonymous(follower);
         Changes {
             entity_store: self.entity_store().clone(),
+            readable: Arc::new(Readable::of::<A>()),
             queue,
             reading: Mutex::new(None),
             read: VecDeque::new(),
@@ -179,8 +187,8 @@ impl<A: Entity> Changes<A> {
     /// Waits for the next state. Can be cancelled without losing one.
     ///
     /// # Errors
-    /// [`StorageError`] if the store cannot be read, or this program cannot decode a state. Call `next`
-    /// again to continue with other entities.
+    /// [`StorageError`] if the store cannot be read, or this program cannot decode a state or would misread it, as
+    /// after a later version has renamed a field. Call `next` again to continue with other entities.
     pub async fn next(&mut self) -> Result<Changed<A>, StorageError> {
         loop {
             if let Update::Changed(changed) = self.next_update().await? {
@@ -249,12 +257,16 @@ impl<A: Entity> Changes<A> {
                 self.before_mark = Some(before_mark.saturating_sub(BATCH));
             }
         }
-        let entity_store = self.entity_store.clone();
+        let (entity_store, readable) = (self.entity_store.clone(), self.readable.clone());
         let read = move |key: String| {
-            let entity_store = entity_store.clone();
+            let (entity_store, readable) = (entity_store.clone(), readable.clone());
             async move {
-                let state = entity_store.read(&Names::new(A::KIND, &key)).await;
-                (key, state)
+                let names = Names::new(A::KIND, &key);
+                let state = entity_store.read(&names, &readable).await;
+                (
+                    key,
+                    state.and_then(|state| state.map_err(|error| unreadable(names.record, &error))),
+                )
             }
         };
         Some(join_all(keys.into_iter().map(read)).map(Read::States).boxed())
@@ -269,12 +281,12 @@ impl<A: Entity> Changes<A> {
         let state = match state {
             Ok(Some(stored)) => {
                 let mut hasher = DefaultHasher::new();
-                (&stored.snapshot, &stored.events).hash(&mut hasher);
+                stored.hash(&mut hasher);
                 let hash = hasher.finish();
                 if self.seen.insert(key.clone(), hash) == Some(hash) {
                     return Ok(None);
                 }
-                let damaged = |_| StorageError::Damaged(Names::record(A::KIND, &key));
+                let damaged = |error| unreadable(Names::record(A::KIND, &key), &error);
                 Some(Shell::<A>::replay(&stored).map_err(damaged)?)
             }
             Ok(None) if self.seen.remove(&key).is_none() => return Ok(None),

@@ -1,18 +1,22 @@
 //! Reads stored entities without taking them over, and checks that a new version of a program can run them.
 
+mod accepted;
+mod arguments;
+
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use futures_util::future::{BoxFuture, FutureExt as _, try_join_all};
 use libproc::text::Chain;
-use libproc::{Accepts, MessageTable as _, MessageVisitor, Wire};
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use state::{StorageError, Version};
+use values::Decoder;
 
 use crate::entity::Entity;
 use crate::key::{escape, unescape};
-use crate::lost_values::{Recode, lost_field, recode, unknown_fields};
+use crate::lost_values::{Accepted, Finding, Judge, StoredTypes};
 use crate::mail::{self, Continuation, FAILED, Posted, WORK};
 use crate::opening::{self, EntityStore, Readable, StoredState};
 use crate::record::{Names, RECORDS, Record, decode, encode, set};
@@ -21,6 +25,8 @@ use crate::scheduled::{Scheduled, Task};
 use crate::schema::Schema;
 use crate::shell::Shell;
 use crate::store::Store;
+pub(crate) use arguments::Messages;
+use arguments::{Checked, check_arguments};
 
 /// Beginnings of the names of the variables that are checked, sorted.
 const CHECKED: [&str; 3] = [RECORDS, FAILED, WORK];
@@ -83,6 +89,19 @@ pub enum CheckError {
         /// Name of the field.
         field: String,
     },
+    /// The types of this program read another value than the state or an event of an entity has stored.
+    #[error(
+        "{kind}/{key} has {change}: keep the type and the names of its variants, or raise VERSION if this is intended"
+    )]
+    #[non_exhaustive]
+    ChangedValue {
+        /// Kind of the entity.
+        kind: String,
+        /// Key of the entity.
+        key: String,
+        /// Describes the field, and its value before and after.
+        change: String,
+    },
     /// A posted message that waits or has failed does not fit the protocol of its receiver.
     #[error(
         "a post to {kind}/{key} cannot be read: {error}: keep the message as it is until its posts are handled or dropped"
@@ -142,7 +161,8 @@ fn advice(error: &str) -> &'static str {
     } else if error.contains("unknown field") {
         "keep the field, or remove #[serde(deny_unknown_fields)]"
     } else {
-        "the types of the state and the events must still accept what earlier versions have stored"
+        "the types of the state and the events must still accept what earlier versions have stored. To give up this \
+         entity, use `tepui actors export` and `delete`, or the options --export and --delete of the program"
     }
 }
 
@@ -153,96 +173,46 @@ pub struct Kinds(BTreeMap<&'static str, Kind>);
 #[derive(Clone)]
 struct Kind {
     readable: Readable,
-    replay: fn(&StoredState) -> Result<(), String>,
-    state: Recode,
-    event: Recode,
+    replay: fn(&StoredState) -> Result<(), values::Error>,
+    types: StoredTypes,
     messages: Messages,
     /// True if it stores its whole state, so that it can only keep unknown fields at the top of it.
     has_methods: bool,
     handles_reminders: bool,
-    stored_arguments: fn(&str, Option<&str>) -> Option<Recode>,
+    stored_arguments: fn(&str, Option<&str>) -> Option<Decoder<'static>>,
 }
 
-/// The messages of a kind, by name.
-#[derive(Clone)]
-pub(crate) struct Messages(Vec<(&'static str, Recode)>);
-
-impl<P> MessageVisitor<P> for Messages {
-    fn visit<M: Wire + Clone>(&mut self)
-    where
-        P: Accepts<M>,
-    {
-        self.0.push((M::NAME, |body| {
-            let mut written = Vec::new();
-            M::from_wire(body).map_err(|error| error.to_string())?.to_wire(&mut written);
-            Ok(written)
-        }));
-    }
-}
-
-impl Messages {
-    pub(crate) fn of<A: Entity>() -> Messages {
-        let mut messages = Messages(Vec::new());
-        A::Protocol::visit_messages(&mut messages);
-        messages
-    }
-
-    /// Returns the decoder of a message, or the reason why this body cannot be decoded.
-    pub(crate) fn decode(&self, name: &str, body: &[u8]) -> Result<Recode, String> {
-        let found = self.0.iter().find(|(own, _)| *own == name);
-        let (_, recode) = found.ok_or_else(|| format!("this version has no message `{name}`"))?;
-        check_decoding(name, body, *recode).map(|()| *recode)
-    }
-
-    /// Fails if a letter cannot be decoded completely.
-    fn check(&self, posted: &Posted) -> Result<(), String> {
-        let (name, body) = (&posted.letter.message, &posted.letter.body);
-        if Order::of(&posted.letter).is_some() {
-            return Ok(());
-        }
-        self.check_body(name, body)
-    }
-
-    fn check_body(&self, name: &str, body: &[u8]) -> Result<(), String> {
-        check_arguments(name, body, self.decode(name, body)?)
-    }
-}
-
-fn check_decoding(name: &str, body: &[u8], recode: Recode) -> Result<(), String> {
-    recode(body).map(drop).map_err(|error| format!("`{name}` does not fit this version: {error}"))
-}
-
-/// Fails if the stored arguments of a message or a step cannot be decoded completely.
-fn check_arguments(name: &str, body: &[u8], recode: Recode) -> Result<(), String> {
-    check_decoding(name, body, recode)?;
-    match lost_field(body, recode) {
-        Some(field) => Err(format!("`{name}` has a value in {field:?}, which would be lost")),
-        None => Ok(()),
-    }
+/// The earlier hosts of a kind, during a check.
+struct History {
+    /// Hashes of their [types](types_of).
+    served: Vec<u64>,
+    judge: Mutex<Judge>,
 }
 
 impl Kind {
-    /// Returns the name of a field whose stored value this version would lose. `served` are the types that hosts of
-    /// this kind have had.
-    fn lost_field(&self, record: &Record, past: &StoredState, served: &[u64]) -> Option<String> {
+    /// Returns a stored value that this version would lose or alter without permission.
+    fn refused_change(
+        &self,
+        record: &Record,
+        past: &StoredState,
+        History { served, judge }: &History,
+    ) -> Option<Finding> {
         let (own, stored) = (&self.readable.schemas, Schema::from_bytes(&record.schema));
         // Earlier releases have not recorded their types.
         let is_rollback = served.contains(&types_of(&self.readable))
             || (served.is_empty() && stored.covers(&own.events));
         // A version that lacks stored names writes no snapshot, so their values remain.
         let keeps_all = is_rollback && !own.snapshot.covers(&stored);
-        if keeps_all && self.has_methods && self.readable.version <= record.version {
-            return unknown_fields(past, self.state, self.event).err();
-        }
-        if keeps_all || self.readable.version > record.version {
-            return None;
-        }
-        // The values of lower versions were given up when the version was raised.
-        let raised_at = record.raised_at.unwrap_or(if record.version > 0 { u64::MAX } else { 0 });
-        let snapshot = past.snapshot.as_ref().filter(|_| record.before > raised_at);
-        let events = (record.before..).zip(&past.events).filter(|(number, _)| *number >= raised_at);
-        let mut in_events = events.filter_map(|(_, event)| lost_field(event, self.event));
-        snapshot.and_then(|state| lost_field(state, self.state)).or_else(|| in_events.next())
+        let keeps_all = keeps_all && self.readable.version <= record.version;
+        let is_kept = |finding: &Finding| {
+            keeps_all
+                && finding.lost_field().is_some()
+                && (!self.has_methods || finding.can_be_preserved())
+        };
+        self.types
+            .findings(record, past)
+            .into_iter()
+            .find(|finding| !is_kept(finding) && !judge.lock().accepts(finding))
     }
 }
 
@@ -265,6 +235,9 @@ pub struct CheckProgress {
     pub is_complete: bool,
     /// Name of the last variable that was read.
     after: String,
+    /// The further changes that were accepted so far, by kind.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    added: BTreeMap<String, Accepted>,
 }
 
 /// The content of [`PROGRESS`], by deployment. The latest one is last.
@@ -278,10 +251,14 @@ impl Kinds {
     }
 
     /// Fails if this version cannot pass a reply and the stored arguments to their receiver.
-    fn check_continuation(&self, then: Option<&Continuation>) -> Result<(), String> {
+    fn check_continuation(
+        &self,
+        then: Option<&Continuation>,
+        checked: Option<Checked<'_>>,
+    ) -> Result<(), String> {
         let Some(Continuation { kind, message, body, field, .. }) = then else { return Ok(()) };
         match self.0.get(kind).and_then(|own| (own.stored_arguments)(message, Some(field))) {
-            Some(recode) => check_arguments(message, body, recode),
+            Some(decoder) => check_arguments(message, body, decoder, checked),
             None => Err(format!(
                 "its reply is for `#[reply] {field}` in `{message}` of {kind}, which this version lacks"
             )),
@@ -289,25 +266,50 @@ impl Kinds {
     }
 
     /// Fails if this version cannot run a delayed post or a step of an entity of the kind `own`.
-    fn check_scheduled(&self, own: &Kind, scheduled: &Scheduled) -> Result<(), String> {
+    fn check_scheduled(
+        &self,
+        own: &Kind,
+        scheduled: &Scheduled,
+        checked: Option<Checked<'_>>,
+    ) -> Result<(), String> {
         let Scheduled { task, message, body, then } = scheduled;
         match task {
             Task::Step { .. } => match (own.stored_arguments)(message, None) {
-                Some(recode) => check_arguments(message, body, recode)?,
+                Some(decoder) => check_arguments(message, body, decoder, checked)?,
                 None => return Err(format!("this version has no step `{message}`")),
             },
             Task::Post { kind, .. } => match self.0.get(kind) {
-                Some(receiver) => receiver.messages.check_body(message, body)?,
+                Some(receiver) => {
+                    check_arguments(message, body, receiver.messages.decoder(message)?, checked)?
+                }
                 None => return Err(format!("this program does not host the kind `{kind}`")),
             },
         }
-        self.check_continuation(then.as_ref())
+        self.check_continuation(then.as_ref(), checked)
+    }
+
+    /// Fails if this version cannot handle a post to an entity of the kind `own`.
+    fn check_post(
+        &self,
+        own: &Kind,
+        Posted { letter, .. }: &Posted,
+        checked: Option<Checked<'_>>,
+    ) -> Result<(), String> {
+        if Order::of(letter).is_none() {
+            check_arguments(
+                &letter.message,
+                &letter.body,
+                own.messages.decoder(&letter.message)?,
+                checked,
+            )?;
+        }
+        self.check_continuation(letter.then.as_ref(), checked)
     }
 
     /// Returns why this version cannot run a timer or a step of an entity of this kind. `None`: it can, or it lacks the
     /// whole kind.
     pub(crate) fn unreadable_timer(&self, kind: &str, timer: &Scheduled) -> Option<String> {
-        self.check_scheduled(self.0.get(kind)?, timer).err()
+        self.check_scheduled(self.0.get(kind)?, timer, None).err()
     }
 
     /// Adds the kind `A`.
@@ -315,8 +317,7 @@ impl Kinds {
         let kind = Kind {
             readable: Readable::of::<A>(),
             replay: |past| replay::<A>(past).map(drop),
-            state: recode::<A>,
-            event: recode::<A::Event>,
+            types: StoredTypes::of::<A>(),
             messages: Messages::of::<A>(),
             has_methods: A::METHODS.is_some(),
             handles_reminders: A::HANDLES_REMINDERS,
@@ -326,11 +327,9 @@ impl Kinds {
     }
 }
 
-fn replay<A: Entity>(past: &StoredState) -> Result<A, String> {
-    match catch_unwind(AssertUnwindSafe(|| Shell::<A>::replay(past))) {
-        Ok(state) => state.map_err(|error| error.to_string()),
-        Err(_) => Err("`apply` has panicked".to_owned()),
-    }
+fn replay<A: Entity>(past: &StoredState) -> Result<A, values::Error> {
+    let replayed = catch_unwind(AssertUnwindSafe(|| Shell::<A>::replay(past)));
+    replayed.unwrap_or_else(|_| Err(values::Error::other_type(&"`apply` has panicked")))
 }
 
 /// The highest version of a kind that has stored an entity. Earlier releases check only a sample, and need this.
@@ -405,6 +404,11 @@ impl EntityStore {
         if self.settle_level().await.is_err() {
             return Ok(false);
         }
+        if !(self.note_changes(kind, readable.version).await?
+            && self.note_default(kind, readable).await?)
+        {
+            return Ok(false);
+        }
         let (name, own) = (served_of(kind), types_of(readable));
         let (mut served, was) = self.list::<u64>(&name).await?;
         if served.contains(&own) {
@@ -437,23 +441,23 @@ impl EntityStore {
         }
     }
 
-    /// Checks the entity or the letter in a variable. `served` has the types of the earlier hosts of each kind.
+    /// Checks the entity or the letter in a variable.
     async fn check_variable(
         &self,
         name: &str,
         kinds: &Kinds,
-        served: &BTreeMap<&str, Vec<u64>>,
+        histories: &BTreeMap<&str, History>,
     ) -> Result<(), CheckError> {
         let entity = mail::entity_of(name);
         let (kind, key) = (entity.0.to_owned(), unescape(entity.1));
         let own = kinds.0.get(entity.0);
+        let checked = histories
+            .get(entity.0)
+            .map(|history| Checked { variable: name, judge: &history.judge });
         if mail::is_letter(name) {
             let Some(entry) = self.storage.get(name).await? else { return Ok(()) };
             let checked = match (Posted::of(&entry), own) {
-                (Some(posted), Some(own)) => own
-                    .messages
-                    .check(&posted)
-                    .and_then(|()| kinds.check_continuation(posted.letter.then.as_ref())),
+                (Some(posted), Some(own)) => kinds.check_post(own, &posted, checked),
                 (None, Some(_)) => Err(mail::LATER_FORMAT.to_owned()),
                 (_, None) if name.starts_with(WORK) => {
                     return Err(CheckError::MissingKind { kind, key });
@@ -470,16 +474,37 @@ impl EntityStore {
         if !name.starts_with(RECORDS) {
             return Ok(());
         }
+        let (history, mut is_tolerated) = (&histories[entity.0], true); // no version can read damaged variables
         let replay = |record: &Record, past: &StoredState| {
-            (own.replay)(past)?;
+            let replayed = (own.replay)(past);
+            is_tolerated = replayed.as_ref().is_err_and(|error| {
+                history.judge.lock().tolerates_unreadable(name, !error.is_other_type())
+            });
+            replayed.map_err(|error| error.to_string())?;
             let mut scheduled = record.scheduled.values();
-            let unreadable = scheduled.find_map(|it| kinds.check_scheduled(own, it).err());
+            let unreadable = scheduled.find_map(|it| kinds.check_scheduled(own, it, checked).err());
             let mut reminders = record.reminders.keys().filter(|_| !own.handles_reminders);
             let unhandled = reminders.find(|name| !record.scheduled.contains_key(*name)).cloned();
-            Ok((own.lost_field(record, past, &served[entity.0]), unreadable, unhandled))
+            Ok((own.refused_change(record, past, history), unreadable, unhandled))
         };
-        match self.read_as(entity, &own.readable, replay).await?.unwrap_or_default() {
-            (Some(field), _, _) => Err(CheckError::LostValue { kind, key, field }),
+        let problems = match self.read_as(entity, &own.readable, replay).await {
+            Err(CheckError::Undecodable { error, .. }) if is_tolerated => {
+                tracing::error!(
+                    kind,
+                    key,
+                    error,
+                    "an entity cannot be read, so its calls fail: change its type, or use `tepui actors export` and \
+                     `delete`, or the options --export and --delete of the program"
+                );
+                return Ok(());
+            }
+            read => read?.unwrap_or_default(),
+        };
+        match problems {
+            (Some(finding), _, _) => Err(match finding.lost_field() {
+                Some(field) => CheckError::LostValue { kind, key, field: field.to_owned() },
+                None => CheckError::ChangedValue { kind, key, change: finding.to_string() },
+            }),
             (_, Some(error), _) => Err(CheckError::UnreadableScheduled { kind, key, error }),
             (_, _, Some(name)) => Err(CheckError::UnhandledReminder { kind, key, name }),
             (None, None, None) => Ok(()),
@@ -488,13 +513,21 @@ impl EntityStore {
 
     /// Checks everything, or the rest of what this deployment has to check.
     async fn check(&self, kinds: &Kinds, deployment: Option<&str>) -> Result<(), CheckError> {
-        let (mut progress, mut served) = (CheckProgress::default(), BTreeMap::new());
+        let (mut progress, mut histories) = (CheckProgress::default(), BTreeMap::new());
         self.share(deployment, &mut progress).await?;
-        for (name, kind) in kinds.0.iter().filter(|_| !progress.is_complete) {
-            if let (_, Some((highest, _))) = self.highest(name).await? {
+        for (name, kind) in &kinds.0 {
+            if !progress.is_complete
+                && let (_, Some((highest, _))) = self.highest(name).await?
+            {
                 check_version((name, &highest.key), highest.version, kind.readable.version)?;
             }
-            served.insert(*name, self.list::<u64>(&served_of(name)).await?.0);
+            let served = self.list::<u64>(&served_of(name)).await?.0;
+            let earlier = self.stored_changes(name).await?.map(|(accepted, _)| accepted);
+            // Releases before 0.1.6 have not recorded their types.
+            let has_served =
+                (!served.is_empty()).then(|| served.contains(&types_of(&kind.readable)));
+            let judge = Judge::new(kind.readable.version, earlier, has_served).into();
+            histories.insert(*name, History { served, judge });
         }
         for prefix in CHECKED {
             while !progress.is_complete {
@@ -502,8 +535,14 @@ impl EntityStore {
                 names.retain(|name| !crate::level::is_marker(name));
                 let Some(last) = names.last() else { break };
                 for names in names.chunks(READ_AT_ONCE) {
-                    let checks = names.iter().map(|it| self.check_variable(it, kinds, &served));
+                    let checks = names.iter().map(|it| self.check_variable(it, kinds, &histories));
                     try_join_all(checks).await?;
+                }
+                for (kind, history) in &histories {
+                    let added = &history.judge.lock().added;
+                    if *added != Accepted::default() {
+                        progress.added.entry((*kind).to_owned()).or_default().merge(added);
+                    }
                 }
                 progress.read += names.len() as u64;
                 progress.after.clone_from(last);
@@ -511,7 +550,20 @@ impl EntityStore {
             }
         }
         progress.is_complete = true;
-        Ok(self.share(deployment, &mut progress).await?)
+        self.share(deployment, &mut progress).await?;
+        for (kind, history) in histories {
+            let (mut accepted, added) = (
+                history.judge.into_inner().earlier,
+                progress.added.remove(kind).unwrap_or_default(),
+            );
+            if let fields @ [_, ..] = &added.places()[..] {
+                tracing::warn!(kind, ?fields, "this version drops or converts stored values");
+            }
+            accepted.merge(&added);
+            accepted.version = kinds.0[kind].readable.version;
+            self.accepted.lock().insert(kind, accepted.into());
+        }
+        Ok(())
     }
 
     /// Stores the progress of a deployment, or takes over that of another host which is ahead.
@@ -563,15 +615,16 @@ impl Store {
     /// [`CheckError`] if the store cannot be read, or the state does not fit `A`.
     pub async fn read<A: Entity>(&self, key: &str) -> Result<Option<A>, CheckError> {
         let (key, readable) = (escape(key), Readable::of::<A>());
-        let replay = |_: &Record, past: &StoredState| replay::<A>(past);
+        let replay =
+            |_: &Record, past: &StoredState| replay::<A>(past).map_err(|error| error.to_string());
         self.entity_store().read_as((A::KIND, &key), &readable, replay).await
     }
 
-    /// Checks that a program with these kinds can run all stored entities and posts, and ignores none of their values.
+    /// Checks that a program with these kinds can run all stored entities and posts, and changes none of their values.
     /// Call this before hosting them, so that a version that does not fit takes none.
     ///
-    /// A value may be ignored if [`Entity::VERSION`] was raised since it was stored. So may a field that was added
-    /// after these types have served: it remains stored.
+    /// The first build with a raised [`Entity::VERSION`] may drop or convert the values of lower ones, and later builds
+    /// only the same values. A field that was added after these types have served may be ignored: it remains stored.
     ///
     /// # Errors
     /// [`CheckError`] with the first problem. After [`CheckError::Storage`], call this again.

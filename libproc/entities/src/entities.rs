@@ -8,7 +8,7 @@ use delivery::RequestId;
 use libproc::{Accepts, AskError, Node, Pid, Upid, Wire};
 use tokio::time::Instant;
 
-use crate::asking::{Asked, Sending, is_panic, is_unhandled};
+use crate::asking::{Asked, Sending, is_panic, is_unhandled, verified};
 use crate::entity::Entity;
 use crate::error::EntityError;
 use crate::key::{escape, unescape};
@@ -96,7 +96,7 @@ impl<A: Entity> Entities<A> {
     where
         A::Protocol: Accepts<M>,
     {
-        let mut asked = Asked::<A::Protocol, M>::new(message);
+        let mut asked = Asked::<A::Protocol, M>::new(message, None)?;
         sending.send(&self.router, key, &mut asked).await?;
         asked.into_reply()
     }
@@ -174,6 +174,29 @@ impl<A: Entity> Entities<A> {
         self.send(key, message, Sending::repeated(Some(request), A::METHODS.is_some())).await
     }
 
+    /// Sends a message that was decoded from `json`, so that the entity gets the same one on any node. It is repeated if
+    /// it only reads, or has an id.
+    #[doc(hidden)]
+    pub async fn ask_from_json<M: Wire + Clone>(
+        &self,
+        key: &str,
+        (message, json): (M, bytes::Bytes),
+        request: Option<RequestId>,
+        is_read: bool,
+    ) -> Result<M::Result, EntityError>
+    where
+        A::Protocol: Accepts<M>,
+    {
+        let sending = match request.filter(|_| !is_read).map(|request| of_message(request, M::NAME))
+        {
+            None if !is_read => Sending::within(WITHIN),
+            request => Sending::repeated(request, A::METHODS.is_some()),
+        };
+        let mut asked = Asked::<A::Protocol, M>::new(message, Some(json))?;
+        sending.send(&self.router, key, &mut asked).await?;
+        asked.into_reply()
+    }
+
     /// Sends a message without waiting for a reply. Starts the entity if it is not running. Returns
     /// when the entity has handled the message, which it does at most once.
     ///
@@ -187,6 +210,7 @@ impl<A: Entity> Entities<A> {
     where
         A::Protocol: Accepts<M>,
     {
+        verified(&message)?;
         let (key, sending, mut next) = (escape(key), Sending::within(WITHIN), Some(message));
         let mut misses = 0;
         loop {

@@ -6,7 +6,6 @@ use libproc::{Soon, Speak, Wire};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::lost_values::Recode;
 use crate::scheduled::PreparedStep;
 use crate::scope::Scope;
 use crate::shell::Shell;
@@ -96,7 +95,7 @@ pub trait Entity: Default + Serialize + DeserializeOwned + Send + Unpin + 'stati
     /// Returns the decoder of the stored arguments of a step, or of a method that gets a reply in the argument `reply`.
     #[doc(hidden)]
     #[must_use]
-    fn stored_arguments(_name: &str, _reply: Option<&str>) -> Option<Recode> {
+    fn stored_arguments(_name: &str, _reply: Option<&str>) -> Option<values::Decoder<'static>> {
         None
     }
 

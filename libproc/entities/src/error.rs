@@ -66,6 +66,7 @@ impl EntityError {
                     | AskError::NotAccepted
                     | AskError::Deadlock
                     | AskError::StoreFull
+                    | AskError::RepliesFull
             ),
         }
     }

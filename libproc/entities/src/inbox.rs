@@ -19,7 +19,7 @@ use crate::entity::Entity;
 use crate::mail::{self, Posted};
 use crate::open_letters::{OpenLetter, OpenLetters, WorkToken};
 use crate::origin::Origin;
-use crate::record::encode;
+
 use crate::reminding::Order;
 use crate::shell::{Inner, Shell};
 
@@ -157,7 +157,7 @@ impl<A: Entity> Inner<A> {
     }
 
     /// Removes a letter whose handler has returned `reply`, unless it has only begun to wait for something.
-    pub(crate) fn handled_letter<R: Serialize + Send + 'static>(
+    pub(crate) fn handled_letter<R: Serialize + serde::de::DeserializeOwned + Send + 'static>(
         &mut self,
         posted: Box<Posted>,
         reply: Soon<R>,
@@ -186,7 +186,9 @@ impl<A: Entity> Inner<A> {
             drop(promised);
             // Only after a conversion back to `entity!`: methods reply at once.
             if let Some((then, reply)) = then.zip(reply) {
-                let _ = shell.enter(ctx, |_, scope| scope.inner.send_reply(&then, &encode(&reply)));
+                let _ = shell.enter(ctx, |_, scope| {
+                    scope.inner.send_reply(&then, &scope.inner.reply_to_store(&reply))
+                });
             }
             if let Some(name) = open_name {
                 // An error means that the entity stops.

@@ -8,7 +8,11 @@ use serde_json::ser::{CharEscape, CompactFormatter, Formatter, Serializer};
 
 /// Returns the value of the variable. A state that JSON cannot represent becomes an object with the reason in `$error`.
 pub(crate) fn encode(kind: &str, key: &str, state: &impl Serialize) -> Vec<u8> {
-    to_json(&(key, state)).unwrap_or_else(|error| {
+    let with_any_keys = |error| {
+        let json = values::write_json(state).map_err(|_| error)?;
+        to_json(&(key, serde_json::from_slice::<serde_json::Value>(&json)?))
+    };
+    to_json(&(key, state)).or_else(with_any_keys).unwrap_or_else(|error| {
         tracing::warn!(kind, key, %error, "the state cannot be written as JSON: its row in SQL has only the field `$error`");
         to_json(&(key, serde_json::json!({"$error": error.to_string()}))).unwrap_or_default()
     })
@@ -48,9 +52,6 @@ mod tests {
             "[\"a\u{fffd}\",[\"\u{fffd}\\n\",\"\\\\u0000\"]]".as_bytes()
         );
         let pairs_as_keys = BTreeMap::from([((1, 2), 3)]);
-        assert_eq!(
-            encode("cart", "a", &pairs_as_keys),
-            br#"["a",{"$error":"key must be a string"}]"#
-        );
+        assert_eq!(encode("cart", "a", &pairs_as_keys), br#"["a",{"[1,2]":3}]"#);
     }
 }

@@ -1,193 +1,216 @@
-//! Finds stored values that a type ignores, as after a field was renamed. Performs no I/O.
+//! Decides which stored values a version of a program may lose or alter. Performs no I/O.
 //!
-//! The value is decoded and encoded again. A field that is then missing may still have been read, under an alias. So
-//! its value is replaced by a probe: only a type that ignores the field accepts this, and does not write it back.
-//! Unlike a deserializer that reports skipped fields, this also works with `#[serde(flatten)]` and `#[serde(tag = …)]`.
+//! Each difference between a stored value and what the version reads is refused, with two exceptions:
+//!
+//! - The first build with a raised version may change the values of lower versions.
+//! - A rebuild of a program that 0.1.6 has served may continue what that release did not notice.
+//!
+//! Such a build records its changes as [`Accepted`], and later builds may make only the same ones.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 
-use serde::Serialize;
-use serde::de::{DeserializeOwned, IgnoredAny};
+use libproc::__private::fnv1a;
+use serde::{Deserialize, Serialize};
+use values::{Change, Decoder, Difference, Fields};
 
-use crate::encoded_fields::EncodedFields;
+use crate::entity::Entity;
 use crate::opening::StoredState;
-use crate::record::decode;
+use crate::record::Record;
 
-/// MessagePack of `["probe:lost-value", true]`, and the text in it.
-const PROBE: &[u8] = b"\x92\xb0probe:lost-value\xc3";
-const PROBE_TEXT: &[u8] = b"probe:lost-value";
-const NIL: &[u8] = b"\xc0";
-const EMPTY_MAP: &[u8] = b"\x80";
-/// Maximum number of probes for one value. Each one decodes all of it.
-const PROBES_MAX: usize = 100;
+/// Number of signatures at one place, and of places, from which all count as accepted. Limits the stored size.
+const SIGNATURES_MAX: usize = 64;
+const PLACES_MAX: usize = 1000;
+/// Maximum number of unreadable entities and posts of one kind.
+const UNREADABLE_MAX: usize = 10_000;
 
-/// Decodes a value, and encodes it again. Returns the text of the decoder's error if that fails.
-#[doc(hidden)]
-pub type Recode = fn(&[u8]) -> Result<Vec<u8>, String>;
-
-/// The [`Recode`] of a state, an event or stored arguments.
-#[doc(hidden)]
-pub fn recode<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<Vec<u8>, String> {
-    let value: T = decode(bytes).map_err(|error| error.to_string())?;
-    rmp_serde::to_vec_named(&value).map_err(|error| error.to_string())
+/// A stored value that a version loses or alters.
+pub(crate) struct Finding {
+    /// `state`, `event`, or the name of a message.
+    source: String,
+    /// True if a lower version has stored the value.
+    pub(crate) is_earlier: bool,
+    pub(crate) difference: Difference,
 }
 
-/// Returns the name of a field that has a value in `stored`, and that `recode` ignores.
-pub(crate) fn lost_field(stored: &[u8], recode: Recode) -> Option<String> {
-    let written = recode(stored).ok()?;
-    let mut probed = HashSet::new();
-    let mut pending = vec![(stored, &written[..], 0_u32)];
-    while let Some((before, after, depth)) = pending.pop() {
-        if before == after {
-            continue;
+impl Finding {
+    /// Returns a finding in the arguments of a post or a step. A raised version may convert them, but not drop them.
+    pub(crate) fn in_message(name: &str, difference: Difference) -> Finding {
+        Finding {
+            source: name.to_owned(),
+            is_earlier: matches!(difference.change, Change::Altered(_)),
+            difference,
         }
-        let kept: HashMap<_, _> = entries(after).into_iter().collect();
-        for (name, value) in entries(before) {
-            let kept = kept.get(name).copied();
-            if kept.is_none()
-                && value != NIL
-                && probed.len() < PROBES_MAX
-                && probed.insert((name, depth))
-                && is_ignored(stored, value, recode)
-            {
-                return Some(decode(name).unwrap_or_else(|_| "(without a name)".to_owned()));
+    }
+
+    /// Returns the name of the field if its value is lost. `None`: it is altered.
+    pub(crate) fn lost_field(&self) -> Option<&str> {
+        match &self.difference.change {
+            Change::Lost(field) => Some(field),
+            _ => None,
+        }
+    }
+
+    /// Returns true for a lost field at the top of the state, which can be stored again beside the known ones.
+    pub(crate) fn can_be_preserved(&self) -> bool {
+        self.source == "state" && self.lost_field() == Some(&self.difference.path)
+    }
+
+    fn place(&self) -> String {
+        let age = if self.is_earlier { "earlier " } else { "" };
+        format!("{age}{} {}", self.source, self.difference.pattern)
+    }
+}
+
+impl std::fmt::Display for Finding {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "a value in {:?}, which this version would ", self.difference.path)?;
+        match &self.difference.change {
+            Change::Altered(text) => write!(f, "change ({text})"),
+            _ => f.write_str("lose"),
+        }
+    }
+}
+
+/// The types that one version of a kind stores.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct StoredTypes {
+    pub(crate) version: u32,
+    pub(crate) state: Decoder<'static>,
+    pub(crate) event: Decoder<'static>,
+}
+
+impl StoredTypes {
+    pub(crate) fn of<A: Entity>() -> StoredTypes {
+        StoredTypes {
+            version: A::VERSION,
+            state: values::decoder::<A>,
+            event: values::decoder::<A::Event>,
+        }
+    }
+
+    /// Returns what these types lose or alter in a stored entity that they can decode.
+    pub(crate) fn findings(&self, record: &Record, past: &StoredState) -> Vec<Finding> {
+        let raised_at = match self.version > record.version {
+            true => u64::MAX,
+            false => record.raised_at.unwrap_or(if record.version > 0 { u64::MAX } else { 0 }),
+        };
+        let state = past
+            .snapshot
+            .iter()
+            .map(|state| ("state", record.before <= raised_at, &state[..], self.state));
+        let events = (record.before..).zip(&past.events);
+        let events =
+            events.map(|(number, event)| ("event", number < raised_at, &event[..], self.event));
+        let mut findings = Vec::new();
+        for (source, is_earlier, stored, decoder) in state.chain(events) {
+            let differences = values::changes(stored, decoder).unwrap_or_default().into_iter();
+            findings.extend(differences.map(|difference| Finding {
+                source: source.to_owned(),
+                is_earlier,
+                difference,
+            }));
+        }
+        findings
+    }
+}
+
+/// Returns the fields at the top of a stored state that were found to be lost.
+pub(crate) fn unknown_fields(past: &StoredState, findings: &[Finding]) -> Fields {
+    let is_unknown = |name: &str| {
+        findings
+            .iter()
+            .any(|finding| finding.can_be_preserved() && finding.lost_field() == Some(name))
+    };
+    past.snapshot.as_deref().and_then(Fields::of).unwrap_or_default().filter(&is_unknown)
+}
+
+/// The changes that hosts of a kind may make. Stored in the variable `accepted/KIND`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Accepted {
+    /// Highest version that has served after a check.
+    pub(crate) version: u32,
+    /// The [signatures](Difference::signature) at each place.
+    changes: BTreeMap<String, BTreeSet<u64>>,
+    /// Hashed names of the records and posts that an earlier release has stored and could not read itself.
+    unreadable: BTreeSet<u64>,
+}
+
+impl Accepted {
+    pub(crate) fn covers(&self, finding: &Finding) -> bool {
+        match self.changes.get(&finding.place()) {
+            Some(known) => {
+                known.len() >= SIGNATURES_MAX || known.contains(&finding.difference.signature)
             }
-            pending.push((value, kept.unwrap_or(NIL), depth + 1));
-        }
-        let kept = items(after).into_iter().chain(std::iter::repeat(NIL));
-        pending.extend(items(before).into_iter().zip(kept).map(|(a, b)| (a, b, depth + 1)));
-    }
-    None
-}
-
-/// Returns the fields at the top of a stored state that `state` ignores, which can be stored again beside its own.
-/// Fails with the name of a field if another value would be lost.
-pub(crate) fn unknown_fields(
-    past: &StoredState,
-    state: Recode,
-    event: Recode,
-) -> Result<EncodedFields, String> {
-    if let Some(field) = past.events.iter().find_map(|stored| lost_field(stored, event)) {
-        return Err(field);
-    }
-    let Some(stored) = past.snapshot.as_deref() else { return Ok(EncodedFields::default()) };
-    let written = state(stored).unwrap_or_default();
-    let is_written = |name| entries(&written).iter().any(|(own, _)| *own == name);
-    let (unknown, known): (Vec<_>, Vec<_>) = entries(stored)
-        .into_iter()
-        .partition(|(name, value)| !is_written(*name) && is_ignored(stored, value, state));
-    let rest = match unknown.is_empty() {
-        true => stored.to_vec(),
-        false => EncodedFields::of(&known).added_to(EMPTY_MAP),
-    };
-    lost_field(&rest, state).map_or_else(|| Ok(EncodedFields::of(&unknown)), Err)
-}
-
-/// Returns true if `recode` ignores `value`, which is a part of `stored`.
-fn is_ignored(stored: &[u8], value: &[u8], recode: Recode) -> bool {
-    let start = value.as_ptr().addr() - stored.as_ptr().addr();
-    let probed = [&stored[..start], PROBE, &stored[start + value.len()..]].concat();
-    recode(&probed).is_ok_and(|it| !it.windows(PROBE_TEXT.len()).any(|text| text == PROBE_TEXT))
-}
-
-/// Returns the encoded keys and values of a map. Empty for other values.
-fn entries(value: &[u8]) -> Vec<(&[u8], &[u8])> {
-    let parts = match value {
-        [0x80..=0x8f, rest @ ..] | [0xde, _, _, rest @ ..] | [0xdf, _, _, _, _, rest @ ..] => {
-            split(rest)
-        }
-        _ => Vec::new(),
-    };
-    parts.chunks_exact(2).map(|entry| (entry[0], entry[1])).collect()
-}
-
-/// Returns the encoded items of an array. Empty for other values.
-fn items(value: &[u8]) -> Vec<&[u8]> {
-    match value {
-        [0x90..=0x9f, rest @ ..] | [0xdc, _, _, rest @ ..] | [0xdd, _, _, _, _, rest @ ..] => {
-            split(rest)
-        }
-        _ => Vec::new(),
-    }
-}
-
-/// Splits a sequence of encoded values.
-fn split(mut rest: &[u8]) -> Vec<&[u8]> {
-    let mut values = Vec::new();
-    loop {
-        let start = rest;
-        if rest.is_empty() || rmp_serde::from_read::<_, IgnoredAny>(&mut rest).is_err() {
-            return values;
-        }
-        values.push(&start[..start.len() - rest.len()]);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use serde::Deserialize;
-    use serde_json::{Value, json};
-
-    use super::*;
-    use crate::record::encode;
-
-    #[derive(Serialize, Deserialize)]
-    struct Contact {
-        #[serde(alias = "phone")]
-        mobile: Option<String>,
-        mail: Option<String>,
-    }
-
-    #[derive(Serialize, Deserialize)]
-    #[serde(tag = "type")]
-    enum Tagged {
-        Moved { city: Option<String> },
-    }
-
-    #[derive(Serialize, Deserialize)]
-    struct Customer {
-        #[serde(flatten)]
-        own: Contact,
-        #[serde(default, alias = "friends")]
-        others: HashMap<String, Vec<Contact>>,
-        last: Option<Tagged>,
-        #[serde(default, alias = "notes")]
-        anything: Value,
-        #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        tags: Vec<String>,
-        #[serde(skip_deserializing)]
-        derived: u32,
-    }
-
-    fn lost(stored: &Value) -> Option<String> {
-        recode::<Customer>(&encode(stored)).unwrap();
-        lost_field(&encode(stored), recode::<Customer>)
-    }
-
-    #[test]
-    fn ignored_value_is_found_at_any_depth() {
-        let many: Vec<_> = (0..300).map(|_| json!({"phone": "1"})).collect();
-        for stored in [
-            json!({"email": "a@example.org"}),
-            json!({"email": 0}),
-            json!({"others": {"bob": [{"mail": "b"}, {"email": "b"}]}}),
-            json!({"friends": {"bob": [{"email": "b"}]}}),
-            json!({"others": {"bob": [{"email": "b"}], "eve": many}}),
-            json!({"last": {"type": "Moved", "email": "b"}}),
-        ] {
-            assert_eq!(lost(&stored).as_deref(), Some("email"), "{stored}");
+            None => self.changes.len() >= PLACES_MAX && finding.is_earlier,
         }
     }
 
-    #[test]
-    fn aliases_and_missing_values_are_not_lost() {
-        for stored in [
-            json!({}),
-            json!({"email": null, "tags": [], "derived": 7}),
-            json!({"phone": "1", "friends": {"bob": [{"phone": "2"}]}}),
-            json!({"notes": {"any": ["thing"]}, "last": {"type": "Moved", "city": "Oslo"}}),
-        ] {
-            assert_eq!(lost(&stored), None, "{stored}");
+    pub(crate) fn merge(&mut self, other: &Accepted) {
+        self.version = self.version.max(other.version);
+        self.unreadable.extend(&other.unreadable);
+        for (place, signatures) in &other.changes {
+            self.changes.entry(place.clone()).or_default().extend(signatures);
         }
+    }
+
+    /// Returns the places of the changes, for the log.
+    pub(crate) fn places(&self) -> Vec<&str> {
+        self.changes.keys().map(String::as_str).collect()
+    }
+}
+
+/// Judges the findings of one kind during a check.
+pub(crate) struct Judge {
+    pub(crate) earlier: Accepted,
+    /// The further changes that this check has accepted.
+    pub(crate) added: Accepted,
+    is_version_raised: bool,
+    /// True if only releases up to 0.1.6 have served the kind, and possibly with the same types.
+    may_be_rebuild: bool,
+    /// True if, in addition, their types are known to have had the same names.
+    is_rebuild: bool,
+}
+
+impl Judge {
+    /// `earlier`: `None` if the store has no such variable. `has_served`: types with the same names have, or `None`
+    /// if that is unknown.
+    pub(crate) fn new(version: u32, earlier: Option<Accepted>, has_served: Option<bool>) -> Judge {
+        let may_be_rebuild = earlier.is_none() && has_served != Some(false);
+        let (is_rebuild, earlier) =
+            (may_be_rebuild && has_served.is_some(), earlier.unwrap_or_default());
+        Judge {
+            is_version_raised: version > earlier.version,
+            may_be_rebuild,
+            is_rebuild,
+            earlier,
+            added: Accepted::default(),
+        }
+    }
+
+    pub(crate) fn accepts(&mut self, finding: &Finding) -> bool {
+        if self.earlier.covers(finding) || self.added.covers(finding) {
+            return true;
+        }
+        let is_allowed = self.is_version_raised && finding.is_earlier
+            || self.may_be_rebuild && finding.lost_field().is_none();
+        if is_allowed {
+            self.added
+                .changes
+                .entry(finding.place())
+                .or_default()
+                .insert(finding.difference.signature);
+        }
+        is_allowed
+    }
+
+    /// Returns true if the program may start although it cannot decode this variable. `may_be_own`: the error does not
+    /// point to a change of the types.
+    pub(crate) fn tolerates_unreadable(&mut self, name: &str, may_be_own: bool) -> bool {
+        if self.is_rebuild && may_be_own && self.added.unreadable.len() < UNREADABLE_MAX {
+            self.added.unreadable.insert(fnv1a(name));
+        }
+        [&self.earlier, &self.added]
+            .iter()
+            .any(|accepted| accepted.unreadable.contains(&fnv1a(name)))
     }
 }

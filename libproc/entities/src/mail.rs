@@ -15,7 +15,6 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use state::{Change, Entry, Version};
 
-use crate::encoded_fields::EncodedFields;
 use crate::error::{Kind, decode_kind};
 use crate::level::Level;
 use crate::record::{FORMAT, encode, encode_with, set};
@@ -73,7 +72,7 @@ pub(crate) struct Continuation {
 impl Continuation {
     /// Returns the whole message.
     pub(crate) fn body_with(&self, reply: &[u8]) -> Vec<u8> {
-        EncodedFields::one(&self.field, reply).added_to(&self.body)
+        values::Fields::one(&self.field, reply).added_to(&self.body)
     }
 
     /// Returns its approximate stored size in bytes.

@@ -8,24 +8,31 @@ use libproc::Soon;
 use libproc::prelude::*;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use values::{Purpose, decode};
 
 use crate::async_scope::AsyncScope;
 use crate::entity::Entity;
 use crate::fingerprint::Fingerprint;
-use crate::record::{decode, encode};
+
+use crate::origin::Origin;
 use crate::replies::Recalled;
 use crate::scope::Scope;
 use crate::shell::{Inner, Shell};
+use crate::value::{self, Encoded};
 
-/// Sends an encoded reply to one of the askers of a request. `None`: the handler has dropped its answer.
-type Asker = Box<dyn FnOnce(Option<&[u8]>) + Send>;
+/// Sends an encoded reply to one of the askers of a request.
+type Asker = Box<dyn FnOnce(&Encoded) + Send>;
 
 /// The askers of requests whose replies were promised for later.
 pub(crate) type Promised = HashMap<RequestId, Vec<Asker>>;
 
 impl<A: Entity> Inner<A> {
     /// Returns the reply to a request that was handled before, or `None` if it is new.
-    fn recall<R: DeserializeOwned>(&mut self, request: RequestId) -> Result<Option<R>, AskError> {
+    fn recall<R>(
+        &mut self,
+        request: RequestId,
+        decode: fn(&[u8]) -> Result<R, values::Error>,
+    ) -> Result<Option<R>, AskError> {
         match self.journal.recall(request, self.entity_store.now_ms()) {
             Recalled::New => Ok(None),
             Recalled::Begun if self.begun == Some(request) => Ok(None),
@@ -33,13 +40,31 @@ impl<A: Entity> Inner<A> {
             Recalled::Replied(reply) => decode(reply).map(Some).map_err(|_| AskError::Undecodable),
             Recalled::Erased => Err(AskError::Erased),
             Recalled::Expired => Err(AskError::Expired),
+            Recalled::Full if A::METHODS.is_some() => Err(AskError::RepliesFull),
             Recalled::Full => Err(AskError::Busy),
         }
     }
 
     /// Like [`recall`](Inner::recall), and ends the handler if the request must not be handled.
-    fn replied<R: DeserializeOwned>(&mut self, request: RequestId) -> Option<R> {
-        self.recall(request).unwrap_or_else(|error| refuse(error))
+    fn replied<R: Serialize + DeserializeOwned>(&mut self, request: RequestId) -> Option<R> {
+        self.recall(request, decode).unwrap_or_else(|error| refuse(error))
+    }
+
+    /// Encodes a reply for the store. Ends the handler if it would not come back.
+    pub(crate) fn reply_to_store<R: Serialize + DeserializeOwned>(&self, reply: &R) -> Vec<u8> {
+        self.entity_store.level().encode_reply(reply).unwrap_or_else(|error| refuse(error))
+    }
+
+    /// Encodes the reply of the current handler, also for a caller on this node, so that the result of a call does not
+    /// depend on the host. Empty if nothing needs to be verified.
+    pub(crate) fn encode_reply<M: Wire>(&self, reply: &M::Result) -> Encoded {
+        match &self.origin {
+            Some(Origin::Letter(posted)) if posted.letter.then.is_none() => Ok(Vec::new()),
+            Some(Origin::Timer(letter)) if letter.then.is_none() => Ok(Vec::new()),
+            Some(_) => self.entity_store.level().encode_reply(reply),
+            None if M::IS_VERIFIED => value::encode(&"the reply", reply, Purpose::Reply),
+            None => Ok(Vec::new()),
+        }
     }
 
     pub(crate) fn remember(&mut self, request: RequestId, reply: Vec<u8>) {
@@ -66,7 +91,7 @@ impl<A: Entity> Inner<A> {
         message: &Fingerprint,
     ) -> Option<Soon<R>>
     where
-        R: DeserializeOwned + Send + 'static,
+        R: Serialize + DeserializeOwned + Send + 'static,
     {
         let now_ms = self.entity_store.now_ms();
         if self.journal.is_reused(request, message, now_ms) {
@@ -78,40 +103,35 @@ impl<A: Entity> Inner<A> {
         }
     }
 
-    fn await_promised<R: DeserializeOwned + Send + 'static>(
+    fn await_promised<R: Serialize + DeserializeOwned + Send + 'static>(
         &mut self,
         request: RequestId,
     ) -> Later<R> {
         let (answer, later) = Later::new();
-        let asker = move |reply: Option<&[u8]>| match reply.map(decode::<R>) {
-            Some(Ok(reply)) => answer.send(reply),
-            Some(Err(_)) => answer.fail(AskError::Undecodable),
-            None => answer.fail(AskError::Interrupted),
+        let asker = move |reply: &Encoded| match reply.as_deref().map(decode::<R>) {
+            Ok(Ok(reply)) => answer.send(reply),
+            Ok(Err(_)) => answer.fail(AskError::Undecodable),
+            Err(error) => answer.fail(error.clone()),
         };
         self.promised.entry(request).or_default().push(Box::new(asker));
         later
     }
 
-    /// Stores the reply to a request with an id, now or when it is available.
+    /// Stores the reply to a request with an id, now or when it is available. `encoded` is empty for a later one.
     pub(crate) fn store_reply<R>(
         &mut self,
         request: RequestId,
         message: Fingerprint,
-        reply: Soon<R>,
+        (reply, encoded): (Soon<R>, Vec<u8>),
         ctx: &mut Context<Shell<A>>,
     ) -> Soon<R>
     where
         R: Serialize + DeserializeOwned + Send + 'static,
     {
-        let later = match reply {
-            Soon::Now(reply) => {
-                self.remember_first(request, message, encode(&reply));
-                return Soon::Now(reply);
-            }
-            Soon::Later(later) => later,
-        };
-        self.remember_first(request, message, Vec::new());
-        let reply = async move { later.await.as_ref().map(encode) };
+        self.remember_first(request, message, encoded);
+        let Soon::Later(later) = reply else { return reply };
+        let level = self.entity_store.level();
+        let reply = async move { level.encode_reply(&later.await.ok_or(AskError::Interrupted)?) };
         ctx.defer_movable(reply, move |shell, reply, ctx| {
             // An error means that the entity stops.
             let _ = shell.enter(ctx, |_, scope| scope.reply_as_promised(request, reply));
@@ -121,13 +141,13 @@ impl<A: Entity> Inner<A> {
 }
 
 impl<A: Entity> Scope<'_, A> {
-    fn reply_as_promised(&mut self, request: RequestId, reply: Option<Vec<u8>>) {
-        if let Some(reply) = &reply {
+    fn reply_as_promised(&mut self, request: RequestId, reply: Encoded) {
+        if let Ok(reply) = &reply {
             self.inner.remember(request, reply.clone());
         }
         let askers = self.inner.promised.remove(&request).unwrap_or_default();
         self.inner.hold(self.ctx, move |_, _| {
-            askers.into_iter().for_each(|asker| asker(reply.as_deref()));
+            askers.into_iter().for_each(|asker| asker(&reply));
         });
     }
 }
@@ -189,7 +209,8 @@ impl<A: Entity> Scope<'_, A> {
             return reply;
         }
         let reply = handle(state, self);
-        self.inner.remember(request, encode(&reply));
+        let encoded = self.inner.reply_to_store(&reply);
+        self.inner.remember(request, encoded);
         reply
     }
 }
@@ -210,7 +231,8 @@ impl<A: Entity> AsyncScope<'_, A> {
         }
         self.inner.get_mut().remember(request, Vec::new());
         let reply = handle(state, self).await;
-        self.remember(request, &reply);
+        let inner = self.inner.get_mut();
+        inner.remember(request, inner.reply_to_store(&reply));
         reply
     }
 
@@ -221,15 +243,16 @@ impl<A: Entity> AsyncScope<'_, A> {
     /// [`Interrupted`](AskError::Interrupted).
     #[must_use]
     pub fn replied<R: DeserializeOwned>(&self, request: RequestId) -> Option<R> {
-        let recalled = self.inner.lock().recall(request);
+        let recalled = self.inner.lock().recall(request, values::decode_unrepaired);
         recalled.unwrap_or_else(|error| {
             assert!(!self.has_stored(), "the handler cannot continue with its request: {error}");
             refuse(error)
         })
     }
 
-    /// Remembers the reply to a request, together with all events since the last `await`.
+    /// Remembers the reply to a request, together with all events since the last `await`. Unlike
+    /// [`once`](AsyncScope::once), it cannot verify that the reply can be decoded.
     pub fn remember(&mut self, request: RequestId, reply: &impl Serialize) {
-        self.inner.get_mut().remember(request, encode(reply));
+        self.inner.get_mut().remember(request, crate::record::encode(reply));
     }
 }

@@ -17,10 +17,12 @@ use state::{Change, Entry, Storage, StorageError, Version};
 
 use crate::clock::Clock;
 use crate::commit::commit;
+use crate::defaults;
 use crate::entity::Entity;
 use crate::journal::{Journal, Sizes, Stored};
 use crate::lease::{Lease, Sightings, is_over};
 use crate::level::{Level, SharedLevel};
+use crate::lost_values::Accepted;
 use crate::meters::Meters;
 use crate::passivation::Residents;
 use crate::record::{FORMAT, Names, Owner, Record, decode, encode, set};
@@ -53,6 +55,8 @@ pub(crate) struct EntityStore {
     removed: Mutex<BTreeMap<String, Removed>>,
     /// Kinds whose version this node has [noted](EntityStore::note_version) in the store.
     pub(crate) noted: Mutex<BTreeSet<&'static str>>,
+    /// The changes that the last successful check has accepted, by kind.
+    pub(crate) accepted: Mutex<BTreeMap<&'static str, Arc<Accepted>>>,
     /// Held while a letter [runs alone](crate::attempts).
     pub(crate) counted_letter: tokio::sync::Mutex<()>,
     pub(crate) meters: Meters,
@@ -84,7 +88,10 @@ pub(crate) struct Opened {
 }
 
 /// Stored state of an entity: its last snapshot, and the events since then.
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub(crate) struct StoredState {
+    /// The [recorded default](crate::defaults) that precedes the events. `None`: there is a snapshot, or no record of it.
+    pub(crate) default: Option<Bytes>,
     pub(crate) snapshot: Option<Bytes>,
     pub(crate) events: Vec<ByteBuf>,
 }
@@ -112,7 +119,9 @@ pub(crate) struct Readable {
     /// [`Entity::SQL`].
     pub(crate) has_json: bool,
     /// Returns an error if an event cannot be decoded.
-    pub(crate) check_event: fn(&[u8]) -> Result<(), rmp_serde::decode::Error>,
+    pub(crate) check_event: fn(&[u8]) -> Result<(), values::Error>,
+    /// See [`defaults::to_record`].
+    pub(crate) default: fn() -> Option<Vec<u8>>,
 }
 
 impl Readable {
@@ -123,7 +132,8 @@ impl Readable {
             replies_ms: u64::try_from(A::REPLIES.as_millis()).unwrap_or(u64::MAX),
             named_replies_ms: u64::try_from(A::NAMED_REPLIES.as_millis()).unwrap_or(u64::MAX),
             has_json: A::SQL,
-            check_event: |event| decode::<A::Event>(event).map(drop),
+            check_event: |event| values::decode::<A::Event>(event).map(drop),
+            default: defaults::to_record::<A>,
         }
     }
 
@@ -162,6 +172,7 @@ impl EntityStore {
             routers: Mutex::default(),
             removed: Mutex::default(),
             noted: Mutex::default(),
+            accepted: Mutex::default(),
             counted_letter: tokio::sync::Mutex::default(),
             meters: Meters::default(),
             watched: Watched::default(),
@@ -238,7 +249,7 @@ impl EntityStore {
         let next_ms = record.next_reminder();
         let past = async {
             match is_new {
-                true => Ok((StoredState { snapshot: None, events: Vec::new() }, None, Vec::new())),
+                true => Ok((StoredState::default(), None, Vec::new())),
                 false => self.past(&names, &record).await,
             }
         };
@@ -308,16 +319,37 @@ impl EntityStore {
         }
         events.extend(record.events.iter().cloned());
         let (snapshot, at) = snapshot.map(|entry| (entry.value, entry.version)).unzip();
-        Ok((StoredState { snapshot, events }, at, archives))
+        let default = self.recorded_default(names, record).await?;
+        Ok((StoredState { default, snapshot, events }, at, archives))
     }
 
-    /// Reads the state of an entity, without taking it over. Returns `None` if it has not stored
-    /// anything.
-    pub(crate) async fn read(&self, names: &Names) -> Result<Option<StoredState>, StorageError> {
-        Ok(self.read_with_record(names).await?.map(|(_, past)| past))
+    /// Reads [`StoredState::default`].
+    async fn recorded_default(
+        &self,
+        names: &Names,
+        record: &Record,
+    ) -> Result<Option<Bytes>, StorageError> {
+        if record.before > 0 || record.length() == 0 {
+            return Ok(None);
+        }
+        let (kind, _) = crate::mail::entity_of(&names.record);
+        Ok(self.storage.get(&defaults::name_of(kind)).await?.map(|entry| entry.value))
     }
 
-    /// Like [`read`](EntityStore::read), and also returns the record.
+    /// Reads the state of an entity for a reader with these types, without taking it over. Returns `None` if it has not
+    /// stored anything, and the reason if these types would misread it.
+    pub(crate) async fn read(
+        &self,
+        names: &Names,
+        readable: &Readable,
+    ) -> Result<Result<Option<StoredState>, String>, StorageError> {
+        let Some((_, past)) = self.read_with_record(names).await? else { return Ok(Ok(None)) };
+        // Read last: a later version changes the record when it takes over, before it stores a state.
+        let record = read(self.storage.get(&names.record).await?)?;
+        Ok(readable.refuses(&record).map_or(Ok(Some(past)), Err))
+    }
+
+    /// Reads the record and the state of an entity, without taking it over. `None`: it has not stored anything.
     pub(crate) async fn read_with_record(
         &self,
         names: &Names,
@@ -325,7 +357,8 @@ impl EntityStore {
         loop {
             let record = read(self.storage.get(&names.record).await?)?;
             if record.before == 0 && record.archives == 0 {
-                let past = StoredState { snapshot: None, events: record.events.clone() };
+                let default = self.recorded_default(names, &record).await?;
+                let past = StoredState { default, snapshot: None, events: record.events.clone() };
                 return Ok((!record.is_blank()).then_some((record, past)));
             }
             let past = self.past(names, &record).await;
@@ -495,7 +528,8 @@ mod tests {
             replies_ms: 1000,
             named_replies_ms: 1000,
             has_json: false,
-            check_event: |event| decode::<u8>(event).map(drop),
+            check_event: |event| values::decode::<u8>(event).map(drop),
+            default: || None,
         }
     }
 
@@ -509,7 +543,7 @@ mod tests {
             opened(entity_store.open(names.clone(), &lease("1"), &readable(0)).await.unwrap())
                 .journal;
         first.append(vec![1]);
-        let kept = first.write(Vec::new).unwrap();
+        let kept = first.write(|| Some(Vec::new())).unwrap();
         assert!(storage.commit_shared(&kept.changes).await.unwrap());
         first.written(&kept);
         first.append(vec![2]);
@@ -517,7 +551,7 @@ mod tests {
         let second =
             opened(entity_store.open(names.clone(), &lease("2"), &readable(0)).await.unwrap());
         assert_eq!((second.past.events.len(), second.journal.epoch()), (1, 2));
-        let late = first.write(Vec::new).unwrap();
+        let late = first.write(|| Some(Vec::new())).unwrap();
         let versions = (Some(late.was), Some(late.becomes));
         let written = commit(&*storage, &late.changes, late.record(), versions, PATIENCE).await;
         assert!(!written.unwrap());
@@ -554,7 +588,7 @@ mod tests {
         let mut first = opened(open("1", 0).await);
         assert_eq!((first.past.events.len(), first.journal.epoch()), (1, 4));
         first.journal.append(vec![8]);
-        let write = first.journal.write(Vec::new).unwrap();
+        let write = first.journal.write(|| Some(Vec::new())).unwrap();
         assert!(storage.commit_shared(&write.changes).await.unwrap());
         let stored = storage.get(&names.record).await.unwrap().unwrap();
         let seen: EarlierRecord = decode(&stored.value).expect("earlier releases can read it");
@@ -562,7 +596,7 @@ mod tests {
 
         let mut second = opened(open("2", 2).await);
         second.journal.append(vec![0xc3]); // `true`, which is not a number
-        let write = second.journal.write(Vec::new).unwrap();
+        let write = second.journal.write(|| Some(Vec::new())).unwrap();
         assert!(storage.commit_shared(&write.changes).await.unwrap());
         let stored = storage.get(&names.record).await.unwrap().unwrap();
         assert!(decode::<EarlierRecord>(&stored.value).is_err());

@@ -19,6 +19,7 @@ use crate::router::Router;
 use crate::scope::Scope;
 use crate::shell::Inner;
 use crate::store::Store;
+use crate::value::encode_post;
 
 /// Maximum size of a posted message in bytes, and their maximum number per handler. They are stored in one
 /// commit.
@@ -50,8 +51,7 @@ impl<A: Entity> Scope<'_, A> {
     /// its asks. An `async` handler that is interrupted later is listed as failed. Later messages wait for `run_async`,
     /// for a reply with `as answer`, and behind 32 waiting messages, so the wait must not depend on them.
     ///
-    /// # Panics
-    /// If the message cannot be encoded. The handler then stores nothing.
+    /// A message that would not be read back unchanged ends the handler with [`InvalidValue`](AskError::InvalidValue).
     pub fn post<B: Entity, M: Wire>(&mut self, key: &str, message: M)
     where
         B::Protocol: Accepts<M>,
@@ -63,11 +63,14 @@ impl<A: Entity> Scope<'_, A> {
                 "an entity without stored state cannot post or be posted to: use `tell_entity`"
             );
         }
-        let (key, mut body) = (escape(key), Vec::new());
+        let key = escape(key);
         if entity_id(B::KIND, &key).len() > ID_MAX {
             refuse(AskError::InvalidReceiver);
         }
-        assert!(message.to_wire(&mut body), "cannot post `{}`: it cannot be encoded", M::NAME);
+        let level = self.inner.entity_store.level();
+        let body =
+            encode_post(&message).and_then(|body| level.admit(&"a post", &body).map(|()| body));
+        let body = body.unwrap_or_else(|error| refuse(error));
         if let Err(error) = check_limits(body.len(), self.inner.journal.new_posts()) {
             refuse(error);
         }
@@ -136,9 +139,6 @@ impl<A: Entity> Inner<A> {
 /// Send a message that survives the loss of any node.
 impl<A: Entity> AsyncScope<'_, A> {
     /// Stores a message together with the events since the last `await`, like [`Scope::post`].
-    ///
-    /// # Panics
-    /// Like [`Scope::post`].
     pub fn post<B: Entity, M: Wire>(&mut self, key: &str, message: M)
     where
         B::Protocol: Accepts<M>,

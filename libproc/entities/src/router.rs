@@ -33,6 +33,8 @@ const LIST: Duration = Duration::from_secs(10);
 /// Pause before the next attempt. Grows with each attempt, up to `AGAIN_MAX`.
 const AGAIN: Duration = Duration::from_millis(10);
 const AGAIN_MAX: Duration = Duration::from_millis(200);
+/// Time after which a search ends if no host can read the entity. A host of a later version may be joining.
+const UNREADABLE: Duration = Duration::from_secs(3);
 
 /// Locates entities of one kind, and caches their locations.
 pub(crate) struct Router {
@@ -273,7 +275,7 @@ impl Router {
         Upid::new(&id, self.node.address()).map_err(invalid)?;
         let mut error = EntityError::NoHost(self.kind);
         let mut said = None;
-        let mut refused = Vec::new();
+        let (mut refused, began) = (Vec::new(), Instant::now());
         for look in 0_u32.. {
             let hosts = self.node.group::<Hosting>(&self.group);
             let hosts = hosts.iter().map(|host| host.upid().address());
@@ -305,8 +307,11 @@ impl Router {
                     Err(ask) => error = EntityError::NotStarted(NotStarted::Ask(ask)),
                 }
             }
+            let is_unreadable = matches!(error, EntityError::NotStarted(NotStarted::Unreadable(_)))
+                && order.iter().all(|host| refused.contains(host))
+                && began.elapsed() >= UNREADABLE;
             let pause = (AGAIN * look).min(AGAIN_MAX);
-            if Instant::now() + pause >= until {
+            if is_unreadable || Instant::now() + pause >= until {
                 break;
             }
             sleep(pause).await;

@@ -169,7 +169,12 @@ impl<A: Entity> Scope<'_, A> {
         then: Option<Continuation>,
     ) {
         let inner = &mut *self.inner;
-        match outcome {
+        let admitted =
+            |result: Vec<u8>| match inner.entity_store.level().admit(&"its result", &result) {
+                Err(error) if then.is_some() => Err(error.to_string()),
+                _ => Ok(result),
+            };
+        match outcome.and_then(admitted) {
             Ok(result) => {
                 inner.journal.schedule(name, None);
                 match then {

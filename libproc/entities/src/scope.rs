@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
+use libproc::__private::refuse;
 use libproc::prelude::*;
+use values::Purpose;
 
 use crate::entities::Entities;
 use crate::entity::Entity;
 use crate::erasing::Erase;
 use crate::error::EntityError;
-use crate::record::encode;
+
 use crate::shell::{Inner, Shell};
 use crate::timing::Delay;
 
@@ -23,8 +25,22 @@ pub struct Scope<'a, A: Entity> {
 
 impl<A: Entity> Inner<A> {
     pub(crate) fn keep(&mut self, state: &mut A, event: A::Event) {
+        let level = self.entity_store.level();
+        let encoded = level
+            .encode(&"an event", &event, Purpose::Stored)
+            .unwrap_or_else(|error| refuse(error));
+        // A later version may have another `Default`.
+        if self.journal.is_new()
+            && let Some(default) = level.encode_snapshot(A::KIND, state)
+        {
+            self.journal.replace_state(default.into());
+        }
+        self.keep_encoded(state, event, encoded);
+    }
+
+    pub(crate) fn keep_encoded(&mut self, state: &mut A, event: A::Event, encoded: Vec<u8>) {
         self.audit.check(state);
-        self.journal.append(encode(&event));
+        self.journal.append(encoded);
         state.apply(event);
         self.audit.accept(state);
     }
@@ -35,6 +51,9 @@ impl<A: Entity> Scope<'_, A> {
     ///
     /// Answers and messages are held back until the event is stored. The entity stops if the store does not respond for
     /// ten seconds, if the lease of its host expires, or if 65,536 answers and messages are held back.
+    ///
+    /// If the event would not be read back unchanged, the handler ends here with
+    /// [`InvalidValue`](AskError::InvalidValue).
     pub fn keep(&mut self, state: &mut A, event: A::Event) {
         self.inner.keep(state, event);
     }

@@ -11,14 +11,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use delivery::RequestId;
 use libproc::__private::refuse;
-use libproc::AskError;
+use libproc::{AskError, Wire};
 use serde::{Deserialize, Deserializer, Serialize, de};
+use values::Purpose;
 
 use crate::entity::Entity;
 use crate::key::{escape, is_valid_key};
+use crate::level::Level;
 use crate::mail::Continuation;
 use crate::posting::check_limits;
-use crate::record::{decode, encode};
+
 use crate::scheduled::{Scheduled, Task};
 use crate::scope::Scope;
 use crate::timing::Delay;
@@ -108,6 +110,17 @@ pub enum Effect {
     /// An encoded event.
     Keep(Vec<u8>),
     Delete,
+    /// Fails the method, because an event or the arguments of a post cannot be stored.
+    Refuse(AskError),
+}
+
+/// The result of a handler.
+#[derive(Default)]
+pub(crate) struct Returned {
+    /// Text of the `Err` of a method. `None`: it has succeeded.
+    pub(crate) error: Option<String>,
+    /// See [`Inner::encode_reply`](crate::shell::Inner::encode_reply).
+    pub(crate) reply: Vec<u8>,
 }
 
 impl Outgoing {
@@ -131,7 +144,7 @@ impl<A: Entity> Scope<'_, A> {
 
     /// Returns the encoded state, before a method that can change it.
     pub fn state_before(&mut self, state: &A) -> Bytes {
-        self.inner.journal.current_state(|| encode(state))
+        self.inner.journal.current_state(|| checkpoint(state))
     }
 
     /// Runs `act` once everything so far is stored.
@@ -139,32 +152,86 @@ impl<A: Entity> Scope<'_, A> {
         self.inner.hold(self.ctx, |_, _| act());
     }
 
-    /// Undoes a method that has returned an error. `before`: `None` if it cannot change the state.
-    pub fn roll_back(&mut self, state: &mut A, before: Option<&[u8]>, error: String) {
-        restore(state, before);
-        self.inner.audit.accept(state);
-        self.inner.method_error = Some(error);
+    /// Encodes the reply of a method, for [`finish`](Scope::finish).
+    pub fn encode_reply<M: Wire>(&self, reply: &M::Result) -> Result<Vec<u8>, AskError> {
+        self.inner.encode_reply::<M>(reply)
     }
 
-    /// Stores the state and the effects of a method. Beyond a limit, it stores nothing, and ends the handler.
-    pub fn commit(&mut self, state: &mut A, before: Option<&[u8]>, effects: Vec<Effect>) {
-        let after = before.map(|_| encode(state)).filter(|after| Some(&after[..]) != before);
-        let sizes = before.zip(after.as_ref()).map(|(before, after)| (before.len(), after.len()));
-        if let Err(error) = self.admit(sizes, &effects) {
-            restore(state, before);
-            refuse(error);
-        }
-        if let Some(after) = after {
-            if cfg!(debug_assertions) && after.len() <= STATE_WARNING {
-                // Otherwise the entity would answer now, and never start again.
-                if let Err(error) = decode::<A>(&after) {
-                    panic!(
-                        "the state of `{}` cannot be decoded after it was encoded: {error}",
-                        A::KIND
-                    );
+    /// Stores the state and the effects of a method, or undoes it if its `outcome` is the text of an error. If something
+    /// cannot be stored, it undoes the method and ends the handler. `before`: `None` if it cannot change the state.
+    pub fn finish(
+        &mut self,
+        state: &mut A,
+        before: Option<&[u8]>,
+        outcome: Result<Vec<Effect>, String>,
+        reply: Result<Vec<u8>, AskError>,
+    ) {
+        let returned = reply.and_then(|reply| match outcome {
+            Ok(effects) => {
+                self.commit(state, before, effects).map(|()| Returned { error: None, reply })
+            }
+            Err(error) => Ok(Returned { error: Some(error), reply }),
+        });
+        if !matches!(returned, Ok(Returned { error: None, .. })) {
+            // An entity whose state cannot be restored from its checkpoint is loaded again.
+            if !restore(state, before) {
+                match self.inner.journal.is_new() {
+                    true => *state = A::default(),
+                    false => {
+                        self.inner.journal.distrust_state();
+                        self.stop();
+                        self.ctx.pause();
+                    }
                 }
             }
+            self.inner.audit.accept(state);
+        }
+        self.inner.returned = Some(returned.unwrap_or_else(|error| refuse(error)));
+    }
+
+    /// Returns the state that a successful method stores. `None`: it stores none.
+    fn state_after(
+        &self,
+        state: &A,
+        before: Option<&[u8]>,
+        effects: &[Effect],
+    ) -> Result<Option<Vec<u8>>, AskError> {
+        // The first change stores the state even if it equals the default, which a later version may change.
+        let creates = |effect: &Effect| {
+            matches!(effect, Effect::Keep(_))
+                || matches!(effect, Effect::Send(outgoing) if outgoing.is_scheduled())
+        };
+        let is_first =
+            self.inner.journal.is_new() && (before.is_some() || effects.iter().any(creates));
+        if before.is_none() && !is_first
+            || effects.iter().any(|effect| matches!(effect, Effect::Delete))
+        {
+            return Ok(None);
+        }
+        match self.inner.entity_store.level().encode(&"the state", state, Purpose::Stored) {
+            Ok(after) => Ok((is_first || Some(&after[..]) != before).then_some(after)),
+            Err(_) if before.is_none_or(|before| checkpoint(state) == before) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Adds the state and the effects of a method to the journal. After an error, the journal is unchanged.
+    fn commit(
+        &mut self,
+        state: &mut A,
+        before: Option<&[u8]>,
+        effects: Vec<Effect>,
+    ) -> Result<(), AskError> {
+        check_values(self.inner.entity_store.level(), &effects)?;
+        let after = self.state_after(state, before, &effects)?;
+        self.admit(
+            before.zip(after.as_ref()).map(|(before, after)| (before.len(), after.len())),
+            &effects,
+        )?;
+        if let Some(after) = after {
             self.inner.journal.replace_state(after.into());
+        }
+        if before.is_some() {
             self.inner.audit.accept(state);
         }
         let mut deletes = false;
@@ -173,14 +240,20 @@ impl<A: Entity> Scope<'_, A> {
                 Effect::Send(outgoing) => self.send(outgoing),
                 Effect::Cancel(name) => self.inner.journal.schedule(&stored_name(&name), None),
                 Effect::Keep(event) => {
-                    self.keep(state, decode(&event).expect("the type of the event can be decoded"));
+                    self.inner.keep_encoded(
+                        state,
+                        values::decode(&event).expect("the event was verified"),
+                        event,
+                    );
                 }
                 Effect::Delete => deletes = true,
+                Effect::Refuse(_) => unreachable!("`check_values` has failed"),
             }
         }
         if deletes {
             self.erase();
         }
+        Ok(())
     }
 
     /// Checks the limits. `sizes`: those of the state before and after the method, if it has changed.
@@ -231,11 +304,36 @@ impl<A: Entity> Scope<'_, A> {
     }
 }
 
+/// Fails if one of these effects cannot be stored at this level.
+fn check_values(level: Level, effects: &[Effect]) -> Result<(), AskError> {
+    effects.iter().try_for_each(|effect| match effect {
+        Effect::Refuse(error) => Err(error.clone()),
+        Effect::Keep(event) => level.admit(&"an event", event),
+        Effect::Send(outgoing) => {
+            let subject = format_args!("the post or step `{}`", outgoing.message.name);
+            if outgoing.is_scheduled() || outgoing.then.is_some() {
+                level.require(Level::Two, &subject)?;
+            }
+            outgoing
+                .then
+                .iter()
+                .try_for_each(|(message, _)| level.admit(&subject, &message.body))?;
+            level.admit(&subject, &outgoing.message.body)
+        }
+        Effect::Cancel(_) | Effect::Delete => Ok(()),
+    })
+}
+
+/// Encodes a state in order to notice and undo its changes. Events and `Default` can produce one that cannot be encoded.
+fn checkpoint<A: Entity>(state: &A) -> Vec<u8> {
+    values::encode(state, Purpose::Stored).unwrap_or_else(|_| values::outline(state))
+}
+
 /// Gives `state` its value before a method. Fields that are not stored keep their values, unless others have changed.
-fn restore<A: Entity>(state: &mut A, before: Option<&[u8]>) {
-    if let Some(before) = before.filter(|before| encode(state) != *before) {
-        *state = decode(before).expect("the type of the state can be decoded");
-    }
+/// Returns false if that is not possible.
+fn restore<A: Entity>(state: &mut A, before: Option<&[u8]>) -> bool {
+    let changed = before.filter(|before| checkpoint(state) != *before);
+    changed.is_none_or(|before| values::decode(before).map(|restored| *state = restored).is_ok())
 }
 
 fn to_scheduled(outgoing: &Outgoing) -> Scheduled {
@@ -275,7 +373,7 @@ fn check_effects(effects: &[Effect]) -> Result<(usize, Vec<String>), AskError> {
                 replaced.push(stored_name(name));
                 continue;
             }
-            Effect::Keep(_) | Effect::Delete => continue,
+            Effect::Keep(_) | Effect::Delete | Effect::Refuse(_) => continue,
         };
         let then = outgoing.then.as_ref().map(|(message, _)| message);
         for message in [Some(&outgoing.message), then].into_iter().flatten() {

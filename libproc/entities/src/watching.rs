@@ -4,19 +4,17 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::stream::{BoxStream, unfold};
 use libproc::prelude::*;
 use parking_lot::Mutex;
-use serde_bytes::ByteBuf;
-use state::StorageError;
+
 use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::changes::{Following, Stored, followers};
 use crate::entity::Entity;
 use crate::key::escape;
-use crate::opening::{self, EntityStore, Readable, StoredState};
+use crate::opening::{EntityStore, Readable, StoredState};
 use crate::record::Names;
 use crate::shell::Shell;
 use crate::store::Store;
@@ -71,18 +69,10 @@ struct Watcher {
     reports: watch::Receiver<()>,
     pause: Duration,
     /// The state that was returned last. `None`: none was.
-    last: Option<(Option<Bytes>, Vec<ByteBuf>)>,
+    last: Option<StoredState>,
 }
 
 impl Watcher {
-    /// Returns the stored state, and the reason if this program would misread it.
-    async fn read(&self) -> Result<(Option<StoredState>, Option<String>), StorageError> {
-        let past = self.entity_store.read(&self.names).await?;
-        // Read last: a later version changes the record when it takes over, before it stores a state.
-        let record = opening::read(self.entity_store.storage.get(&self.names.record).await?)?;
-        Ok((past, self.readable.refuses(&record)))
-    }
-
     /// Waits until the stored state differs from the last one, and returns it. Fails if this program would misread it.
     async fn next(&mut self) -> Result<StoredState, String> {
         let mut waits = self.last.is_some();
@@ -92,9 +82,8 @@ impl Watcher {
             {
                 self.pause = (2 * self.pause).min(READ);
             }
-            let stored = match self.read().await {
-                Ok((_, Some(why))) => return Err(why),
-                Ok((stored, None)) => stored.map(|it| (it.snapshot, it.events)).unwrap_or_default(),
+            let stored = match self.entity_store.read(&self.names, &self.readable).await {
+                Ok(stored) => stored?.unwrap_or_default(),
                 Err(error) => {
                     tracing::debug!(%error, name = self.names.record, "cannot read a watched entity, retrying");
                     self.pause = self.pause.min(READ / 10);
@@ -102,8 +91,7 @@ impl Watcher {
                 }
             };
             if self.last.as_ref() != Some(&stored) {
-                let (snapshot, events) = self.last.insert(stored).clone();
-                return Ok(StoredState { snapshot, events });
+                return Ok(self.last.insert(stored).clone());
             }
         }
     }

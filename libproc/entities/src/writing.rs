@@ -15,8 +15,8 @@ use crate::entity::Entity;
 use crate::host::Host;
 use crate::journal::Write;
 use crate::opening::EntityStore;
-use crate::record::encode;
 use crate::reminders::earlier;
+
 use crate::shell::{Inner, Shell};
 use crate::{changes, json, mail, posting};
 
@@ -116,7 +116,8 @@ impl<A: Entity> Shell<A> {
         }
         self.inner.note_unfinished();
         self.inner.update_json(self.state.as_ref());
-        let state = || self.state.as_ref().map(encode).unwrap_or_default();
+        let level = self.inner.entity_store.level();
+        let state = || level.encode_snapshot(A::KIND, self.state.as_ref()?);
         if let Some(write) = self.inner.journal.write(state) {
             ctx.defer_movable(self.inner.store(write), |shell, written, ctx| {
                 match shell.inner.written(written, ctx) {

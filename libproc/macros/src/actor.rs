@@ -40,7 +40,8 @@ pub(crate) fn expand(options: TokenStream, mut block: ItemImpl) -> TokenStream {
     let (quiet, errors) = (messages::quiet(), errors.iter().map(Error::to_compile_error));
     let docs = format!("The messages of a `{name}`. Its address is a `Pid<{protocol}>`.");
     let declaration = quote! { #[doc = #docs] #quiet pub enum #protocol {} };
-    let (exported, hidden) = messages.finish(&protocol, &declaration);
+    let (exported, hidden) =
+        messages.finish(&protocol, &declaration, &quote!(libproc::__private::codec));
     let docs = format!("Sends messages to a `{name}`. Returned by `Node::at`.");
     quote! {
         #block

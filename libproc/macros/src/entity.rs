@@ -54,8 +54,11 @@ pub(crate) fn expand(options: TokenStream, mut block: ItemImpl) -> TokenStream {
         }
         None => quote!(#[doc(hidden)]),
     };
-    let (exported, hidden) =
-        messages.finish(&protocol, &quote! { #docs #quiet pub enum #protocol {} });
+    let (exported, hidden) = messages.finish(
+        &protocol,
+        &quote! { #docs #quiet pub enum #protocol {} },
+        &quote!(durable::__private::codec),
+    );
     let (step_name, body, reply) = (local("name"), local("body"), local("reply"));
     let header = quote_spanned! {own.span()=> impl durable::entities::Entity for #own };
     quote! {
@@ -80,7 +83,7 @@ pub(crate) fn expand(options: TokenStream, mut block: ItemImpl) -> TokenStream {
                 }
                 fn stored_arguments(
                     #step_name: &str, #reply: ::core::option::Option<&str>,
-                ) -> ::core::option::Option<durable::__private::Recode> {
+                ) -> ::core::option::Option<durable::__private::Decoder<'static>> {
                     match (#step_name, #reply) {
                         #stored
                         _ => ::core::option::Option::None,
@@ -174,6 +177,7 @@ fn handler(method: &Method, own: &Type, messages: &Messages) -> TokenStream {
     let (message, scope, cx, value) =
         (local("message"), local("scope"), local("cx"), local("value"));
     let arguments = messages.arguments(method, &quote!(&#cx));
+    let error = local("error");
     let wrapped = messages.wrap_reply(method, &quote!(#value));
     let begin = if method.receiver == Receiver::Mutable { quote!(change) } else { quote!(read) };
     // The bound always holds. It keeps a state without its derives from being reported again for each method.
@@ -184,8 +188,10 @@ fn handler(method: &Method, own: &Type, messages: &Messages) -> TokenStream {
             ) -> <#ty as durable::libproc::prelude::Message>::Result {
                 let #cx = durable::__private::#begin(self, #scope);
                 let #value = <#own>::#name(self, #arguments);
-                durable::__private::finish(self, #scope, #cx, (&&&&&Outcome(&#value)).error_text());
-                #wrapped
+                let #error = (&&&&&Outcome(&#value)).error_text();
+                let #value: <#ty as durable::libproc::prelude::Message>::Result = #wrapped;
+                durable::__private::finish::<Self, #ty>(self, #scope, #cx, #error, &#value);
+                #value
             }
         }
     }
@@ -238,7 +244,7 @@ fn stored_arguments(method: &Method, messages: &mut Messages) -> TokenStream {
             #[derive(durable::libproc::__private::serde::Serialize, durable::libproc::__private::serde::Deserialize)]
             #[serde(crate = "durable::libproc::__private::serde")]
             struct __Stored { #fields }
-            ::core::option::Option::Some(durable::__private::recode::<__Stored>)
+            ::core::option::Option::Some(durable::__private::decoder::<__Stored>)
         }
     }
 }

@@ -131,9 +131,16 @@ impl Messages {
     }
 
     /// Returns the items for the module of the block, and the hidden ones. `protocol` is its documented declaration.
-    pub(crate) fn finish(self, name: &Ident, protocol: &TokenStream) -> (TokenStream, TokenStream) {
+    /// `codec` is the path of the module that encodes the messages.
+    pub(crate) fn finish(
+        self,
+        name: &Ident,
+        protocol: &TokenStream,
+        codec: &TokenStream,
+    ) -> (TokenStream, TokenStream) {
         let Messages { libproc, checks, declarations, .. } = self;
-        let messages = quote! { #libproc::protocol! { @messages #name { #declarations } } };
+        let messages =
+            quote! { #libproc::protocol! { @messages #name [#codec] { #declarations } } };
         let checks = quote! {
             use #libproc::__private::{self as __checks, Unchecked as _};
             #checks

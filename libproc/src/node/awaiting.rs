@@ -33,6 +33,8 @@ pub struct Request<'a> {
     pub within: Duration,
     /// Tags for the receiver.
     pub tags: Tags,
+    /// The encoded message, for a receiver on another node. `None`: it is encoded when it is sent.
+    pub body: Option<&'a [u8]>,
 }
 
 impl Node {
@@ -83,7 +85,7 @@ impl Node {
             self.asks_within(within);
             reply = reply.with_terms(within, tags);
         }
-        let ask = self.post_from_handler(from, to, message, reply);
+        let ask = self.post_from_handler(from, to, message, request.and_then(|it| it.body), reply);
         let limit = within.unwrap_or(Duration::MAX);
         let outcome = match waits {
             Some(waits) => {

@@ -179,19 +179,26 @@ impl Node {
 
 impl Node {
     /// Sends an ask of an `async` handler. Returns its number if it was sent to another node, otherwise 0.
-    /// The caller has already replaced `to` by its successor, if any.
+    /// The caller has already replaced `to` by its successor, if any. `body`: the message, if it is already encoded.
     pub(crate) fn post_from_handler<P: Accepts<M>, M: Wire>(
         &self,
         from: Option<&Upid>,
         to: &Pid<P>,
         message: M,
+        body: Option<&[u8]>,
         reply: ReplyTo,
     ) -> u64 {
         if !self.is_elsewhere(to) {
             self.post_here(from, to, message, Some(reply));
             return 0;
         }
-        let write = |bytes: &mut Vec<u8>| message.to_wire(bytes);
+        let write = |bytes: &mut Vec<u8>| match body {
+            Some(body) => {
+                bytes.extend_from_slice(body);
+                true
+            }
+            None => message.to_wire(bytes),
+        };
         let message = Outgoing::new::<M>(&write, false);
         transport::send(self, from, to, &message, Some(reply));
         message.ask.get()

@@ -89,7 +89,7 @@ pub(super) fn failure(bytes: &mut Vec<u8>, kind: Kind, number: u64, error: &AskE
     let start = bytes.len();
     begin(bytes, kind);
     bytes.extend_from_slice(&number.to_le_bytes());
-    // Never too large: an error has a few bytes.
+    // Never too large: an error has at most a short text.
     finish(bytes, start, &|bytes| match error {
         AskError::Panicked
         | AskError::Interrupted
@@ -99,6 +99,8 @@ pub(super) fn failure(bytes: &mut Vec<u8>, kind: Kind, number: u64, error: &AskE
         | AskError::InvalidReceiver
         | AskError::StateTooLarge
         | AskError::PostsTooLarge
+        | AskError::RepliesFull
+        | AskError::InvalidValue(_)
         | AskError::Erased
         | AskError::NoParcel => body::encode(&AskError::Lost, bytes) && body::encode(error, bytes),
         error => body::encode(error, bytes),
@@ -134,6 +136,8 @@ mod tests {
             AskError::InvalidReceiver,
             AskError::StateTooLarge,
             AskError::PostsTooLarge,
+            AskError::RepliesFull,
+            AskError::InvalidValue(Box::new("the reason".to_owned())),
             AskError::Erased,
         ];
         for error in later.into_iter().chain([AskError::Lost, AskError::Busy]) {

@@ -106,15 +106,12 @@ impl<A: Entity> MessageVisitor<A::Protocol> for Collector<A> {
         let send: Sender = Box::new(move |key, request, body| {
             let entities = entities.clone();
             Box::pin(async move {
-                let message = parse::<M>(method.name, &body)?;
-                drop(body);
-                let reply = match request {
-                    _ if method.is_read => entities.ask_at_least_once(&key, message).await,
-                    Some(request) => entities.ask_once(&key, request, message).await,
-                    None => entities.ask(&key, message).await,
-                };
+                let json = object(method.name, body)?;
+                let message = parse::<M>(method.name, &json)?;
+                let reply =
+                    entities.ask_from_json(&key, (message, json), request, method.is_read).await;
                 let reply = reply.map_err(|error| Failure::of_request(error, A::KIND, &key))?;
-                let json = serde_json::to_vec(&reply).map_err(|error| {
+                let json = values::write_json(&reply).map_err(|error| {
                     Failure::internal(format!(
                         "the message was handled, but its reply cannot be written as JSON: {error}"
                     ))
@@ -135,35 +132,51 @@ fn unwrap(json: &[u8]) -> Outcome {
     result.map(|()| Vec::new())
 }
 
+/// Returns the JSON object in the body of a request to the method `name`.
+fn object(name: &str, body: Bytes) -> Result<Bytes, Failure> {
+    let json = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&body); // a byte order mark
+    match json.trim_ascii() {
+        [] => Ok(Bytes::from_static(b"{}")),
+        [b'{', ..] => Ok(body.slice_ref(json)),
+        _ => Err(Failure::bad_request(format!(
+            "invalid {name}: the body must be a JSON object with its fields"
+        ))),
+    }
+}
+
 /// Decodes a message. Unlike nodes, which may be of other versions, clients must not send unknown fields: a misspelled
 /// one would silently get its default.
 fn parse<M: Wire>(name: &str, body: &[u8]) -> Result<M, Failure> {
     let invalid =
         |why: &dyn std::fmt::Display| Failure::bad_request(format!("invalid {name}: {why}"));
-    let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body); // a byte order mark
-    let body = match body.trim_ascii() {
-        [] => b"{}",
-        [b'{', ..] => body,
-        _ => return Err(invalid(&"the body must be a JSON object with its fields")),
-    };
+
     let (mut json, mut unknown) = (serde_json::Deserializer::from_slice(body), None);
-    let message = serde_ignored::deserialize(&mut json, |path| {
-        unknown.get_or_insert_with(|| path.to_string().replace(".?", ""));
-    });
+    let mut track = serde_path_to_error::Track::new();
+    let message = serde_ignored::deserialize(
+        serde_path_to_error::Deserializer::new(&mut json, &mut track),
+        |path| {
+            unknown.get_or_insert_with(|| path.to_string().replace(".?", ""));
+        },
+    );
     match (message.and_then(|message| json.end().map(|()| message)), unknown) {
         (Ok(message), None) => Ok(message),
         (Ok(_), Some(field)) => Err(invalid(&format_args!("unknown field `{field}`"))),
         (Err(error), Some(field)) => {
             Err(invalid(&format_args!("unknown field `{field}`, and {error}")))
         }
-        (Err(error), None) => Err(invalid(&error)),
+        (Err(error), None) => Err(match track.path() {
+            path if error.is_data() && path.iter().len() > 0 => {
+                invalid(&format_args!("{error}, in `{path}`"))
+            }
+            _ => invalid(&error),
+        }),
     }
 }
 
 async fn state<A: Entity>(store: Store, key: String) -> Outcome {
     let kind = A::KIND;
     match store.read::<A>(&key).await {
-        Ok(Some(state)) => serde_json::to_vec(&state).map_err(|error| {
+        Ok(Some(state)) => values::write_json(&state).map_err(|error| {
             Failure::internal(format!("{kind}/{key} cannot be written as JSON: {error}"))
         }),
         Ok(None) => {

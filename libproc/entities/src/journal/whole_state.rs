@@ -4,9 +4,9 @@
 use bytes::Bytes;
 use serde_bytes::ByteBuf;
 use state::Change;
+use values::Fields;
 
 use super::{Journal, Stored};
-use crate::encoded_fields::EncodedFields;
 
 /// A state that the next write stores.
 #[derive(Debug, Clone)]
@@ -22,7 +22,7 @@ pub(super) struct WholeState {
     pub(super) current: Option<Bytes>,
     pub(super) unwritten: Option<NewState>,
     /// Stored fields that a later version has added. They are stored again with each state.
-    pub(super) unknown: EncodedFields,
+    pub(super) unknown: Fields,
     /// Names that this version or a writer of the stored state knows. `None`: this version knows all of them.
     pub(super) shared_schema: Option<ByteBuf>,
 }
@@ -42,12 +42,26 @@ impl Journal {
         self.length += 1;
     }
 
+    /// Returns true if the entity has neither a state nor an event so far.
+    pub(crate) fn is_new(&self) -> bool {
+        self.record.length() == 0 && self.whole.unwritten.is_none()
+    }
+
+    /// Prevents snapshots of the state in memory, which no longer matches the stored one.
+    pub(crate) fn distrust_state(&mut self) {
+        self.is_state_unknown = true;
+    }
+
+    pub(crate) fn record(&self) -> &crate::record::Record {
+        &self.record
+    }
+
     /// Returns true if the stored state may have fields that this version does not know.
     pub(crate) fn may_have_unknown_fields(&self) -> bool {
         self.schema.is_none()
     }
 
-    pub(crate) fn preserve(&mut self, unknown: EncodedFields) {
+    pub(crate) fn preserve(&mut self, unknown: Fields) {
         self.whole.unknown = unknown;
     }
 
