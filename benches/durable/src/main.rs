@@ -1,11 +1,12 @@
 //! Measures what methods cost: `cargo run --release -p durable-bench [rates | calls | states | delays | page |
-//! instructions]`.
+//! values | instructions]`.
 //!
 //! Entities use three replicas of the log in this process, with their files in a temporary directory.
 //! `durable-bench database URL [ENTITIES]` uses three hosts and PostgreSQL instead.
 
 #[cfg(feature = "postgres")]
 mod database;
+mod encoding;
 mod entities;
 mod processes;
 mod rates;
@@ -19,7 +20,7 @@ fn main() -> Result {
     }
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        [] => ["rates", "calls", "states", "delays", "page", "instructions"]
+        [] => ["rates", "calls", "states", "delays", "page", "values", "instructions"]
             .into_iter()
             .try_for_each(run),
         [name] => run(name),
@@ -34,7 +35,10 @@ fn main() -> Result {
         [kind, count] => durable::libproc::run_main(rates::only(kind, count.parse()?)),
         // Run under callgrind by `instructions`.
         [written, pattern, count] => processes::send(written, pattern, count.parse()?),
-        _ => Err("expected one of rates, calls, states, delays, page and instructions".into()),
+        _ => {
+            Err("expected one of rates, calls, states, delays, page, values and instructions"
+                .into())
+        }
     }
 }
 
@@ -50,9 +54,10 @@ fn run(name: &str) -> Result {
         "states" => durable::libproc::run_main(entities::states()),
         "delays" => durable::libproc::run_main(entities::delays()),
         "page" => durable::libproc::run_main(entities::page()),
-        "instructions" => processes::instructions(),
+        "values" => encoding::run(),
+"instructions" => processes::instructions(),
         _ => Err(format!(
-            "unknown benchmark `{name}`: expected rates, calls, states, delays, page or instructions"
+            "unknown benchmark `{name}`: expected rates, calls, states, delays, page, values or instructions"
         )
         .into()),
     }

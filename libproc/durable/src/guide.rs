@@ -6,7 +6,7 @@
 //! 4. [`steps`]: calls to the outside.
 //! 5. [`routes`]: webhooks and live views.
 //!
-//! Then: [`testing`], [`running`], [`upgrades`] and [`postgres`].
+//! Then: [`values`], [`testing`], [`running`], [`upgrades`] and [`postgres`].
 
 #[doc = include_str!("guide/calls.md")]
 pub mod calls {}
@@ -26,3 +26,5 @@ pub mod steps {}
 pub mod testing {}
 #[doc = include_str!("guide/upgrades.md")]
 pub mod upgrades {}
+#[doc = include_str!("guide/values.md")]
+pub mod values {}

@@ -174,8 +174,8 @@ impl<A: Entity> Entities<A> {
         self.send(key, message, Sending::repeated(Some(request), A::METHODS.is_some())).await
     }
 
-    /// Sends a message that was decoded from `json`, so that the entity gets the same one on any node. It is repeated if
-    /// it only reads, or has an id.
+    /// Sends a message that was decoded from `json`, so that the entity gets the same one on any node. It is repeated
+    /// if it only reads, or has an id.
     #[doc(hidden)]
     pub async fn ask_from_json<M: Wire + Clone>(
         &self,

@@ -90,7 +90,7 @@ pub(crate) struct Opened {
 /// Stored state of an entity: its last snapshot, and the events since then.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub(crate) struct StoredState {
-    /// The [recorded default](crate::defaults) that precedes the events. `None`: there is a snapshot, or no record of it.
+    /// The [recorded default](crate::defaults) that precedes the events. `None`: not needed, or not recorded.
     pub(crate) default: Option<Bytes>,
     pub(crate) snapshot: Option<Bytes>,
     pub(crate) events: Vec<ByteBuf>,

@@ -157,8 +157,9 @@ impl<A: Entity> Scope<'_, A> {
         self.inner.encode_reply::<M>(reply)
     }
 
-    /// Stores the state and the effects of a method, or undoes it if its `outcome` is the text of an error. If something
-    /// cannot be stored, it undoes the method and ends the handler. `before`: `None` if it cannot change the state.
+    /// Stores the state and the effects of a method, or undoes it if its `outcome` is the text of an error. If
+    /// something cannot be stored, it undoes the method and ends the handler.
+    /// `before`: `None` if it cannot change the state.
     pub fn finish(
         &mut self,
         state: &mut A,
@@ -324,7 +325,7 @@ fn check_values(level: Level, effects: &[Effect]) -> Result<(), AskError> {
     })
 }
 
-/// Encodes a state in order to notice and undo its changes. Events and `Default` can produce one that cannot be encoded.
+/// Encodes a state to notice and undo its changes. Events and `Default` can produce one that cannot be encoded.
 fn checkpoint<A: Entity>(state: &A) -> Vec<u8> {
     values::encode(state, Purpose::Stored).unwrap_or_else(|_| values::outline(state))
 }

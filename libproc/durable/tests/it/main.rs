@@ -9,6 +9,7 @@ mod running;
 mod scheduling;
 mod simulated;
 mod stores;
+mod values;
 mod versions;
 
 // The tests of the shop. Cargo builds an example either as a program or as a test, and `running` needs the program.

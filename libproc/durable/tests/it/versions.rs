@@ -8,6 +8,7 @@ use durable::prelude::*;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use state::{Change, MemoryStorage, Storage as _};
+use test_rig::assert_contains;
 
 /// Written with `entity!`, as by the releases.
 mod released {
@@ -228,7 +229,10 @@ fn watcher_of_an_earlier_version_ends_instead_of_misreading_the_state() {
         later(&storage);
         let watched = libproc::run_paused(async {
             let store = Store::with(&Node::bind("127.0.0.1:0").await?, storage.clone());
-            Ok(futures_util::StreamExt::next(&mut store.watch::<named::Account>("a")).await)
+            let watched =
+                futures_util::StreamExt::next(&mut store.watch::<named::Account>("a")).await;
+            assert_eq!(store.changes::<named::Account>().next().await.is_ok(), watched.is_some());
+            Ok(watched)
         });
         watched.unwrap().map(|account| account.owner)
     };
@@ -420,4 +424,140 @@ fn timers_of_a_removed_method_can_be_dropped_while_their_entity_runs() {
     })
     .unwrap();
     assert_eq!(deposit!(plain, &storage).unwrap(), 2);
+}
+
+version! { listed { owner: String, tags: Vec<u8> } ()
+    pub(super) fn fill(&mut self) { (self.owner, self.tags) = ("Ada".into(), vec![1, 1]) }
+}
+version! { unique { owner: String, tags: std::collections::BTreeSet<u8> } () }
+version! { unique_and_raised { owner: String, tags: std::collections::BTreeSet<u8> } (version = 1) }
+version! { without_owner { tags: std::collections::BTreeSet<u8> } (version = 1) }
+
+/// Returns a store with an entity that the deposits of later versions do not rewrite.
+fn filled() -> MemoryStorage {
+    let storage = MemoryStorage::default();
+    serve::<listed::Account, _>(&storage, async |bank| {
+        bank.get::<listed::Account>("idle").fill().await
+    })
+    .unwrap();
+    storage
+}
+
+/// Sets or removes a variable, to imitate release 0.1.6.
+fn overwrite(storage: &MemoryStorage, name: &str, value: Option<&[u8]>) {
+    let changed = libproc::run_alone(async {
+        let entry = storage.get(name).await.unwrap().unwrap();
+        let change = match value {
+            Some(value) => Change::Set {
+                expected: Some(entry.version),
+                entry: state::Entry { value: value.to_vec().into(), ..entry },
+            },
+            None => Change::Expunge { name: entry.name, expected: entry.version },
+        };
+        Ok(storage.commit(vec![change]).await.unwrap())
+    });
+    assert!(changed.unwrap());
+}
+
+#[test]
+fn raised_version_permits_only_the_changes_of_its_first_build() {
+    let storage = filled();
+    assert_contains!(
+        deposit!(unique, &storage).unwrap_err().to_string(),
+        "\"tags\"",
+        "[1,1] becomes [1]"
+    );
+    assert_eq!(deposit!(unique_and_raised, &storage).unwrap(), 1);
+    assert_contains!(
+        deposit!(without_owner, &storage).unwrap_err().to_string(),
+        "account/idle",
+        "\"owner\""
+    );
+    assert_eq!(deposit!(unique_and_raised, &storage).unwrap(), 2);
+}
+
+#[test]
+fn rebuild_starts_on_changed_and_unreadable_values_of_an_earlier_release() {
+    let storage = filled();
+    let broken = async |bank: Client| Ok(bank.get::<unique::Account>("broken").deposit(1).await);
+    serve::<listed::Account, _>(&storage, async |bank| {
+        bank.get::<listed::Account>("broken").fill().await
+    })
+    .unwrap();
+    overwrite(&storage, "accepted/account", None);
+    overwrite(&storage, "snapshots/account/broken", Some(b"\x81\xa5total\xa1x"));
+    assert_contains!(
+        deposit!(unique, &storage).unwrap_err().to_string(),
+        "field `total`: invalid type"
+    );
+
+    overwrite(&storage, "snapshots/account/broken", Some(b"\x80"));
+    for total in [1, 2] {
+        assert_eq!(deposit!(unique, &storage).unwrap(), total);
+    }
+    let failure = serve::<unique::Account, _>(&storage, broken).unwrap().unwrap_err();
+    assert_contains!(failure.message(), "missing field `total`");
+}
+
+/// Declares a version of a ledger that begins with this credit.
+macro_rules! ledger {
+    ($name:ident, $credit:literal) => {
+        #[derive(serde::Serialize, serde::Deserialize)]
+        struct $name {
+            credit: i64,
+        }
+
+        impl Default for $name {
+            fn default() -> Self {
+                $name { credit: $credit }
+            }
+        }
+
+        #[entity(kind = "ledger", event = i64)]
+        impl $name {
+            fn apply(&mut self, change: i64) {
+                self.credit += change;
+            }
+
+            fn book(&self, cx: &Cx<Self>, change: i64) {
+                cx.keep(change);
+            }
+
+            fn set(&mut self, credit: i64) {
+                self.credit = credit;
+            }
+
+            fn credit(&self) -> i64 {
+                self.credit
+            }
+        }
+    };
+}
+
+ledger!(Modest, 100);
+ledger!(Generous, 500);
+
+#[test]
+fn new_default_applies_only_to_new_entities() {
+    let storage = MemoryStorage::default();
+    serve::<Modest, _>(&storage, async |bank| {
+        bank.get::<Modest>("booked").book(-30).await?;
+        bank.get::<Modest>("earlier").book(-20).await?;
+        bank.get::<Modest>("set").set(100).await
+    })
+    .unwrap();
+    // A record with only the event -20, as release 0.1.6 has stored it.
+    overwrite(
+        &storage,
+        "entities/ledger/earlier",
+        Some(b"\x83\xa5epoch\x01\xa6before\x00\xa6events\x91\xc4\x01\xec"),
+    );
+    overwrite(&storage, "snapshots/ledger/earlier", None);
+    serve::<Generous, _>(&storage, async |bank| {
+        for (key, credit) in [("booked", 70), ("earlier", 80), ("set", 100), ("new", 500)] {
+            assert_eq!(bank.get::<Generous>(key).credit().await?, credit, "{key}");
+        }
+        Ok(())
+    })
+    .unwrap();
 }

@@ -111,7 +111,8 @@ fn post(method: &Method, messages: &mut Messages) -> TokenStream {
         Some(reply) => {
             let (declared, field) = (messages.fields(given()), reply.name.unraw().to_string());
             quote! {
-                #[derive(durable::libproc::__private::serde::Serialize, durable::libproc::__private::serde::Deserialize)]
+                #[derive(durable::libproc::__private::serde::Serialize)]
+                #[derive(durable::libproc::__private::serde::Deserialize)]
                 #[serde(crate = "durable::libproc::__private::serde")]
                 struct __Given { #declared }
                 self.0.then(#wire_name, &__Given { #fields }, #field)
