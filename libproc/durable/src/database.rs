@@ -33,6 +33,11 @@ mod available {
             }
         }
 
+        /// Makes hosts and commands of earlier releases ask for an upgrade.
+        pub(crate) async fn refuse_earlier_releases(&self) -> Result {
+            Ok(self.0.refuse_earlier_releases().await?)
+        }
+
         /// Records for commands whether the hosts use that key.
         pub(crate) async fn set_deployed(&self, is_deployed: bool) -> Result {
             Ok(self.0.set_deployed(is_deployed).await?)
@@ -71,6 +76,10 @@ mod available {
         }
 
         pub(crate) async fn guard_leases(&self) {
+            match *self {}
+        }
+
+        pub(crate) async fn refuse_earlier_releases(&self) -> Result {
             match *self {}
         }
 

@@ -142,7 +142,9 @@ impl Store {
             if store.remove(&names, &record, entry.version, &changes).await? {
                 crate::changes::report(self.node(), kind, &escape(key));
                 // Hosts remove outdated notes too.
-                let _ = store.storage.commit(notes).await;
+                for note in notes {
+                    let _ = store.storage.commit(vec![note]).await;
+                }
                 return Ok(true);
             }
         }

@@ -11,7 +11,7 @@ use crate::storage::PostgresStorage;
 
 /// Format of a new schema. Later formats may only add to it, or must raise `oldest_format`.
 const FIRST_FORMAT: i32 = 1;
-/// Latest format that this release can use. In format 2, tokens no longer follow from the key alone.
+/// Latest format that this release can use. Format 2 has the same tables, and a store of level 3.
 const FORMAT: i32 = 2;
 const LEVELS: &str = include_str!("levels.sql");
 /// Settings with which a function keeps one plan, and finds each row by its index whatever the statistics say.
@@ -38,12 +38,12 @@ impl PostgresStorage {
         self.query(LEVELS).await.map(drop)
     }
 
-    /// Makes commands of earlier releases ask for an upgrade, because the tokens that they compute are no longer valid.
+    /// Makes hosts and commands of earlier releases exit, and ask for an upgrade. Called after the level has risen.
     ///
     /// # Errors
     /// If the database cannot be written.
     #[doc(hidden)]
-    pub async fn refuse_earlier_commands(&self) -> Result<(), PostgresError> {
+    pub async fn refuse_earlier_releases(&self) -> Result<(), PostgresError> {
         let sql = format!(
             "UPDATE {{schema}}.meta SET format = greatest(format, {FORMAT}), oldest_format = {FORMAT} \
              WHERE oldest_format < {FORMAT}"

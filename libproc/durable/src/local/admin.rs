@@ -35,6 +35,9 @@ pub(super) async fn run(app: &App, place: &Place, task: &Task) -> Result {
                 Database::open(url, name).await?.guard_leases().await;
             }
             store.raise_level().await?;
+            if let Place::Database(url) = place {
+                Database::open(url, name).await?.refuse_earlier_releases().await?;
+            }
             println!("the store of {name} has level {}", Level::LATEST);
         }
     }

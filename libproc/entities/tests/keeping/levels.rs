@@ -203,7 +203,11 @@ fn replica_refuses_the_lease_of_an_earlier_host() {
         let node = Node::bind("127.0.0.1:0").await?;
         let store = Store::open(&node, [node.address()], directory.path()).await?;
         store.ready().await;
-        assert!(!put(&*store.storage(), EARLIER_LEASE, Vec::new()).await);
+        // The client repeats a refused request for ten seconds.
+        let storage = store.storage();
+        let stored =
+            timeout(Duration::from_secs(1), put(&*storage, EARLIER_LEASE, Vec::new())).await;
+        assert_ne!(stored, Ok(true));
         node.shutdown().await;
         Ok(())
     };

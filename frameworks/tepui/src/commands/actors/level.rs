@@ -32,7 +32,11 @@ pub(super) async fn raise(args: &Args) -> Result<()> {
             .store
             .raise_level()
             .await
-            .with_context(|| format!("could not raise the level of {name}"))
+            .with_context(|| format!("could not raise the level of {name}"))?;
+        if let Some(storage) = &member.database {
+            storage.refuse_earlier_releases().await?;
+        }
+        anyhow::Ok(())
     };
     let raised = raised.await;
     member.leave(raised).await?;

@@ -113,7 +113,7 @@ async fn without_masters(args: &Args, member: &Member) -> Result<Option<String>>
                  run cargo update, build it, replace all hosts, and run this command again",
                 member.name
             )),
-            _ => storage.refuse_earlier_commands().await?,
+            _ => storage.refuse_earlier_releases().await?,
         }
         sleep(READING).await;
     }
