@@ -90,7 +90,7 @@ pub(crate) fn changes_of_readable(
     };
     let form = Form::of(stored).unwrap_or(Form::Compact);
     let (mut found, depends_on_form) = in_form(form)?;
-    // A text that has become a UUID differs in only one of the forms.
+    // A number that now has 128 bits differs in only one of the forms.
     if depends_on_form
         && !found.is_empty()
         && let Ok((others, _)) = in_form(form.other())

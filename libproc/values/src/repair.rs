@@ -25,14 +25,45 @@ pub(crate) const EMPTY_VALUES: [Token<'static>; 6] = [
 const ATTEMPTS_MAX: usize = 256;
 
 /// Returns bytes that the type can decode, for a value that was stored without verification. Up to 0.1.6, such bytes
-/// could lack a required field that was empty, or have a compact address where serde expects a text.
+/// could lack a required field that was empty, or have a compact value where serde expects the readable one.
 pub(crate) fn repaired<'a>(stored: &'a [u8], decoder: Decoder<'_>) -> Result<Cow<'a, [u8]>, Error> {
     let unrepaired = decoder(stored).map(|_| Cow::Borrowed(stored));
     let Ok(root) = Node::parse(stored) else { return unrepaired };
-    // Four small numbers need not be an address, so each combination of the fields with such values is tried.
-    let (mut fields, mut addresses, mut end) = (Vec::new(), HashMap::new(), 0);
+    let is_complete = || {
+        count(&root, readable_address) == 0
+            || changes_of_readable(stored, decoder).is_ok_and(|changes| changes.is_empty())
+    };
+    if unrepaired.is_ok() && is_complete() {
+        return unrepaired;
+    }
+    let conversions: [Conversion; 2] = [readable_address, readable_address_or_unit];
+    match conversions.into_iter().find_map(|conversion| converted(&root, conversion, decoder)) {
+        Some(bytes) => Ok(Cow::Owned(bytes)),
+        None => unrepaired.map_err(|error| located(error, stored, decoder)),
+    }
+}
+
+/// Returns the readable form of a node that looks like a compact value. `None`: it does not.
+type Conversion = fn(&Node<'_>) -> Option<Vec<u8>>;
+
+fn readable_address(node: &Node<'_>) -> Option<Vec<u8>> {
+    Some(Form::Readable.prefixed(&Token::Text(address(node)?.as_bytes()).to_bytes()))
+}
+
+fn readable_address_or_unit(node: &Node<'_>) -> Option<Vec<u8>> {
+    readable_address(node).or_else(|| (node.token == Token::List(0)).then(|| Token::Nil.to_bytes()))
+}
+
+fn count(root: &Node<'_>, conversion: Conversion) -> usize {
+    root.walk().filter_map(|place| conversion(place.node)).count()
+}
+
+/// Returns bytes that the type decodes. Four small numbers need not be an address, nor an empty list a unit struct, so
+/// each combination of the fields with such values is tried.
+fn converted(root: &Node<'_>, conversion: Conversion, decoder: Decoder<'_>) -> Option<Vec<u8>> {
+    let (mut fields, mut replacements, mut end) = (Vec::new(), HashMap::new(), 0);
     for place in root.walk() {
-        let Some(address) = address(place.node).filter(|_| place.node.offset >= end) else {
+        let Some(readable) = conversion(place.node).filter(|_| place.node.offset >= end) else {
             continue;
         };
         let field = place.key.filter(|_| !place.node.is_map());
@@ -40,45 +71,27 @@ pub(crate) fn repaired<'a>(stored: &'a [u8], decoder: Decoder<'_>) -> Result<Cow
             fields.push(field);
         }
         let bit = fields.iter().position(|known| *known == field).unwrap_or(fields.len() - 1);
-        addresses.insert(
-            place.node.offset,
-            (bit, Form::Readable.prefixed(&Token::Text(address.as_bytes()).to_bytes())),
-        );
+        replacements.insert(place.node.offset, (bit, readable));
         end = place.node.range().end;
     }
-    let is_complete =
-        || changes_of_readable(stored, decoder).is_ok_and(|changes| changes.is_empty());
-    if unrepaired.is_ok() && (addresses.is_empty() || is_complete()) {
-        return unrepaired;
-    }
-    for chosen in (0..1_usize << fields.len()).rev() {
-        let converted = |offset| addresses.get(&offset).filter(|(bit, _)| chosen >> bit & 1 == 1);
+    (0..1_usize << fields.len()).find_map(|chosen| {
+        let replacement =
+            |offset| replacements.get(&offset).filter(|(bit, _)| chosen >> bit & 1 == 1);
         let mut bytes = root.edited(&|node| {
-            converted(node.offset).map_or(Edit::Keep, |(_, text)| Edit::Replace(text.clone()))
+            replacement(node.offset)
+                .map_or(Edit::Keep, |(_, readable)| Edit::Replace(readable.clone()))
         });
         let mut filled = Vec::new();
         let decoded = decode_filled(&mut bytes, decoder, &mut |name| {
             filled.push(name);
             true
         });
-        let Ok(written) = decoded.and_then(|value| writer::annotated(&*value, Form::Compact))
-        else {
-            continue;
-        };
-        // The repair is right if the type leaves out the same fields, and writes as many compact addresses.
-        let has_addresses =
-            |written: Node<'_>| chosen == 0 || count_addresses(&written) >= count_addresses(&root);
-        if filled.iter().all(|name| written.skipped.contains(name))
-            && Node::parse(&written.bytes).is_ok_and(has_addresses)
-        {
-            return Ok(Cow::Owned(bytes));
-        }
-    }
-    unrepaired.map_err(|error| located(error, stored, decoder))
-}
-
-fn count_addresses(root: &Node<'_>) -> usize {
-    root.walk().filter_map(|place| address(place.node)).count()
+        let written = writer::annotated(&*decoded.ok()?, Form::Compact).ok()?;
+        // The repair is right if the type leaves out the same fields, and writes as many compact values.
+        let is_right = filled.iter().all(|name| written.skipped.contains(name))
+            && count(&Node::parse(&written.bytes).ok()?, conversion) >= count(root, conversion);
+        is_right.then_some(bytes)
+    })
 }
 
 /// Returns the text of a value that has the shape of a compact IP address or socket address.

@@ -76,7 +76,7 @@ fn requests_get_their_reply_or_the_reason() {
         ("GET /metrics", "", 200, r#"entities_failures_total{kind="account",message="Panic"} 1"#),
         // The page of a deployed program is not on its published port.
         ("GET /_tepui/store/keys", "", 404, "no kind `_tepui`"),
-        ("POST /account/ada/Pairs", "", 500, "was handled, but its reply"),
+        ("POST /account/ada/Pairs", "", 200, r#"{"[1,2]":3}"#),
         ("GET /account/ada", "", 200, r#"{"total":5}"#),
     ];
     run_test(async {

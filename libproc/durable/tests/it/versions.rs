@@ -467,13 +467,13 @@ fn raised_version_permits_only_the_changes_of_its_first_build() {
         "\"tags\"",
         "[1,1] becomes [1]"
     );
-    assert_eq!(deposit!(unique_and_raised, &storage).unwrap(), 1);
+    serve::<unique_and_raised::Account, _>(&storage, async |_| Ok(())).unwrap();
     assert_contains!(
         deposit!(without_owner, &storage).unwrap_err().to_string(),
         "account/idle",
         "\"owner\""
     );
-    assert_eq!(deposit!(unique_and_raised, &storage).unwrap(), 2);
+    assert_eq!(deposit!(unique_and_raised, &storage).unwrap(), 1);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use serde_bytes::ByteBuf;
 use state::Change;
 use values::Fields;
 
-use super::{Journal, Stored};
+use super::{BYTES_MAX, EVENTS_MAX, Journal, Stored};
 
 /// A state that the next write stores.
 #[derive(Debug, Clone)]
@@ -67,6 +67,19 @@ impl Journal {
 
     pub(crate) fn set_shared_schema(&mut self, schema: ByteBuf) {
         self.whole.shared_schema = Some(schema);
+    }
+
+    /// Replaces the unwritten state by the current one if too many events follow it for a record.
+    pub(super) fn absorb_events(&mut self, state: &dyn Fn() -> Option<Vec<u8>>) {
+        let events = self.record.events.len();
+        let is_due = (events > EVENTS_MAX || self.bytes > BYTES_MAX)
+            && self.schema.is_some()
+            && !self.is_state_unknown;
+        if let Some(unwritten) = self.whole.unwritten.as_mut().filter(|_| is_due)
+            && let Some(encoded) = state()
+        {
+            *unwritten = NewState { encoded: encoded.into(), events };
+        }
     }
 
     /// Adds the changes that store the unwritten state, if there is one. Later events stay in the record.

@@ -124,7 +124,7 @@ fn entity_that_stored_nothing_leaves_no_record() {
         }
         lists.tell("b", Append { number: 7 }).await.unwrap();
         sleep(10 * SECOND).await;
-        assert_eq!(names_of_lists(&storage).await, ["entities/list/b"]);
+        assert_eq!(names_of_lists(&storage).await, ["entities/list/b", "snapshots/list/b"]);
     });
 }
 
@@ -215,7 +215,7 @@ fn closing_store_lets_requests_finish() {
         };
         let (asked, ()) = tokio::join!(lists.ask("a", AppendLater { number: 7 }), close);
         assert_eq!(asked, Ok(1));
-        assert_eq!(names_of_lists(&storage).await.len(), 2);
+        assert_eq!(names_of_lists(&storage).await.len(), 4, "two records, and two snapshots");
     });
 }
 

@@ -259,13 +259,12 @@ fn check_names_the_entity_that_a_program_cannot_run() {
         for key in 0..300 {
             purses.ask(&format!("{key:03}"), Note { bytes: 1 }).await.unwrap();
         }
-        // Only this purse has a snapshot.
         purses.ask("a b", Note { bytes: 40_000 }).await.unwrap();
         let before = store.snapshot().await.unwrap().entries;
 
         assert_eq!(problem::<Purse>(&store).await, None);
         assert_eq!(problem::<with_default::Purse>(&store).await, None);
-        let text = "purse/a b cannot be read: missing field `limit`: add #[serde(default)]";
+        let text = "purse/000 cannot be read: missing field `limit`: add #[serde(default)]";
         assert_eq!(problem::<with_limit::Purse>(&store).await.unwrap(), text);
         let text = problem::<with_fewer_events::Purse>(&store).await.unwrap();
         assert_contains!(text, "`Noted`", "keep the variant");

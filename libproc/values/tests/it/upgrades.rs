@@ -33,7 +33,6 @@ types! {
         #[serde(alias = "sum")]
         total: Option<f32>,
         wide: Option<u128>,
-        id: Option<uuid::Uuid>,
     }
 }
 
@@ -79,7 +78,7 @@ fn aliases_added_fields_and_wider_types_change_nothing() {
         json!({"notes": {"any": ["thing"]}, "status": {"type": "Moved", "city": "Oslo"}}),
         json!({"status": {"type": "Sent"}, "size": "Big"}),
         json!({"size": {"Own": 3}, "seats": seats}),
-        json!({"sum": 5, "wide": 7, "id": "67e55044-10b1-426f-9247-bb680e5fe0c8"}),
+        json!({"sum": 5, "wide": 7}),
     ] {
         assert_eq!(found(&stored), [], "{stored}");
     }
@@ -92,9 +91,9 @@ fn added_required_field_and_other_type_are_errors() {
         error(json!({"seats": [{"row": 1}]})).to_string(),
         "field `seats.0`: missing field `number`"
     );
-    let retyped = error(json!({"status": {"type": "Moved", "city": 5}}));
+    let retyped = error(json!({"mail": 5}));
     assert!(
-        retyped.is_other_type() && retyped.to_string().starts_with("field `status.city`"),
+        retyped.is_other_type() && retyped.to_string().starts_with("field `mail`"),
         "{retyped}"
     );
 }
