@@ -135,7 +135,6 @@ fn search(
         let other = if style == Style::Compact { Style::Readable } else { Style::Compact };
         // The probes for unread fields only work in a form that the type can decode.
         if unread == 0
-            && written.depends_on_form.get()
             && let Ok(written) = writer::annotated(value, other.form())
         {
             refuse(

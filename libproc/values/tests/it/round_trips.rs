@@ -108,6 +108,8 @@ fn value_that_would_change_is_refused_with_its_field() {
         enum Number { Small(u8), Large(u64) }
         #[serde(untagged)]
         enum Host { Name(String), Address(IpAddr) }
+        #[serde(untagged)]
+        enum Peer { Address(IpAddr), Name(String) }
     }
     for (found, expected) in [
         (refusal(&[Mail { mail: "Ada".into() }]), r#"field `0.mail`: "Ada" becomes "ada""#),
@@ -115,6 +117,7 @@ fn value_that_would_change_is_refused_with_its_field() {
         (refusal(&Renamed { user_id: Some(1) }), "field `userId`: 1 becomes None"),
         (refusal(&tagged(Number::Large(1))), "field `value`: 1 becomes another variant"),
         (refusal(&tagged(Host::Address([10, 0, 0, 1].into()))), "field `value`: "),
+        (refusal(&tagged(Peer::Name("10.0.0.1".into()))), "field `value`: "),
         (refusal(&tagged(1_u128)), "field `value`: u128 is not supported"),
     ] {
         assert!(found.starts_with(expected), "{found}");
