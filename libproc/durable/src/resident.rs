@@ -297,6 +297,7 @@ impl Resident {
         while timeout(REPORT, store.ready()).await.is_err() {
             waiting(&"this host has no lease");
         }
+        store.note_served(&checked).await;
         let level = store.level();
         if level < Level::LATEST {
             tracing::info!(

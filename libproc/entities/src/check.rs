@@ -662,6 +662,21 @@ impl Store {
         }
     }
 
+    /// Waits until the store has recorded that these kinds serve it, which their hosts do in the background. The next
+    /// version depends on this record, however briefly this one runs.
+    #[doc(hidden)]
+    pub async fn note_served(&self, kinds: &Kinds) {
+        for (name, kind) in &kinds.0 {
+            // An attempt fails if a host writes one of the three variables first. With a full store, all fail.
+            for _ in 0..4 {
+                if !matches!(self.entity_store().note_served(name, &kind.readable).await, Ok(false))
+                {
+                    break;
+                }
+            }
+        }
+    }
+
     fn checking<'a>(
         &'a self,
         kinds: &'a Kinds,

@@ -1,4 +1,4 @@
-//! The initial state of entities that have stored only events.
+//! The initial state of entities that have stored only events or timers.
 //!
 //! An entity stores its default state with its first change. Releases up to 0.1.6 did not, so a new `Default` would
 //! change their entities. The first later host of a kind therefore records its default in the variable `defaults/KIND`.

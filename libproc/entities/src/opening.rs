@@ -329,7 +329,7 @@ impl EntityStore {
         names: &Names,
         record: &Record,
     ) -> Result<Option<Bytes>, StorageError> {
-        if record.before > 0 || record.length() == 0 {
+        if record.before > 0 || record.length() == 0 && record.scheduled.is_empty() {
             return Ok(None);
         }
         let (kind, _) = crate::mail::entity_of(&names.record);

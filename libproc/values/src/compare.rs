@@ -355,8 +355,11 @@ impl Comparison<'_> {
                     && before.prefixes != after.prefixes
                     && self.rule == Rule::RoundTrip =>
             {
-                format!("{old} becomes another variant of its untagged enum")
+                format!(
+                    "{old} becomes another type, as in an untagged enum or with two fields of one name"
+                )
             }
+            (old, new) if old == new => format!("{old} loses precision"),
             (old, new) => format!("{old} becomes {new}"),
         };
         let signature = match (before.token, after.token) {
@@ -432,5 +435,6 @@ fn is_equivalent(before: &Node<'_>, after: &Node<'_>) -> bool {
     old.to_bytes() == new.to_bytes()
         || integer(old).is_some_and(|old| Some(old) == integer(new))
         || float(old).is_some_and(|old| Some(old) == float(new))
-        || before.octets().is_some_and(|old| Some(old) == after.octets())
+        // The bytes of a UUID are not its text.
+|| !matches!(new, Token::Text(_)) && before.octets().is_some_and(|old| Some(old) == after.octets())
 }

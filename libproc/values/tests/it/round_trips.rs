@@ -115,7 +115,7 @@ fn value_that_would_change_is_refused_with_its_field() {
         (refusal(&[Mail { mail: "Ada".into() }]), r#"field `0.mail`: "Ada" becomes "ada""#),
         (refusal(&Limit { limit: None }), "`limit` is left out, and becomes 5"),
         (refusal(&Renamed { user_id: Some(1) }), "field `userId`: 1 becomes None"),
-        (refusal(&tagged(Number::Large(1))), "field `value`: 1 becomes another variant"),
+        (refusal(&tagged(Number::Large(1))), "field `value`: 1 becomes another type"),
         (refusal(&tagged(Host::Address([10, 0, 0, 1].into()))), "field `value`: "),
         (refusal(&tagged(Peer::Name("10.0.0.1".into()))), "field `value`: "),
         (refusal(&tagged(1_u128)), "field `value`: u128 is not supported"),

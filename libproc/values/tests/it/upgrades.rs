@@ -61,11 +61,17 @@ fn altered_value_is_found() {
     for (stored, expected) in [
         (json!({"status": {"type": "Paid"}}), r#""Paid" becomes "Unknown""#),
         (json!({"tags": ["a", "a"]}), r#"["a","a"] becomes ["a"]"#),
+        (json!({"total": 0.1}), "0.1 loses precision"),
         (json!({"total": 16_777_217}), "16777217 becomes 16777216.0"),
         (json!({"sum": 0.123_456_789}), "0.123456789 becomes 0.12345679"),
     ] {
         assert_eq!(found(&stored), [Change::Altered(expected.into())], "{stored}");
     }
+}
+
+#[test]
+fn uuid_that_is_read_as_a_text_is_altered() {
+    assert_eq!(changes(&released(&uuid::Uuid::nil()), decoder::<String>).unwrap().len(), 1);
 }
 
 #[test]
