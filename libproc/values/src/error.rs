@@ -116,6 +116,15 @@ impl de::Error for Error {
         Error::new(Cause::InvalidType, &de::value::Error::invalid_type(found, expected))
     }
 
+    fn invalid_value(found: de::Unexpected<'_>, expected: &dyn de::Expected) -> Error {
+        // A number out of range, or a text that is not a `char`: the type has become narrower.
+        Error::new(Cause::InvalidType, &de::value::Error::invalid_value(found, expected))
+    }
+
+    fn invalid_length(length: usize, expected: &dyn de::Expected) -> Error {
+        Error::new(Cause::InvalidType, &de::value::Error::invalid_length(length, expected))
+    }
+
     fn unknown_variant(variant: &str, expected: &'static [&'static str]) -> Error {
         Error::new(Cause::UnknownVariant, &de::value::Error::unknown_variant(variant, expected))
     }

@@ -315,7 +315,9 @@ impl<'de> Parts<'_, 'de> {
         self.reader.depth_left += 1;
         match self.left {
             0 => Ok(()),
-            left => Err(Error::other(&format_args!("it has {left} more elements than its type"))),
+            left => {
+                Err(Error::other_type(&format_args!("it has {left} more elements than its type")))
+            }
         }
     }
 

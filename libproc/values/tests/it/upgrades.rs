@@ -105,6 +105,19 @@ fn added_required_field_and_other_type_are_errors() {
 }
 
 #[test]
+fn narrower_type_counts_as_another_type() {
+    for error in [
+        decode::<u8>(&released(&300)).unwrap_err(),
+        decode::<u64>(&released(&-1)).unwrap_err(),
+        decode::<char>(&released(&"ab")).unwrap_err(),
+        decode::<(u8, u8)>(&released(&[1])).unwrap_err(),
+        decode::<(u8,)>(&released(&[1, 2])).unwrap_err(),
+    ] {
+        assert!(error.is_other_type(), "{error}");
+    }
+}
+
+#[test]
 fn address_that_a_flattened_option_hides_is_recovered() {
     types! {
         struct Origin { peer: SocketAddr, extra: Value }
