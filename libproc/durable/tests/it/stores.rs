@@ -82,6 +82,8 @@ fn run(test: impl Future<Output = Result<(), Failure>>) {
 fn entities_leave_a_small_host_and_keep_their_states_and_delayed_posts() {
     run(async {
         tokio::time::pause();
+        // Hosts follow the later clock, which on a busy machine would be the real one.
+        tokio::time::advance(Duration::from_secs(3600)).await;
         let (node, store) = store_of(MemoryStorage::default()).await;
         // Room for about 100 entities.
         let shop = host::<Order>((node.clone(), store.memory(2 << 20))).await;
