@@ -3,7 +3,8 @@
 //! Releases up to 0.1.6 do not know levels. Three things keep them from a store above their own:
 //!
 //! - Their check of the stored entities fails at a [marker](Level::marker).
-//! - Replicas and PostgreSQL refuse their leases, which also stops hosts that were paused or skip the check.
+//! - Replicas and PostgreSQL refuse their leases, which also stops hosts that were paused or skip the check. They do
+//!   not open a file of such a store.
 //! - They do not open records and letters of a later format.
 
 use std::fmt;

@@ -105,6 +105,9 @@ impl EntityStore {
             };
             match recorded {
                 Ok(true) => {
+                    if known < Level::Three && level >= Level::Three {
+                        self.storage.raise_format().await?;
+                    }
                     self.level.raise(level);
                     return Ok(earlier);
                 }

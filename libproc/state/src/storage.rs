@@ -179,6 +179,12 @@ pub trait Storage: Send + Sync + 'static {
         Box::pin(std::future::ready(Ok(())))
     }
 
+    /// Makes releases up to 0.1.6 refuse to open the storage. Only a file needs this: servers check their clients.
+    #[doc(hidden)]
+    fn raise_format(&self) -> BoxFuture<'static, Result<(), StorageError>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
     /// Returns the error because of which a commit is currently waiting, if any.
     fn trouble(&self) -> Option<StorageError> {
         None
@@ -267,6 +273,10 @@ impl<S: Storage + ?Sized> Storage for Arc<S> {
 
     fn check_room(&self, bytes: usize) -> BoxFuture<'static, Result<(), StorageError>> {
         (**self).check_room(bytes)
+    }
+
+    fn raise_format(&self) -> BoxFuture<'static, Result<(), StorageError>> {
+        (**self).raise_format()
     }
 
     fn trouble(&self) -> Option<StorageError> {

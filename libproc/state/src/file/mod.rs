@@ -14,12 +14,18 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, FutureExt as _};
 use parking_lot::{MappedRwLockReadGuard, Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
-use redb::{Database, Durability, ReadableDatabase as _, ReadableTable as _, TableDefinition};
+use redb::{
+    Durability, ReadableDatabase as _, ReadableTable as _, TableDefinition, TableHandle as _,
+};
 
 use crate::{Change, Entry, Page, Storage, StorageError};
 
 /// Maps names to encoded entries.
-const ENTRIES: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("entries");
+type Entries = TableDefinition<'static, &'static str, &'static [u8]>;
+/// The name of the table shows the format of the file. Releases up to 0.1.6 recognize the words "file format version",
+/// and report a later format instead of damage.
+const FORMAT_1: Entries = TableDefinition::new("entries");
+const FORMAT_2: Entries = TableDefinition::new("entries, file format version 2");
 
 /// Maximum size of a value in bytes. A fetched value is held in memory.
 const VALUE_MAX: usize = 1 << 30;
@@ -32,6 +38,33 @@ pub struct FileStorage {
     shared: Arc<Shared>,
     /// True if commits fail on a full disk, and do not wait.
     refuses_when_full: bool,
+}
+
+/// An open file.
+struct Database {
+    file: redb::Database,
+    entries: Entries,
+}
+
+impl Database {
+    fn raise_format(&mut self) -> Result<(), redb::Error> {
+        if self.entries.name() != FORMAT_2.name() {
+            let write = self.begin_write()?;
+            write.rename_table(self.entries, FORMAT_2)?;
+            write.commit()?;
+            self.entries = FORMAT_2;
+        }
+        Ok(())
+    }
+
+    fn begin_write(&self) -> Result<redb::WriteTransaction, redb::Error> {
+        let mut write = self.file.begin_write()?;
+        write.set_durability(Durability::Immediate)?;
+        // A two-phase commit distinguishes later damage from a write cut off by a crash, so committed
+        // data is never silently rolled back.
+        write.set_two_phase_commit(true);
+        Ok(write)
+    }
 }
 
 struct Shared {
@@ -162,13 +195,13 @@ fn error_of(path: &Path, doing: &str, error: redb::Error) -> StorageError {
 }
 
 fn read(database: &Database, name: &str) -> Result<Option<Vec<u8>>, redb::Error> {
-    let table = database.begin_read()?.open_table(ENTRIES)?;
+    let table = database.file.begin_read()?.open_table(database.entries)?;
     let record = table.get(name)?;
     Ok(record.map(|record| record.value().to_owned()))
 }
 
 fn names(database: &Database) -> Result<Vec<String>, redb::Error> {
-    let table = database.begin_read()?.open_table(ENTRIES)?;
+    let table = database.file.begin_read()?.open_table(database.entries)?;
     let names = table.iter()?.map(|entry| Ok(entry?.0.value().to_owned()));
     names.collect()
 }
@@ -179,7 +212,7 @@ fn names_after(
     after: &str,
     most: usize,
 ) -> Result<Vec<String>, redb::Error> {
-    let table = database.begin_read()?.open_table(ENTRIES)?;
+    let table = database.file.begin_read()?.open_table(database.entries)?;
     let range = (crate::storage::first_name(prefix, after), std::ops::Bound::Unbounded);
     let mut names = Vec::new();
     for found in table.range::<&str>(range)?.take(most) {
@@ -199,7 +232,7 @@ fn entries(
     after: &str,
     most: usize,
 ) -> Result<Result<Vec<Entry>, String>, redb::Error> {
-    let table = database.begin_read()?.open_table(ENTRIES)?;
+    let table = database.file.begin_read()?.open_table(database.entries)?;
     let mut entries = Vec::new();
     let range = (crate::storage::first_name(prefix, after), std::ops::Bound::Unbounded);
     for found in table.range::<&str>(range)?.take(most) {
@@ -234,13 +267,9 @@ fn write(
     changes: &[Change],
     again: bool,
 ) -> Result<Attempt, redb::Error> {
-    let mut write = database.begin_write()?;
-    write.set_durability(Durability::Immediate)?;
-    // A two-phase commit distinguishes later damage from a write cut off by a crash, so committed
-    // data is never silently rolled back.
-    write.set_two_phase_commit(true);
+    let write = database.begin_write()?;
     {
-        let mut table = write.open_table(ENTRIES)?;
+        let mut table = write.open_table(database.entries)?;
         if again && are_applied(&table, changes)? {
             return Ok(Attempt::Made);
         }
@@ -395,6 +424,20 @@ Attempt::Full => Err(StorageError::Full),
             }
         }
         .boxed()
+    }
+
+    fn raise_format(&self) -> BoxFuture<'static, Result<(), StorageError>> {
+        let this = self.clone();
+        let work = move || {
+            // After an error the file stays closed, so the next operation reads its format again.
+            let mut open = this.shared.database.write();
+            let database = open.take().map_or_else(|| opening::open(&this.shared.path), Ok);
+            let mut database = database.map_err(|error| this.error("open", error))?;
+            database.raise_format().map_err(|error| this.error("write", error))?;
+            *open = Some(database);
+            Ok(())
+        };
+        run_blocking(work).boxed()
     }
 
     fn check_room(&self, bytes: usize) -> BoxFuture<'static, Result<(), StorageError>> {

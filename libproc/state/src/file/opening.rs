@@ -10,9 +10,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Once;
 
 use redb::backends::FileBackend;
-use redb::{Database, ReadableDatabase as _, TableError, TableHandle as _};
+use redb::{ReadableDatabase as _, TableError, TableHandle as _};
 
-use super::ENTRIES;
+use super::{Database, Entries, FORMAT_1, FORMAT_2};
 
 /// Access for the owner only: variables contain the definitions of tasks, including secrets.
 const MODE: u32 = 0o600;
@@ -43,7 +43,7 @@ pub(super) fn open(path: &Path) -> Result<Database, redb::Error> {
         let _ = fs::set_permissions(path, Permissions::from_mode(MODE));
     }
     guarded(|| {
-        let mut database = Database::builder()
+        let mut database = redb::Database::builder()
             .set_cache_size(CACHE)
             .set_repair_callback(|repair| {
                 if (repair.progress() - TAKEN_BACK).abs() < f64::EPSILON {
@@ -53,8 +53,7 @@ pub(super) fn open(path: &Path) -> Result<Database, redb::Error> {
             .open(path)?;
         // Opening does not verify checksums. Repairs restore the last committed state.
         database.check_integrity()?;
-        has_entries(&database)?;
-        Ok(database)
+        Ok(Database { entries: find_entries(&database)?, file: database })
     })
 }
 
@@ -71,7 +70,7 @@ fn make(path: &Path) -> Result<(), redb::Error> {
         .open(&beside)?;
     let made = guarded(|| {
         let backend = FileBackend::new(file)?;
-        has_entries(&Database::builder().create_with_backend(backend)?)
+        find_entries(&redb::Database::builder().create_with_backend(backend)?).map(drop)
     });
     let placed = made.and_then(|()| Ok(place(&beside, path)?));
     let _ = fs::remove_file(&beside); // linked to its final name, or not needed
@@ -96,22 +95,24 @@ fn place(beside: &Path, path: &Path) -> io::Result<()> {
     File::open(directory.unwrap_or(Path::new(".")))?.sync_all()
 }
 
-/// Creates the table of entries in a new database.
-fn has_entries(database: &Database) -> Result<(), redb::Error> {
+/// Returns the table of entries. Creates it in a new database.
+fn find_entries(database: &redb::Database) -> Result<Entries, redb::Error> {
     let read = database.begin_read()?;
-    match read.open_table(ENTRIES) {
-        Ok(_) => return Ok(()),
-        Err(TableError::TableDoesNotExist(_)) => {}
-        Err(error) => return Err(error.into()),
+    for entries in [FORMAT_1, FORMAT_2] {
+        match read.open_table(entries) {
+            Ok(_) => return Ok(entries),
+            Err(TableError::TableDoesNotExist(_)) => {}
+            Err(error) => return Err(error.into()),
+        }
     }
     if let Some(other) = read.list_tables()?.next() {
         let why = format!("it contains the table {} instead of variables", other.name());
         return Err(redb::Error::Corrupted(why));
     }
     let write = database.begin_write()?;
-    write.open_table(ENTRIES)?;
+    write.open_table(FORMAT_1)?;
     write.commit()?;
-    Ok(())
+    Ok(FORMAT_1)
 }
 
 /// Returns true for disk errors, which may be temporary.
@@ -135,7 +136,7 @@ pub(super) fn is_damage(error: &redb::Error) -> bool {
     }
 }
 
-/// Returns true if the file has the format of another version of redb, which reports a later format as corruption.
+/// Returns true if the file has the format of another release. A later format is reported as corruption.
 pub(super) fn is_other_format(error: &redb::Error) -> bool {
     matches!(error, redb::Error::UpgradeRequired(_))
         || matches!(error, redb::Error::Corrupted(why) if why.contains("file format version"))

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use serde_json::Value;
-use state::{FileStorage, State, StorageError, Transaction};
+use state::{Change, Entry, FileStorage, State, Storage as _, StorageError, Transaction, Version};
 use tracing::field::Field;
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Metadata, Subscriber};
@@ -86,6 +86,31 @@ async fn damaged_file_is_rejected_or_keeps_its_variables() {
 
 /// Offsets of the format number in the two commit slots of a redb file.
 const FORMAT_BYTES: [usize; 2] = [64, 192];
+
+#[tokio::test]
+async fn raised_format_keeps_the_variables_and_removes_the_table_of_format_1() {
+    use redb::{ReadableDatabase as _, TableHandle as _};
+
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("state");
+    let storage = FileStorage::open(&path).unwrap();
+    for name in ["before", "after"] {
+        let entry = Entry { name: name.to_owned(), version: Version::fresh(), value: "1".into() };
+        assert!(storage.commit(vec![Change::Set { entry, expected: None }]).await.unwrap());
+        storage.raise_format().await.unwrap();
+    }
+    drop(storage);
+    assert_eq!(FileStorage::open(&path).unwrap().names().await.unwrap(), ["after", "before"]);
+    let database = redb::Database::open(&path).unwrap();
+    let tables: Vec<_> = database
+        .begin_read()
+        .unwrap()
+        .list_tables()
+        .unwrap()
+        .map(|it| it.name().to_owned())
+        .collect();
+    assert_eq!(tables, ["entries, file format version 2"]);
+}
 
 #[test]
 fn other_database_format_is_not_reported_as_damage() {
