@@ -64,7 +64,13 @@ impl Level {
 
     /// Fails if a store of this level cannot hold an encoded value.
     pub(crate) fn admit(self, subject: &dyn Display, encoded: &[u8]) -> Result<(), AskError> {
-        self.require(if values::is_extended(encoded) { Level::Three } else { Level::One }, subject)
+        if self >= Level::Three || !values::is_extended(encoded) {
+            return Ok(());
+        }
+        match &*values::extended_fields(encoded).join("` or `") {
+            "" => self.require(Level::Three, subject),
+            fields => self.require(Level::Three, &format_args!("field `{fields}` of {subject}")),
+        }
     }
 
     /// Encodes a value for a store of this level.

@@ -169,6 +169,12 @@ impl Comparison<'_> {
             (Token::List(old), Token::List(new)) if old == new => {
                 return self.lists(before, after, pattern);
             }
+            // The machine that has stored the time may have had another zone.
+            (Token::Text(_), _)
+                if self.rule == Rule::Upgrade && after.prefixes.contains(&token::LOCAL_TIME) =>
+            {
+                true
+            }
             // A hash set can be written as one text.
             (Token::Text(old), Token::Text(new)) => {
                 old == new

@@ -30,6 +30,8 @@ mod token;
 mod tree;
 mod writer;
 
+use std::net::{IpAddr, SocketAddr};
+
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -88,6 +90,20 @@ pub fn decode_unrepaired<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> 
 #[must_use]
 pub fn is_extended(bytes: &[u8]) -> bool {
     bytes.first() == Some(&token::PREFIX)
+}
+
+/// Returns the paths of the first three fields that can be the reason for the [extended](is_extended) form.
+#[must_use]
+pub fn extended_fields(bytes: &[u8]) -> Vec<String> {
+    let Ok(root) = tree::Node::parse(bytes) else { return Vec::new() };
+    let is_readable = token::Form::of(bytes) == Some(token::Form::Readable);
+    let is_address =
+        |text: &str| text.parse::<IpAddr>().is_ok() || text.parse::<SocketAddr>().is_ok();
+    let nodes = root.walk().skip(1).map(|place| place.node);
+    let causes = nodes.filter(|node| {
+        node.somes() > Some(0) || is_readable && node.text().is_some_and(is_address)
+    });
+    causes.take(3).map(|node| root.path_to(node.offset)).collect()
 }
 
 /// Returns bytes that only serve to notice changes of a value which [`encode`] refuses. They cannot be decoded.

@@ -14,6 +14,8 @@ pub(crate) const JSON: u8 = 4;
 pub(crate) const STRUCT: u8 = 0x10;
 pub(crate) const I128: u8 = 0x11;
 pub(crate) const U128: u8 = 0x12;
+/// The text is a time in the zone of this machine.
+pub(crate) const LOCAL_TIME: u8 = 0x13;
 /// Bit of the annotations that have seven bits of the hash of a type's name.
 pub(crate) const TYPE_NAME: u8 = 0x80;
 

@@ -277,6 +277,14 @@ impl<'a> Serializer for &'a mut Writer {
         self.put(Token::Text(value.as_bytes()))
     }
 
+    fn collect_str<T: std::fmt::Display + ?Sized>(self, value: &T) -> Result<(), Error> {
+        // Only the name of the type tells chrono's `DateTime<Local>` from one whose offset is a part of the value.
+        if self.annotates && std::any::type_name::<T>().ends_with("chrono::offset::local::Local>") {
+            self.annotate(token::LOCAL_TIME);
+        }
+        self.serialize_str(&value.to_string())
+    }
+
     fn serialize_bytes(self, value: &[u8]) -> Result<(), Error> {
         self.put(Token::Bytes(value))
     }

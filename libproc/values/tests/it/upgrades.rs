@@ -75,6 +75,32 @@ fn uuid_that_is_read_as_a_text_is_altered() {
 }
 
 #[test]
+fn local_time_of_another_zone_is_unchanged_and_a_lost_offset_is_not() {
+    use chrono::{DateTime, Local, Utc};
+    let time = "2026-03-01T10:00:00+05:17";
+    let stored = released(&json!({time: [time]}));
+    assert_eq!(
+        changes(&stored, decoder::<HashMap<DateTime<Local>, Vec<DateTime<Local>>>>).unwrap(),
+        []
+    );
+    assert_eq!(changes(&released(&time), decoder::<DateTime<Utc>>).unwrap().len(), 1);
+}
+
+#[test]
+fn fields_that_need_the_extended_form_are_named() {
+    types! {
+        struct Origin { peer: Option<SocketAddr> }
+        struct Upload { name: String, #[serde(flatten)] origin: Origin, limits: Vec<Option<Option<u8>>> }
+    }
+    let fields = |peer, limits| {
+        let upload = Upload { name: "a".into(), origin: Origin { peer }, limits };
+        values::extended_fields(&values::encode(&upload, values::Purpose::Stored).unwrap())
+    };
+    assert_eq!(fields(None, vec![None, Some(None)]), ["limits.1"]);
+    assert_eq!(fields(Some(([192, 0, 2, 1], 80).into()), vec![None]), ["peer"]);
+}
+
+#[test]
 fn aliases_added_fields_and_wider_types_change_nothing() {
     let seats: Vec<_> = (0..50).map(|number| json!({"row": 1, "number": number})).collect();
     for stored in [
