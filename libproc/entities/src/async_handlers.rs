@@ -12,7 +12,9 @@ use libproc::prelude::*;
 use libproc::{AsyncContext, Soon};
 
 use crate::async_scope::{AsyncOn, AsyncScope};
+use crate::backlog::Queued;
 use crate::entity::Entity;
+use crate::life;
 use crate::open_letters::{OpenLetter, WorkToken};
 use crate::origin::Origin;
 
@@ -23,7 +25,7 @@ type Run<A> =
     Box<dyn for<'a, 'b> FnOnce(&'a mut A, &'a mut AsyncScope<'b, A>) -> BoxFuture<'a, ()> + Send>;
 
 /// A handler that has not begun. The mailbox is paused for it.
-pub(crate) struct Queued<A: Entity> {
+struct AsyncHandler<A: Entity> {
     /// Name of its message. `None`: [`Scope::run_async`] has started it, and it counts as pending.
     message: Option<&'static str>,
     origin: Option<Origin>,
@@ -65,13 +67,19 @@ impl<A: Entity> Scope<'_, A> {
     where
         A: AsyncOn<M>,
     {
-        if self.inner.is_late && !matches!(self.inner.origin, Some(Origin::Letter(_))) {
+        if self.inner.handler.is_late()
+            && !matches!(self.inner.handler.origin(), Some(Origin::Letter(_)))
+        {
             refuse(AskError::NoProcess); // its sender repeats it for the next instance
         }
         let (answer, later) = Unhandled::new();
-        let is_message = |origin: &mut Origin| !matches!(origin, Origin::Reminder { .. });
-        let origin = self.inner.origin.take_if(is_message);
-        self.inner.inbox.is_handling |= matches!(origin, Some(Origin::Letter(_)));
+        let origin = match self.inner.handler.origin() {
+            Some(Origin::Reminder { .. }) => None,
+            _ => self.inner.handler.take_origin(),
+        };
+        if matches!(origin, Some(Origin::Letter(_))) {
+            self.inner.await_handler(self.ctx);
+        }
         let request = origin.as_ref().and_then(Origin::request);
         let then = match &origin {
             Some(Origin::Letter(posted)) => posted.letter.then.clone(),
@@ -80,9 +88,9 @@ impl<A: Entity> Scope<'_, A> {
         self.queue(Some(M::NAME), origin, move |state, scope| {
             Box::pin(async move {
                 let answer = answer.begin();
-                scope.inner.get_mut().audit.begin(state);
+                scope.inner.get_mut().handler.audit().begin(state);
                 let value = state.on_async(message, scope).await;
-                scope.inner.get_mut().audit.finish(state);
+                scope.inner.get_mut().handler.audit().finish(state);
                 let inner = scope.inner.get_mut();
                 if request.is_some() || then.is_some() {
                     let reply = inner.reply_to_store(&value);
@@ -133,7 +141,7 @@ impl<A: Entity> Scope<'_, A> {
         + Send
         + 'static,
     ) {
-        self.inner.pending += 1;
+        self.inner.activity.begin_wait();
         self.queue(None, None, run);
     }
 
@@ -146,35 +154,33 @@ impl<A: Entity> Scope<'_, A> {
         + 'static,
     ) {
         self.ctx.pause();
-        self.inner.queued.push_back(Queued {
-            message,
-            origin,
-            work: self.inner.inbox.work.clone(),
-            run: Box::new(run),
-        });
+        let begin = move |shell: &mut Shell<A>, work, ctx: &mut Context<Shell<A>>| {
+            shell.begin_async(AsyncHandler { message, origin, work, run: Box::new(run) }, ctx);
+        };
+        self.inner
+            .backlog
+            .queue(Queued { work: self.inner.handler.work(), begin: Box::new(begin) });
     }
 }
 
 impl<A: Entity> Inner<A> {
     /// Returns true if the current `async` handler has changed, stopped or deleted the entity since its last write.
     pub(crate) fn has_acted(&self) -> bool {
-        self.journal.has_changed() || self.is_closing || self.deletes == Some(true)
+        self.journal.has_changed() || self.life.is_closing() || self.handler.will_delete()
     }
 
     /// Returns true if the handler of a reminder waits for its turn. No reminder runs meanwhile.
     pub(crate) fn has_queued_reminder(&self) -> bool {
-        let mut works = self.queued.iter().filter_map(|queued| queued.work.as_ref());
-        self.counts_reminder || works.any(|work| self.reminders.has(work))
+        let mut works = self.backlog.queued().iter().filter_map(|queued| queued.work.as_ref());
+        let reminders = self.schedule.open();
+        reminders.is_counting() || works.any(|work| reminders.has(work))
     }
 }
 
 impl<A: Entity> Shell<A> {
-    /// Begins the next handler, if there is one. Called when all events are stored.
-    pub(crate) fn begin_async(&mut self, ctx: &mut Context<Self>) {
-        let Some(queued) = self.inner.queued.pop_front() else {
-            return;
-        };
-        self.inner.is_handling = true;
+    /// Called when all events are stored.
+    fn begin_async(&mut self, queued: AsyncHandler<A>, ctx: &mut Context<Self>) {
+        self.inner.handler.reserve();
         ctx.resume();
         let name = queued.message.unwrap_or("(run_async)");
         ctx.run_async_as(name, move |shell, ctx| {
@@ -186,17 +192,18 @@ impl<A: Entity> Shell<A> {
         });
     }
 
-    async fn run_async(&mut self, name: &str, queued: Queued<A>, ctx: &AsyncContext<Self>) {
+    async fn run_async(&mut self, name: &str, queued: AsyncHandler<A>, ctx: &AsyncContext<Self>) {
         let is_over = self.inner.is_over();
         let Some(state) = self.state.as_mut().filter(|_| !is_over) else {
             return;
         };
-        let Queued { message, mut origin, work, run } = queued;
-        let open = &self.inner.inbox.open;
-        let owes_reply = work.as_ref().is_some_and(|work| open.owes_reply(work));
+        let AsyncHandler { message, mut origin, work, run } = queued;
+        let owes_reply = work.as_ref().is_some_and(|work| self.inner.inbox.owes_reply(work));
         // Waits that the handler begins are work of its letter or reminder too.
-        self.inner.inbox.work.clone_from(&work);
-        if let Some((name, panics)) = work.as_ref().and_then(|it| self.inner.reminders.take(it)) {
+        self.inner.handler.set_work(work.clone());
+        if let Some((name, panics)) =
+            work.as_ref().and_then(|it| self.inner.schedule.open_mut().take(it))
+        {
             origin = Some(Origin::Reminder { name, panics });
         }
         let was_open = self.inner.take_letter(work);
@@ -204,13 +211,12 @@ impl<A: Entity> Shell<A> {
         origin = was_open.map(Origin::Letter).or(origin);
         let checkpoint = self.inner.checkpoint();
         self.inner.journal.begin();
-        self.inner.deletes = Some(false);
         if let Some(Origin::Reminder { name, panics }) = &origin
             && !self.inner.journal.attach_forget(name, *panics)
         {
             origin = None;
         }
-        self.inner.begun = origin.as_ref().and_then(Origin::request);
+        self.inner.handler.begin_async(origin.as_ref().and_then(Origin::request));
         let mut begun_letter = None;
         match &origin {
             // The handler's first write marks the letter, and its last one removes it.
@@ -241,19 +247,24 @@ impl<A: Entity> Shell<A> {
             Ok(()) => {
                 let has_stored = scope.has_stored();
                 let inner = scope.inner.get_mut();
-                let work = inner.inbox.work.take().unwrap_or_default();
+                let work = inner.handler.take_work().unwrap_or_default();
                 if let Some(Origin::Reminder { name, panics }) = origin {
                     if !has_stored && !inner.has_acted() {
-                        let now_ms = inner.entity_store.now_ms();
+                        let now_ms = inner.site.now_ms();
                         let inner = &mut **inner;
-                        inner.reminders.open((name, panics), work, &mut inner.journal, now_ms);
+                        inner.schedule.open_mut().open(
+                            (name, panics),
+                            work,
+                            &mut inner.journal,
+                            now_ms,
+                        );
                     }
                 } else if let (Some(Origin::Letter(posted)), Some(begun)) = (origin, begun_letter) {
                     let letter = OpenLetter {
                         posted,
                         work,
                         owes_reply,
-                        runs_async: !inner.queued.is_empty(),
+                        runs_async: !inner.backlog.queued().is_empty(),
                     };
                     let removal = match inner.journal.detach(&letter.posted.name) {
                         true => ctx
@@ -272,12 +283,12 @@ impl<A: Entity> Shell<A> {
                 scope.finish_write().await;
                 let has_stored = scope.has_stored();
                 drop(scope);
-                self.inner.origin = match has_stored {
+                self.inner.handler.set_origin(match has_stored {
                     true => begun_letter.map(|begun| Origin::Letter(Box::new(begun))),
                     false => origin,
-                };
+                });
                 ctx.with(|ctx| self.abort(panic, checkpoint, ctx));
-                self.inner.pending -= pending;
+                self.inner.activity.end_waits(pending);
             }
         }
         if let Some(name) = open_name {
@@ -287,21 +298,20 @@ impl<A: Entity> Shell<A> {
 
     fn end_async(&mut self, is_letter: bool, ctx: &mut Context<Self>) {
         let inner = &mut self.inner;
-        (inner.is_handling, inner.begun, inner.deletes) = (false, None, None);
+        inner.handler.release();
         inner.note_unfinished();
-        let is_done = inner.journal.is_settled() && !inner.has_panicked();
-        if is_done && inner.is_closing {
-            return ctx.terminate();
+        let is_done = inner.journal.is_settled() && !inner.life.has_panicked();
+        if is_done && inner.life.is_closing() {
+            return self.advance_life(life::Event::Settled, ctx);
         }
-        if is_letter || !is_done || !inner.queued.is_empty() {
+        if is_letter || !is_done || !inner.backlog.queued().is_empty() {
             // Messages wait for this, because it cannot be done from within the handler.
             ctx.pause();
             ctx.local().run(move |shell: &mut Self, ctx| {
                 ctx.resume();
                 shell.write(ctx);
                 if is_letter {
-                    shell.inner.inbox.is_handling = false;
-                    shell.handle_mail(ctx);
+                    shell.resume_after_handler(ctx);
                 }
             });
         }

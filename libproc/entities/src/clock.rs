@@ -5,8 +5,6 @@ use tokio::time::Instant;
 
 /// Maximum difference that rounding causes between two clocks, in milliseconds.
 const ROUNDING_MS: u64 = 5;
-/// Difference between two clocks above which one of them counts as corrected, in milliseconds.
-pub(crate) const CORRECTION_MS: u64 = 1000;
 
 /// The system's clock, or in tests the paused clock of tokio.
 pub(crate) struct Clock(SteadyClock);

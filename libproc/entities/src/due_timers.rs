@@ -12,16 +12,17 @@ use libproc::prelude::*;
 use crate::attempts::{Attempt, Turn};
 use crate::clock::Reading;
 use crate::entity::Entity;
-use crate::inbox::OwnPosts;
 use crate::journal::DueTimer;
+use crate::open_reminders::OpenReminders;
 use crate::origin::Origin;
-use crate::scheduled::{Scheduled, Task, pause_ms};
+use crate::scheduled::{Scheduled, Task};
 use crate::shell::{Inner, Shell};
+use crate::site::Report;
+use crate::steps::pause_ms;
 use crate::stopping::Stashed;
 use crate::store::run_in_background;
-use crate::stuck::Stuck;
+use crate::stuck::{Stuck, Work};
 use crate::timing::Delay;
-use crate::waiting::Work;
 
 /// Maximum number of methods that a batch runs before it waits for the store. Bounds the size of a commit.
 const METHODS_MAX: usize = 64;
@@ -29,9 +30,35 @@ const METHODS_MAX: usize = 64;
 const UNSTORED_MAX: u64 = 256;
 
 /// Progress of an entity with its timers.
-#[derive(Default)]
-pub(crate) enum Alarm<A: Entity> {
-    #[default]
+pub(crate) struct Schedule<A: Entity> {
+    alarm: Alarm<A>,
+    open: OpenReminders,
+}
+
+impl<A: Entity> Schedule<A> {
+    pub(crate) fn new() -> Schedule<A> {
+        Schedule { alarm: Alarm::Off, open: OpenReminders::default() }
+    }
+
+    pub(crate) fn has_batch(&self) -> bool {
+        matches!(self.alarm, Alarm::Ringing(_))
+    }
+
+    /// Returns true if calls wait for due timers.
+    pub(crate) fn has_calls(&self) -> bool {
+        matches!(&self.alarm, Alarm::Ringing(batch) if !batch.calls.is_empty())
+    }
+
+    pub(crate) fn open(&self) -> &OpenReminders {
+        &self.open
+    }
+
+    pub(crate) fn open_mut(&mut self) -> &mut OpenReminders {
+        &mut self.open
+    }
+}
+
+enum Alarm<A: Entity> {
     Off,
     /// The next timer is due at this time, in milliseconds since 1970.
     Set {
@@ -43,7 +70,7 @@ pub(crate) enum Alarm<A: Entity> {
 }
 
 /// The timers that were due at one moment, and the calls that wait for them.
-pub(crate) struct Batch<A: Entity> {
+struct Batch<A: Entity> {
     timers: VecDeque<DueTimer>,
     calls: VecDeque<Stashed<A>>,
     /// Number of calls that had arrived at that moment. The others also wait for the next batch.
@@ -58,10 +85,6 @@ impl<A: Entity> Alarm<A> {
             Alarm::Ringing(batch) => Some(batch),
             Alarm::Off | Alarm::Set { .. } => None,
         }
-    }
-
-    pub(crate) fn has_calls(&self) -> bool {
-        matches!(self, Alarm::Ringing(batch) if !batch.calls.is_empty())
     }
 
     /// Turns off an alarm that is set. Returns the time that the clock would show without the corrections since then.
@@ -90,19 +113,19 @@ impl<A: Entity> Inner<A> {
         ctx: &mut Context<Shell<A>>,
     ) -> Option<&mut VecDeque<Stashed<A>>> {
         A::METHODS?;
-        if matches!(self.alarm, Alarm::Set { due_ms, .. } if due_ms <= self.entity_store.now_ms()) {
-            self.alarm.ring(ctx);
+        if matches!(self.schedule.alarm, Alarm::Set { due_ms, .. } if due_ms <= self.site.now_ms())
+        {
+            self.schedule.alarm.ring(ctx);
             ctx.local().run(Shell::begin_batch);
         }
-        self.alarm.batch().map(|batch| &mut batch.calls)
+        self.schedule.alarm.batch().map(|batch| &mut batch.calls)
     }
 
     /// Asks the host to start the entity again if it ends although a timer for one of its methods is due.
     pub(crate) fn report_due_timer(&self) {
-        let due = self.journal.due_timers(self.entity_store.now_ms());
+        let due = self.journal.due_timers(self.site.now_ms());
         if !self.journal.is_deleted() && due.iter().any(|timer| self.is_own_timer(timer)) {
-            let key = self.key.clone();
-            self.host.run(move |host, _| host.leaves_timer(&key));
+            self.site.report(Report::LeavesTimer);
         }
     }
 
@@ -122,10 +145,10 @@ impl<A: Entity> Inner<A> {
         tracing::warn!(upid = %ctx.upid(), error, "a timer cannot run: upgrade this host, or drop the timer");
         let mut stuck = Stuck::new(Work::Reminder, name, error, attempts, self.journal.epoch());
         stuck.step.clone_from(&timer.message);
-        let pause = Delay::new(self.entity_store.now_ms(), pause_ms(attempts));
+        let pause = Delay::new(self.site.now_ms(), pause_ms(attempts));
         self.journal.schedule(name, Some((timer, pause)));
         self.journal.attempt_again(name, attempts, pause);
-        let noted = self.entity_store.note_stuck(A::KIND, &self.key, stuck);
+        let noted = self.site.store().note_stuck(A::KIND, self.site.key(), stuck);
         self.hold(ctx, |_, ctx| run_in_background(ctx.node(), noted));
     }
 }
@@ -134,7 +157,7 @@ impl<A: Entity> Shell<A> {
     /// Sets the alarm for the next timer. If the entity is stopped before, its host starts it again in time.
     pub(crate) fn await_reminder(&mut self, ctx: &mut Context<Self>) {
         let inner = &mut self.inner;
-        let awaited = match inner.alarm {
+        let awaited = match inner.schedule.alarm {
             Alarm::Off => None,
             Alarm::Set { due_ms, .. } => Some(due_ms),
             Alarm::Ringing(_) => return,
@@ -146,25 +169,25 @@ impl<A: Entity> Shell<A> {
         if next == awaited {
             return;
         }
-        inner.alarm.cancel(ctx);
+        inner.schedule.alarm.cancel(ctx);
         if let Some(due_ms) = next {
-            let now_ms = inner.entity_store.now_ms();
+            let now_ms = inner.site.now_ms();
             let timer =
                 ctx.after(Duration::from_millis(due_ms.saturating_sub(now_ms)), Self::begin_batch);
-            inner.alarm = Alarm::Set { due_ms, timer, clock: Reading::new(now_ms) };
+            inner.schedule.alarm = Alarm::Set { due_ms, timer, clock: Reading::new(now_ms) };
         }
     }
 
     /// Adapts the timers and the alarm to a clock that may have been corrected.
     pub(crate) fn follow_clock(&mut self, ctx: &mut Context<Self>) {
-        let uncorrected_ms = self.inner.alarm.cancel(ctx);
+        let uncorrected_ms = self.inner.schedule.alarm.cancel(ctx);
         self.adapt_timers(uncorrected_ms, ctx);
         self.await_reminder(ctx);
     }
 
     /// Adapts the timers to the current time, and returns that time.
     fn adapt_timers(&mut self, uncorrected_ms: Option<u64>, ctx: &mut Context<Self>) -> u64 {
-        let now_ms = self.inner.entity_store.now_ms();
+        let now_ms = self.inner.site.now_ms();
         if !self.inner.is_over() && self.inner.journal.follow_clock(now_ms, uncorrected_ms) {
             self.write(ctx);
         }
@@ -172,17 +195,17 @@ impl<A: Entity> Shell<A> {
     }
 
     fn begin_batch(&mut self, ctx: &mut Context<Self>) {
-        self.inner.was_asked = true;
-        let uncorrected_ms = self.inner.alarm.ring(ctx);
+        self.inner.activity.note_use();
+        let uncorrected_ms = self.inner.schedule.alarm.ring(ctx);
         let now_ms = self.adapt_timers(uncorrected_ms, ctx);
         let timers = self.inner.journal.due_timers(now_ms);
         let runs_methods = timers.iter().any(|timer| self.inner.is_own_timer(timer));
-        let Some(batch) = self.inner.alarm.batch() else { return };
+        let Some(batch) = self.inner.schedule.alarm.batch() else { return };
         (batch.timers, batch.earlier_calls) = (timers.into(), batch.calls.len());
         // After a takeover, a timer may end this host too. The next one can only count its attempts if it is stored.
-        let awaits_store =
-            self.inner.taken_over_ms.is_some() || self.inner.journal.unstored() > UNSTORED_MAX;
-        if runs_methods && self.inner.inbox.own != OwnPosts::Handled {
+        let awaits_store = self.inner.site.taken_over_ms().is_some()
+            || self.inner.journal.unstored() > UNSTORED_MAX;
+        if runs_methods && self.inner.inbox.may_have_own_posts() {
             self.inner.handle_own_posts(ctx);
         } else if runs_methods && awaits_store {
             self.run_batch_when_stored(ctx);
@@ -201,7 +224,7 @@ impl<A: Entity> Shell<A> {
     pub(crate) fn run_batch(&mut self, ctx: &mut Context<Self>) {
         let mut methods = 0;
         while !self.inner.has_queued_reminder()
-            && let Some(batch) = self.inner.alarm.batch()
+            && let Some(batch) = self.inner.schedule.alarm.batch()
             && let Some(timer) = batch.timers.pop_front()
         {
             let turn = batch.turn.take();
@@ -213,7 +236,7 @@ impl<A: Entity> Shell<A> {
             }
             let continues = if self.inner.is_own_timer(&timer) {
                 methods += 1;
-                !self.inner.is_closing && self.attempt_timer(timer, ctx)
+                !self.inner.life.is_closing() && self.attempt_timer(timer, ctx)
             } else {
                 self.run_due(timer, ctx) != Err(AskError::NoProcess)
             };
@@ -233,10 +256,10 @@ impl<A: Entity> Shell<A> {
     }
 
     fn end_batch(&mut self, ctx: &mut Context<Self>) {
-        let Some(batch) = self.inner.alarm.batch() else { return };
+        let Some(batch) = self.inner.schedule.alarm.batch() else { return };
         let calls: Vec<_> = batch.calls.drain(..std::mem::take(&mut batch.earlier_calls)).collect();
         match batch.calls.is_empty() {
-            true => self.inner.alarm = Alarm::Off,
+            true => self.inner.schedule.alarm = Alarm::Off,
             false => ctx.local().run(Shell::begin_batch),
         }
         calls.into_iter().for_each(|call| call(self, ctx));
@@ -248,9 +271,9 @@ impl<A: Entity> Shell<A> {
     fn attempt_timer(&mut self, mut timer: DueTimer, ctx: &mut Context<Self>) -> bool {
         let inner = &mut self.inner;
         let attempts = inner.journal.counted_attempts(&timer.name);
-        match Attempt::after(attempts, timer.is_counted, inner.taken_over_ms.is_some()) {
+        match Attempt::after(attempts, timer.is_counted, inner.site.taken_over_ms().is_some()) {
             Attempt::Run if attempts == 0 && inner.is_suspect(timer.due_ms) => {
-                let Some(batch) = inner.alarm.batch() else { return false };
+                let Some(batch) = inner.schedule.alarm.batch() else { return false };
                 batch.timers.push_front(timer);
                 for timer in batch.timers.iter_mut().take(METHODS_MAX) {
                     if inner.journal.counted_attempts(&timer.name) == 0 {
@@ -263,7 +286,8 @@ impl<A: Entity> Shell<A> {
             Attempt::CountAlone => {
                 ctx.defer_movable(inner.request_turn(ctx), |shell, turn, ctx| {
                     let is_over = shell.inner.is_over();
-                    let Some(batch) = shell.inner.alarm.batch().filter(|_| !is_over) else {
+                    let Some(batch) = shell.inner.schedule.alarm.batch().filter(|_| !is_over)
+                    else {
                         return;
                     };
                     shell.inner.journal.count_attempt(&mut timer);
@@ -292,12 +316,12 @@ impl<A: Entity> Shell<A> {
         // No write begins before the method has returned, and its failure does not undo this.
         inner.journal.schedule(name, None);
         let letter = inner.letter(timer.message.clone(), timer.body.clone(), timer.then.clone());
-        inner.origin = Some(Origin::Timer(Box::new(letter)));
+        inner.handler.set_origin(Some(Origin::Timer(Box::new(letter))));
         if let Some(error) = failure {
             inner.record_failure(error, ctx);
         } else {
             let handled = self.handle_stored(&timer.message, &timer.body, ctx);
-            let has_run = self.inner.origin.take().is_none();
+            let has_run = self.inner.handler.take_origin().is_none();
             let Err(error) = handled else { return has_run };
             self.inner.postpone_unreadable((name, timer), attempts, &error, ctx);
         }

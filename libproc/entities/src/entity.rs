@@ -6,9 +6,9 @@ use libproc::{Soon, Speak, Wire};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::scheduled::PreparedStep;
 use crate::scope::Scope;
 use crate::shell::Shell;
+use crate::steps::PreparedStep;
 use crate::transaction::Method;
 
 /// An actor with durable state. It is addressed by key, runs on one node of the cluster at a time,

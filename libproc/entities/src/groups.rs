@@ -70,11 +70,11 @@ impl<A: Entity> Scope<'_, A> {
         items: ItemStream<T>,
         mut each: impl FnMut(&mut A, Option<Result<T, StreamError>>, &mut Scope<'_, A>) + Send + 'static,
     ) {
-        self.inner.pending += 1;
+        self.inner.activity.begin_wait();
         let items = items.open(self.ctx.node());
         items.attach(self.ctx, move |shell, item, ctx| {
-            shell.inner.pending -= u32::from(item.is_none());
-            shell.inner.was_asked = true;
+            shell.inner.activity.end_waits(u32::from(item.is_none()));
+            shell.inner.activity.note_use();
             // An error means that the entity stops.
             let _ = shell.enter(ctx, |state, scope| each(state, item, scope));
             if shell.inner.journal.unstored() > UNSTORED_MAX && !ctx.is_paused() {

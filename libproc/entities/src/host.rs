@@ -32,8 +32,8 @@ use crate::passivation::Seat;
 use crate::protocol::{Hosting, NotStarted, host_id};
 use crate::record::Names;
 use crate::shell::Seed;
-use crate::stuck::Stuck;
-use crate::waiting::Work;
+use crate::site::{CloseReason, Controls, Report, Site, Supervisor};
+use crate::stuck::{Stuck, Work};
 use closing::Closing;
 use corrections::Corrections;
 use pauses::Pauses;
@@ -49,26 +49,6 @@ const REMEMBERED_MAX: usize = 10_000;
 /// Spawns the process of an entity, linked to the host.
 pub(crate) type Make = fn(&mut Context<Host>, &str, Seed) -> Result<Upid, SpawnError>;
 type Waiting = Vec<Answer<Result<SocketAddr, NotStarted>>>;
-
-/// Functions with which a host controls a running entity.
-pub(crate) struct Controls {
-    /// Asks the entity to stop.
-    pub(crate) close: Box<dyn Fn(CloseReason) + Send>,
-    /// Notifies the entity of mail.
-    pub(crate) wake: Box<dyn Fn() + Send>,
-    /// Notifies the entity that the clock was corrected.
-    pub(crate) follow_clock: Box<dyn Fn() + Send>,
-}
-
-/// Why a host asks an entity to stop.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum CloseReason {
-    /// The entity belongs to another host.
-    Moves,
-    /// The host stops. The entity has time until then to answer its requests. It `lingers` if it was
-    /// started for the requests of others, and stops when it is asked again without that.
-    HostCloses { until: Instant, lingers: bool },
-}
 
 /// A kind of entities: its name, what this node can read, and how to start one.
 pub(crate) struct Kind {
@@ -235,14 +215,9 @@ impl Host {
         if let Some(Entity::Starting { epoch, .. }) = self.entities.get_mut(&key) {
             *epoch = opened.journal.epoch();
         }
-        let seed = Seed {
-            key: key.clone(),
-            opened: *opened,
-            seat,
-            entity_store: self.entity_store.clone(),
-            lease,
-            host: ctx.local(),
-        };
+        let (store, host) = (self.entity_store.clone(), Box::new(ctx.local()));
+        let site = Site::new(key.clone(), store, lease, host, opened.taken_over_ms);
+        let seed = Seed { site, opened: *opened, seat };
         let id = entity_id(self.kind.name, &key);
         if let Err(error) = (self.kind.make)(ctx, &id, seed) {
             self.leave(key, NotStarted::Ended(error.to_string()), ctx);
@@ -261,14 +236,14 @@ impl Host {
     }
 
     /// Called by an entity whose stored state cannot be decoded, before it exits.
-    pub(crate) fn is_unreadable(&mut self, key: &str, why: String) {
+    fn is_unreadable(&mut self, key: &str, why: String) {
         if let Some(Entity::Starting { unreadable, .. }) = self.entities.get_mut(key) {
             *unreadable = Some(why);
         }
     }
 
     /// Called by an entity with a due timer, before it exits. It is then started again.
-    pub(crate) fn leaves_timer(&mut self, key: &str) {
+    fn leaves_timer(&mut self, key: &str) {
         if let Some(Entity::Running(running)) = self.entities.get_mut(key) {
             running.leaves_timer = true;
         }
@@ -283,13 +258,7 @@ impl Host {
     }
 
     /// Called by an entity that has started.
-    pub(crate) fn started(
-        &mut self,
-        key: &str,
-        address: SocketAddr,
-        lease: Arc<Lease>,
-        controls: Controls,
-    ) {
+    fn started(&mut self, key: &str, address: SocketAddr, lease: Arc<Lease>, controls: Controls) {
         if let Some(entity) = self.entities.get_mut(key)
             && let Entity::Starting { epoch, waiting, refused, .. } = entity
         {
@@ -401,6 +370,23 @@ impl Host {
 fn tell(waiting: Waiting, what: &Result<SocketAddr, NotStarted>) {
     for answer in waiting {
         answer.send(what.clone());
+    }
+}
+
+impl Supervisor for Local<Host> {
+    fn report(&self, key: String, report: Report) {
+        self.run(move |host, _| match report {
+            Report::Started(address, lease, controls) => {
+                host.started(&key, address, lease, controls)
+            }
+            Report::Unreadable(why) => host.is_unreadable(&key, why),
+            Report::Answered => host.answered(&key),
+            Report::LeavesTimer => host.leaves_timer(&key),
+        });
+    }
+
+    fn notify(&self, key: String) {
+        Host::notify(self, key);
     }
 }
 

@@ -1,7 +1,7 @@
 //! The receiver's side of posted messages: reads the letters of an entity page by page, and handles them.
-//!
-//! A round visits the senders in turn, with at most one page for each. The next page is read when the removal
-//! of the last one is stored, so that no letter is read twice.
+
+mod counting;
+mod round;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -13,29 +13,27 @@ use serde::Serialize;
 use state::{Entry, Page};
 use tokio::time::Instant;
 
-use crate::attempts::{Attempt, Attempts};
+use crate::attempts::Attempt;
 use crate::check::Messages;
 use crate::entity::Entity;
+use crate::invariants::Violation;
 use crate::mail::{self, Posted};
 use crate::open_letters::{OpenLetter, OpenLetters, WorkToken};
 use crate::origin::Origin;
+use counting::Attempts;
+use round::{Action, Event, Round, Unexpected, Wait};
 
 use crate::reminding::Order;
 use crate::shell::{Inner, Shell};
 
 /// Maximum number of letters that are read at once.
 const PAGE: usize = 64;
-/// An entity is restarted if its round makes no progress between this many notifications, which are at least `STALL`
-/// apart. Counting them, and not the time, excuses a handler that has kept the entity busy.
-const STALLS_MAX: u32 = 7;
-const STALL: Duration = Duration::from_secs(4);
-
 /// Pause before the letters that timers wait for are read again after a failure.
 const RETRY: Duration = Duration::from_millis(250);
 
 /// The letters of an entity to itself that it has not handled. Its timers wait for them.
 #[derive(Default, PartialEq, Eq)]
-pub(crate) enum OwnPosts {
+enum OwnPosts {
     /// An earlier instance may have left some.
     #[default]
     Unknown,
@@ -47,49 +45,61 @@ pub(crate) enum OwnPosts {
 /// Progress of an entity with its mail.
 #[derive(Default)]
 pub(crate) struct Inbox {
-    /// True during a round.
-    is_reading: bool,
-    /// True if another round must follow.
-    is_due: bool,
+    round: Round,
     /// The rest of the current page.
-    pub(crate) letters: VecDeque<Entry>,
-    /// Where the next page begins. `None`: the round ends with this page.
-    next: Option<String>,
-    /// True while a letter waits for its `async` handler.
-    pub(crate) is_handling: bool,
-    pub(crate) open: OpenLetters,
-    /// True while the round waits for open letters.
-    is_held_up: bool,
-    /// The work of the letter or reminder whose handler or continuation is running. `None`: other code is, or none.
-    pub(crate) work: Option<WorkToken>,
+    letters: VecDeque<Entry>,
+    open: OpenLetters,
     /// Names of the letters that this version of the entity cannot decode, by sender. Later letters of these senders
     /// wait too.
-    pub(crate) blocked: BTreeMap<String, String>,
-    pub(crate) attempts: Attempts,
-    pub(crate) own: OwnPosts,
-    /// Timers wait for the entity's letters to itself that sort before this name. `None`: no timers wait.
-    awaited: Option<String>,
-    /// Set if the current page has these letters. True if it has the last of them.
-    own_page: Option<bool>,
-    /// Number of notifications since the round has made progress, and the time of the last one. `None`: there were
-    /// none.
-    stalls: Option<(u32, Instant)>,
+    blocked: BTreeMap<String, String>,
+    attempts: Attempts,
+    own: OwnPosts,
 }
 
 impl Inbox {
     pub(crate) fn is_reading(&self) -> bool {
-        self.is_reading
+        !matches!(self.round, Round::Idle)
     }
 
-    /// Counts a notification during a round. Returns true if the round has stopped without a reason.
-    fn is_stalled(&mut self, now: Instant) -> bool {
-        let waits = self.is_handling || self.is_held_up || self.attempts.awaits_turn;
-        self.stalls = match self.stalls {
-            _ if waits => None,
-            Some((count, last)) if now < last + STALL => Some((count, last)),
-            earlier => Some((earlier.map_or(1, |(count, _)| count + 1), now)),
-        };
-        self.stalls.is_some_and(|(count, _)| count >= STALLS_MAX)
+    /// Returns true while a letter waits for its `async` handler.
+    pub(crate) fn awaits_handler(&self) -> bool {
+        self.round.wait() == Some(Wait::AsyncHandler)
+    }
+
+    /// See [`OpenLetters::owes_reply`].
+    pub(crate) fn owes_reply(&self, work: &WorkToken) -> bool {
+        self.open.owes_reply(work)
+    }
+
+    /// Called when the entity posts the letter with this name to itself.
+    pub(crate) fn posted_own(&mut self, name: String) {
+        self.own = OwnPosts::Through(name);
+    }
+
+    pub(crate) fn may_have_own_posts(&self) -> bool {
+        self.own != OwnPosts::Handled
+    }
+
+    /// Returns a violated invariant. `has_batch`: due timers wait or run.
+    pub(crate) fn violation(&self, has_batch: bool) -> Option<Violation> {
+        if !self.letters.is_empty() && !self.round.has_page() {
+            Some(Violation::SkippedPosts)
+        } else if self.can_continue() {
+            Some(Violation::NeedlessWait)
+        } else {
+            (self.round.awaited().is_some() && !has_batch).then_some(Violation::TimersDidNotWait)
+        }
+    }
+
+    /// Returns true if the page waits for open letters that no longer block it.
+    #[inline]
+    fn can_continue(&self) -> bool {
+        self.round.wait() == Some(Wait::OpenPosts) && !self.open.blocks_mail()
+    }
+
+    /// Returns true if the sender of the letter with this name is blocked.
+    fn is_blocked(&self, name: &str) -> bool {
+        self.blocked.contains_key(mail::sender_of(name))
     }
 
     /// Unblocks the senders whose letter an operator has discarded. A page begins with the first letter of a sender.
@@ -104,53 +114,71 @@ impl Inbox {
 impl<A: Entity> Inner<A> {
     /// Called when the entity may have new mail.
     pub(crate) fn wake(&mut self, ctx: &mut Context<Shell<A>>) {
-        self.inbox.is_due = true;
-        if !self.inbox.is_reading {
-            self.read_mail(ctx);
-        } else if self.inbox.is_stalled(Instant::now()) {
-            ctx.fail("it has stopped reading its mail");
+        self.advance_round(Event::Notified(Instant::now()), ctx);
+    }
+
+    /// Makes the rest of the page wait for the `async` handler of the current letter.
+    pub(crate) fn await_handler(&mut self, ctx: &mut Context<Shell<A>>) {
+        self.advance_round(Event::Wait(Wait::AsyncHandler), ctx);
+    }
+
+    /// Passes an event to the [`Round`], and carries out the resulting action. Returns true if the caller must run the
+    /// due timers, which only follows [`Event::Handled`].
+    fn advance_round(&mut self, event: Event, ctx: &mut Context<Shell<A>>) -> bool {
+        match self.inbox.round.advance(event) {
+            Ok(None) => {}
+            Ok(Some(Action::Read(after))) => self.read_page(after, ctx),
+            Ok(Some(Action::ReadOwn(end))) => self.read_own_posts(end, ctx),
+            Ok(Some(Action::RunTimers(end))) => {
+                if !matches!(&self.inbox.own, OwnPosts::Through(last) if *last >= end) {
+                    self.inbox.own = OwnPosts::Handled;
+                }
+                return true;
+            }
+            Ok(Some(Action::Restart)) => ctx.fail("it has stopped reading its mail"),
+            Err(Unexpected) => ctx.fail(Violation::UnexpectedEvent.record()),
         }
+        false
     }
 
     /// Returns true if the remaining letters are left to the next instance.
-    pub(crate) fn is_ending(&self) -> bool {
-        let is_finishing = self.finishing.is_some() && self.inbox.own_page.is_none();
-        self.is_over() || self.is_closing || is_finishing || !self.lease.is_valid()
+    fn is_ending(&self) -> bool {
+        let is_finishing = self.life.is_host_stopping() && !self.inbox.round.has_own_page();
+        self.is_over() || self.life.is_closing() || is_finishing || !self.site.lease().is_valid()
     }
 
     /// Handles the letters that the entity has posted to itself so far, ahead of others. Then runs the due timers.
     pub(crate) fn handle_own_posts(&mut self, ctx: &mut Context<Shell<A>>) {
         let end = self.next_own_name();
         self.hold(ctx, |inner, ctx| {
-            inner.inbox.awaited = Some(end);
-            if !inner.inbox.is_reading {
-                inner.read_mail(ctx);
-            }
+            inner.advance_round(Event::TimersWait(end), ctx);
         });
     }
 
     /// Reads a page of the entity's letters to itself that sort before `end`.
     fn read_own_posts(&mut self, end: String, ctx: &mut Context<Shell<A>>) {
-        (self.inbox.is_reading, self.inbox.stalls) = (true, None);
         self.inbox.open.begin_page();
         // An operator may have dropped a timer while the entity was not running.
         let orders = (self.inbox.own == OwnPosts::Unknown)
-            .then(|| mail::name_of(mail::OPERATOR, (A::KIND, &self.key), 0, 0));
+            .then(|| mail::name_of(mail::OPERATOR, (A::KIND, self.site.key()), 0, 0));
         let senders: Vec<String> =
             orders.iter().chain([&end]).map(|name| mail::sender_of(name).to_owned()).collect();
-        let storage = self.entity_store.storage.clone();
+        let storage = self.site.store().storage.clone();
         let pages =
             async move { try_join_all(senders.iter().map(|it| storage.page(it, "", PAGE))).await };
         ctx.defer_movable(pages, move |shell, pages, ctx| {
             let Ok(mut pages) = pages else {
-                ctx.after(RETRY, |shell, ctx| shell.inner.read_mail(ctx));
+                ctx.after(RETRY, |shell, ctx| {
+                    shell.inner.advance_round(Event::ReadOwnFailed, ctx);
+                });
                 return;
             };
             let Page { entries, next, .. } = pages.pop().unwrap_or_default();
             let own = entries.into_iter().filter(|entry| entry.name < end);
             let letters: Vec<Entry> =
                 pages.into_iter().flat_map(|page| page.entries).chain(own).collect();
-            shell.inner.inbox.own_page = Some(next.is_none_or(|last| last >= end));
+            let is_last = next.is_none_or(|last| last >= end);
+            shell.inner.advance_round(Event::ReadOwn { is_last }, ctx);
             shell.inner.inbox.unblock(&letters);
             shell.handle_page(letters, ctx);
         });
@@ -166,11 +194,11 @@ impl<A: Entity> Inner<A> {
     ) -> Soon<R> {
         let letter = OpenLetter {
             posted,
-            work: self.inbox.work.take().unwrap_or_default(),
+            work: self.handler.take_work().unwrap_or_default(),
             owes_reply: matches!(reply, Soon::Later(_)),
             runs_async,
         };
-        let is_open = letter.has_work() && !self.journal.has_changed() && !self.is_closing;
+        let is_open = letter.has_work() && !self.journal.has_changed() && !self.life.is_closing();
         let then = letter.posted.letter.then.clone();
         let open_name = is_open.then(|| letter.posted.name.clone());
         match is_open {
@@ -181,7 +209,7 @@ impl<A: Entity> Inner<A> {
             return reply;
         };
         // Counts as a promised answer, so that a closing host waits for it.
-        let promised = self.changes.clone();
+        let promised = self.activity.changes().clone();
         ctx.defer_movable(later, move |shell, reply, ctx| {
             drop(promised);
             // Only after a conversion back to `entity!`: methods reply at once.
@@ -201,8 +229,8 @@ impl<A: Entity> Inner<A> {
     /// Called after each handler and continuation. Removes its letter or reminder if it `has_acted`, and all others
     /// whose work is over.
     pub(crate) fn close_letters(&mut self, has_acted: bool, ctx: &mut Context<Shell<A>>) {
-        let own = self.inbox.work.take().filter(|_| has_acted);
-        self.reminders.close(own.as_ref(), &mut self.journal);
+        let own = self.handler.take_work().filter(|_| has_acted);
+        self.schedule.open_mut().close(own.as_ref(), &mut self.journal);
         let mut own = own.and_then(|work| self.inbox.open.close(&work));
         while let Some(posted) = own.take().or_else(|| self.inbox.open.close_completed()) {
             self.journal.add(posted.removal());
@@ -240,29 +268,16 @@ impl<A: Entity> Inner<A> {
     }
 
     fn continue_round(&mut self, ctx: &mut Context<Shell<A>>) {
-        if self.inbox.is_held_up && !self.inbox.open.blocks_mail() {
-            self.inbox.is_held_up = false;
+        if self.inbox.can_continue() {
+            self.advance_round(Event::Resume(Wait::OpenPosts), ctx);
             ctx.local().run(Shell::handle_mail);
         }
     }
 
-    /// Reads the next page of this round, or the first of the next one.
-    fn read_mail(&mut self, ctx: &mut Context<Shell<A>>) {
-        if let Some(end) = self.inbox.awaited.clone() {
-            return self.read_own_posts(end, ctx);
-        }
-        if self.is_ending() {
-            self.inbox.is_reading = false;
-            return;
-        }
-        let inbox = &mut self.inbox;
-        let next = inbox.next.take();
-        let next = next.or_else(|| std::mem::take(&mut inbox.is_due).then(String::new));
-        (inbox.is_reading, inbox.stalls) = (next.is_some(), None);
-        let Some(after) = next else { return };
-        inbox.open.begin_page();
-        let prefix = mail::letters_to(A::KIND, &self.key);
-        let storage = self.entity_store.storage.clone();
+    fn read_page(&mut self, after: String, ctx: &mut Context<Shell<A>>) {
+        self.inbox.open.begin_page();
+        let prefix = mail::letters_to(A::KIND, self.site.key());
+        let storage = self.site.store().storage.clone();
         let page = async move { storage.page(&prefix, &after, PAGE).await };
         ctx.defer_movable(page, |shell, page, ctx| {
             let Page { entries: letters, next: last, .. } = page.unwrap_or_else(|error| {
@@ -271,9 +286,8 @@ impl<A: Entity> Inner<A> {
             });
             let inbox = &mut shell.inner.inbox;
             inbox.unblock(&letters);
-            let is_open = |last: &String| !inbox.blocked.contains_key(mail::sender_of(last));
-            inbox.is_due |= last.as_ref().is_some_and(is_open);
-            inbox.next = last.as_deref().map(mail::after_sender);
+            let is_blocked = last.as_ref().is_some_and(|last| inbox.is_blocked(last));
+            shell.inner.advance_round(Event::Read { last, is_blocked }, ctx);
             shell.handle_page(letters, ctx);
         });
     }
@@ -289,19 +303,28 @@ impl<A: Entity> Shell<A> {
         }
     }
 
-    pub(crate) fn handle_mail_when_stored(&mut self, ctx: &mut Context<Self>) {
-        self.inner.hold(ctx, |_, ctx| ctx.local().run(Shell::handle_mail));
+    fn handle_mail_when_stored(&mut self, ctx: &mut Context<Self>) {
+        self.inner.advance_round(Event::Wait(Wait::Attempts), ctx);
+        self.inner.hold(ctx, |inner, ctx| {
+            inner.advance_round(Event::Resume(Wait::Attempts), ctx);
+            ctx.local().run(Shell::handle_mail);
+        });
         self.write(ctx);
     }
 
+    /// Called when the `async` handler of a letter has completed.
+    pub(crate) fn resume_after_handler(&mut self, ctx: &mut Context<Self>) {
+        self.inner.advance_round(Event::Resume(Wait::AsyncHandler), ctx);
+        self.handle_mail(ctx);
+    }
+
     /// Handles the rest of the page. Called again after a letter that later ones wait for.
-    pub(crate) fn handle_mail(&mut self, ctx: &mut Context<Self>) {
-        self.inner.inbox.stalls = None;
+    fn handle_mail(&mut self, ctx: &mut Context<Self>) {
         self.inner.end_turn(ctx);
         while let Some(entry) = self.inner.inbox.letters.pop_front() {
             if self.inner.is_ending() {
                 // The next instance reads the letters again.
-                if self.inner.inbox.own_page.is_some() {
+                if self.inner.inbox.round.has_own_page() {
                     return;
                 }
                 continue;
@@ -323,29 +346,26 @@ impl<A: Entity> Shell<A> {
             }
             self.inner.end_turn(ctx);
             let inbox = &mut self.inner.inbox;
-            if inbox.attempts.awaits_turn {
+            if inbox.round.wait().is_some() {
                 return;
             }
             if matches!(&inbox.own, OwnPosts::Through(last) if *last == entry.name) {
                 inbox.own = OwnPosts::Handled;
             }
-            inbox.is_held_up = !inbox.is_handling && inbox.open.blocks_mail();
-            if inbox.is_handling || inbox.is_held_up {
+            if inbox.open.blocks_mail() {
+                self.inner.advance_round(Event::Wait(Wait::OpenPosts), ctx);
                 return;
             }
         }
-        let inbox = &mut self.inner.inbox;
-        if let Some(is_last) = inbox.own_page.take()
-            && let Some(end) = inbox
-                .awaited
-                .take_if(|end| is_last || inbox.blocked.contains_key(mail::sender_of(end)))
-        {
-            if !matches!(&inbox.own, OwnPosts::Through(last) if *last >= end) {
-                inbox.own = OwnPosts::Handled;
-            }
+        let inbox = &self.inner.inbox;
+        let is_blocked = inbox.round.awaited().is_some_and(|end| inbox.is_blocked(end));
+        if self.inner.advance_round(Event::Handled { is_blocked }, ctx) {
             self.run_batch(ctx);
         }
-        self.inner.hold(ctx, |inner, ctx| inner.read_mail(ctx));
+        self.inner.hold(ctx, |inner, ctx| {
+            let event = if inner.is_ending() { Event::Abandoned } else { Event::Stored };
+            inner.advance_round(event, ctx);
+        });
     }
 
     /// Passes a stored message to its handler. Returns the reason if this version cannot decode it.
@@ -364,7 +384,7 @@ impl<A: Entity> Shell<A> {
     /// Begins to handle a letter. Returns the reason if this version cannot decode it.
     fn handle_letter(&mut self, entry: &Entry, ctx: &mut Context<Self>) -> Result<(), String> {
         let posted = Posted::of(entry).ok_or(mail::LATER_FORMAT)?;
-        self.inner.entity_store.level.note_format(posted.letter.format);
+        self.inner.site.store().level.note_format(posted.letter.format);
         if let Some((order, reminder)) = Order::of(&posted.letter) {
             self.inner.journal.add(posted.removal());
             self.carry_out(order, &reminder, ctx);
@@ -377,10 +397,11 @@ impl<A: Entity> Shell<A> {
         };
         match attempt {
             Attempt::Run => {
-                self.inner.origin = Some(Origin::Letter(Box::new(posted)));
-                self.inner.inbox.work = Some(WorkToken::default());
+                self.inner.handler.set_origin(Some(Origin::Letter(Box::new(posted))));
+                self.inner.handler.set_work(Some(WorkToken::default()));
                 let handled = self.handle_stored(&name, &body, ctx);
-                (self.inner.origin, self.inner.inbox.work) = (None, None);
+                self.inner.handler.set_origin(None);
+                self.inner.handler.set_work(None);
                 handled
             }
             Attempt::CountAlone => {
@@ -388,7 +409,7 @@ impl<A: Entity> Shell<A> {
                 Ok(())
             }
             Attempt::Fail(error) => {
-                self.inner.origin = Some(Origin::Letter(Box::new(posted)));
+                self.inner.handler.set_origin(Some(Origin::Letter(Box::new(posted))));
                 self.inner.record_failure(&error, ctx);
                 self.write(ctx);
                 Ok(())

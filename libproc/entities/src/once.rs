@@ -1,7 +1,5 @@
 //! Requests that an entity handles once, however often they are sent.
 
-use std::collections::HashMap;
-
 use delivery::RequestId;
 use libproc::__private::refuse;
 use libproc::Soon;
@@ -21,10 +19,7 @@ use crate::shell::{Inner, Shell};
 use crate::value::{self, Encoded};
 
 /// Sends an encoded reply to one of the askers of a request.
-type Asker = Box<dyn FnOnce(&Encoded) + Send>;
-
-/// The askers of requests whose replies were promised for later.
-pub(crate) type Promised = HashMap<RequestId, Vec<Asker>>;
+pub(crate) type Asker = Box<dyn FnOnce(&Encoded) + Send>;
 
 impl<A: Entity> Inner<A> {
     /// Returns the reply to a request that was handled before, or `None` if it is new.
@@ -33,9 +28,9 @@ impl<A: Entity> Inner<A> {
         request: RequestId,
         decode: fn(&[u8]) -> Result<R, values::Error>,
     ) -> Result<Option<R>, AskError> {
-        match self.journal.recall(request, self.entity_store.now_ms()) {
+        match self.journal.recall(request, self.site.now_ms()) {
             Recalled::New => Ok(None),
-            Recalled::Begun if self.begun == Some(request) => Ok(None),
+            Recalled::Begun if self.handler.has_begun(request) => Ok(None),
             Recalled::Begun => Err(AskError::Interrupted),
             Recalled::Replied(reply) => decode(reply).map(Some).map_err(|_| AskError::Undecodable),
             Recalled::Erased => Err(AskError::Erased),
@@ -52,23 +47,23 @@ impl<A: Entity> Inner<A> {
 
     /// Encodes a reply for the store. Ends the handler if it would not come back.
     pub(crate) fn reply_to_store<R: Serialize + DeserializeOwned>(&self, reply: &R) -> Vec<u8> {
-        self.entity_store.level().encode_reply(reply).unwrap_or_else(|error| refuse(error))
+        self.site.store().level().encode_reply(reply).unwrap_or_else(|error| refuse(error))
     }
 
     /// Encodes the reply of the current handler, also for a caller on this node, so that the result of a call does not
     /// depend on the host. Empty if nothing needs to be verified.
     pub(crate) fn encode_reply<M: Wire>(&self, reply: &M::Result) -> Encoded {
-        match &self.origin {
+        match self.handler.origin() {
             Some(Origin::Letter(posted)) if posted.letter.then.is_none() => Ok(Vec::new()),
             Some(Origin::Timer(letter)) if letter.then.is_none() => Ok(Vec::new()),
-            Some(_) => self.entity_store.level().encode_reply(reply),
+            Some(_) => self.site.store().level().encode_reply(reply),
             None if M::IS_VERIFIED => value::encode(&"the reply", reply, Purpose::Reply),
             None => Ok(Vec::new()),
         }
     }
 
     pub(crate) fn remember(&mut self, request: RequestId, reply: Vec<u8>) {
-        let now_ms = self.entity_store.now_ms();
+        let now_ms = self.site.now_ms();
         self.journal.remember((request, None), reply, now_ms);
     }
 
@@ -79,7 +74,7 @@ impl<A: Entity> Inner<A> {
         message: Fingerprint,
         reply: Vec<u8>,
     ) {
-        let now_ms = self.entity_store.now_ms();
+        let now_ms = self.site.now_ms();
         self.journal.remember((request, Some(message)), reply, now_ms);
     }
 
@@ -93,11 +88,11 @@ impl<A: Entity> Inner<A> {
     where
         R: Serialize + DeserializeOwned + Send + 'static,
     {
-        let now_ms = self.entity_store.now_ms();
+        let now_ms = self.site.now_ms();
         if self.journal.is_reused(request, message, now_ms) {
             refuse(AskError::IdReused);
         }
-        match self.promised.contains_key(&request) {
+        match self.backlog.has_askers(request) {
             true => Some(Soon::Later(self.await_promised(request))),
             false => self.replied(request).map(Soon::Now),
         }
@@ -113,7 +108,7 @@ impl<A: Entity> Inner<A> {
             Ok(Err(_)) => answer.fail(AskError::Undecodable),
             Err(error) => answer.fail(error.clone()),
         };
-        self.promised.entry(request).or_default().push(Box::new(asker));
+        self.backlog.add_asker(request, Box::new(asker));
         later
     }
 
@@ -130,7 +125,7 @@ impl<A: Entity> Inner<A> {
     {
         self.remember_first(request, message, encoded);
         let Soon::Later(later) = reply else { return reply };
-        let level = self.entity_store.level();
+        let level = self.site.store().level();
         let reply = async move { level.encode_reply(&later.await.ok_or(AskError::Interrupted)?) };
         ctx.defer_movable(reply, move |shell, reply, ctx| {
             // An error means that the entity stops.
@@ -145,7 +140,7 @@ impl<A: Entity> Scope<'_, A> {
         if let Ok(reply) = &reply {
             self.inner.remember(request, reply.clone());
         }
-        let askers = self.inner.promised.remove(&request).unwrap_or_default();
+        let askers = self.inner.backlog.take_askers(request);
         self.inner.hold(self.ctx, move |_, _| {
             askers.into_iter().for_each(|asker| asker(&reply));
         });

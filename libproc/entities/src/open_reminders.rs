@@ -15,9 +15,21 @@ struct OpenReminder {
 }
 
 #[derive(Default)]
-pub(crate) struct OpenReminders(Vec<OpenReminder>);
+pub(crate) struct OpenReminders {
+    open: Vec<OpenReminder>,
+    is_counting: bool,
+}
 
 impl OpenReminders {
+    /// Returns true while the attempt of a reminder is stored before it runs. No other reminder runs meanwhile.
+    pub(crate) fn is_counting(&self) -> bool {
+        self.is_counting
+    }
+
+    pub(crate) fn set_counting(&mut self, is_counting: bool) {
+        self.is_counting = is_counting;
+    }
+
     /// Keeps a reminder in the journal if some of its work is still in progress.
     pub(crate) fn open(
         &mut self,
@@ -28,7 +40,7 @@ impl OpenReminders {
     ) {
         if work.is_in_progress() {
             journal.postpone(&name, panics, now_ms);
-            self.0.push(OpenReminder { name, panics, work });
+            self.open.push(OpenReminder { name, panics, work });
         }
     }
 
@@ -41,32 +53,32 @@ impl OpenReminders {
         now_ms: u64,
     ) -> bool {
         // Another number means that a handler has set the reminder again, which replaces the open one.
-        self.0.retain(|open| open.name != name || open.panics.saturating_add(1) == panics);
-        let open = self.0.iter().find(|open| open.name == name);
+        self.open.retain(|open| open.name != name || open.panics.saturating_add(1) == panics);
+        let open = self.open.iter().find(|open| open.name == name);
         open.map(|open| journal.postpone(name, open.panics, now_ms)).is_some()
     }
 
     /// Returns true if this work belongs to an open reminder.
     pub(crate) fn has(&self, work: &WorkToken) -> bool {
-        self.0.iter().any(|open| open.work.is_same(work))
+        self.open.iter().any(|open| open.work.is_same(work))
     }
 
     /// Returns true if the reminder with this name is open.
     pub(crate) fn has_name(&self, name: &str) -> bool {
-        self.0.iter().any(|open| open.name == name)
+        self.open.iter().any(|open| open.name == name)
     }
 
     /// Returns the name and the panics of the reminder that this work belongs to. The caller removes it from the
     /// journal.
     pub(crate) fn take(&mut self, work: &WorkToken) -> Option<(String, u32)> {
-        let position = self.0.iter().position(|open| open.work.is_same(work))?;
-        let open = self.0.remove(position);
+        let position = self.open.iter().position(|open| open.work.is_same(work))?;
+        let open = self.open.remove(position);
         Some((open.name, open.panics))
     }
 
     /// Removes the reminder of the work that has `acted`, and those whose work is over.
     pub(crate) fn close(&mut self, acted: Option<&WorkToken>, journal: &mut Journal) {
-        self.0.retain(|open| {
+        self.open.retain(|open| {
             let has_acted = acted.is_some_and(|work| open.work.is_same(work));
             let stays = open.work.is_in_progress() && !has_acted;
             if !stays && journal.is_postponed(&open.name, open.panics) {

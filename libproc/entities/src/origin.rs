@@ -36,7 +36,7 @@ impl<A: Entity> Inner<A> {
     /// Keeps the cause of a handler that has failed from making the next instance fail at once.
     pub(crate) fn record_failure(&mut self, error: &str, ctx: &mut Context<Shell<A>>) {
         let upid = ctx.upid().clone();
-        match self.origin.take() {
+        match self.handler.take_origin() {
             Some(Origin::Letter(posted)) => {
                 tracing::error!(
                     %upid, name = posted.letter.message, from = posted.letter.from, error,
@@ -52,11 +52,15 @@ impl<A: Entity> Inner<A> {
                     "the method of a timer or of a step's result has failed, and is kept as a failed post"
                 );
                 let (epoch, number) = (self.journal.epoch(), self.journal.length());
-                self.journal.add(letter.post_failed(error, (A::KIND, &self.key), epoch, number));
+                self.journal.add(letter.post_failed(
+                    error,
+                    (A::KIND, self.site.key()),
+                    epoch,
+                    number,
+                ));
             }
             Some(Origin::Reminder { name, panics }) => {
-                let pause_s =
-                    self.journal.postpone(&name, panics, self.entity_store.now_ms()) / 1000;
+                let pause_s = self.journal.postpone(&name, panics, self.site.now_ms()) / 1000;
                 tracing::error!(%upid, name, error, pause_s, "a reminder has failed, and runs again after a pause");
                 let noted = self.note_reminder(&name, panics.saturating_add(1), error);
                 // The entity may end next.

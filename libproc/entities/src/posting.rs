@@ -1,4 +1,4 @@
-//! The sender's side of posted messages, and the messages whose handlers have failed.
+//! The sender's side of posted messages.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,18 +7,15 @@ use futures_util::future::BoxFuture;
 use libproc::__private::refuse;
 use libproc::{Accepts, AskError, ID_MAX, Wire};
 use serde_bytes::ByteBuf;
-use state::StorageError;
 use tokio::time::Instant;
 
 use crate::async_scope::AsyncScope;
 use crate::entity::Entity;
-use crate::inbox::OwnPosts;
-use crate::key::{entity_id, escape, unescape};
-use crate::mail::{self, Continuation, Letter, Posted};
+use crate::key::{entity_id, escape};
+use crate::mail::{self, Continuation, Letter};
 use crate::router::Router;
 use crate::scope::Scope;
 use crate::shell::Inner;
-use crate::store::Store;
 use crate::value::encode_post;
 
 /// Maximum size of a posted message in bytes, and their maximum number per handler. They are stored in one
@@ -36,7 +33,7 @@ impl<A: Entity> Scope<'_, A> {
     /// The reply is discarded.
     ///
     /// Both kinds must be hosted with the same store. If the receiver's handler panics, the message is set aside:
-    /// see [`Store::failed_posts`].
+    /// see [`Store::failed_posts`](crate::Store::failed_posts).
     ///
     /// If the key is [too long](crate::EntityError::InvalidKey), the handler ends here and stores nothing, and its ask
     /// fails with [`InvalidReceiver`](AskError::InvalidReceiver). A message above 64 KiB, or more than 1,000 of one
@@ -67,7 +64,7 @@ impl<A: Entity> Scope<'_, A> {
         if entity_id(B::KIND, &key).len() > ID_MAX {
             refuse(AskError::InvalidReceiver);
         }
-        let level = self.inner.entity_store.level();
+        let level = self.inner.site.store().level();
         let body =
             encode_post(&message).and_then(|body| level.admit(&"a post", &body).map(|()| body));
         let body = body.unwrap_or_else(|error| refuse(error));
@@ -93,7 +90,7 @@ impl<A: Entity> Inner<A> {
         then: Option<Continuation>,
     ) {
         if self.is_own_method(kind, key) {
-            self.inbox.own = OwnPosts::Through(self.next_own_name());
+            self.inbox.posted_own(self.next_own_name());
         }
         self.journal.post(kind, key, &self.letter(message, body, then));
     }
@@ -105,25 +102,25 @@ impl<A: Entity> Inner<A> {
         body: ByteBuf,
         then: Option<Continuation>,
     ) -> Letter {
-        Letter::new(self.sender_name(), message, body.into_vec(), self.entity_store.now_ms())
+        Letter::new(self.sender_name(), message, body.into_vec(), self.site.now_ms())
             .followed_by(then)
-            .at_level(self.entity_store.level())
+            .at_level(self.site.store().level())
     }
 
     fn sender_name(&self) -> String {
-        [A::KIND, "/", &self.key].concat()
+        [A::KIND, "/", self.site.key()].concat()
     }
 
     /// Returns true if a message to this kind and escaped key is for a method of this entity.
     pub(crate) fn is_own_method(&self, kind: &str, key: &str) -> bool {
-        A::METHODS.is_some() && key == self.key && kind == A::KIND
+        A::METHODS.is_some() && key == self.site.key() && kind == A::KIND
     }
 
     /// Returns the name that a letter of this entity to itself would get now.
     pub(crate) fn next_own_name(&self) -> String {
         mail::name_of(
             &self.sender_name(),
-            (A::KIND, &self.key),
+            (A::KIND, self.site.key()),
             self.journal.epoch(),
             self.journal.length(),
         )
@@ -154,94 +151,4 @@ pub(crate) fn wake(router: Arc<Router>, key: String) -> BoxFuture<'static, ()> {
             tracing::debug!(key, %error, "cannot notify an entity of its mail, trying again later");
         }
     })
-}
-
-/// A posted message whose handler has panicked, was cut off, or keeps ending its host. Returned by
-/// [`Store::failed_posts`].
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct FailedPost {
-    /// Key of the receiver.
-    pub key: String,
-    /// Kind and key of the sender, as `KIND/KEY`.
-    pub from: String,
-    /// Name of the message in its protocol.
-    pub name: String,
-    /// Text of the panic, or the reason why the handler was cut off.
-    pub error: String,
-    /// True if its `async` handler had stored something. These steps remain, and a retry repeats them.
-    pub is_interrupted: bool,
-    posted: Posted,
-}
-
-impl FailedPost {
-    /// Returns the message. `None` if it is not an `M`.
-    #[must_use]
-    pub fn message<M: Wire>(&self) -> Option<M> {
-        let Letter { message, body, .. } = &self.posted.letter;
-        (message == M::NAME).then(|| M::from_wire(body).ok())?
-    }
-}
-
-/// # Failed posts
-/// Inspect and resolve posted messages whose handlers have panicked.
-impl Store {
-    /// Returns the first `most` messages that were [posted](Scope::post) to entities of the kind `A` and made their
-    /// handlers panic, or whose `async` handlers were [interrupted](FailedPost::is_interrupted). The messages are kept
-    /// until they are retried or discarded.
-    ///
-    /// # Errors
-    /// [`StorageError`] if the store cannot be read.
-    pub async fn failed_posts<A: Entity>(
-        &self,
-        most: usize,
-    ) -> Result<Vec<FailedPost>, StorageError> {
-        self.failed_posts_to(A::KIND, most).await
-    }
-
-    /// Like [`failed_posts`](Store::failed_posts), for the kind with this name.
-    ///
-    /// # Errors
-    /// [`StorageError`] if the store cannot be read.
-    pub async fn failed_posts_to(
-        &self,
-        kind: &str,
-        most: usize,
-    ) -> Result<Vec<FailedPost>, StorageError> {
-        let (storage, mut failed) = (&self.entity_store().storage, Vec::new());
-        for name in storage.names_after(&mail::failed_of(kind), "", most).await? {
-            let Some(entry) = storage.get(&name).await? else {
-                continue;
-            };
-            let posted = Posted::of(&entry).ok_or(StorageError::Damaged(name))?;
-            failed.push(FailedPost {
-                key: unescape(mail::key_of(&posted.name)),
-                from: unescape(&posted.letter.from),
-                name: posted.letter.message.clone(),
-                error: posted.letter.error.clone().unwrap_or_default(),
-                is_interrupted: posted.letter.is_begun,
-                posted,
-            });
-        }
-        Ok(failed)
-    }
-
-    /// Posts a failed message again. Its receiver handles it within seconds. Returns false if it was already
-    /// retried or discarded.
-    ///
-    /// # Errors
-    /// [`StorageError`] if the store cannot be written. Calling this again is safe.
-    pub async fn retry_post(&self, post: &FailedPost) -> Result<bool, StorageError> {
-        let changes = post.posted.retried(self.entity_store().now_ms()).into();
-        self.entity_store().storage.commit(changes).await
-    }
-
-    /// Removes a failed message. Returns false if it was already retried or discarded.
-    ///
-    /// # Errors
-    /// [`StorageError`] if the store cannot be written. Calling this again is safe.
-    pub async fn discard_post(&self, post: &FailedPost) -> Result<bool, StorageError> {
-        let changes = vec![post.posted.removal()];
-        self.entity_store().storage.commit(changes).await
-    }
 }

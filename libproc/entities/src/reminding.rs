@@ -10,8 +10,7 @@ use crate::mail::{Letter, OPERATOR};
 use crate::open_letters::WorkToken;
 use crate::origin::Origin;
 use crate::shell::{Inner, Shell};
-use crate::stuck::Stuck;
-use crate::waiting::Work;
+use crate::stuck::{Stuck, Work};
 
 /// A request of an operator about a reminder. It is sent as a letter, because only the owner of an entity writes its
 /// record.
@@ -51,7 +50,7 @@ impl<A: Entity> Inner<A> {
         error: &str,
     ) -> BoxFuture<'static, ()> {
         let stuck = Stuck::new(Work::Reminder, name, error, attempts, self.journal.epoch());
-        self.entity_store.note_stuck(A::KIND, &self.key, stuck)
+        self.site.store().note_stuck(A::KIND, self.site.key(), stuck)
     }
 }
 
@@ -62,7 +61,7 @@ impl<A: Entity> Shell<A> {
         DueTimer { name, due_ms, .. }: DueTimer,
         ctx: &mut Context<Self>,
     ) -> Result<(), AskError> {
-        let (now_ms, journal) = (self.inner.entity_store.now_ms(), &mut self.inner.journal);
+        let (now_ms, journal) = (self.inner.site.now_ms(), &mut self.inner.journal);
         let panics = journal.failures_of(&name);
         journal.begin();
         journal.remind(&name, None);
@@ -71,7 +70,8 @@ impl<A: Entity> Shell<A> {
         }
         // The reminder may have ended the previous host.
         let is_suspect = |taken_over_ms| panics > 0 || due_ms <= taken_over_ms;
-        if self.inner.taken_over_ms.is_some_and(is_suspect) && !self.inner.reminders.has_name(&name)
+        if self.inner.site.taken_over_ms().is_some_and(is_suspect)
+            && !self.inner.schedule.open_mut().has_name(&name)
         {
             self.count_reminder(name, panics, now_ms, ctx);
             return Ok(());
@@ -89,17 +89,17 @@ impl<A: Entity> Shell<A> {
     ) -> Result<(), AskError> {
         self.run(ctx, |state, scope| {
             let inner = &mut *scope.inner;
-            if inner.reminders.extend((&name, panics), &mut inner.journal, now_ms) {
+            if inner.schedule.open_mut().extend((&name, panics), &mut inner.journal, now_ms) {
                 return;
             }
-            inner.origin = Some(Origin::Reminder { name: name.clone(), panics });
-            inner.inbox.work = Some(WorkToken::default());
+            inner.handler.set_origin(Some(Origin::Reminder { name: name.clone(), panics }));
+            inner.handler.set_work(Some(WorkToken::default()));
             let length = inner.journal.length();
             state.reminded(&name, scope);
             let inner = &mut *scope.inner;
-            let work = inner.inbox.work.take().unwrap_or_default();
-            if inner.journal.length() == length && !inner.is_closing {
-                inner.reminders.open((name, panics), work, &mut inner.journal, now_ms);
+            let work = inner.handler.take_work().unwrap_or_default();
+            if inner.journal.length() == length && !inner.life.is_closing() {
+                inner.schedule.open_mut().open((name, panics), work, &mut inner.journal, now_ms);
             }
         })
     }
@@ -108,12 +108,12 @@ impl<A: Entity> Shell<A> {
     /// is reported from its second counted attempt on.
     fn count_reminder(&mut self, name: String, panics: u32, now_ms: u64, ctx: &mut Context<Self>) {
         self.inner.journal.postpone(&name, panics, now_ms);
-        self.inner.counts_reminder = true;
+        self.inner.schedule.open_mut().set_counting(true);
         let error = "its host ended, or its last attempt has failed";
         let noted = (panics > 0).then(|| self.inner.note_reminder(&name, panics + 1, error));
         let run = move |shell: &mut Self, _, ctx: &mut Context<Self>| {
             let inner = &mut shell.inner;
-            inner.counts_reminder = false;
+            inner.schedule.open_mut().set_counting(false);
             // A handler may have set or removed it meanwhile.
             if !inner.is_over() && inner.journal.is_postponed(&name, panics) {
                 inner.journal.begin();
@@ -129,7 +129,7 @@ impl<A: Entity> Shell<A> {
 
     /// Carries out the order of an operator, unless the reminder has succeeded or was set again.
     pub(crate) fn carry_out(&mut self, order: Order, name: &str, ctx: &mut Context<Self>) {
-        let (now_ms, journal) = (self.inner.entity_store.now_ms(), &mut self.inner.journal);
+        let (now_ms, journal) = (self.inner.site.now_ms(), &mut self.inner.journal);
         match order {
             Order::Retry => journal.hasten(name, now_ms),
             Order::Discard if journal.is_waiting(name, now_ms) => {

@@ -8,8 +8,8 @@ use values::Purpose;
 
 use crate::entities::Entities;
 use crate::entity::Entity;
-use crate::erasing::Erase;
 use crate::error::EntityError;
+use crate::life;
 
 use crate::shell::{Inner, Shell};
 use crate::timing::Delay;
@@ -25,7 +25,7 @@ pub struct Scope<'a, A: Entity> {
 
 impl<A: Entity> Inner<A> {
     pub(crate) fn keep(&mut self, state: &mut A, event: A::Event) {
-        let level = self.entity_store.level();
+        let level = self.site.store().level();
         let encoded = level
             .encode(&"an event", &event, Purpose::Stored)
             .unwrap_or_else(|error| refuse(error));
@@ -39,10 +39,10 @@ impl<A: Entity> Inner<A> {
     }
 
     pub(crate) fn keep_encoded(&mut self, state: &mut A, event: A::Event, encoded: Vec<u8>) {
-        self.audit.check(state);
+        self.handler.audit().check(state);
         self.journal.append(encoded);
         state.apply(event);
-        self.audit.accept(state);
+        self.handler.audit().accept(state);
     }
 }
 
@@ -61,7 +61,7 @@ impl<A: Entity> Scope<'_, A> {
     /// Returns the key of this entity.
     #[must_use]
     pub fn key(&self) -> &str {
-        &self.inner.unescaped_key
+        self.inner.site.unescaped_key()
     }
 
     /// Returns the fencing token, which grows with each start of the entity. Pass it to systems
@@ -98,11 +98,12 @@ impl<A: Entity> Scope<'_, A> {
         then: impl FnOnce(&mut A, Result<M::Result, AskError>, &mut Scope<'_, A>) + Send + 'static,
     ) {
         let to = to.clone();
-        self.inner.pending += 1;
-        let work = self.inner.inbox.work.clone();
+        self.inner.activity.begin_wait();
+        let work = self.inner.handler.work();
         self.inner.hold(self.ctx, move |_, ctx| {
             let asked = ctx.ask_within(&to, message, within);
             ctx.defer(asked, |shell: &mut Shell<A>, answer, ctx| {
+                shell.inner.activity.end_waits(1);
                 shell.resume(work, ctx, |state, scope| then(state, answer, scope));
             });
         });
@@ -121,10 +122,11 @@ impl<A: Entity> Scope<'_, A> {
     ) where
         F: Future<Output: Send> + Send + 'static,
     {
-        self.inner.pending += 1;
-        let work = self.inner.inbox.work.clone();
+        self.inner.activity.begin_wait();
+        let work = self.inner.handler.work();
         self.inner.hold(self.ctx, move |_, ctx| {
             ctx.defer_movable(what, |shell: &mut Shell<A>, output, ctx| {
+                shell.inner.activity.end_waits(1);
                 shell.resume(work, ctx, |state, scope| then(state, output, scope));
             });
         });
@@ -134,7 +136,7 @@ impl<A: Entity> Scope<'_, A> {
     /// [`ask_entity`](Scope::ask_entity).
     #[must_use]
     pub fn entities<B: Entity>(&self) -> Entities<B> {
-        Entities::with(self.inner.entity_store.router(self.ctx.node(), B::KIND))
+        Entities::with(self.inner.site.store().router(self.ctx.node(), B::KIND))
     }
 
     /// Sends a message to the entity of type `B` with this key, once all events so far are stored.
@@ -187,7 +189,7 @@ impl<A: Entity> Scope<'_, A> {
         }
         let after = u64::try_from(after.as_millis()).unwrap_or(u64::MAX);
         let after = after.max(1); // or a reminder that sets itself again would never yield
-        let delay = Delay::new(self.inner.entity_store.now_ms(), after);
+        let delay = Delay::new(self.inner.site.now_ms(), after);
         self.inner.journal.remind(name, Some(delay));
     }
 
@@ -203,10 +205,9 @@ impl<A: Entity> Scope<'_, A> {
     /// Repeats of requests that have changed something still get their stored replies, until these expire. Other
     /// repeats fail with [`Erased`](AskError::Erased).
     pub fn delete(&mut self) {
-        self.inner.audit.cancel();
-        if let Some(deletes) = &mut self.inner.deletes {
+        self.inner.handler.audit().cancel();
+        if self.inner.handler.postpone_deletion() {
             // The steps of an `async` handler are stored as usual until it completes.
-            *deletes = true;
             return;
         }
         self.delete_now();
@@ -215,18 +216,18 @@ impl<A: Entity> Scope<'_, A> {
     /// Like [`delete`](Scope::delete), and erases the values of all earlier replies. Their repeats fail with
     /// [`Erased`](AskError::Erased).
     pub fn erase(&mut self) {
-        self.inner.erases = Erase::All;
+        self.inner.handler.erase_all();
         self.delete();
     }
 
     pub(crate) fn delete_now(&mut self) {
-        self.inner.journal.delete(self.inner.erases);
-        self.inner.is_closing = true;
+        self.inner.journal.delete(self.inner.handler.erases());
+        self.inner.life.advance(life::Event::Close);
         self.ctx.pause(); // messages that have arrived are for the new entity
     }
 
     /// Stops the entity once all events are stored. The next message starts it again.
     pub fn stop(&mut self) {
-        (self.inner.is_closing, self.inner.is_stopped) = (true, true);
+        self.inner.life.advance(life::Event::Stop);
     }
 }

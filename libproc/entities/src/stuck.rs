@@ -15,7 +15,6 @@ use state::{Change, Entry, StorageError, Version};
 use crate::key::escape;
 use crate::opening::{self, EntityStore};
 use crate::record::{Names, Record, decode, encode, set};
-use crate::waiting::Work;
 
 pub(crate) const STUCK: &str = "stuck/";
 /// Maximum length of a stored error, in characters.
@@ -23,6 +22,39 @@ const ERROR_MAX: usize = 1000;
 /// Time for which a failed start counts if its entity has stored nothing, in milliseconds. Longer than the pause
 /// between starts.
 const BLANK_MS: u64 = 60_000;
+
+/// A type of [`Waiting`](crate::Waiting) work.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Work {
+    /// A posted message that was not handled yet. The later ones of its sender to the same entity wait behind it.
+    Post,
+    /// A posted message that was set aside: see [`FailedPost`](crate::FailedPost).
+    FailedPost,
+    /// A reminder that is late, or has failed and runs again after a pause.
+    Reminder,
+    /// A step that is late, or has failed and runs again after a pause.
+    Step,
+    /// The start of an entity, which hosts keep attempting.
+    Start,
+    /// Work of a later release.
+    #[serde(other)]
+    Other,
+}
+
+impl std::fmt::Display for Work {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Work::Post => "post",
+            Work::FailedPost => "failed post",
+            Work::Reminder => "reminder",
+            Work::Step => "step",
+            Work::Start => "start",
+            Work::Other => "work",
+        })
+    }
+}
 
 /// The stored form of a note.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -21,12 +21,12 @@ pub struct EntityTimer {
 /// The pending timers of an entity.
 #[derive(Default)]
 pub(crate) struct PendingTimers {
-    pub(crate) count: u32,
+    count: u32,
     /// Number of timers that [`Entity::started`] sets again after a move.
-    pub(crate) repeated: u32,
+    repeated: u32,
     /// Types of the functions that such timers call.
     begun: Vec<TypeId>,
-    pub(crate) running: Running,
+    running: Running,
 }
 
 /// What the entity is doing when it sets a timer.
@@ -41,6 +41,23 @@ pub(crate) enum Running {
 }
 
 impl PendingTimers {
+    pub(crate) fn count(&self) -> u32 {
+        self.count
+    }
+
+    /// Returns true if [`Entity::started`] sets all pending timers again after a move.
+    pub(crate) fn are_all_repeated(&self) -> bool {
+        self.count == self.repeated
+    }
+
+    pub(crate) fn set_running(&mut self, running: Running) {
+        self.running = running;
+    }
+
+    pub(crate) fn is_starting(&self) -> bool {
+        matches!(self.running, Running::Start)
+    }
+
     /// Counts a new timer that calls a function of this type. Returns true if [`Entity::started`] sets
     /// it again after a move.
     fn begin(&mut self, function: TypeId) -> bool {
@@ -85,19 +102,18 @@ impl<A: Entity> Scope<'_, A> {
         after: Duration,
         then: impl FnOnce(&mut A, &mut Scope<'_, A>) + Send + 'static,
     ) -> EntityTimer {
-        self.inner.pending += 1;
-        let (timers, function) = (&mut self.inner.timers, type_of(&then));
+        let (timers, function) = (self.inner.activity.timers(), type_of(&then));
         let is_repeated = timers.begin(function);
         let running = match timers.running {
             Running::Message => Running::Message,
             Running::Start | Running::Timer(_) => Running::Timer(function),
         };
-        let work = self.inner.inbox.work.as_ref().map(WorkToken::for_timer);
+        let work = self.inner.handler.work().as_ref().map(WorkToken::for_timer);
         let timer = self.ctx.after(after, move |shell, ctx| {
-            shell.inner.timers.end(is_repeated);
-            shell.inner.timers.running = running;
+            shell.inner.activity.timers().end(is_repeated);
+            shell.inner.activity.timers().set_running(running);
             shell.resume(work.and_then(TimerToken::begin), ctx, then);
-            shell.inner.timers.running = Running::Message;
+            shell.inner.activity.timers().set_running(Running::Message);
         });
         EntityTimer { timer, is_repeated: Some(is_repeated) }
     }
@@ -121,8 +137,7 @@ impl<A: Entity> Scope<'_, A> {
     pub fn cancel(&mut self, timer: EntityTimer) -> bool {
         let is_cancelled = self.ctx.cancel(timer.timer);
         if let Some(is_repeated) = timer.is_repeated.filter(|_| is_cancelled) {
-            self.inner.pending -= 1;
-            self.inner.timers.end(is_repeated);
+            self.inner.activity.timers().end(is_repeated);
         }
         is_cancelled
     }

@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::clock::CORRECTION_MS;
+/// Difference between two clocks above which one of them counts as corrected, in milliseconds.
+pub(crate) const CORRECTION_MS: u64 = 1000;
 
 /// The delay of a timer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -138,8 +138,8 @@ fn stored_name(name: &str) -> String {
 impl<A: Entity> Scope<'_, A> {
     /// Returns the key, the time in milliseconds since 1970, and the [context](crate::Store::set_context).
     pub fn surroundings(&self) -> (Arc<str>, u64, Option<Arc<dyn Any + Send + Sync>>) {
-        let store = &self.inner.entity_store;
-        (self.inner.unescaped_key.clone(), store.now_ms(), store.context.get().cloned())
+        let store = self.inner.site.store();
+        (self.inner.site.unescaped_key().clone(), store.now_ms(), store.context.get().cloned())
     }
 
     /// Returns the encoded state, before a method that can change it.
@@ -185,9 +185,9 @@ impl<A: Entity> Scope<'_, A> {
                     }
                 }
             }
-            self.inner.audit.accept(state);
+            self.inner.handler.audit().accept(state);
         }
-        self.inner.returned = Some(returned.unwrap_or_else(|error| refuse(error)));
+        self.inner.handler.set_returned(Some(returned.unwrap_or_else(|error| refuse(error))));
     }
 
     /// Returns the state that a successful method stores. `None`: it stores none.
@@ -209,7 +209,7 @@ impl<A: Entity> Scope<'_, A> {
         {
             return Ok(None);
         }
-        match self.inner.entity_store.level().encode(&"the state", state, Purpose::Stored) {
+        match self.inner.site.store().level().encode(&"the state", state, Purpose::Stored) {
             Ok(after) => Ok((is_first || Some(&after[..]) != before).then_some(after)),
             Err(_) if before.is_none_or(|before| checkpoint(state) == before) => Ok(None),
             Err(error) => Err(error),
@@ -223,7 +223,7 @@ impl<A: Entity> Scope<'_, A> {
         before: Option<&[u8]>,
         effects: Vec<Effect>,
     ) -> Result<(), AskError> {
-        check_values(self.inner.entity_store.level(), &effects)?;
+        check_values(self.inner.site.store().level(), &effects)?;
         let after = self.state_after(state, before, &effects)?;
         self.admit(
             before.zip(after.as_ref()).map(|(before, after)| (before.len(), after.len())),
@@ -233,7 +233,7 @@ impl<A: Entity> Scope<'_, A> {
             self.inner.journal.replace_state(after.into());
         }
         if before.is_some() {
-            self.inner.audit.accept(state);
+            self.inner.handler.audit().accept(state);
         }
         let mut deletes = false;
         for effect in effects {
@@ -296,7 +296,7 @@ impl<A: Entity> Scope<'_, A> {
         };
         // Rounded up, because the clock is rounded down.
         let delay_ms = delay.map_or(0, |delay| delay.as_micros().div_ceil(1000) + 1);
-        let from_ms = journal.handler_time(|| inner.entity_store.now_ms());
+        let from_ms = journal.handler_time(|| inner.site.now_ms());
         let due = Delay::new(from_ms, delay_ms.min(DELAY_MAX_MS) as u64);
         journal.schedule(&name, Some((scheduled, due)));
         if is_step && delay.is_none() {

@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use serde::{Deserialize, Serialize};
 use state::{Change, Entry, StorageError};
 
 use crate::key::{escape, unescape};
@@ -18,45 +17,12 @@ use crate::reminders;
 use crate::reminding::Order;
 use crate::scheduled::{Scheduled, Task};
 use crate::store::Store;
-use crate::stuck::{Noted, STUCK};
+use crate::stuck::{Noted, STUCK, Work};
 
 /// Age from which work is listed although it has not failed. Younger work is usually in progress.
 const LATE: Duration = Duration::from_secs(10);
 /// Number of names that are listed at once.
 const PAGE: usize = 256;
-
-/// A type of [`Waiting`] work.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
-pub enum Work {
-    /// A posted message that was not handled yet. The later ones of its sender to the same entity wait behind it.
-    Post,
-    /// A posted message that was set aside: see [`FailedPost`](crate::FailedPost).
-    FailedPost,
-    /// A reminder that is late, or has failed and runs again after a pause.
-    Reminder,
-    /// A step that is late, or has failed and runs again after a pause.
-    Step,
-    /// The start of an entity, which hosts keep attempting.
-    Start,
-    /// Work of a later release.
-    #[serde(other)]
-    Other,
-}
-
-impl std::fmt::Display for Work {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(match self {
-            Work::Post => "post",
-            Work::FailedPost => "failed post",
-            Work::Reminder => "reminder",
-            Work::Step => "step",
-            Work::Start => "start",
-            Work::Other => "work",
-        })
-    }
-}
 
 /// Work of an entity that is late or has failed. Returned by [`Store::waiting`].
 #[derive(Debug, Clone)]

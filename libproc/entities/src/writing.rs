@@ -1,6 +1,6 @@
 //! Writes the journal of a running entity to the store, and holds back its replies and messages until then.
 
-use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,13 +12,12 @@ use state::StorageError;
 
 use crate::commit::{commit, is_refusal};
 use crate::entity::Entity;
-use crate::host::Host;
 use crate::journal::Write;
 use crate::opening::EntityStore;
 use crate::reminders::earlier;
 
 use crate::shell::{Inner, Shell};
-use crate::{changes, json, mail, posting};
+use crate::{changes, json, life, mail, posting};
 
 /// Time that a write may take before the entity stops. Pending asks then fail.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -41,12 +40,12 @@ impl<A: Entity> Inner<A> {
         if self.journal.is_settled() {
             return act(self, ctx);
         }
-        self.held.push_back((self.journal.length(), Box::new(act)));
+        self.backlog.hold(self.journal.length(), Box::new(act));
     }
 
     /// Drops the held actions. The asks whose replies are among them fail with `error`.
     fn fail_held(&mut self, error: AskError) {
-        let held = std::mem::take(&mut self.held);
+        let held = self.backlog.take_held();
         // An answer that is dropped while a refusal unwinds gets its error.
         drop(catch_unwind(AssertUnwindSafe(move || {
             let _held = held;
@@ -59,13 +58,13 @@ impl<A: Entity> Inner<A> {
         if A::SQL
             && let Some(state) = state
         {
-            self.journal.update_json(|| json::encode(A::KIND, &self.unescaped_key, state));
+            self.journal.update_json(|| json::encode(A::KIND, self.site.unescaped_key(), state));
         }
     }
 
     /// Returns a future that stores a write.
     pub(crate) fn store(&self, write: Write) -> BoxFuture<'static, Written> {
-        store(self.entity_store.clone(), A::KIND, A::VERSION, write)
+        store(self.site.store().clone(), A::KIND, A::VERSION, write)
     }
 
     /// Runs the actions that were held for a write, and notifies read models. If the write has failed,
@@ -85,19 +84,16 @@ impl<A: Entity> Inner<A> {
             return Err("another node has taken it over".to_owned());
         }
         self.journal.written(&write);
-        changes::report(ctx.node(), A::KIND, &self.key);
+        changes::report(ctx.node(), A::KIND, self.site.key());
         for (kind, key) in write.receivers {
             if kind == A::KIND {
-                Host::notify(&self.host, key);
+                self.site.notify(key);
                 continue;
             }
-            let router = self.entity_store.router(ctx.node(), kind);
+            let router = self.site.store().router(ctx.node(), kind);
             ctx.defer_movable(posting::wake(router, key), |_, (), _| {});
         }
-        while let Some((after, _)) = self.held.front()
-            && *after <= self.journal.kept()
-            && let Some((_, act)) = self.held.pop_front()
-        {
+        while let Some(act) = self.backlog.release(self.journal.kept()) {
             act(self, ctx);
         }
         Ok(())
@@ -108,15 +104,13 @@ impl<A: Entity> Shell<A> {
     /// Starts the next write, if there are events to store. If everything is stored, stops the entity if that was
     /// requested, or begins the next `async` handler.
     pub(crate) fn write(&mut self, ctx: &mut Context<Self>) {
-        if let Some(seat) = &mut self.inner.seat {
-            seat.used(self.inner.journal.stored_bytes(), self.inner.pending > 0);
-        }
-        if self.inner.is_handling {
+        self.inner.activity.update_seat(|| self.inner.journal.stored_bytes());
+        if self.inner.handler.is_async() {
             return; // the handler writes, and calls this at its end
         }
         self.inner.note_unfinished();
         self.inner.update_json(self.state.as_ref());
-        let level = self.inner.entity_store.level();
+        let level = self.inner.site.store().level();
         let state = || level.encode_snapshot(A::KIND, self.state.as_ref()?);
         if let Some(write) = self.inner.journal.write(state) {
             ctx.defer_movable(self.inner.store(write), |shell, written, ctx| {
@@ -126,19 +120,15 @@ impl<A: Entity> Shell<A> {
                 }
             });
         }
-        if self.inner.held.len() > HELD_MAX {
+        if self.inner.backlog.held_count() > HELD_MAX {
             ctx.fail("the store is too slow: too many replies are waiting for events to be stored");
         }
+        self.inner.check_invariants(ctx);
         if self.inner.journal.is_settled() {
-            if self.inner.has_panicked() || self.inner.is_closing {
-                self.inner.report_due_timer();
-            }
-            if let Some(panic) = self.inner.panic.take() {
-                resume_unwind(panic);
-            }
-            match self.inner.is_closing {
-                true => ctx.terminate(),
-                false => self.begin_async(ctx),
+            if self.inner.life.is_closing() {
+                self.advance_life(life::Event::Settled, ctx);
+            } else if let Some(queued) = self.inner.backlog.next_queued() {
+                (queued.begin)(self, queued.work, ctx);
             }
         }
     }

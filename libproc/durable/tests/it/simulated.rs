@@ -131,6 +131,13 @@ impl Worker {
     }
 }
 
+fn simulate<T: 'static, Fut: Future<Output = T> + 'static>(
+    seed: u64,
+    script: impl FnOnce(World) -> Fut,
+) -> T {
+    entities::__private::checking_invariants(|| Simulation::new(seed).step(SECOND / 50).run(script))
+}
+
 async fn disturb(world: &World, chance: &mut StdRng) {
     let host = HOSTS[chance.random_range(0..3)];
     let others = || HOSTS.into_iter().chain(["script"]).filter(move |other| *other != host);
@@ -182,7 +189,7 @@ async fn start(
 
 /// Runs one history, and returns the properties that it has violated.
 fn violations(seed: u64, fault: Option<Fault>) -> BTreeSet<&'static str> {
-    Simulation::new(seed).step(SECOND / 50).run(async move |world| {
+    simulate(seed, async move |world| {
         let (memory, outside) = (MemoryStorage::default(), Outside::default());
         let storage = Unreliable::new(memory.clone(), seed, fault);
         let seen = outside.clone();
@@ -315,7 +322,7 @@ impl Counter {
 
 /// Changes a counter while its watcher cannot receive reports. Returns true if the watcher sees the change.
 fn is_seen_without_report(seed: u64, reads_periodically: bool) -> bool {
-    Simulation::new(seed).step(SECOND / 50).run(async move |world| {
+    simulate(seed, async move |world| {
         let memory = MemoryStorage::default();
         let app = || App::new("count").entity::<Counter>();
         let (node, client) = start(&world, memory.clone(), app).await;
@@ -342,7 +349,7 @@ fn watcher_reaches_the_latest_state_without_reports() {
 #[test]
 fn call_that_ends_its_hosts_is_given_up_after_two() {
     sim::check(sim::seeds(3), |seed| {
-        Simulation::new(seed).step(SECOND / 50).run(async |world| {
+        simulate(seed, async |world| {
             let storage = Stalling::new(MemoryStorage::default());
             let app = || App::new("count").entity::<Counter>();
             let (node, client) = start(&world, storage.clone(), app).await;
@@ -391,7 +398,7 @@ impl Mine {
 #[test]
 fn timer_that_ends_its_hosts_becomes_a_failed_post() {
     sim::check(sim::seeds(1), |seed| {
-        Simulation::new(seed).step(SECOND / 50).run(async |world| {
+        simulate(seed, async |world| {
             let storage = Stalling::new(MemoryStorage::default());
             let (node, client) =
                 start(&world, storage.clone(), || App::new("mines").entity::<Mine>()).await;

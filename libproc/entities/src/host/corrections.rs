@@ -6,8 +6,9 @@ use futures_util::future::join_all;
 use libproc::prelude::*;
 
 use super::{Entity, Host, LOOK};
-use crate::clock::{CORRECTION_MS, Reading};
+use crate::clock::Reading;
 use crate::reminders;
+use crate::timing::CORRECTION_MS;
 
 /// Pause between two pages of the index. Bounds the load on the store.
 const NEXT_PAGE: Duration = Duration::from_millis(100);

@@ -9,8 +9,7 @@ use state::StorageError;
 use super::{Entity, Host};
 use crate::protocol::Wake;
 use crate::replies::Swept;
-use crate::stuck::STUCK;
-use crate::waiting::Work;
+use crate::stuck::{STUCK, Work};
 use crate::{mail, posting, rendezvous, replies};
 
 /// Interval at which a host looks for work.

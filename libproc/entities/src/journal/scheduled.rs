@@ -51,6 +51,11 @@ impl Journal {
         *self.begun.time_ms.get_or_insert_with(now_ms)
     }
 
+    /// Returns true if the record describes more timers than it has due times.
+    pub(crate) fn lacks_due_time(&self) -> bool {
+        self.record.scheduled.len().max(self.record.timings.len()) > self.record.reminders.len()
+    }
+
     fn sequence_of(&self, name: &str) -> u64 {
         self.record.timings.get(name).map_or(0, |timing| timing.sequence)
     }

@@ -23,8 +23,20 @@ pub(crate) const LEASE: Duration = Duration::from_secs(2);
 
 pub(crate) type Disks = BTreeMap<&'static str, MemoryDisk>;
 
-pub(crate) fn simulation(seed: u64) -> Simulation {
-    Simulation::new(seed).step(STEP)
+/// A simulation that fails if an entity violates an invariant.
+pub(crate) struct Checked(Simulation);
+
+impl Checked {
+    pub(crate) fn run<T: 'static, Fut: Future<Output = T> + 'static>(
+        self,
+        script: impl FnOnce(World) -> Fut,
+    ) -> T {
+        entities::__private::checking_invariants(|| self.0.run(script))
+    }
+}
+
+pub(crate) fn simulation(seed: u64) -> Checked {
+    Checked(Simulation::new(seed).step(STEP))
 }
 
 pub(crate) fn on(disk: MemoryDisk) -> impl FnOnce(&mut LogOptions) {
