@@ -1,5 +1,5 @@
 // @ts-check
-/** @file Posts, steps and reminders that have failed or are late, with buttons that retry or drop them. */
+/** @file Posts, steps and timers that have failed or are late, with buttons that retry or drop them. */
 import { confirm, entityLink, h, quiet, table } from './elements.js';
 import { duration } from './format.js';
 import { follow, read, send } from './server.js';

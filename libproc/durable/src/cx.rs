@@ -82,13 +82,13 @@ impl<A> Cx<A> {
         Post { handle: recipient.add(M::NAME, encode_post(&message), false), of: PhantomData }
     }
 
-    /// Removes the delayed post or the step with this [name](Post::named). No effect if there is none, or if its
+    /// Removes the timer or the step with this [name](Post::named). No effect if there is none, or if its
     /// message has left for another entity. An attempt that is running continues, and its result is discarded.
     pub fn cancel(&self, name: impl Into<String>) {
         self.inner.effects.borrow_mut().push(Effect::Cancel(name.into()));
     }
 
-    /// Deletes this entity when the method returns: its state, its delayed posts, its steps and the values of its
+    /// Deletes this entity when the method returns: its state, its timers, its steps and the values of its
     /// stored replies. Other posts are still delivered. The next message finds the default state.
     pub fn delete(&self) {
         self.inner.effects.borrow_mut().push(Effect::Delete);
@@ -284,7 +284,7 @@ impl<'a, R> Post<'a, R> {
         self
     }
 
-    /// Names a delayed post or a step, for [`Cx::cancel`]. It replaces an earlier one of this entity with the same
+    /// Names a timer or a step, for [`Cx::cancel`]. It replaces an earlier one of this entity with the same
     /// name.
     pub fn named(self, name: impl Into<String>) -> Self {
         let name = name.into();

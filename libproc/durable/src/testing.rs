@@ -16,7 +16,7 @@ use crate::local::private_node;
 
 /// Simulated time between two checks for remaining work.
 const TICK: Duration = Duration::from_millis(1);
-/// Time before a delayed post or a step in which the clock stops at every timer. It jumps over longer periods, in which
+/// Time before a timer or a step in which the clock stops at every timer. It jumps over longer periods, in which
 /// hosts would only look for work again and again.
 const CLOSELY: Duration = Duration::from_secs(10);
 /// Time by which the simulated clock begins ahead. Hosts follow the later of the two clocks, which must not be the real
@@ -90,7 +90,7 @@ impl Test {
         }
     }
 
-    /// Lets simulated time pass, in which delayed posts arrive and failed steps are repeated. Then
+    /// Lets simulated time pass, in which timers arrive and failed steps are repeated. Then
     /// [settles](Test::settle).
     pub async fn pass(&self, time: Duration) {
         let until = Instant::now() + time;

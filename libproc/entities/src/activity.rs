@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use crate::passivation::Seat;
-use crate::timers::PendingTimers;
+use crate::timers::MemoryTimers;
 
 pub(crate) struct Activity {
     /// True if the entity was used since the last check for idleness.
     was_used: bool,
     /// Number of asks, futures and streams that the entity waits for.
     waits: u32,
-    timers: PendingTimers,
+    timers: MemoryTimers,
     changes: Arc<AtomicU64>,
     /// Idempotency keys of the steps of which an attempt is running.
     steps: BTreeSet<String>,
@@ -59,7 +59,7 @@ impl Activity {
     }
 
     /// Returns the timers that exist only in memory.
-    pub(crate) fn timers(&mut self) -> &mut PendingTimers {
+    pub(crate) fn timers(&mut self) -> &mut MemoryTimers {
         &mut self.timers
     }
 

@@ -15,9 +15,9 @@ use tokio::time::timeout;
 
 use crate::key::{escape, escaped_prefixes, unescape};
 use crate::level::{Level, is_marker};
-use crate::loading::{self, MAIL, NotEmpty, STAGE};
+use crate::loading::{self, NotEmpty, POSTS, STAGE};
 use crate::record::{Names, RECORDS};
-use crate::served::{self, MAIL_PART};
+use crate::served::{self, POSTS_PART};
 use crate::store::{LOG, Store};
 
 /// Time for which [`Store::condition`] waits for a leader.
@@ -39,15 +39,15 @@ pub struct Usage {
     pub bytes: u64,
     /// Size in bytes beyond which requests fail with [`StoreFull`](libproc::AskError::StoreFull). `None`: no limit.
     pub limit: Option<u64>,
-    /// Size of the posted messages that wait or have failed, in bytes. They may take a quarter of the limit.
+    /// Size of the posts that wait or have failed, in bytes. They may take a quarter of the limit.
     pub mail_bytes: u64,
 }
 
 impl Usage {
-    /// Returns true if the store, or the mail in it, has reached 80 % of its limit.
+    /// Returns true if the store, or its share for posts, has reached 80 % of its limit.
     #[must_use]
     pub fn is_nearly_full(&self) -> bool {
-        let fullest = self.bytes.max(self.mail_bytes.saturating_mul(MAIL_PART));
+        let fullest = self.bytes.max(self.mail_bytes.saturating_mul(POSTS_PART));
         self.limit.is_some_and(|limit| fullest >= limit / 100 * NEARLY_FULL)
     }
 }
@@ -180,7 +180,7 @@ impl Store {
         }
         let mut usage =
             Usage { bytes: storage.extent("").await?.bytes, limit: None, mail_bytes: 0 };
-        for prefix in MAIL {
+        for prefix in POSTS {
             usage.mail_bytes += storage.extent(prefix).await?.bytes;
         }
         Ok(Condition::Serving(usage))
@@ -247,13 +247,13 @@ impl Store {
         }
     }
 
-    /// Returns the kinds that have entities or mail in the store, sorted.
+    /// Returns the kinds that have entities or posts in the store, sorted.
     ///
     /// # Errors
     /// [`StorageError`] if the store cannot be read.
     pub async fn kinds(&self) -> Result<Vec<String>, StorageError> {
         let (storage, mut kinds) = (&self.entity_store().storage, BTreeSet::new());
-        for prefix in MAIL.into_iter().chain([RECORDS]) {
+        for prefix in POSTS.into_iter().chain([RECORDS]) {
             let mut after = String::new();
             while let Some(name) = storage.names_after(prefix, &after, 1).await?.pop() {
                 let kind = name.split('/').nth(1).unwrap_or_default();

@@ -15,7 +15,7 @@ use crate::async_scope::{AsyncOn, AsyncScope};
 use crate::backlog::Queued;
 use crate::entity::Entity;
 use crate::life;
-use crate::open_letters::{OpenLetter, WorkToken};
+use crate::open_letters::{OpenPost, WorkToken};
 use crate::origin::Origin;
 
 use crate::scope::Scope;
@@ -29,7 +29,7 @@ struct AsyncHandler<A: Entity> {
     /// Name of its message. `None`: [`Scope::run_async`] has started it, and it counts as pending.
     message: Option<&'static str>,
     origin: Option<Origin>,
-    /// Set if a letter or a reminder has begun it.
+    /// Set if a post or a reminder has begun it.
     work: Option<WorkToken>,
     run: Run<A>,
 }
@@ -68,7 +68,7 @@ impl<A: Entity> Scope<'_, A> {
         A: AsyncOn<M>,
     {
         if self.inner.handler.is_late()
-            && !matches!(self.inner.handler.origin(), Some(Origin::Letter(_)))
+            && !matches!(self.inner.handler.origin(), Some(Origin::Post(_)))
         {
             refuse(AskError::NoProcess); // its sender repeats it for the next instance
         }
@@ -77,12 +77,12 @@ impl<A: Entity> Scope<'_, A> {
             Some(Origin::Reminder { .. }) => None,
             _ => self.inner.handler.take_origin(),
         };
-        if matches!(origin, Some(Origin::Letter(_))) {
+        if matches!(origin, Some(Origin::Post(_))) {
             self.inner.await_handler(self.ctx);
         }
         let request = origin.as_ref().and_then(Origin::request);
         let then = match &origin {
-            Some(Origin::Letter(posted)) => posted.letter.then.clone(),
+            Some(Origin::Post(stored)) => stored.post.then.clone(),
             _ => None,
         };
         self.queue(Some(M::NAME), origin, move |state, scope| {
@@ -185,9 +185,9 @@ impl<A: Entity> Shell<A> {
         let name = queued.message.unwrap_or("(run_async)");
         ctx.run_async_as(name, move |shell, ctx| {
             Box::pin(async move {
-                let is_letter = matches!(queued.origin, Some(Origin::Letter(_)));
+                let is_post = matches!(queued.origin, Some(Origin::Post(_)));
                 shell.run_async(name, queued, ctx).await;
-                ctx.with(|ctx| shell.end_async(is_letter, ctx));
+                ctx.with(|ctx| shell.end_async(is_post, ctx));
             })
         });
     }
@@ -199,16 +199,16 @@ impl<A: Entity> Shell<A> {
         };
         let AsyncHandler { message, mut origin, work, run } = queued;
         let owes_reply = work.as_ref().is_some_and(|work| self.inner.inbox.owes_reply(work));
-        // Waits that the handler begins are work of its letter or reminder too.
+        // Waits that the handler begins are work of its post or reminder too.
         self.inner.handler.set_work(work.clone());
         if let Some((name, panics)) =
             work.as_ref().and_then(|it| self.inner.schedule.open_mut().take(it))
         {
             origin = Some(Origin::Reminder { name, panics });
         }
-        let was_open = self.inner.take_letter(work);
-        let mut open_name = was_open.as_ref().map(|posted| posted.name.clone());
-        origin = was_open.map(Origin::Letter).or(origin);
+        let was_open = self.inner.take_post(work);
+        let mut open_name = was_open.as_ref().map(|stored| stored.name.clone());
+        origin = was_open.map(Origin::Post).or(origin);
         let checkpoint = self.inner.checkpoint();
         self.inner.journal.begin();
         if let Some(Origin::Reminder { name, panics }) = &origin
@@ -217,13 +217,13 @@ impl<A: Entity> Shell<A> {
             origin = None;
         }
         self.inner.handler.begin_async(origin.as_ref().and_then(Origin::request));
-        let mut begun_letter = None;
+        let mut begun_post = None;
         match &origin {
-            // The handler's first write marks the letter, and its last one removes it.
-            Some(Origin::Letter(posted)) => {
-                let (mark, begun) = posted.begun();
+            // The handler's first write marks the post, and its last one removes it.
+            Some(Origin::Post(stored)) => {
+                let (mark, begun) = stored.begun();
                 self.inner.journal.attach(mark);
-                begun_letter = Some(begun);
+                begun_post = Some(begun);
             }
             Some(Origin::Request(request, message)) => {
                 self.inner.remember_first(*request, message.clone(), Vec::new());
@@ -259,17 +259,17 @@ impl<A: Entity> Shell<A> {
                             now_ms,
                         );
                     }
-                } else if let (Some(Origin::Letter(posted)), Some(begun)) = (origin, begun_letter) {
-                    let letter = OpenLetter {
-                        posted,
+                } else if let (Some(Origin::Post(stored)), Some(begun)) = (origin, begun_post) {
+                    let post = OpenPost {
+                        stored,
                         work,
                         owes_reply,
                         runs_async: !inner.backlog.queued().is_empty(),
                     };
-                    let removal = match inner.journal.detach(&letter.posted.name) {
+                    let removal = match inner.journal.detach(&post.stored.name) {
                         true => ctx
-                            .with(|ctx| inner.keep_open(letter, ctx))
-                            .map(|posted| posted.removal()),
+                            .with(|ctx| inner.keep_open(post, ctx))
+                            .map(|stored| stored.removal()),
                         false => Some(begun.removal()), // a write has marked it
                     };
                     match removal {
@@ -284,7 +284,7 @@ impl<A: Entity> Shell<A> {
                 let has_stored = scope.has_stored();
                 drop(scope);
                 self.inner.handler.set_origin(match has_stored {
-                    true => begun_letter.map(|begun| Origin::Letter(Box::new(begun))),
+                    true => begun_post.map(|begun| Origin::Post(Box::new(begun))),
                     false => origin,
                 });
                 ctx.with(|ctx| self.abort(panic, checkpoint, ctx));
@@ -292,11 +292,11 @@ impl<A: Entity> Shell<A> {
             }
         }
         if let Some(name) = open_name {
-            ctx.with(|ctx| self.inner.closed_letter(name, ctx));
+            ctx.with(|ctx| self.inner.closed_post(name, ctx));
         }
     }
 
-    fn end_async(&mut self, is_letter: bool, ctx: &mut Context<Self>) {
+    fn end_async(&mut self, is_post: bool, ctx: &mut Context<Self>) {
         let inner = &mut self.inner;
         inner.handler.release();
         inner.note_unfinished();
@@ -304,17 +304,17 @@ impl<A: Entity> Shell<A> {
         if is_done && inner.life.is_closing() {
             return self.advance_life(life::Event::Settled, ctx);
         }
-        if is_letter || !is_done || !inner.backlog.queued().is_empty() {
+        if is_post || !is_done || !inner.backlog.queued().is_empty() {
             // Messages wait for this, because it cannot be done from within the handler.
             ctx.pause();
             ctx.local().run(move |shell: &mut Self, ctx| {
                 ctx.resume();
                 shell.write(ctx);
-                if is_letter {
+                if is_post {
                     shell.resume_after_handler(ctx);
                 }
             });
         }
-        self.await_reminder(ctx);
+        self.set_alarm(ctx);
     }
 }

@@ -1,8 +1,8 @@
-//! Counts the attempts of letters, so that one whose handler ends its host becomes a failed post.
+//! Counts the attempts of posts, so that one whose handler ends its host becomes a failed post.
 //!
-//! Letters are only counted after their entity was taken over from an expired lease. The first attempt is stored for a
+//! Posts are only counted after their entity was taken over from an expired lease. The first attempt is stored for a
 //! whole page at once, so the loss of a machine costs one commit per page. Later attempts run alone on their host, so
-//! that other letters do not share the count of one that crashes.
+//! that other posts do not share the count of one that crashes.
 
 use std::time::Duration;
 
@@ -15,15 +15,15 @@ use crate::shell::{Inner, Shell};
 use crate::store::run_in_background;
 use crate::timing::is_set_back;
 
-/// Number of counted attempts after which a letter fails.
+/// Number of counted attempts after which a post fails.
 const ATTEMPTS_MAX: u32 = 3;
-/// Maximum time for which one letter keeps the others of its host waiting. Its handler may depend on one of them.
+/// Maximum time for which one post keeps the others of its host waiting. Its handler may depend on one of them.
 const TURN: Duration = Duration::from_secs(30);
 
-/// The right to run a letter alone. Ends when it is dropped.
+/// The right to run a post alone. Ends when it is dropped.
 pub(crate) type Turn = oneshot::Sender<()>;
 
-/// The next step for a letter.
+/// The next step for a post.
 pub(crate) enum Attempt {
     Run,
     /// An attempt must be stored first.
@@ -52,15 +52,15 @@ impl<A: Entity> Inner<A> {
             .is_some_and(|at_ms| since_ms <= at_ms || is_set_back(since_ms, self.site.now_ms()))
     }
 
-    /// Requests the right to run a letter or a timer alone on this host.
+    /// Requests the right to run a post or a timer alone on this host.
     pub(crate) fn request_turn(&self, ctx: &Context<Shell<A>>) -> oneshot::Receiver<Turn> {
         let ((grant, granted), entity_store) = (oneshot::channel(), self.site.store().clone());
         // Not on the worker of this entity, which a handler may block.
         run_in_background(ctx.node(), async move {
-            let _alone = entity_store.counted_letter.lock().await;
+            let _alone = entity_store.counted_post.lock().await;
             let (turn, ended): (Turn, _) = oneshot::channel();
             if grant.send(turn).is_ok() {
-                let _ = timeout(TURN, ended).await; // the next letter runs in either case
+                let _ = timeout(TURN, ended).await; // the next post runs in either case
             }
         });
         granted

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use crate::admin::{AdminError, loaded};
 use crate::lease::{self, LEASES};
 use crate::level::{LEVEL, MARKERS, is_marker};
-use crate::loading::{self, LOADING, MAIL, NotEmpty, OPEN, PART, STAGE, UNSAVED};
+use crate::loading::{self, LOADING, NotEmpty, OPEN, PART, POSTS, STAGE, UNSAVED};
 use crate::record::{RECORDS, set};
 use crate::store::Store;
 use crate::{leases, served};
@@ -202,9 +202,9 @@ impl Store {
         Ok(open().await?)
     }
 
-    /// Fails if the store has entities or mail.
+    /// Fails if the store has entities or posts.
     async fn check_empty(&self) -> Result<(), AdminError> {
-        for prefix in MAIL.into_iter().chain([RECORDS]) {
+        for prefix in POSTS.into_iter().chain([RECORDS]) {
             let mut next = Some(String::new());
             while let Some(after) = next {
                 let page = self.entity_store().storage.page(prefix, &after, PAGE).await?;

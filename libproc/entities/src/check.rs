@@ -17,11 +17,11 @@ use values::Decoder;
 use crate::entity::Entity;
 use crate::key::{escape, unescape};
 use crate::lost_values::{Accepted, Finding, Judge, StoredTypes};
-use crate::mail::{self, Continuation, FAILED, Posted, WORK};
+use crate::mail::{self, Continuation, FAILED, StoredPost, WORK};
 use crate::opening::{self, EntityStore, Readable, StoredState};
 use crate::record::{Names, RECORDS, Record, decode, encode, set};
 use crate::reminding::Order;
-use crate::scheduled::{Scheduled, Task};
+use crate::scheduled::{Task, TimerAction};
 use crate::schema::Schema;
 use crate::shell::Shell;
 use crate::store::Store;
@@ -102,7 +102,7 @@ pub enum CheckError {
         /// Describes the field, and its value before and after.
         change: String,
     },
-    /// A posted message that waits or has failed does not fit the protocol of its receiver.
+    /// A post that waits or has failed does not fit the protocol of its receiver.
     #[error(
         "a post to {kind}/{key} cannot be read: {error}: keep the message as it is until its posts are handled or dropped"
     )]
@@ -115,9 +115,9 @@ pub enum CheckError {
         /// Name of the message, and its problem.
         error: String,
     },
-    /// A delayed post or a step of an entity does not fit this program.
+    /// A timer or a step of an entity does not fit this program.
     #[error(
-        "{kind}/{key} has a delayed post or a step that cannot be read: {error}: keep its method as it is until all of them have run, or drop them: run this version with --drop, or use `tepui actors show NAME --timers KIND/METHOD --drop`"
+        "{kind}/{key} has a timer or a step that cannot be read: {error}: keep its method as it is until all of them have run, or drop them: run this version with --drop, or use `tepui actors show NAME --timers KIND/METHOD --drop`"
     )]
     #[non_exhaustive]
     UnreadableScheduled {
@@ -265,14 +265,14 @@ impl Kinds {
         }
     }
 
-    /// Fails if this version cannot run a delayed post or a step of an entity of the kind `own`.
-    fn check_scheduled(
+    /// Fails if this version cannot run a timer or a step of an entity of the kind `own`.
+    fn check_timer(
         &self,
         own: &Kind,
-        scheduled: &Scheduled,
+        action: &TimerAction,
         checked: Option<Checked<'_>>,
     ) -> Result<(), String> {
-        let Scheduled { task, message, body, then } = scheduled;
+        let TimerAction { task, message, body, then } = action;
         match task {
             Task::Step { .. } => match (own.stored_arguments)(message, None) {
                 Some(decoder) => check_arguments(message, body, decoder, checked)?,
@@ -292,24 +292,24 @@ impl Kinds {
     fn check_post(
         &self,
         own: &Kind,
-        Posted { letter, .. }: &Posted,
+        StoredPost { post, .. }: &StoredPost,
         checked: Option<Checked<'_>>,
     ) -> Result<(), String> {
-        if Order::of(letter).is_none() {
+        if Order::of(post).is_none() {
             check_arguments(
-                &letter.message,
-                &letter.body,
-                own.messages.decoder(&letter.message)?,
+                &post.message,
+                &post.body,
+                own.messages.decoder(&post.message)?,
                 checked,
             )?;
         }
-        self.check_continuation(letter.then.as_ref(), checked)
+        self.check_continuation(post.then.as_ref(), checked)
     }
 
     /// Returns why this version cannot run a timer or a step of an entity of this kind. `None`: it can, or it lacks the
     /// whole kind.
-    pub(crate) fn unreadable_timer(&self, kind: &str, timer: &Scheduled) -> Option<String> {
-        self.check_scheduled(self.0.get(kind)?, timer, None).err()
+    pub(crate) fn unreadable_timer(&self, kind: &str, timer: &TimerAction) -> Option<String> {
+        self.check_timer(self.0.get(kind)?, timer, None).err()
     }
 
     /// Adds the kind `A`.
@@ -441,7 +441,7 @@ impl EntityStore {
         }
     }
 
-    /// Checks the entity or the letter in a variable.
+    /// Checks the entity or the post in a variable.
     async fn check_variable(
         &self,
         name: &str,
@@ -454,10 +454,10 @@ impl EntityStore {
         let checked = histories
             .get(entity.0)
             .map(|history| Checked { variable: name, judge: &history.judge });
-        if mail::is_letter(name) {
+        if mail::is_post(name) {
             let Some(entry) = self.storage.get(name).await? else { return Ok(()) };
-            let checked = match (Posted::of(&entry), own) {
-                (Some(posted), Some(own)) => kinds.check_post(own, &posted, checked),
+            let checked = match (StoredPost::of(&entry), own) {
+                (Some(stored), Some(own)) => kinds.check_post(own, &stored, checked),
                 (None, Some(_)) => Err(mail::LATER_FORMAT.to_owned()),
                 (_, None) if name.starts_with(WORK) => {
                     return Err(CheckError::MissingKind { kind, key });
@@ -481,10 +481,10 @@ impl EntityStore {
                 history.judge.lock().tolerates_unreadable(name, !error.is_other_type())
             });
             replayed.map_err(|error| error.to_string())?;
-            let mut scheduled = record.scheduled.values();
-            let unreadable = scheduled.find_map(|it| kinds.check_scheduled(own, it, checked).err());
-            let mut reminders = record.reminders.keys().filter(|_| !own.handles_reminders);
-            let unhandled = reminders.find(|name| !record.scheduled.contains_key(*name)).cloned();
+            let mut actions = record.actions.values();
+            let unreadable = actions.find_map(|it| kinds.check_timer(own, it, checked).err());
+            let mut reminders = record.timers.keys().filter(|_| !own.handles_reminders);
+            let unhandled = reminders.find(|name| !record.actions.contains_key(*name)).cloned();
             Ok((own.refused_change(record, past, history), unreadable, unhandled))
         };
         let problems = match self.read_as(entity, &own.readable, replay).await {

@@ -15,7 +15,7 @@ use crate::entity::Entity;
 use crate::journal::DueTimer;
 use crate::open_reminders::OpenReminders;
 use crate::origin::Origin;
-use crate::scheduled::{Scheduled, Task};
+use crate::scheduled::{Task, TimerAction};
 use crate::shell::{Inner, Shell};
 use crate::site::Report;
 use crate::steps::pause_ms;
@@ -130,23 +130,23 @@ impl<A: Entity> Inner<A> {
     }
 
     fn is_own_timer(&self, timer: &DueTimer) -> bool {
-        let task = self.journal.scheduled(&timer.name).map(|scheduled| &scheduled.task);
+        let task = self.journal.action_of(&timer.name).map(|action| &action.task);
         matches!(task, Some(Task::Post { kind, key }) if self.is_own_method(kind, key))
     }
 
     /// Sets a timer again that this version cannot decode, and lists it for operators.
     fn postpone_unreadable(
         &mut self,
-        (name, timer): (&str, Scheduled),
+        (name, timer): (&str, TimerAction),
         attempts: u32,
         error: &str,
         ctx: &mut Context<Shell<A>>,
     ) {
         tracing::warn!(upid = %ctx.upid(), error, "a timer cannot run: upgrade this host, or drop the timer");
-        let mut stuck = Stuck::new(Work::Reminder, name, error, attempts, self.journal.epoch());
+        let mut stuck = Stuck::new(Work::Timer, name, error, attempts, self.journal.epoch());
         stuck.step.clone_from(&timer.message);
         let pause = Delay::new(self.site.now_ms(), pause_ms(attempts));
-        self.journal.schedule(name, Some((timer, pause)));
+        self.journal.set_action(name, Some((timer, pause)));
         self.journal.attempt_again(name, attempts, pause);
         let noted = self.site.store().note_stuck(A::KIND, self.site.key(), stuck);
         self.hold(ctx, |_, ctx| run_in_background(ctx.node(), noted));
@@ -155,7 +155,7 @@ impl<A: Entity> Inner<A> {
 
 impl<A: Entity> Shell<A> {
     /// Sets the alarm for the next timer. If the entity is stopped before, its host starts it again in time.
-    pub(crate) fn await_reminder(&mut self, ctx: &mut Context<Self>) {
+    pub(crate) fn set_alarm(&mut self, ctx: &mut Context<Self>) {
         let inner = &mut self.inner;
         let awaited = match inner.schedule.alarm {
             Alarm::Off => None,
@@ -164,7 +164,7 @@ impl<A: Entity> Shell<A> {
         };
         let next = inner
             .journal
-            .next_reminder()
+            .next_due_ms()
             .filter(|_| !inner.is_over() && !inner.has_queued_reminder());
         if next == awaited {
             return;
@@ -182,7 +182,7 @@ impl<A: Entity> Shell<A> {
     pub(crate) fn follow_clock(&mut self, ctx: &mut Context<Self>) {
         let uncorrected_ms = self.inner.schedule.alarm.cancel(ctx);
         self.adapt_timers(uncorrected_ms, ctx);
-        self.await_reminder(ctx);
+        self.set_alarm(ctx);
     }
 
     /// Adapts the timers to the current time, and returns that time.
@@ -263,7 +263,7 @@ impl<A: Entity> Shell<A> {
             false => ctx.local().run(Shell::begin_batch),
         }
         calls.into_iter().for_each(|call| call(self, ctx));
-        self.await_reminder(ctx);
+        self.set_alarm(ctx);
     }
 
     /// Runs the method of a timer, unless its [attempt](crate::attempts) must be counted first. Returns true if the
@@ -311,12 +311,12 @@ impl<A: Entity> Shell<A> {
         ctx: &mut Context<Self>,
     ) -> bool {
         let inner = &mut self.inner;
-        let Some(timer) = inner.journal.scheduled(name).cloned() else { return true };
+        let Some(timer) = inner.journal.action_of(name).cloned() else { return true };
         let attempts = inner.journal.failures_of(name).saturating_add(1);
         // No write begins before the method has returned, and its failure does not undo this.
-        inner.journal.schedule(name, None);
-        let letter = inner.letter(timer.message.clone(), timer.body.clone(), timer.then.clone());
-        inner.handler.set_origin(Some(Origin::Timer(Box::new(letter))));
+        inner.journal.set_action(name, None);
+        let post = inner.new_post(timer.message.clone(), timer.body.clone(), timer.then.clone());
+        inner.handler.set_origin(Some(Origin::Timer(Box::new(post))));
         if let Some(error) = failure {
             inner.record_failure(error, ctx);
         } else {

@@ -32,11 +32,11 @@ fn names_of(kind: &str, key: &str) -> Option<Names> {
 }
 
 fn described(record: &Record, past: &StoredState) -> Value {
-    let timers = record.reminders.iter().map(|(name, due_ms)| {
+    let timers = record.timers.iter().map(|(name, due_ms)| {
         let mut timer = json!({"name": name, "due_ms": due_ms});
-        if let Some(scheduled) = record.scheduled.get(name) {
-            timer["method"] = json!(scheduled.message);
-            timer["arguments"] = to_json(&scheduled.body);
+        if let Some(action) = record.actions.get(name) {
+            timer["method"] = json!(action.message);
+            timer["arguments"] = to_json(&action.body);
         }
         timer
     });
@@ -67,14 +67,15 @@ impl EntityStore {
         Ok(parts)
     }
 
-    /// Returns the changes that delete everything of an entity except its record, its mail and the ids of its requests.
+    /// Returns the changes that delete everything of an entity except its record, its posts and the ids of its
+    /// requests.
     async fn deletion(
         &self,
         names: &Names,
         record: &mut Record,
     ) -> Result<Vec<Change>, StorageError> {
         let mut parts = self.parts_of(names).await?;
-        if let Some(time_ms) = record.next_reminder() {
+        if let Some(time_ms) = record.next_due_ms() {
             parts.extend(self.storage.get(&names.due(time_ms)).await?);
         }
         Erase::All.apply(record.replies.iter_mut());

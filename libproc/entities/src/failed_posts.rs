@@ -5,10 +5,10 @@ use state::StorageError;
 
 use crate::entity::Entity;
 use crate::key::unescape;
-use crate::mail::{self, Letter, Posted};
+use crate::mail::{self, Post, StoredPost};
 use crate::store::Store;
 
-/// A posted message whose handler has panicked, was cut off, or keeps ending its host. Returned by
+/// A post whose handler has panicked, was cut off, or keeps ending its host. Returned by
 /// [`Store::failed_posts`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
@@ -23,20 +23,20 @@ pub struct FailedPost {
     pub error: String,
     /// True if its `async` handler had stored something. These steps remain, and a retry repeats them.
     pub is_interrupted: bool,
-    posted: Posted,
+    stored: StoredPost,
 }
 
 impl FailedPost {
     /// Returns the message. `None` if it is not an `M`.
     #[must_use]
     pub fn message<M: Wire>(&self) -> Option<M> {
-        let Letter { message, body, .. } = &self.posted.letter;
+        let Post { message, body, .. } = &self.stored.post;
         (message == M::NAME).then(|| M::from_wire(body).ok())?
     }
 }
 
 /// # Failed posts
-/// Inspect and resolve posted messages whose handlers have panicked.
+/// Inspect and resolve posts whose handlers have panicked.
 impl Store {
     /// Returns the first `most` messages that were [posted](crate::Scope::post) to entities of the kind `A` and made
     /// their handlers panic, or whose `async` handlers were [interrupted](FailedPost::is_interrupted). The messages are
@@ -65,14 +65,14 @@ impl Store {
             let Some(entry) = storage.get(&name).await? else {
                 continue;
             };
-            let posted = Posted::of(&entry).ok_or(StorageError::Damaged(name))?;
+            let stored = StoredPost::of(&entry).ok_or(StorageError::Damaged(name))?;
             failed.push(FailedPost {
-                key: unescape(mail::key_of(&posted.name)),
-                from: unescape(&posted.letter.from),
-                name: posted.letter.message.clone(),
-                error: posted.letter.error.clone().unwrap_or_default(),
-                is_interrupted: posted.letter.is_begun,
-                posted,
+                key: unescape(mail::key_of(&stored.name)),
+                from: unescape(&stored.post.from),
+                name: stored.post.message.clone(),
+                error: stored.post.error.clone().unwrap_or_default(),
+                is_interrupted: stored.post.is_begun,
+                stored,
             });
         }
         Ok(failed)
@@ -84,7 +84,7 @@ impl Store {
     /// # Errors
     /// [`StorageError`] if the store cannot be written. Calling this again is safe.
     pub async fn retry_post(&self, post: &FailedPost) -> Result<bool, StorageError> {
-        let changes = post.posted.retried(self.entity_store().now_ms()).into();
+        let changes = post.stored.retried(self.entity_store().now_ms()).into();
         self.entity_store().storage.commit(changes).await
     }
 
@@ -93,7 +93,7 @@ impl Store {
     /// # Errors
     /// [`StorageError`] if the store cannot be written. Calling this again is safe.
     pub async fn discard_post(&self, post: &FailedPost) -> Result<bool, StorageError> {
-        let changes = vec![post.posted.removal()];
+        let changes = vec![post.stored.removal()];
         self.entity_store().storage.commit(changes).await
     }
 }

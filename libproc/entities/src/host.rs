@@ -38,7 +38,7 @@ use closing::Closing;
 use corrections::Corrections;
 use pauses::Pauses;
 use placement::Placement;
-use unasked::REMINDERS;
+use unasked::DUE_SEARCH;
 
 /// Interval at which a host checks for expired leases, entities that belong to other hosts, and
 /// entities that must always run.
@@ -100,7 +100,7 @@ struct Running {
     refused: Vec<SocketAddr>,
     lease: Arc<Lease>,
     controls: Controls,
-    /// True if it was notified of mail, so that it may leave letters behind.
+    /// True if it was notified of posts, so that it may leave some behind.
     was_woken: bool,
     /// True if it ends although a timer is due.
     leaves_timer: bool,
@@ -319,7 +319,7 @@ impl Host {
             if leaves_timer && !host.closing.has_begun() {
                 Host::notify(&ctx.local(), key.clone());
             } else if was_woken {
-                host.wake_for_remaining_mail(key.clone(), ctx);
+                host.wake_for_remaining_posts(key.clone(), ctx);
             }
             host.left(key, ctx);
         });
@@ -399,7 +399,7 @@ impl Actor for Host {
             return ctx.fail(error.to_string());
         }
         self.check_entities(ctx);
-        ctx.after(REMINDERS, |host, ctx| host.start_reminded(String::new(), ctx));
+        ctx.after(DUE_SEARCH, |host, ctx| host.start_due(String::new(), ctx));
         ctx.after(LOOK, |host, ctx| host.find_work("", ctx));
         ctx.after(work::SWEEP, |host, ctx| host.sweep_replies(String::new(), ctx));
         if self.kind.is_stored {

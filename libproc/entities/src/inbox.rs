@@ -1,4 +1,4 @@
-//! The receiver's side of posted messages: reads the letters of an entity page by page, and handles them.
+//! The receiver's side of posts: reads the posts of an entity page by page, and handles them.
 
 mod counting;
 mod round;
@@ -17,8 +17,8 @@ use crate::attempts::Attempt;
 use crate::check::Messages;
 use crate::entity::Entity;
 use crate::invariants::Violation;
-use crate::mail::{self, Posted};
-use crate::open_letters::{OpenLetter, OpenLetters, WorkToken};
+use crate::mail::{self, StoredPost};
+use crate::open_letters::{OpenPost, OpenPosts, WorkToken};
 use crate::origin::Origin;
 use counting::Attempts;
 use round::{Action, Event, Round, Unexpected, Wait};
@@ -26,12 +26,12 @@ use round::{Action, Event, Round, Unexpected, Wait};
 use crate::reminding::Order;
 use crate::shell::{Inner, Shell};
 
-/// Maximum number of letters that are read at once.
+/// Maximum number of posts that are read at once.
 const PAGE: usize = 64;
-/// Pause before the letters that timers wait for are read again after a failure.
+/// Pause before the posts that timers wait for are read again after a failure.
 const RETRY: Duration = Duration::from_millis(250);
 
-/// The letters of an entity to itself that it has not handled. Its timers wait for them.
+/// The posts of an entity to itself that it has not handled. Its timers wait for them.
 #[derive(Default, PartialEq, Eq)]
 enum OwnPosts {
     /// An earlier instance may have left some.
@@ -42,14 +42,14 @@ enum OwnPosts {
     Handled,
 }
 
-/// Progress of an entity with its mail.
+/// Progress of an entity with its posts.
 #[derive(Default)]
 pub(crate) struct Inbox {
     round: Round,
     /// The rest of the current page.
-    letters: VecDeque<Entry>,
-    open: OpenLetters,
-    /// Names of the letters that this version of the entity cannot decode, by sender. Later letters of these senders
+    posts: VecDeque<Entry>,
+    open: OpenPosts,
+    /// Names of the posts that this version of the entity cannot decode, by sender. Later posts of these senders
     /// wait too.
     blocked: BTreeMap<String, String>,
     attempts: Attempts,
@@ -61,17 +61,17 @@ impl Inbox {
         !matches!(self.round, Round::Idle)
     }
 
-    /// Returns true while a letter waits for its `async` handler.
+    /// Returns true while a post waits for its `async` handler.
     pub(crate) fn awaits_handler(&self) -> bool {
         self.round.wait() == Some(Wait::AsyncHandler)
     }
 
-    /// See [`OpenLetters::owes_reply`].
+    /// See [`OpenPosts::owes_reply`].
     pub(crate) fn owes_reply(&self, work: &WorkToken) -> bool {
         self.open.owes_reply(work)
     }
 
-    /// Called when the entity posts the letter with this name to itself.
+    /// Called when the entity sends the post with this name to itself.
     pub(crate) fn posted_own(&mut self, name: String) {
         self.own = OwnPosts::Through(name);
     }
@@ -82,7 +82,7 @@ impl Inbox {
 
     /// Returns a violated invariant. `has_batch`: due timers wait or run.
     pub(crate) fn violation(&self, has_batch: bool) -> Option<Violation> {
-        if !self.letters.is_empty() && !self.round.has_page() {
+        if !self.posts.is_empty() && !self.round.has_page() {
             Some(Violation::SkippedPosts)
         } else if self.can_continue() {
             Some(Violation::NeedlessWait)
@@ -91,18 +91,18 @@ impl Inbox {
         }
     }
 
-    /// Returns true if the page waits for open letters that no longer block it.
+    /// Returns true if the page waits for open posts that no longer block it.
     #[inline]
     fn can_continue(&self) -> bool {
-        self.round.wait() == Some(Wait::OpenPosts) && !self.open.blocks_mail()
+        self.round.wait() == Some(Wait::OpenPosts) && !self.open.blocks_inbox()
     }
 
-    /// Returns true if the sender of the letter with this name is blocked.
+    /// Returns true if the sender of the post with this name is blocked.
     fn is_blocked(&self, name: &str) -> bool {
         self.blocked.contains_key(mail::sender_of(name))
     }
 
-    /// Unblocks the senders whose letter an operator has discarded. A page begins with the first letter of a sender.
+    /// Unblocks the senders whose post an operator has discarded. A page begins with the first post of a sender.
     fn unblock(&mut self, page: &[Entry]) {
         self.blocked.retain(|sender, blocked| {
             let mut own = page.iter().filter(|entry| mail::sender_of(&entry.name) == sender);
@@ -112,12 +112,12 @@ impl Inbox {
 }
 
 impl<A: Entity> Inner<A> {
-    /// Called when the entity may have new mail.
+    /// Called when the entity may have new posts.
     pub(crate) fn wake(&mut self, ctx: &mut Context<Shell<A>>) {
         self.advance_round(Event::Notified(Instant::now()), ctx);
     }
 
-    /// Makes the rest of the page wait for the `async` handler of the current letter.
+    /// Makes the rest of the page wait for the `async` handler of the current post.
     pub(crate) fn await_handler(&mut self, ctx: &mut Context<Shell<A>>) {
         self.advance_round(Event::Wait(Wait::AsyncHandler), ctx);
     }
@@ -135,19 +135,19 @@ impl<A: Entity> Inner<A> {
                 }
                 return true;
             }
-            Ok(Some(Action::Restart)) => ctx.fail("it has stopped reading its mail"),
+            Ok(Some(Action::Restart)) => ctx.fail("it has stopped reading its posts"),
             Err(Unexpected) => ctx.fail(Violation::UnexpectedEvent.record()),
         }
         false
     }
 
-    /// Returns true if the remaining letters are left to the next instance.
+    /// Returns true if the remaining posts are left to the next instance.
     fn is_ending(&self) -> bool {
         let is_finishing = self.life.is_host_stopping() && !self.inbox.round.has_own_page();
         self.is_over() || self.life.is_closing() || is_finishing || !self.site.lease().is_valid()
     }
 
-    /// Handles the letters that the entity has posted to itself so far, ahead of others. Then runs the due timers.
+    /// Handles the posts that the entity has sent to itself so far, ahead of others. Then runs the due timers.
     pub(crate) fn handle_own_posts(&mut self, ctx: &mut Context<Shell<A>>) {
         let end = self.next_own_name();
         self.hold(ctx, |inner, ctx| {
@@ -155,7 +155,7 @@ impl<A: Entity> Inner<A> {
         });
     }
 
-    /// Reads a page of the entity's letters to itself that sort before `end`.
+    /// Reads a page of the entity's posts to itself that sort before `end`.
     fn read_own_posts(&mut self, end: String, ctx: &mut Context<Shell<A>>) {
         self.inbox.open.begin_page();
         // An operator may have dropped a timer while the entity was not running.
@@ -175,35 +175,35 @@ impl<A: Entity> Inner<A> {
             };
             let Page { entries, next, .. } = pages.pop().unwrap_or_default();
             let own = entries.into_iter().filter(|entry| entry.name < end);
-            let letters: Vec<Entry> =
+            let posts: Vec<Entry> =
                 pages.into_iter().flat_map(|page| page.entries).chain(own).collect();
             let is_last = next.is_none_or(|last| last >= end);
             shell.inner.advance_round(Event::ReadOwn { is_last }, ctx);
-            shell.inner.inbox.unblock(&letters);
-            shell.handle_page(letters, ctx);
+            shell.inner.inbox.unblock(&posts);
+            shell.handle_page(posts, ctx);
         });
     }
 
-    /// Removes a letter whose handler has returned `reply`, unless it has only begun to wait for something.
-    pub(crate) fn handled_letter<R: Serialize + serde::de::DeserializeOwned + Send + 'static>(
+    /// Removes a post whose handler has returned `reply`, unless it has only begun to wait for something.
+    pub(crate) fn handled_post<R: Serialize + serde::de::DeserializeOwned + Send + 'static>(
         &mut self,
-        posted: Box<Posted>,
+        stored: Box<StoredPost>,
         reply: Soon<R>,
         runs_async: bool,
         ctx: &mut Context<Shell<A>>,
     ) -> Soon<R> {
-        let letter = OpenLetter {
-            posted,
+        let post = OpenPost {
+            stored,
             work: self.handler.take_work().unwrap_or_default(),
             owes_reply: matches!(reply, Soon::Later(_)),
             runs_async,
         };
-        let is_open = letter.has_work() && !self.journal.has_changed() && !self.life.is_closing();
-        let then = letter.posted.letter.then.clone();
-        let open_name = is_open.then(|| letter.posted.name.clone());
+        let is_open = post.has_work() && !self.journal.has_changed() && !self.life.is_closing();
+        let then = post.stored.post.then.clone();
+        let open_name = is_open.then(|| post.stored.name.clone());
         match is_open {
-            true => self.inbox.open.open(letter),
-            false => self.journal.add(letter.posted.removal()),
+            true => self.inbox.open.open(post),
+            false => self.journal.add(post.stored.removal()),
         }
         let Soon::Later(later) = reply else {
             return reply;
@@ -223,45 +223,45 @@ impl<A: Entity> Inner<A> {
                 let _ = shell.enter(ctx, |_, scope| scope.inner.inbox.open.replied(&name));
             }
         });
-        Soon::Later(Later::failed(AskError::Lost)) // nobody waits for the reply to a letter
+        Soon::Later(Later::failed(AskError::Lost)) // nobody waits for the reply to a post
     }
 
-    /// Called after each handler and continuation. Removes its letter or reminder if it `has_acted`, and all others
+    /// Called after each handler and continuation. Removes its post or reminder if it `has_acted`, and all others
     /// whose work is over.
-    pub(crate) fn close_letters(&mut self, has_acted: bool, ctx: &mut Context<Shell<A>>) {
+    pub(crate) fn close_posts(&mut self, has_acted: bool, ctx: &mut Context<Shell<A>>) {
         let own = self.handler.take_work().filter(|_| has_acted);
         self.schedule.open_mut().close(own.as_ref(), &mut self.journal);
         let mut own = own.and_then(|work| self.inbox.open.close(&work));
-        while let Some(posted) = own.take().or_else(|| self.inbox.open.close_completed()) {
-            self.journal.add(posted.removal());
-            self.closed_letter(posted.name, ctx);
+        while let Some(stored) = own.take().or_else(|| self.inbox.open.close_completed()) {
+            self.journal.add(stored.removal());
+            self.closed_post(stored.name, ctx);
         }
         self.continue_round(ctx);
     }
 
-    /// Returns the open letter that `work` belongs to. The caller removes it, and then calls
-    /// [`closed_letter`](Inner::closed_letter).
-    pub(crate) fn take_letter(&mut self, work: Option<WorkToken>) -> Option<Box<Posted>> {
+    /// Returns the open post that `work` belongs to. The caller removes it, and then calls
+    /// [`closed_post`](Inner::closed_post).
+    pub(crate) fn take_post(&mut self, work: Option<WorkToken>) -> Option<Box<StoredPost>> {
         self.inbox.open.close(&work?)
     }
 
-    /// Keeps the letter of an `async` handler open if that has only begun to wait for something else. Returns the
-    /// letter if it must be removed instead.
+    /// Keeps the post of an `async` handler open if that has only begun to wait for something else. Returns the
+    /// post if it must be removed instead.
     pub(crate) fn keep_open(
         &mut self,
-        letter: OpenLetter,
+        post: OpenPost,
         ctx: &mut Context<Shell<A>>,
-    ) -> Option<Box<Posted>> {
-        if self.has_acted() || !letter.has_work() {
-            return Some(letter.posted);
+    ) -> Option<Box<StoredPost>> {
+        if self.has_acted() || !post.has_work() {
+            return Some(post.stored);
         }
-        self.inbox.open.open(letter);
+        self.inbox.open.open(post);
         self.continue_round(ctx);
         None
     }
 
-    /// Called when the removal of a letter that was open is in the journal.
-    pub(crate) fn closed_letter(&mut self, name: String, ctx: &mut Context<Shell<A>>) {
+    /// Called when the removal of a post that was open is in the journal.
+    pub(crate) fn closed_post(&mut self, name: String, ctx: &mut Context<Shell<A>>) {
         self.hold(ctx, |inner, _| inner.inbox.open.removed(name));
         self.end_turn(ctx);
         self.continue_round(ctx);
@@ -270,60 +270,60 @@ impl<A: Entity> Inner<A> {
     fn continue_round(&mut self, ctx: &mut Context<Shell<A>>) {
         if self.inbox.can_continue() {
             self.advance_round(Event::Resume(Wait::OpenPosts), ctx);
-            ctx.local().run(Shell::handle_mail);
+            ctx.local().run(Shell::handle_posts);
         }
     }
 
     fn read_page(&mut self, after: String, ctx: &mut Context<Shell<A>>) {
         self.inbox.open.begin_page();
-        let prefix = mail::letters_to(A::KIND, self.site.key());
+        let prefix = mail::posts_to(A::KIND, self.site.key());
         let storage = self.site.store().storage.clone();
         let page = async move { storage.page(&prefix, &after, PAGE).await };
         ctx.defer_movable(page, |shell, page, ctx| {
-            let Page { entries: letters, next: last, .. } = page.unwrap_or_else(|error| {
-                tracing::debug!(upid = %ctx.upid(), %error, "cannot read mail, trying again later");
+            let Page { entries: posts, next: last, .. } = page.unwrap_or_else(|error| {
+                tracing::debug!(upid = %ctx.upid(), %error, "cannot read posts, trying again later");
                 Page::default()
             });
             let inbox = &mut shell.inner.inbox;
-            inbox.unblock(&letters);
+            inbox.unblock(&posts);
             let is_blocked = last.as_ref().is_some_and(|last| inbox.is_blocked(last));
             shell.inner.advance_round(Event::Read { last, is_blocked }, ctx);
-            shell.handle_page(letters, ctx);
+            shell.handle_page(posts, ctx);
         });
     }
 }
 
 impl<A: Entity> Shell<A> {
-    fn handle_page(&mut self, mut letters: Vec<Entry>, ctx: &mut Context<Self>) {
-        let is_counted = !self.inner.is_ending() && self.inner.count_page(&mut letters);
-        self.inner.inbox.letters = letters.into();
+    fn handle_page(&mut self, mut posts: Vec<Entry>, ctx: &mut Context<Self>) {
+        let is_counted = !self.inner.is_ending() && self.inner.count_page(&mut posts);
+        self.inner.inbox.posts = posts.into();
         match is_counted {
-            true => self.handle_mail_when_stored(ctx),
-            false => self.handle_mail(ctx),
+            true => self.handle_posts_when_stored(ctx),
+            false => self.handle_posts(ctx),
         }
     }
 
-    fn handle_mail_when_stored(&mut self, ctx: &mut Context<Self>) {
+    fn handle_posts_when_stored(&mut self, ctx: &mut Context<Self>) {
         self.inner.advance_round(Event::Wait(Wait::Attempts), ctx);
         self.inner.hold(ctx, |inner, ctx| {
             inner.advance_round(Event::Resume(Wait::Attempts), ctx);
-            ctx.local().run(Shell::handle_mail);
+            ctx.local().run(Shell::handle_posts);
         });
         self.write(ctx);
     }
 
-    /// Called when the `async` handler of a letter has completed.
+    /// Called when the `async` handler of a post has completed.
     pub(crate) fn resume_after_handler(&mut self, ctx: &mut Context<Self>) {
         self.inner.advance_round(Event::Resume(Wait::AsyncHandler), ctx);
-        self.handle_mail(ctx);
+        self.handle_posts(ctx);
     }
 
-    /// Handles the rest of the page. Called again after a letter that later ones wait for.
-    fn handle_mail(&mut self, ctx: &mut Context<Self>) {
+    /// Handles the rest of the page. Called again after a post that later ones wait for.
+    fn handle_posts(&mut self, ctx: &mut Context<Self>) {
         self.inner.end_turn(ctx);
-        while let Some(entry) = self.inner.inbox.letters.pop_front() {
+        while let Some(entry) = self.inner.inbox.posts.pop_front() {
             if self.inner.is_ending() {
-                // The next instance reads the letters again.
+                // The next instance reads the posts again.
                 if self.inner.inbox.round.has_own_page() {
                     return;
                 }
@@ -333,13 +333,15 @@ impl<A: Entity> Shell<A> {
             if inbox.blocked.contains_key(sender) || inbox.open.knows(&entry.name) {
                 continue;
             }
-            if let Err(error) = self.handle_letter(&entry, ctx) {
+            if let Err(error) = self.handle_post(&entry, ctx) {
                 tracing::warn!(
                     upid = %ctx.upid(), letter = entry.name, error,
-                    "a posted message waits, with the later ones of its sender: upgrade this node"
+                    "a post waits, with the later ones of its sender: upgrade this node"
                 );
                 self.inner.inbox.blocked.insert(sender.to_owned(), entry.name.clone());
-                if let Some(change) = Posted::of(&entry).and_then(|posted| posted.refused(&error)) {
+                if let Some(change) =
+                    StoredPost::of(&entry).and_then(|stored| stored.refused(&error))
+                {
                     self.inner.journal.add(change);
                     self.write(ctx);
                 }
@@ -352,7 +354,7 @@ impl<A: Entity> Shell<A> {
             if matches!(&inbox.own, OwnPosts::Through(last) if *last == entry.name) {
                 inbox.own = OwnPosts::Handled;
             }
-            if inbox.open.blocks_mail() {
+            if inbox.open.blocks_inbox() {
                 self.inner.advance_round(Event::Wait(Wait::OpenPosts), ctx);
                 return;
             }
@@ -381,23 +383,23 @@ impl<A: Entity> Shell<A> {
         })
     }
 
-    /// Begins to handle a letter. Returns the reason if this version cannot decode it.
-    fn handle_letter(&mut self, entry: &Entry, ctx: &mut Context<Self>) -> Result<(), String> {
-        let posted = Posted::of(entry).ok_or(mail::LATER_FORMAT)?;
-        self.inner.site.store().level.note_format(posted.letter.format);
-        if let Some((order, reminder)) = Order::of(&posted.letter) {
-            self.inner.journal.add(posted.removal());
+    /// Begins to handle a post. Returns the reason if this version cannot decode it.
+    fn handle_post(&mut self, entry: &Entry, ctx: &mut Context<Self>) -> Result<(), String> {
+        let stored = StoredPost::of(entry).ok_or(mail::LATER_FORMAT)?;
+        self.inner.site.store().level.note_format(stored.post.format);
+        if let Some((order, reminder)) = Order::of(&stored.post) {
+            self.inner.journal.add(stored.removal());
             self.carry_out(order, &reminder, ctx);
             return Ok(());
         }
-        let (name, body) = (posted.letter.message.clone(), posted.letter.body.clone());
-        let attempt = match posted.letter.is_begun {
+        let (name, body) = (stored.post.message.clone(), stored.post.body.clone());
+        let attempt = match stored.post.is_begun {
             true => Attempt::Fail("its entity ended after the handler had stored something".into()),
-            false => self.inner.attempt(&posted),
+            false => self.inner.attempt(&stored),
         };
         match attempt {
             Attempt::Run => {
-                self.inner.handler.set_origin(Some(Origin::Letter(Box::new(posted))));
+                self.inner.handler.set_origin(Some(Origin::Post(Box::new(stored))));
                 self.inner.handler.set_work(Some(WorkToken::default()));
                 let handled = self.handle_stored(&name, &body, ctx);
                 self.inner.handler.set_origin(None);
@@ -405,11 +407,11 @@ impl<A: Entity> Shell<A> {
                 handled
             }
             Attempt::CountAlone => {
-                self.inner.count_alone(posted, ctx);
+                self.inner.count_alone(stored, ctx);
                 Ok(())
             }
             Attempt::Fail(error) => {
-                self.inner.handler.set_origin(Some(Origin::Letter(Box::new(posted))));
+                self.inner.handler.set_origin(Some(Origin::Post(Box::new(stored))));
                 self.inner.record_failure(&error, ctx);
                 self.write(ctx);
                 Ok(())

@@ -5,7 +5,7 @@
 //! - Their check of the stored entities fails at a [marker](Level::marker).
 //! - Replicas and PostgreSQL refuse their leases, which also stops hosts that were paused or skip the check. They do
 //!   not open a file of such a store.
-//! - They do not open records and letters of a later format.
+//! - They do not open records and posts of a later format.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -31,7 +31,7 @@ pub(crate) const MARKERS: [&str; 2] =
 pub enum Level {
     /// Releases up to 0.1.5.
     One = 1,
-    /// Release 0.1.6. Adds delayed posts, steps, `.then`, JSON copies, and a faster index of reminders.
+    /// Release 0.1.6. Adds timers, steps, `.then`, JSON copies, and a faster index of timers.
     Two = 2,
     /// Releases after 0.1.6. Adds self-describing values and random credentials.
     Three = 3,
@@ -59,7 +59,7 @@ impl Level {
         [Level::One, Level::Two, Level::Three].into_iter().find(|level| level.number() == number)
     }
 
-    /// Returns the format of a record or a letter whose content needs the format of `content`. From level 3 on, any
+    /// Returns the format of a record or a post whose content needs the format of `content`. From level 3 on, any
     /// value may have a new form.
     pub(crate) fn format(self, content: Level) -> u32 {
         if self >= Level::Three { self.number() } else { content.number() }
@@ -129,7 +129,7 @@ impl SharedLevel {
         self.0.fetch_max(level.number(), Ordering::AcqRel);
     }
 
-    /// Called with the format of a record or a letter, whose writer may have learned of a rise before this node.
+    /// Called with the format of a record or a post, whose writer may have learned of a rise before this node.
     pub(crate) fn note_format(&self, format: u32) {
         if let Some(level) = Level::of_number(format).filter(|level| *level >= Level::Three) {
             self.raise(level);

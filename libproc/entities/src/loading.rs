@@ -19,24 +19,24 @@ pub(crate) const STAGE: &str = "store/stage";
 /// Values of [`STAGE`].
 pub(crate) const LOADING: &[u8] = b"loading";
 pub(crate) const OPEN: &[u8] = b"open";
-/// Beginnings of the names of mail that waits, and of mail that has failed.
-pub(crate) const MAIL: [&str; 2] = ["work/", "failed/"];
+/// Beginnings of the names of posts that wait, and of posts that have failed.
+pub(crate) const POSTS: [&str; 2] = ["work/", "failed/"];
 /// Beginnings of the names of the variables that do not belong into a snapshot.
 pub(crate) const UNSAVED: [&str; 2] = [STAGE, LEASES];
 /// Size in bytes at which a commit of a load is complete.
 pub(crate) const PART: u64 = 4 << 20;
 
-/// Error: the store has this entity, or mail for it, as `KIND/KEY`.
+/// Error: the store has this entity, or posts for it, as `KIND/KEY`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct NotEmpty(pub(crate) String);
 
 impl NotEmpty {
-    /// Returns the error for a variable that is a stored entity, or mail. `None`: it is neither.
+    /// Returns the error for a variable that is a stored entity, or a post. `None`: it is neither.
     pub(crate) fn of(entry: &Entry) -> Option<NotEmpty> {
         let has_data = match entry.name.starts_with(RECORDS) {
             true if is_marker(&entry.name) => false,
             true => !Record::from_bytes(&entry.value).is_ok_and(|record| record.is_blank()),
-            false => MAIL.iter().any(|prefix| entry.name.starts_with(prefix)),
+            false => POSTS.iter().any(|prefix| entry.name.starts_with(prefix)),
         };
         let (kind, key) = crate::mail::entity_of(&entry.name);
         has_data.then(|| NotEmpty(unescape(&format!("{kind}/{key}"))))

@@ -1,10 +1,10 @@
-//! The stored form of posted messages, and of the other work that an entity must be running for.
+//! The stored form of posts, and of the other work that an entity must be running for.
 //!
 //! | variable | meaning |
 //! | --- | --- |
-//! | `work/KIND/KEY/mail/SENDER/EPOCH/N` | a letter: added by the commit of its sender, removed by that of its receiver |
+//! | `work/KIND/KEY/mail/SENDER/EPOCH/N` | a post: added by the commit of its sender, removed by that of its receiver |
 //! | `work/KIND/KEY/unfinished` | the entity has stored events, and has not completed what follows them |
-//! | `failed/KIND/KEY/mail/SENDER/EPOCH/N` | a letter whose handler has panicked, was cut off, or keeps ending its host |
+//! | `failed/KIND/KEY/mail/SENDER/EPOCH/N` | a post whose handler has panicked, was cut off, or keeps ending its host |
 //!
 //! The order of the names is the order in which each sender has posted.
 
@@ -25,21 +25,21 @@ pub(crate) const FAILED: &str = "failed/";
 /// Sender of the requests of operators.
 pub(crate) const OPERATOR: &str = "(operator)";
 const UNFINISHED: &str = "unfinished";
-/// Reason why [`Posted::of`] returns `None`.
+/// Reason why [`StoredPost::of`] returns `None`.
 pub(crate) const LATER_FORMAT: &str = "it is damaged, or has the format of a later release";
 /// Sorts after everything that follows a `/` in these names.
 const END: char = '~';
 
-/// A posted message.
+/// A stored message from one entity to another.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Letter {
+pub(crate) struct Post {
     pub(crate) format: u32,
     /// Kind and key of the sender, as `KIND/KEY`.
     pub(crate) from: String,
     /// Name of the message in its protocol.
     pub(crate) message: String,
     pub(crate) body: ByteBuf,
-    /// Why the letter has failed, or why its receiver cannot decode it. `None`: neither.
+    /// Why the post has failed, or why its receiver cannot decode it. `None`: neither.
     #[serde(default)]
     pub(crate) error: Option<String>,
     /// True if its `async` handler has stored something, and has not completed.
@@ -81,12 +81,12 @@ impl Continuation {
     }
 }
 
-/// A letter in the store.
+/// A post in the store.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Posted {
+pub(crate) struct StoredPost {
     pub(crate) name: String,
     version: Version,
-    pub(crate) letter: Letter,
+    pub(crate) post: Post,
 }
 
 /// Returns the prefix of the variables that record pending work for entities of a kind.
@@ -94,7 +94,7 @@ pub(crate) fn work_of(kind: &str) -> String {
     format!("{WORK}{kind}/")
 }
 
-/// Returns the beginning of the names of all failed letters to a kind.
+/// Returns the beginning of the names of all failed posts to a kind.
 pub(crate) fn failed_of(kind: &str) -> String {
     format!("{FAILED}{kind}/")
 }
@@ -103,17 +103,17 @@ pub(crate) fn unfinished(kind: &str, key: &str) -> String {
     format!("{WORK}{kind}/{key}/{UNFINISHED}")
 }
 
-/// Returns the beginning of the names of the letters to an entity.
-pub(crate) fn letters_to(kind: &str, key: &str) -> String {
+/// Returns the beginning of the names of the posts to an entity.
+pub(crate) fn posts_to(kind: &str, key: &str) -> String {
     [WORK, kind, "/", key, "/mail/"].concat()
 }
 
-/// Returns the part of a letter's name that all letters with the same sender and receiver have in common.
+/// Returns the part of a post's name that all posts with the same sender and receiver have in common.
 pub(crate) fn sender_of(name: &str) -> &str {
     name.rsplitn(3, '/').last().unwrap_or(name)
 }
 
-/// Returns a position after all letters with the same sender and receiver as this one.
+/// Returns a position after all posts with the same sender and receiver as this one.
 pub(crate) fn after_sender(name: &str) -> String {
     format!("{}/{END}", sender_of(name))
 }
@@ -128,8 +128,8 @@ pub(crate) fn entity_of(name: &str) -> (&str, &str) {
     (name.split('/').nth(1).unwrap_or_default(), key_of(name))
 }
 
-/// Returns true for the name of a letter that waits or has failed.
-pub(crate) fn is_letter(name: &str) -> bool {
+/// Returns true for the name of a post that waits or has failed.
+pub(crate) fn is_post(name: &str) -> bool {
     (name.starts_with(WORK) || name.starts_with(FAILED)) && name.split('/').nth(3) == Some("mail")
 }
 
@@ -138,7 +138,7 @@ pub(crate) fn after_key(kind: &str, key: &str) -> String {
     format!("{WORK}{kind}/{key}/{END}")
 }
 
-/// Returns the keys in names of work, each with true if the entity has letters.
+/// Returns the keys in names of work, each with true if the entity has posts.
 pub(crate) fn keys_with_work(names: &[String]) -> BTreeMap<&str, bool> {
     let mut keys = BTreeMap::new();
     for name in names {
@@ -147,14 +147,14 @@ pub(crate) fn keys_with_work(names: &[String]) -> BTreeMap<&str, bool> {
     keys
 }
 
-impl Letter {
+impl Post {
     pub(crate) fn new(
         from: String,
         message: impl Into<String>,
         body: Vec<u8>,
         posted_ms: u64,
-    ) -> Letter {
-        Letter {
+    ) -> Post {
+        Post {
             format: Level::One.number(),
             from,
             message: message.into(),
@@ -168,24 +168,24 @@ impl Letter {
     }
 
     /// Adds the receiver of the reply.
-    pub(crate) fn followed_by(self, then: Option<Continuation>) -> Letter {
-        Letter { then, ..self }
+    pub(crate) fn followed_by(self, then: Option<Continuation>) -> Post {
+        Post { then, ..self }
     }
 
-    /// Sets the format for a store of this level. Releases that would discard a reply do not handle its letter.
-    pub(crate) fn at_level(self, level: Level) -> Letter {
+    /// Sets the format for a store of this level. Releases that would discard a reply do not handle its post.
+    pub(crate) fn at_level(self, level: Level) -> Post {
         let content = if self.then.is_some() { Level::Two } else { Level::One };
-        Letter { format: level.format(content), ..self }
+        Post { format: level.format(content), ..self }
     }
 
-    /// Returns the change that posts this letter. It has this `number` in this `epoch` of its sender.
-    pub(crate) fn post(&self, to: (&str, &str), epoch: u64, number: u64) -> Change {
+    /// Returns the change that stores this post. It has this `number` in this `epoch` of its sender.
+    pub(crate) fn addition(&self, to: (&str, &str), epoch: u64, number: u64) -> Change {
         let name = name_of(&self.from, to, epoch, number);
         set(&name, Version::fresh(), encode_with(160 + self.body.len(), self), None)
     }
 
-    /// Like [`post`](Letter::post), for a letter that has failed before it was stored.
-    pub(crate) fn post_failed(
+    /// Like [`addition`](Post::addition), for a post that has failed before it was stored.
+    pub(crate) fn addition_as_failed(
         self,
         error: &str,
         to: (&str, &str),
@@ -193,18 +193,13 @@ impl Letter {
         number: u64,
     ) -> Change {
         let name = name_of(&self.from, to, epoch, number).replacen(WORK, FAILED, 1);
-        set(
-            &name,
-            Version::fresh(),
-            encode(&Letter { error: Some(error.to_owned()), ..self }),
-            None,
-        )
+        set(&name, Version::fresh(), encode(&Post { error: Some(error.to_owned()), ..self }), None)
     }
 }
 
-/// Returns the name of the letter with this `number` in this `epoch` of its sender.
+/// Returns the name of the post with this `number` in this `epoch` of its sender.
 pub(crate) fn name_of(from: &str, (kind, key): (&str, &str), epoch: u64, number: u64) -> String {
-    let mut name = letters_to(kind, key);
+    let mut name = posts_to(kind, key);
     name.reserve_exact(3 * 17);
     // Like `{:016x}`, which takes several times as long.
     for part in [fnv1a(from), epoch, number] {
@@ -217,14 +212,14 @@ pub(crate) fn name_of(from: &str, (kind, key): (&str, &str), epoch: u64, number:
     name
 }
 
-impl Posted {
-    /// Returns `None` if the letter is damaged, or has the format of a later release.
-    pub(crate) fn of(entry: &Entry) -> Option<Posted> {
-        let letter: Letter = libproc::decode(&entry.value).ok()?;
-        (letter.format <= FORMAT).then(|| Posted {
+impl StoredPost {
+    /// Returns `None` if the post is damaged, or has the format of a later release.
+    pub(crate) fn of(entry: &Entry) -> Option<StoredPost> {
+        let post: Post = libproc::decode(&entry.value).ok()?;
+        (post.format <= FORMAT).then(|| StoredPost {
             name: entry.name.clone(),
             version: entry.version,
-            letter,
+            post,
         })
     }
 
@@ -233,43 +228,43 @@ impl Posted {
         Change::Expunge { name, expected }
     }
 
-    /// Returns the change that marks the letter as begun, and the letter after this change.
-    pub(crate) fn begun(&self) -> (Change, Posted) {
+    /// Returns the change that marks the post as begun, and the post after this change.
+    pub(crate) fn begun(&self) -> (Change, StoredPost) {
         let mut begun = self.clone();
-        (begun.version, begun.letter.is_begun, begun.letter.error) = (Version::fresh(), true, None);
-        let change = set(&self.name, begun.version, encode(&begun.letter), Some(self.version));
+        (begun.version, begun.post.is_begun, begun.post.error) = (Version::fresh(), true, None);
+        let change = set(&self.name, begun.version, encode(&begun.post), Some(self.version));
         (change, begun)
     }
 
     /// Returns the change that counts an attempt, and the variable after this change.
     pub(crate) fn attempted(&self) -> (Change, Entry) {
-        let attempts = self.letter.attempts.saturating_add(1);
-        let value = encode(&Letter { attempts, error: None, ..self.letter.clone() }).into();
+        let attempts = self.post.attempts.saturating_add(1);
+        let value = encode(&Post { attempts, error: None, ..self.post.clone() }).into();
         let entry = Entry { name: self.name.clone(), version: Version::fresh(), value };
         (Change::Set { entry: entry.clone(), expected: Some(self.version) }, entry)
     }
 
-    /// Returns the change that records why the receiver cannot decode the letter. `None`: it is recorded already.
+    /// Returns the change that records why the receiver cannot decode the post. `None`: it is recorded already.
     pub(crate) fn refused(&self, error: &str) -> Option<Change> {
-        let letter = Letter { error: Some(shortened(error)), attempts: 0, ..self.letter.clone() };
-        let change = || set(&self.name, Version::fresh(), encode(&letter), Some(self.version));
-        (letter != self.letter).then(change)
+        let post = Post { error: Some(shortened(error)), attempts: 0, ..self.post.clone() };
+        let change = || set(&self.name, Version::fresh(), encode(&post), Some(self.version));
+        (post != self.post).then(change)
     }
 
-    /// Returns the changes that move a letter to the failed ones.
+    /// Returns the changes that move a post to the failed ones.
     pub(crate) fn failed(&self, error: &str) -> [Change; 2] {
-        self.moved(FAILED, &Letter { error: Some(error.to_owned()), ..self.letter.clone() })
+        self.moved(FAILED, &Post { error: Some(error.to_owned()), ..self.post.clone() })
     }
 
-    /// Returns the changes that post a failed letter again.
+    /// Returns the changes that retry a failed post.
     pub(crate) fn retried(&self, posted_ms: u64) -> [Change; 2] {
-        let letter = self.letter.clone();
-        self.moved(WORK, &Letter { error: None, is_begun: false, posted_ms, attempts: 0, ..letter })
+        let post = self.post.clone();
+        self.moved(WORK, &Post { error: None, is_begun: false, posted_ms, attempts: 0, ..post })
     }
 
-    fn moved(&self, prefix: &str, letter: &Letter) -> [Change; 2] {
+    fn moved(&self, prefix: &str, post: &Post) -> [Change; 2] {
         let (_, rest) = self.name.split_once('/').unwrap_or_default();
-        [self.removal(), set(&format!("{prefix}{rest}"), Version::fresh(), encode(letter), None)]
+        [self.removal(), set(&format!("{prefix}{rest}"), Version::fresh(), encode(post), None)]
     }
 }
 
@@ -280,8 +275,8 @@ mod tests {
     #[test]
     fn names_sort_in_the_order_of_each_sender() {
         let name = |from: &str, key, epoch, number| {
-            let letter = Letter::new(from.to_owned(), "Add", Vec::new(), 0);
-            letter.post(("cart", key), epoch, number).name().to_owned()
+            let post = Post::new(from.to_owned(), "Add", Vec::new(), 0);
+            post.addition(("cart", key), epoch, number).name().to_owned()
         };
         let posted = [(1, 9), (1, 10), (1, 256), (2, 0), (16, 0)];
         let names = posted.map(|(epoch, number)| name("cart/b", "a", epoch, number));

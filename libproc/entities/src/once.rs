@@ -54,8 +54,8 @@ impl<A: Entity> Inner<A> {
     /// depend on the host. Empty if nothing needs to be verified.
     pub(crate) fn encode_reply<M: Wire>(&self, reply: &M::Result) -> Encoded {
         match self.handler.origin() {
-            Some(Origin::Letter(posted)) if posted.letter.then.is_none() => Ok(Vec::new()),
-            Some(Origin::Timer(letter)) if letter.then.is_none() => Ok(Vec::new()),
+            Some(Origin::Post(stored)) if stored.post.then.is_none() => Ok(Vec::new()),
+            Some(Origin::Timer(post)) if post.then.is_none() => Ok(Vec::new()),
             Some(_) => self.site.store().level().encode_reply(reply),
             None if M::IS_VERIFIED => value::encode(&"the reply", reply, Purpose::Reply),
             None => Ok(Vec::new()),

@@ -57,8 +57,8 @@ pub(crate) struct EntityStore {
     pub(crate) noted: Mutex<BTreeSet<&'static str>>,
     /// The changes that the last successful check has accepted, by kind.
     pub(crate) accepted: Mutex<BTreeMap<&'static str, Arc<Accepted>>>,
-    /// Held while a letter [runs alone](crate::attempts).
-    pub(crate) counted_letter: tokio::sync::Mutex<()>,
+    /// Held while a post [runs alone](crate::attempts).
+    pub(crate) counted_post: tokio::sync::Mutex<()>,
     pub(crate) meters: Meters,
     pub(crate) watched: Watched,
     /// See [`Store::set_context`](crate::Store::set_context).
@@ -173,7 +173,7 @@ impl EntityStore {
             removed: Mutex::default(),
             noted: Mutex::default(),
             accepted: Mutex::default(),
-            counted_letter: tokio::sync::Mutex::default(),
+            counted_post: tokio::sync::Mutex::default(),
             meters: Meters::default(),
             watched: Watched::default(),
             context: OnceLock::new(),
@@ -182,7 +182,7 @@ impl EntityStore {
         }
     }
 
-    /// Returns the time for reminders, in milliseconds since 1970. It follows the system's clock, and
+    /// Returns the time for timers, in milliseconds since 1970. It follows the system's clock, and
     /// in tests a paused clock of tokio.
     pub(crate) fn now_ms(&self) -> u64 {
         self.clock.now_ms()
@@ -246,7 +246,7 @@ impl EntityStore {
             Some(name) => Ok(self.storage.get(&name).await?.map(|entry| entry.version)),
             None => Ok(None),
         };
-        let next_ms = record.next_reminder();
+        let next_ms = record.next_due_ms();
         let past = async {
             match is_new {
                 true => Ok((StoredState::default(), None, Vec::new())),
@@ -329,7 +329,7 @@ impl EntityStore {
         names: &Names,
         record: &Record,
     ) -> Result<Option<Bytes>, StorageError> {
-        if record.before > 0 || record.length() == 0 && record.scheduled.is_empty() {
+        if record.before > 0 || record.length() == 0 && record.actions.is_empty() {
             return Ok(None);
         }
         let (kind, _) = crate::mail::entity_of(&names.record);

@@ -1,11 +1,11 @@
-//! The cause of a handler: a request with an id, a posted message or a reminder.
+//! The cause of a handler: a request with an id, a post or a reminder.
 
 use delivery::RequestId;
 use libproc::Context;
 
 use crate::entity::Entity;
 use crate::fingerprint::Fingerprint;
-use crate::mail::{Letter, Posted};
+use crate::mail::{Post, StoredPost};
 use crate::shell::{Inner, Shell};
 use crate::store::run_in_background;
 
@@ -13,9 +13,9 @@ use crate::store::run_in_background;
 pub(crate) enum Origin {
     /// A request that must be handled once, and its message.
     Request(RequestId, Fingerprint),
-    Letter(Box<Posted>),
-    /// A timer of the entity for itself. Its letter is only stored if the method fails.
-    Timer(Box<Letter>),
+    Post(Box<StoredPost>),
+    /// A timer of the entity for itself. Its post is only stored if the method fails.
+    Timer(Box<Post>),
     /// A reminder, and the number of times that it has panicked before.
     Reminder {
         name: String,
@@ -27,7 +27,7 @@ impl Origin {
     pub(crate) fn request(&self) -> Option<RequestId> {
         match self {
             Origin::Request(request, _) => Some(*request),
-            Origin::Letter(_) | Origin::Timer(_) | Origin::Reminder { .. } => None,
+            Origin::Post(_) | Origin::Timer(_) | Origin::Reminder { .. } => None,
         }
     }
 }
@@ -37,22 +37,22 @@ impl<A: Entity> Inner<A> {
     pub(crate) fn record_failure(&mut self, error: &str, ctx: &mut Context<Shell<A>>) {
         let upid = ctx.upid().clone();
         match self.handler.take_origin() {
-            Some(Origin::Letter(posted)) => {
+            Some(Origin::Post(stored)) => {
                 tracing::error!(
-                    %upid, name = posted.letter.message, from = posted.letter.from, error,
-                    "the handler of a posted message has failed: `Store::failed_posts` returns the message"
+                    %upid, name = stored.post.message, from = stored.post.from, error,
+                    "the handler of a post has failed: `Store::failed_posts` returns the message"
                 );
-                for change in posted.failed(error) {
+                for change in stored.failed(error) {
                     self.journal.add(change);
                 }
             }
-            Some(Origin::Timer(letter)) => {
+            Some(Origin::Timer(post)) => {
                 tracing::error!(
-                    %upid, name = letter.message, error,
+                    %upid, name = post.message, error,
                     "the method of a timer or of a step's result has failed, and is kept as a failed post"
                 );
                 let (epoch, number) = (self.journal.epoch(), self.journal.length());
-                self.journal.add(letter.post_failed(
+                self.journal.add(post.addition_as_failed(
                     error,
                     (A::KIND, self.site.key()),
                     epoch,

@@ -1,4 +1,4 @@
-//! The sender's side of posted messages.
+//! The sender's side of posts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,20 +12,20 @@ use tokio::time::Instant;
 use crate::async_scope::AsyncScope;
 use crate::entity::Entity;
 use crate::key::{entity_id, escape};
-use crate::mail::{self, Continuation, Letter};
+use crate::mail::{self, Continuation, Post};
 use crate::router::Router;
 use crate::scope::Scope;
 use crate::shell::Inner;
 use crate::value::encode_post;
 
-/// Maximum size of a posted message in bytes, and their maximum number per handler. They are stored in one
+/// Maximum size of a post in bytes, and their maximum number per handler. They are stored in one
 /// commit.
 const POST_BYTES: usize = 64 << 10;
 const POSTS_MAX: usize = 1000;
-/// Time for which a receiver is notified. After that, the hosts find its mail.
+/// Time for which a receiver is notified. After that, the hosts find its posts.
 const WAKE: Duration = Duration::from_secs(5);
 
-/// # Posted messages
+/// # Posts
 /// Send a message that survives the loss of any node.
 impl<A: Entity> Scope<'_, A> {
     /// Stores a message to the entity of type `B` with this key, together with the events of this handler. The
@@ -81,7 +81,7 @@ pub(crate) fn check_limits(size: usize, earlier: usize) -> Result<(), AskError> 
 }
 
 impl<A: Entity> Inner<A> {
-    /// Adds a letter to the entity with this kind and escaped key to the next write.
+    /// Adds a post to the entity with this kind and escaped key to the next write.
     pub(crate) fn send(
         &mut self,
         (kind, key): (&'static str, &str),
@@ -92,17 +92,17 @@ impl<A: Entity> Inner<A> {
         if self.is_own_method(kind, key) {
             self.inbox.posted_own(self.next_own_name());
         }
-        self.journal.post(kind, key, &self.letter(message, body, then));
+        self.journal.post(kind, key, &self.new_post(message, body, then));
     }
 
-    /// Returns a letter from this entity.
-    pub(crate) fn letter(
+    /// Returns a post from this entity.
+    pub(crate) fn new_post(
         &self,
         message: String,
         body: ByteBuf,
         then: Option<Continuation>,
-    ) -> Letter {
-        Letter::new(self.sender_name(), message, body.into_vec(), self.site.now_ms())
+    ) -> Post {
+        Post::new(self.sender_name(), message, body.into_vec(), self.site.now_ms())
             .followed_by(then)
             .at_level(self.site.store().level())
     }
@@ -116,7 +116,7 @@ impl<A: Entity> Inner<A> {
         A::METHODS.is_some() && key == self.site.key() && kind == A::KIND
     }
 
-    /// Returns the name that a letter of this entity to itself would get now.
+    /// Returns the name that a post of this entity to itself would get now.
     pub(crate) fn next_own_name(&self) -> String {
         mail::name_of(
             &self.sender_name(),
@@ -132,7 +132,7 @@ impl<A: Entity> Inner<A> {
     }
 }
 
-/// # Posted messages
+/// # Posts
 /// Send a message that survives the loss of any node.
 impl<A: Entity> AsyncScope<'_, A> {
     /// Stores a message together with the events since the last `await`, like [`Scope::post`].
@@ -144,11 +144,11 @@ impl<A: Entity> AsyncScope<'_, A> {
     }
 }
 
-/// Notifies an entity that it has mail.
+/// Notifies an entity that it has posts.
 pub(crate) fn wake(router: Arc<Router>, key: String) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         if let Err(error) = router.wake(&key, Instant::now() + WAKE).await {
-            tracing::debug!(key, %error, "cannot notify an entity of its mail, trying again later");
+            tracing::debug!(key, %error, "cannot notify an entity of its posts, trying again later");
         }
     })
 }

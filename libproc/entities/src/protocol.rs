@@ -21,7 +21,7 @@ protocol! {
         /// Returns true if this host runs the entity with this key, or is about to. Only for entities
         /// without stored state.
         message IsRunning { key: String } -> bool;
-        /// Notifies the entity with this key that it has mail. Returns false if this host does not run it.
+        /// Notifies the entity with this key that it has posts. Returns false if this host does not run it.
         message Wake { key: String } -> bool;
         /// Returns the keys of stored entities that sort after `after`, the first `most` of them.
         message ListKeys { after: String, most: u32 } -> Result<Vec<String>, NotStarted>;

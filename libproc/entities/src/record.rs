@@ -15,13 +15,13 @@ use state::{Change, Entry, Version};
 
 use crate::fingerprint::Fingerprint;
 use crate::level::Level;
-use crate::scheduled::Scheduled;
+use crate::scheduled::TimerAction;
 use crate::timing::Timing;
 
 pub(crate) use encoding::encode_replies;
 
-/// Format of records, and of the replies and letters that belong to them. Nodes do not use later formats. Releases
-/// that do not know this number can use format 1, and ignore its batches of replies and its letters.
+/// Format of records, and of the replies and posts that belong to them. Nodes do not use later formats. Releases
+/// that do not know this number can use format 1, and ignore its batches of replies and its posts.
 pub(crate) const FORMAT: u32 = Level::LATEST.number();
 
 /// Beginning of the names of all records.
@@ -55,7 +55,7 @@ impl Names {
         format!("removed/{kind}")
     }
 
-    /// Returns the name of the entity's entry in the [index of reminders](crate::reminders), for this time.
+    /// Returns the name of the entity's entry in the [index of timers](crate::reminders), for this time.
     pub(crate) fn due(&self, time_ms: u64) -> String {
         let (kind, key) = crate::mail::entity_of(&self.record);
         crate::reminders::name_of(kind, time_ms, key)
@@ -110,26 +110,26 @@ pub(crate) struct Record {
     pub(crate) archives: u32,
     #[serde(default)]
     pub(crate) archived: u64,
-    /// Reminders by name, in milliseconds since 1970.
-    #[serde(default)]
-    pub(crate) reminders: BTreeMap<String, u64>,
+    /// Due times of the timers by name, in milliseconds since 1970.
+    #[serde(rename = "reminders", default)]
+    pub(crate) timers: BTreeMap<String, u64>,
     /// Replies to the latest requests that must be handled once.
     #[serde(default, skip_serializing_if = "VecDeque::is_empty")]
     pub(crate) replies: VecDeque<Replied>,
     /// Time until which earlier replies may be in batches, in milliseconds since 1970.
     #[serde(default)]
     pub(crate) batches_until_ms: u64,
-    /// Number of times in a row that a reminder has panicked, by name.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) panics: BTreeMap<String, u32>,
+    /// Number of attempts of a timer that have not succeeded, by name.
+    #[serde(rename = "panics", default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) failures: BTreeMap<String, u32>,
     /// Number of events that versions lower than `version` have stored. `None`: an earlier release has raised the
     /// version, or it is 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) raised_at: Option<u64>,
-    /// Delayed posts and steps, by the names of their reminders.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) scheduled: BTreeMap<String, Scheduled>,
-    /// Details of the reminders, by name. Missing for those that an earlier release has written.
+    /// The posts and steps of the timers, by name. A timer without one is a reminder of `entity!`.
+    #[serde(rename = "scheduled", default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) actions: BTreeMap<String, TimerAction>,
+    /// Details of the timers, by name. Missing for those that an earlier release has written.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) timings: BTreeMap<String, Timing>,
     /// [Length](Record::length) at which the JSON copy was written. `None`: there is no copy.
@@ -158,7 +158,7 @@ pub(crate) struct Replied {
     pub(crate) is_read: bool,
 }
 
-/// A record that releases without archives, versions and reminders must not use. They cannot decode it.
+/// A record that releases without archives, versions and timers must not use. They cannot decode it.
 #[derive(Deserialize)]
 #[cfg_attr(test, derive(Serialize))]
 struct Later<R> {
@@ -173,18 +173,18 @@ impl Record {
 
     /// Returns true if the entity has not stored anything, except for replies.
     pub(crate) fn is_blank(&self) -> bool {
-        self.length() == 0 && self.reminders.is_empty()
+        self.length() == 0 && self.timers.is_empty()
     }
 
-    /// Returns the time of the next reminder.
-    pub(crate) fn next_reminder(&self) -> Option<u64> {
-        self.reminders.values().min().copied()
+    /// Returns the time of the next timer.
+    pub(crate) fn next_due_ms(&self) -> Option<u64> {
+        self.timers.values().min().copied()
     }
 
     /// Sets the lowest format that can hold this record in a store of this level.
     pub(crate) fn set_format(&mut self, level: Level) {
-        let is_indexed = level > Level::One && !self.reminders.is_empty();
-        let is_plain = !is_indexed && self.scheduled.is_empty() && self.json_at.is_none();
+        let is_indexed = level > Level::One && !self.timers.is_empty();
+        let is_plain = !is_indexed && self.actions.is_empty() && self.json_at.is_none();
         self.format = level.format(if is_plain { Level::One } else { Level::Two });
     }
 

@@ -1,8 +1,8 @@
-//! The index of reminders: which entities must be started, and when. Without it, an entity that is
-//! not running could not notice that a reminder is due.
+//! The index of timers: which entities must be started, and when. Without it, an entity that is
+//! not running could not notice that a timer is due.
 //!
-//! An entity with reminders has one variable `due/KIND/TIME/KEY`, with the time of the next one. It changes in
-//! the same commit as the record, which has the reminders themselves. Hosts list these names up to the present time.
+//! An entity with timers has one variable `due/KIND/TIME/KEY`, with the time of the next one. It changes in
+//! the same commit as the record, which has the timers themselves. Hosts list these names up to the present time.
 
 pub(crate) mod earlier;
 
@@ -27,13 +27,13 @@ pub(crate) fn name_of(kind: &str, time_ms: u64, key: &str) -> String {
     format!("{}{time_ms:020}/{key}", prefix_of(kind))
 }
 
-/// Returns the value of the entry for a record: the time at which its latest reminder was set. Releases up to 0.1.6
+/// Returns the value of the entry for a record: the time at which its latest timer was set. Releases up to 0.1.6
 /// write empty values, and read none.
 pub(crate) fn value_for(record: &Record) -> Vec<u8> {
     encode(&record.timings.values().map(|timing| timing.delay.from_ms).max())
 }
 
-/// Returns the entities whose reminders were set before the clock was set back, from a position in the index. Also
+/// Returns the entities whose timers were set before the clock was set back, from a position in the index. Also
 /// returns the next position, or `None` at the end.
 pub(crate) async fn set_in_future(
     storage: &dyn Storage,
@@ -99,7 +99,7 @@ async fn remove_if_outdated(
         name: names.record.clone(),
         expected: record.as_ref().map(|it| it.version),
     };
-    if opening::read(record).ok().is_none_or(|record| record.next_reminder() == Some(time_ms)) {
+    if opening::read(record).ok().is_none_or(|record| record.next_due_ms() == Some(time_ms)) {
         return Ok(false);
     }
     let Some(entry) = storage.get(&names.due(time_ms)).await? else { return Ok(true) };
@@ -140,7 +140,7 @@ mod tests {
 
     async fn put_record(storage: &MemoryStorage, key: &str, time_ms: u64) {
         let record =
-            Record { reminders: [("expire".to_owned(), time_ms)].into(), ..Record::default() };
+            Record { timers: [("expire".to_owned(), time_ms)].into(), ..Record::default() };
         put(storage, &Names::record("order", key), record.to_bytes()).await;
     }
 

@@ -6,13 +6,13 @@ use libproc::prelude::*;
 
 use crate::entity::Entity;
 use crate::journal::DueTimer;
-use crate::mail::{Letter, OPERATOR};
+use crate::mail::{OPERATOR, Post};
 use crate::open_letters::WorkToken;
 use crate::origin::Origin;
 use crate::shell::{Inner, Shell};
 use crate::stuck::{Stuck, Work};
 
-/// A request of an operator about a reminder. It is sent as a letter, because only the owner of an entity writes its
+/// A request of an operator about a reminder. It is sent as a post, because only the owner of an entity writes its
 /// record.
 #[derive(Clone, Copy)]
 pub(crate) enum Order {
@@ -29,15 +29,15 @@ impl Order {
         }
     }
 
-    pub(crate) fn letter(self, reminder: &str, now_ms: u64) -> Letter {
-        Letter::new(OPERATOR.to_owned(), self.name(), reminder.into(), now_ms)
+    pub(crate) fn new_post(self, reminder: &str, now_ms: u64) -> Post {
+        Post::new(OPERATOR.to_owned(), self.name(), reminder.into(), now_ms)
     }
 
-    /// Returns the order in a letter, and the name of its reminder. `None` for other letters.
-    pub(crate) fn of(letter: &Letter) -> Option<(Order, String)> {
+    /// Returns the order in a post, and the name of its reminder. `None` for other posts.
+    pub(crate) fn of(post: &Post) -> Option<(Order, String)> {
         let mut all = [Order::Retry, Order::Discard].into_iter();
-        let order = all.find(|order| order.name() == letter.message)?;
-        Some((order, String::from_utf8_lossy(&letter.body).into_owned()))
+        let order = all.find(|order| order.name() == post.message)?;
+        Some((order, String::from_utf8_lossy(&post.body).into_owned()))
     }
 }
 
@@ -49,7 +49,7 @@ impl<A: Entity> Inner<A> {
         attempts: u32,
         error: &str,
     ) -> BoxFuture<'static, ()> {
-        let stuck = Stuck::new(Work::Reminder, name, error, attempts, self.journal.epoch());
+        let stuck = Stuck::new(Work::Timer, name, error, attempts, self.journal.epoch());
         self.site.store().note_stuck(A::KIND, self.site.key(), stuck)
     }
 }
@@ -64,9 +64,9 @@ impl<A: Entity> Shell<A> {
         let (now_ms, journal) = (self.inner.site.now_ms(), &mut self.inner.journal);
         let panics = journal.failures_of(&name);
         journal.begin();
-        journal.remind(&name, None);
-        if journal.scheduled(&name).is_some() {
-            return self.run(ctx, |_, scope| scope.run_scheduled(&name, panics));
+        journal.set_timer(&name, None);
+        if journal.action_of(&name).is_some() {
+            return self.run(ctx, |_, scope| scope.run_action(&name, panics));
         }
         // The reminder may have ended the previous host.
         let is_suspect = |taken_over_ms| panics > 0 || due_ms <= taken_over_ms;
@@ -117,11 +117,11 @@ impl<A: Entity> Shell<A> {
             // A handler may have set or removed it meanwhile.
             if !inner.is_over() && inner.journal.is_postponed(&name, panics) {
                 inner.journal.begin();
-                inner.journal.remind(&name, None);
+                inner.journal.set_timer(&name, None);
                 // An error means that the entity stops.
                 let _ = shell.run_reminder(name, panics, now_ms, ctx);
             }
-            shell.await_reminder(ctx);
+            shell.set_alarm(ctx);
         };
         self.inner.hold(ctx, |_, ctx| ctx.defer_movable(OptionFuture::from(noted), run));
         self.write(ctx);
@@ -133,12 +133,12 @@ impl<A: Entity> Shell<A> {
         match order {
             Order::Retry => journal.hasten(name, now_ms),
             Order::Discard if journal.is_waiting(name, now_ms) => {
-                journal.schedule(name, None);
-                journal.remind(name, None);
+                journal.set_action(name, None);
+                journal.set_timer(name, None);
             }
             Order::Discard => {}
         }
         self.write(ctx);
-        self.await_reminder(ctx);
+        self.set_alarm(ctx);
     }
 }

@@ -169,7 +169,7 @@ impl Router {
         }
     }
 
-    /// Notifies an entity that it has mail. Starts it if it is not running.
+    /// Notifies an entity that it has posts. Starts it if it is not running.
     pub(crate) async fn wake(&self, key: &str, until: Instant) -> Result<(), EntityError> {
         let mut misses = 0;
         loop {

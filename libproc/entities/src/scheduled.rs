@@ -6,12 +6,12 @@ use serde_bytes::ByteBuf;
 use crate::error::{Kind, decode_kind};
 use crate::mail::Continuation;
 
-/// Approximate size of a delayed post or a step without its texts and arguments, in bytes.
+/// Approximate size of a timer or a step without its texts and arguments, in bytes.
 const FIXED_BYTES: usize = 100;
 
-/// A delayed post, or a step.
+/// The post or the step of a timer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Scheduled {
+pub(crate) struct TimerAction {
     pub(crate) task: Task,
     /// Name of the message or the step.
     pub(crate) message: String,
@@ -33,7 +33,7 @@ pub(crate) enum Task {
     },
 }
 
-impl Scheduled {
+impl TimerAction {
     /// Returns its approximate size in the record, in bytes.
     pub(crate) fn size(&self) -> usize {
         let (Task::Post { key, .. } | Task::Step { idempotency_key: key }) = &self.task;

@@ -190,16 +190,16 @@ impl<A: Entity> Scope<'_, A> {
         let after = u64::try_from(after.as_millis()).unwrap_or(u64::MAX);
         let after = after.max(1); // or a reminder that sets itself again would never yield
         let delay = Delay::new(self.inner.site.now_ms(), after);
-        self.inner.journal.remind(name, Some(delay));
+        self.inner.journal.set_timer(name, Some(delay));
     }
 
     /// Removes a reminder.
     pub fn forget(&mut self, name: &str) {
-        self.inner.journal.remind(name, None);
+        self.inner.journal.set_timer(name, None);
     }
 
     /// Deletes the entity: its events, snapshot and reminders, including what this handler stores. The
-    /// reply is sent once it is deleted. The next message starts a new entity with this key. Posted messages are
+    /// reply is sent once it is deleted. The next message starts a new entity with this key. Posts are
     /// still delivered.
     ///
     /// Repeats of requests that have changed something still get their stored replies, until these expire. Other

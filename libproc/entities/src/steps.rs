@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 use crate::entity::Entity;
 use crate::mail::Continuation;
-use crate::scheduled::{Scheduled, Task};
+use crate::scheduled::{Task, TimerAction};
 use crate::scope::Scope;
 use crate::shell::Inner;
 use crate::store::run_in_background;
@@ -78,17 +78,18 @@ fn run(prepared: PreparedStep, attempt: Attempt) -> BoxFuture<'static, StepOutco
 }
 
 impl<A: Entity> Scope<'_, A> {
-    /// Posts the delayed message with this name, or begins an attempt of the step. `earlier` attempts have begun.
-    pub(crate) fn run_scheduled(&mut self, name: &str, earlier: u32) {
+    /// Posts the timer with this name, or begins an attempt of the step. `earlier` attempts have begun.
+    pub(crate) fn run_action(&mut self, name: &str, earlier: u32) {
         let inner = &mut *self.inner;
-        let Some(Scheduled { task, message, body, then }) = inner.journal.scheduled(name).cloned()
+        let Some(TimerAction { task, message, body, then }) =
+            inner.journal.action_of(name).cloned()
         else {
             return;
         };
         let idempotency_key = match task {
             Task::Step { idempotency_key } => idempotency_key,
             Task::Post { kind, key } => {
-                inner.journal.schedule(name, None);
+                inner.journal.set_action(name, None);
                 return inner.send((kind, &key), message, body, then);
             }
         };
@@ -115,9 +116,9 @@ impl<A: Entity> Scope<'_, A> {
         let name = name.to_owned();
         self.defer(OptionFuture::from(noted).then(|_| running), move |_, outcome, scope| {
             scope.inner.activity.end_attempt(&idempotency_key);
-            let is_own = |it: &Scheduled| it.task == Task::Step { idempotency_key };
+            let is_own = |it: &TimerAction| it.task == Task::Step { idempotency_key };
             // Otherwise it was cancelled or replaced.
-            if scope.inner.journal.scheduled(&name).is_some_and(is_own) {
+            if scope.inner.journal.action_of(&name).is_some_and(is_own) {
                 scope.end_attempt((&name, &message), number, outcome, then);
             }
         });
@@ -138,14 +139,14 @@ impl<A: Entity> Scope<'_, A> {
             };
         match outcome.and_then(admitted) {
             Ok(result) => {
-                inner.journal.schedule(name, None);
+                inner.journal.set_action(name, None);
                 match then {
                     Some(then) if inner.is_own_method(then.kind, &then.key) => {
                         let body = then.body_with(&result).into();
                         let task = Task::Post { kind: then.kind, key: then.key };
-                        let timer = Scheduled { task, message: then.message, body, then: None };
+                        let timer = TimerAction { task, message: then.message, body, then: None };
                         let delay = Delay::new(inner.site.now_ms(), 0);
-                        inner.journal.schedule(name, Some((timer, delay)));
+                        inner.journal.set_action(name, Some((timer, delay)));
                     }
                     Some(then) => inner.send_reply(&then, &result),
                     None => {}

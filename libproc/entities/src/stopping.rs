@@ -18,7 +18,7 @@ use crate::writing::HELD_MAX;
 /// Interval at which a closing entity checks whether all requests are answered.
 const CHECK: Duration = Duration::from_millis(5);
 /// Time after a takeover for which an entity does not move, in milliseconds. Its next instance would not know that its
-/// mail may have ended a host, and would not [count the attempts](crate::attempts). Hosts find the mail within this
+/// posts may have ended a host, and would not [count the attempts](crate::attempts). Hosts find them within this
 /// time.
 const COUNTING_MS: u64 = 6000;
 

@@ -1,9 +1,9 @@
-//! Notes about work that keeps failing, and is not a letter. A letter contains its own attempts and error.
+//! Notes about work that keeps failing, and is not a post. A post contains its own attempts and error.
 //!
 //! | variable | meaning |
 //! | --- | --- |
 //! | `stuck/KIND/KEY/start` | the entity cannot start |
-//! | `stuck/KIND/KEY/reminder/NAME` | the last attempts of a reminder or a step have failed |
+//! | `stuck/KIND/KEY/reminder/NAME` | the last attempts of a timer or a step have failed |
 //!
 //! A note is not part of a commit of its entity, and earlier releases do not remove it. So it only counts while the
 //! record of the entity [confirms](Stuck::is_current) it. Hosts remove the others.
@@ -28,11 +28,11 @@ const BLANK_MS: u64 = 60_000;
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Work {
-    /// A posted message that was not handled yet. The later ones of its sender to the same entity wait behind it.
+    /// A post that was not handled yet. The later ones of its sender to the same entity wait behind it.
     Post,
-    /// A posted message that was set aside: see [`FailedPost`](crate::FailedPost).
+    /// A post that was set aside: see [`FailedPost`](crate::FailedPost).
     FailedPost,
-    /// A reminder that is late, or has failed and runs again after a pause.
+    /// The earlier name of [`Work::Timer`], which is also its name in JSON.
     Reminder,
     /// A step that is late, or has failed and runs again after a pause.
     Step,
@@ -43,12 +43,18 @@ pub enum Work {
     Other,
 }
 
+impl Work {
+    /// A timer that is late, or has failed and runs again after a pause.
+    #[allow(non_upper_case_globals, reason = "it is used like a variant")]
+    pub const Timer: Work = Work::Reminder;
+}
+
 impl std::fmt::Display for Work {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(match self {
+        f.write_str(match *self {
             Work::Post => "post",
             Work::FailedPost => "failed post",
-            Work::Reminder => "reminder",
+            Work::Timer => "timer",
             Work::Step => "step",
             Work::Start => "start",
             Work::Other => "work",
@@ -60,9 +66,9 @@ impl std::fmt::Display for Work {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Stuck {
     pub(crate) what: Work,
-    /// Name of the reminder. Empty for a start.
+    /// Name of the timer. Empty for a start.
     pub(crate) name: String,
-    /// Name of the step or the method that the reminder runs. Empty for other work.
+    /// Name of the step or the method that the timer runs. Empty for other work.
     #[serde(default)]
     pub(crate) step: String,
     pub(crate) error: String,
@@ -102,7 +108,7 @@ impl Stuck {
             }
             Work::Start => record.epoch <= self.epoch,
             Work::Other => true,
-            _ => record.panics.get(&self.name).is_some_and(|panics| *panics >= self.attempts),
+            _ => record.failures.get(&self.name).is_some_and(|panics| *panics >= self.attempts),
         }
     }
 
@@ -173,7 +179,7 @@ mod tests {
     #[test]
     fn failures_in_a_row_keep_the_time_of_the_first() {
         let start = |epoch| Stuck::new(Work::Start, "", "no", 1, epoch);
-        let reminder = |attempts| Stuck::new(Work::Reminder, "a", "no", attempts, 9);
+        let reminder = |attempts| Stuck::new(Work::Timer, "a", "no", attempts, 9);
         for (first, second, expected) in [
             (start(4), start(4), (100, 2)),
             (start(4), start(5), (100, 2)),

@@ -1,4 +1,4 @@
-//! Timers of an entity.
+//! Timers of `entity!` that exist only in memory.
 
 use std::any::TypeId;
 use std::time::Duration;
@@ -20,7 +20,7 @@ pub struct EntityTimer {
 
 /// The pending timers of an entity.
 #[derive(Default)]
-pub(crate) struct PendingTimers {
+pub(crate) struct MemoryTimers {
     count: u32,
     /// Number of timers that [`Entity::started`] sets again after a move.
     repeated: u32,
@@ -40,7 +40,7 @@ pub(crate) enum Running {
     Timer(TypeId),
 }
 
-impl PendingTimers {
+impl MemoryTimers {
     pub(crate) fn count(&self) -> u32 {
         self.count
     }

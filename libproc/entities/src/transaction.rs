@@ -21,15 +21,15 @@ use crate::level::Level;
 use crate::mail::Continuation;
 use crate::posting::check_limits;
 
-use crate::scheduled::{Scheduled, Task};
+use crate::scheduled::{Task, TimerAction};
 use crate::scope::Scope;
 use crate::timing::Delay;
 
 /// Size of a state from which each change is slow, and its maximum, in bytes. Each commit contains the whole state.
 const STATE_WARNING: usize = 64 << 10;
 const STATE_MAX: usize = 1 << 20;
-/// Maximum size of the delayed posts and steps of an entity, in bytes. Each commit contains all of them.
-const SCHEDULED_MAX: usize = 256 << 10;
+/// Maximum size of the timers and steps of an entity, in bytes. Each commit contains all of them.
+const TIMERS_MAX: usize = 256 << 10;
 /// Longest delay in milliseconds: a century. Longer ones would overflow timers.
 const DELAY_MAX_MS: u128 = 100 * 365 * 24 * 3_600_000;
 
@@ -105,7 +105,7 @@ pub struct Outgoing {
 #[doc(hidden)]
 pub enum Effect {
     Send(Outgoing),
-    /// Removes the delayed post or the step with this name.
+    /// Removes the timer or the step with this name.
     Cancel(String),
     /// An encoded event.
     Keep(Vec<u8>),
@@ -124,7 +124,7 @@ pub(crate) struct Returned {
 }
 
 impl Outgoing {
-    fn is_scheduled(&self) -> bool {
+    fn needs_timer(&self) -> bool {
         self.is_step || self.delay.is_some() || self.name.is_some()
     }
 }
@@ -200,7 +200,7 @@ impl<A: Entity> Scope<'_, A> {
         // The first change stores the state even if it equals the default, which a later version may change.
         let creates = |effect: &Effect| {
             matches!(effect, Effect::Keep(_))
-                || matches!(effect, Effect::Send(outgoing) if outgoing.is_scheduled())
+                || matches!(effect, Effect::Send(outgoing) if outgoing.needs_timer())
         };
         let is_first =
             self.inner.journal.is_new() && (before.is_some() || effects.iter().any(creates));
@@ -239,7 +239,7 @@ impl<A: Entity> Scope<'_, A> {
         for effect in effects {
             match effect {
                 Effect::Send(outgoing) => self.send(outgoing),
-                Effect::Cancel(name) => self.inner.journal.schedule(&stored_name(&name), None),
+                Effect::Cancel(name) => self.inner.journal.set_action(&stored_name(&name), None),
                 Effect::Keep(event) => {
                     self.inner.keep_encoded(
                         state,
@@ -272,9 +272,8 @@ impl<A: Entity> Scope<'_, A> {
             );
         }
         let (added, replaced) = check_effects(effects)?;
-        let kept =
-            || self.inner.journal.scheduled_bytes(|name| replaced.iter().any(|it| it == name));
-        match added > 0 && added + kept() > SCHEDULED_MAX {
+        let kept = || self.inner.journal.action_bytes(|name| replaced.iter().any(|it| it == name));
+        match added > 0 && added + kept() > TIMERS_MAX {
             true => Err(AskError::StateTooLarge),
             false => Ok(()),
         }
@@ -282,13 +281,12 @@ impl<A: Entity> Scope<'_, A> {
 
     fn send(&mut self, outgoing: Outgoing) {
         let inner = &mut *self.inner;
-        if !outgoing.is_scheduled() {
+        if !outgoing.needs_timer() {
             let (then, Message { kind, key, name, body }) =
                 (continuation(&outgoing), outgoing.message);
             return inner.send((kind, &escape(&key)), name.to_owned(), body.into(), then);
         }
-        let (scheduled, Outgoing { delay, name, is_step, .. }) =
-            (to_scheduled(&outgoing), outgoing);
+        let (action, Outgoing { delay, name, is_step, .. }) = (timer_action(&outgoing), outgoing);
         let journal = &mut inner.journal;
         let name = match name {
             Some(name) => stored_name(&name),
@@ -298,9 +296,9 @@ impl<A: Entity> Scope<'_, A> {
         let delay_ms = delay.map_or(0, |delay| delay.as_micros().div_ceil(1000) + 1);
         let from_ms = journal.handler_time(|| inner.site.now_ms());
         let due = Delay::new(from_ms, delay_ms.min(DELAY_MAX_MS) as u64);
-        journal.schedule(&name, Some((scheduled, due)));
+        journal.set_action(&name, Some((action, due)));
         if is_step && delay.is_none() {
-            self.run_scheduled(&name, 0);
+            self.run_action(&name, 0);
         }
     }
 }
@@ -312,7 +310,7 @@ fn check_values(level: Level, effects: &[Effect]) -> Result<(), AskError> {
         Effect::Keep(event) => level.admit(&"an event", event),
         Effect::Send(outgoing) => {
             let subject = format_args!("the post or step `{}`", outgoing.message.name);
-            if outgoing.is_scheduled() || outgoing.then.is_some() {
+            if outgoing.needs_timer() || outgoing.then.is_some() {
                 level.require(Level::Two, &subject)?;
             }
             outgoing
@@ -337,7 +335,7 @@ fn restore<A: Entity>(state: &mut A, before: Option<&[u8]>) -> bool {
     changed.is_none_or(|before| values::decode(before).map(|restored| *state = restored).is_ok())
 }
 
-fn to_scheduled(outgoing: &Outgoing) -> Scheduled {
+fn timer_action(outgoing: &Outgoing) -> TimerAction {
     let (message, then) = (&outgoing.message, continuation(outgoing));
     let task = match outgoing.is_step {
         true => {
@@ -346,7 +344,7 @@ fn to_scheduled(outgoing: &Outgoing) -> Scheduled {
         }
         false => Task::Post { kind: message.kind, key: escape(&message.key).into_owned() },
     };
-    Scheduled { task, message: message.name.to_owned(), body: message.body.clone().into(), then }
+    TimerAction { task, message: message.name.to_owned(), body: message.body.clone().into(), then }
 }
 
 fn continuation(outgoing: &Outgoing) -> Option<Continuation> {
@@ -359,7 +357,7 @@ fn continuation(outgoing: &Outgoing) -> Option<Continuation> {
     })
 }
 
-/// Returns the size in bytes of the delayed posts and steps among some effects, and the names that they replace or
+/// Returns the size in bytes of the timers and steps among some effects, and the names that they replace or
 /// remove.
 ///
 /// # Panics
@@ -384,13 +382,13 @@ fn check_effects(effects: &[Effect]) -> Result<(usize, Vec<String>), AskError> {
             check_limits(message.body.len(), posts)?;
         }
         posts += 1;
-        if outgoing.is_scheduled() {
+        if outgoing.needs_timer() {
             assert!(
                 !deletes,
                 "`{}` would be deleted with its entity before it runs: delete the entity in a later method, such as that of `.then`",
                 outgoing.message.name
             );
-            added += to_scheduled(outgoing).size();
+            added += timer_action(outgoing).size();
             replaced.extend(outgoing.name.as_deref().map(stored_name));
         }
     }

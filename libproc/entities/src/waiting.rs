@@ -10,12 +10,12 @@ use futures_util::future::try_join_all;
 use state::{Change, Entry, StorageError};
 
 use crate::key::{escape, unescape};
-use crate::mail::{self, FAILED, Letter, Posted, WORK};
+use crate::mail::{self, FAILED, Post, StoredPost, WORK};
 use crate::opening::{self, EntityStore};
 use crate::record::{Names, RECORDS, decode};
 use crate::reminders;
 use crate::reminding::Order;
-use crate::scheduled::{Scheduled, Task};
+use crate::scheduled::{Task, TimerAction};
 use crate::store::Store;
 use crate::stuck::{Noted, STUCK, Work};
 
@@ -34,7 +34,7 @@ pub struct Waiting {
     pub key: String,
     /// Type of the work.
     pub what: Work,
-    /// Name of the message, the step or the reminder. Empty for a start.
+    /// Name of the message, the step or the timer. Empty for a start.
     pub name: String,
     /// Sender of a post, as `KIND/KEY`. `None` for other work.
     pub from: Option<String>,
@@ -45,20 +45,20 @@ pub struct Waiting {
     pub attempts: u32,
     /// Reason of the last failure. `None`: the work is only late.
     pub error: Option<String>,
-    /// Name of the reminder in the record. `None`: the work has none.
-    reminder: Option<String>,
-    /// Removes the letter or the note. `None`: the work has neither.
+    /// Name of the timer in the record. `None`: the work has none.
+    timer: Option<String>,
+    /// Removes the post or the note. `None`: the work has neither.
     removal: Option<Change>,
-    /// `None`: the work is not a letter, or has the format of a later release.
-    posted: Option<Posted>,
+    /// `None`: the work is not a post, or has the format of a later release.
+    stored: Option<StoredPost>,
     /// Set for a timer or a step that is listed because of its method.
-    pending: Option<Scheduled>,
+    pending: Option<TimerAction>,
 }
 
 impl Waiting {
     /// Returns a text that tells this work from the other work of its entity. It is the same in each listing.
     pub fn id(&self) -> &str {
-        self.reminder.as_deref().or(self.removal.as_ref().map(Change::name)).unwrap_or_default()
+        self.timer.as_deref().or(self.removal.as_ref().map(Change::name)).unwrap_or_default()
     }
 
     fn new((kind, key): (&str, &str), what: Work, name: String) -> Waiting {
@@ -71,24 +71,24 @@ impl Waiting {
             age: None,
             attempts: 0,
             error: None,
-            reminder: None,
+            timer: None,
             removal: None,
-            posted: None,
+            stored: None,
             pending: None,
         }
     }
 
-    fn of_letter(entry: &Entry, now_ms: u64) -> Waiting {
+    fn of_post(entry: &Entry, now_ms: u64) -> Waiting {
         let what = if entry.name.starts_with(FAILED) { Work::FailedPost } else { Work::Post };
         let mut row = Waiting::new(mail::entity_of(&entry.name), what, String::new());
         row.removal = Some(Change::Expunge { name: entry.name.clone(), expected: entry.version });
-        row.posted = Posted::of(entry);
-        match decode::<Letter>(&entry.value) {
-            Ok(letter) => {
-                row.age = (letter.posted_ms > 0).then(|| age(letter.posted_ms, now_ms));
-                row.attempts = letter.attempts.max(u32::from(letter.error.is_some()));
-                row.from = Some(unescape(&letter.from));
-                (row.name, row.error) = (letter.message, letter.error);
+        row.stored = StoredPost::of(entry);
+        match decode::<Post>(&entry.value) {
+            Ok(post) => {
+                row.age = (post.posted_ms > 0).then(|| age(post.posted_ms, now_ms));
+                row.attempts = post.attempts.max(u32::from(post.error.is_some()));
+                row.from = Some(unescape(&post.from));
+                (row.name, row.error) = (post.message, post.error);
             }
             Err(error) => row.error = Some(format!("the stored post cannot be read: {error}")),
         }
@@ -98,7 +98,7 @@ impl Waiting {
     fn of_note(variable: &str, Noted { stuck, removal, .. }: Noted, now_ms: u64) -> Waiting {
         let name = if stuck.step.is_empty() { stuck.name.clone() } else { stuck.step };
         Waiting {
-            reminder: matches!(stuck.what, Work::Reminder | Work::Step).then_some(stuck.name),
+            timer: matches!(stuck.what, Work::Timer | Work::Step).then_some(stuck.name),
             age: Some(age(stuck.since_ms, now_ms)),
             attempts: stuck.attempts,
             error: Some(stuck.error),
@@ -113,14 +113,14 @@ fn age(since_ms: u64, now_ms: u64) -> Duration {
 }
 
 impl EntityStore {
-    /// Reads the row of a letter or a note. `None`: it is not listed.
+    /// Reads the row of a post or a note. `None`: it is not listed.
     async fn row(&self, variable: &str) -> Result<Option<Waiting>, StorageError> {
         if variable.starts_with(STUCK) {
             let noted = self.stuck(variable).await?.filter(|noted| noted.is_current);
             return Ok(noted.map(|noted| Waiting::of_note(variable, noted, self.now_ms())));
         }
         let entry = self.storage.get(variable).await?;
-        let row = entry.map(|entry| Waiting::of_letter(&entry, self.now_ms()));
+        let row = entry.map(|entry| Waiting::of_post(&entry, self.now_ms()));
         Ok(row.filter(|row| row.error.is_some() || row.age.is_none_or(|age| age >= LATE)))
     }
 
@@ -131,12 +131,12 @@ impl EntityStore {
             let mut names = self.storage.names_after(prefix, &after, PAGE).await?;
             let mut next = names.get(PAGE - 1).cloned();
             if prefix.starts_with(WORK) {
-                // Only the first letter of each sender.
-                next = next.map(|last| match mail::is_letter(&last) {
+                // Only the first post of each sender.
+                next = next.map(|last| match mail::is_post(&last) {
                     true => mail::after_sender(&last),
                     false => last,
                 });
-                names.retain(|name| mail::is_letter(name));
+                names.retain(|name| mail::is_post(name));
                 names.dedup_by(|a, b| mail::sender_of(a) == mail::sender_of(b));
             }
             let page = try_join_all(names.iter().map(|name| self.row(name))).await?;
@@ -149,40 +149,40 @@ impl EntityStore {
         }
     }
 
-    /// Returns the reminders of an entity that are late.
-    async fn late_reminders(&self, kind: &str, key: &str) -> Result<Vec<Waiting>, StorageError> {
+    /// Returns the timers of an entity that are late.
+    async fn late_timers(&self, kind: &str, key: &str) -> Result<Vec<Waiting>, StorageError> {
         let record = opening::read(self.storage.get(&Names::record(kind, key)).await?)?;
         let row = |(name, due_ms): (&String, &u64)| {
-            let (what, shown) = match record.scheduled.get(name) {
-                Some(Scheduled { task: Task::Step { .. }, message, .. }) => (Work::Step, message),
-                Some(Scheduled { message, .. }) => (Work::Reminder, message),
-                None => (Work::Reminder, name),
+            let (what, shown) = match record.actions.get(name) {
+                Some(TimerAction { task: Task::Step { .. }, message, .. }) => (Work::Step, message),
+                Some(TimerAction { message, .. }) => (Work::Timer, message),
+                None => (Work::Timer, name),
             };
             Waiting {
                 age: Some(age(*due_ms, self.now_ms())),
-                attempts: record.panics.get(name).copied().unwrap_or(0),
-                reminder: Some(name.clone()),
+                attempts: record.failures.get(name).copied().unwrap_or(0),
+                timer: Some(name.clone()),
                 ..Waiting::new((kind, key), what, shown.clone())
             }
         };
-        Ok(record.reminders.iter().map(row).filter(|row| row.age >= Some(LATE)).collect())
+        Ok(record.timers.iter().map(row).filter(|row| row.age >= Some(LATE)).collect())
     }
 
     /// Lists the work of the entities whose `KIND/KEY/` begins with `scope`. `reminded` are those among them that may
-    /// have a late reminder.
+    /// have a late timer.
     async fn waiting(
         &self,
         scope: &str,
-        reminded: &[(String, String)],
+        with_timers: &[(String, String)],
         most: usize,
     ) -> Result<Vec<Waiting>, StorageError> {
         let prefixes = [STUCK, FAILED, WORK].map(|prefix| format!("{prefix}{scope}"));
         let listed = try_join_all(prefixes.iter().map(|prefix| self.rows(prefix, most))).await?;
         let mut rows: Vec<Waiting> = listed.into_iter().flatten().collect();
-        let name = |row: &Waiting| (row.kind.clone(), row.key.clone(), row.reminder.clone());
+        let name = |row: &Waiting| (row.kind.clone(), row.key.clone(), row.timer.clone());
         let noted: BTreeSet<_> = rows.iter().filter(|it| it.from.is_none()).map(name).collect();
-        for page in reminded.chunks(PAGE) {
-            let late = page.iter().map(|(kind, key)| self.late_reminders(kind, key));
+        for page in with_timers.chunks(PAGE) {
+            let late = page.iter().map(|(kind, key)| self.late_timers(kind, key));
             let late = try_join_all(late).await?.into_iter().flatten();
             rows.extend(late.filter(|row| !noted.contains(&name(row))));
         }
@@ -193,7 +193,7 @@ impl EntityStore {
 }
 
 /// # Waiting work
-/// Inspect and resolve posts, reminders and starts that are late or have failed.
+/// Inspect and resolve posts, timers and starts that are late or have failed.
 impl Store {
     /// Returns up to `most` items of work that have failed, or are at least ten seconds late: failures first, and then
     /// the oldest first. Of the posts that wait between two entities, only the first one is returned.
@@ -201,16 +201,16 @@ impl Store {
     /// # Errors
     /// [`StorageError`] if the store cannot be read.
     pub async fn waiting(&self, most: usize) -> Result<Vec<Waiting>, StorageError> {
-        let (store, mut reminded) = (self.entity_store(), Vec::new());
+        let (store, mut with_timers) = (self.entity_store(), Vec::new());
         let late_ms = store.now_ms().saturating_sub(LATE.as_millis() as u64);
         for kind in self.kinds().await? {
             let keys = reminders::due_by(&*store.storage, &kind, late_ms, most).await?;
-            reminded.extend(keys.into_iter().map(|key| (kind.clone(), key)));
+            with_timers.extend(keys.into_iter().map(|key| (kind.clone(), key)));
         }
-        store.waiting("", &reminded, most).await
+        store.waiting("", &with_timers, most).await
     }
 
-    /// Returns the time until a post or a reminder is due. `None`: there is none. Reads the whole store, so it is for
+    /// Returns the time until a post or a timer is due. `None`: there is none. Reads the whole store, so it is for
     /// tests.
     ///
     /// # Errors
@@ -219,8 +219,8 @@ impl Store {
     pub async fn next_work(&self) -> Result<Option<Duration>, StorageError> {
         let store = self.entity_store();
         let due_ms = |entry: Entry| match entry.name.starts_with(RECORDS) {
-            true => opening::read(Some(entry)).ok()?.next_reminder(),
-            false => (entry.name.starts_with(WORK) && mail::is_letter(&entry.name)).then_some(0),
+            true => opening::read(Some(entry)).ok()?.next_due_ms(),
+            false => (entry.name.starts_with(WORK) && mail::is_post(&entry.name)).then_some(0),
         };
         let first = store.storage.entries().await?.into_iter().filter_map(due_ms).min();
         Ok(first.map(|due_ms| age(store.now_ms(), due_ms)))
@@ -240,7 +240,7 @@ impl Store {
         self.entity_store().waiting(&format!("{kind}/{}/", entity[0].1), &entity, most).await
     }
 
-    /// Posts a failed post again, or ends the pause of a reminder that has failed. The entity runs it within seconds.
+    /// Retries a failed post, or ends the pause of a timer that has failed. The entity runs it within seconds.
     /// Returns false if the work has changed since it was listed, and for other work, which hosts attempt by
     /// themselves.
     ///
@@ -248,9 +248,9 @@ impl Store {
     /// [`StorageError`] if the store cannot be written. Calling this again is safe.
     pub async fn retry(&self, work: &Waiting) -> Result<bool, StorageError> {
         let now_ms = self.entity_store().now_ms();
-        let changes = match (work.what, &work.posted) {
-            (Work::FailedPost, Some(posted)) => posted.retried(now_ms).into(),
-            (Work::Reminder | Work::Step, _) if work.removal.is_some() => {
+        let changes = match (work.what, &work.stored) {
+            (Work::FailedPost, Some(stored)) => stored.retried(now_ms).into(),
+            (Work::Timer | Work::Step, _) if work.removal.is_some() => {
                 order(work, Order::Retry, now_ms)
             }
             _ => return Ok(false),
@@ -258,7 +258,7 @@ impl Store {
         self.entity_store().storage.commit(changes).await
     }
 
-    /// Deletes a post, or lets an entity delete its reminder within seconds. A start is no longer listed or attempted
+    /// Deletes a post, or lets an entity delete its timer within seconds. A start is no longer listed or attempted
     /// until the entity is needed again. Returns false if the work has changed since it was listed.
     ///
     /// # Errors
@@ -268,19 +268,18 @@ impl Store {
             return self.entity_store().drop_timer(work).await;
         }
         let changes = match work.what {
-            Work::Reminder | Work::Step => {
-                order(work, Order::Discard, self.entity_store().now_ms())
-            }
+            Work::Timer | Work::Step => order(work, Order::Discard, self.entity_store().now_ms()),
             _ => work.removal.iter().cloned().collect(),
         };
         self.entity_store().storage.commit(changes).await
     }
 }
 
-/// Returns the changes that post an order about a reminder, and remove its note.
+/// Returns the changes that post an order about a timer, and remove its note.
 fn order(work: &Waiting, order: Order, now_ms: u64) -> Vec<Change> {
     let receiver = (&*work.kind, &*escape(&work.key));
-    let name = work.reminder.as_deref().unwrap_or_default();
-    let posted = order.letter(name, now_ms).post(receiver, now_ms, libproc::__private::fnv1a(name));
-    work.removal.iter().cloned().chain([posted]).collect()
+    let name = work.timer.as_deref().unwrap_or_default();
+    let stored =
+        order.new_post(name, now_ms).addition(receiver, now_ms, libproc::__private::fnv1a(name));
+    work.removal.iter().cloned().chain([stored]).collect()
 }

@@ -114,7 +114,7 @@ async fn count(store: &Store) -> Outcome {
 }
 
 fn row(work: &Waiting) -> Value {
-    let is_paused = matches!(work.what, Work::FailedPost | Work::Reminder | Work::Step);
+    let is_paused = matches!(work.what, Work::FailedPost | Work::Timer | Work::Step);
     json!({
         "id": work.id(), "kind": work.kind, "key": work.key, "what": work.what.to_string(), "name": work.name,
         "from": work.from, "age_ms": work.age.map(|age| age.as_millis() as u64), "attempts": work.attempts,

@@ -20,7 +20,7 @@ pub(crate) enum Fault {
     RepliesApart,
     /// A step has another idempotency key after its entity has moved.
     ChangingKeys,
-    /// A host of an earlier release takes a record with delayed posts, and drops what it does not know.
+    /// A host of an earlier release takes a record with timers, and drops what it does not know.
     FirstFormat,
     /// The order in which timers were set is not stored.
     NoTimings,

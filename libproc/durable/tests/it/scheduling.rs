@@ -1,4 +1,4 @@
-//! Delayed posts and steps, with a simulated clock.
+//! Timers and steps, with a simulated clock.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -104,7 +104,7 @@ async fn rung_after(test: &Test, time: Duration) -> Vec<String> {
 }
 
 #[test]
-fn delayed_posts_are_replaced_and_cancelled_by_name() {
+fn timers_are_replaced_and_cancelled_by_name() {
     clocks(&IsDown::default()).test(async |test| {
         let clock = test.get::<Clock>("a");
         for (name, text, days) in
@@ -179,7 +179,7 @@ fn result_of_a_step_follows_earlier_posts_which_can_cancel_it() {
 }
 
 #[test]
-fn too_many_delayed_posts_are_refused() {
+fn too_many_timers_are_refused() {
     clocks(&IsDown::default()).test(async |test| {
         let set = |name: u8| test.get::<Clock>("a").set(name.to_string(), "x".repeat(60_000), DAY);
         for name in [0, 1, 2, 3, 3] {

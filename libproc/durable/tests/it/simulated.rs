@@ -1,4 +1,4 @@
-//! Three hosts with replies, steps, delayed posts and watchers, while hosts crash, links fail and the store loses
+//! Three hosts with replies, steps, timers and watchers, while hosts crash, links fail and the store loses
 //! answers.
 
 use std::cell::{Cell, RefCell};
@@ -27,7 +27,7 @@ const KEYS: [&str; 3] = ["x", "y", "z"];
 /// Delay of the timers. Odd jobs are cancelled at about that time, and some others when their steps end.
 const DELAY: Duration = Duration::from_secs(4);
 
-/// Each job posts to another worker, starts a step, and sets a delayed post.
+/// Each job posts to another worker, starts a step, and sets a timer.
 #[derive(Debug, Default, Clone, PartialEq, Serialize, Deserialize)]
 struct Worker {
     jobs: BTreeMap<u32, Job>,
@@ -279,7 +279,7 @@ fn check(
         }
         require(keys == starts, "a step starts after its commit, and keeps its key");
         require(job.results == starts, "a step delivers one result");
-        require(job.alarms == starts && !job.was_early, "a delayed post arrives once, in time");
+        require(job.alarms == starts && !job.was_early, "a timer arrives once, in time");
     }
     violated
 }
@@ -297,7 +297,7 @@ fn planted_faults_are_found() {
         (Fault::ChangingKeys, "a step starts after its commit, and keeps its key"),
         (Fault::NoTimings, "timers run in order, after own posts and before later calls"),
         (Fault::LostNames, "no cancelled timer or result arrives"),
-        (Fault::FirstFormat, "a delayed post arrives once, in time"),
+        (Fault::FirstFormat, "a timer arrives once, in time"),
     ] {
         let is_found = (1..=8).any(|seed| violations(seed, Some(fault)).contains(property));
         assert!(is_found, "{fault:?}");

@@ -79,7 +79,7 @@ fn run(test: impl Future<Output = Result<(), Failure>>) {
 }
 
 #[test]
-fn entities_leave_a_small_host_and_keep_their_states_and_delayed_posts() {
+fn entities_leave_a_small_host_and_keep_their_states_and_timers() {
     run(async {
         tokio::time::pause();
         // Hosts follow the later clock, which on a busy machine would be the real one.

@@ -1,4 +1,4 @@
-//! Starts entities without a message: those that must always run, and those with a reminder that is
+//! Starts entities without a message: those that must always run, and those with a timer that is
 //! due.
 
 use std::time::Duration;
@@ -10,8 +10,8 @@ use tokio::time::Instant;
 use super::Host;
 use crate::reminders;
 
-/// Interval at which a host looks for entities with a reminder that is due.
-pub(super) const REMINDERS: Duration = Duration::from_secs(5);
+/// Interval at which a host looks for entities with a timer that is due.
+pub(super) const DUE_SEARCH: Duration = Duration::from_secs(5);
 /// Timeout for starting an entity that may belong to another host.
 const START: Duration = Duration::from_secs(5);
 
@@ -54,8 +54,8 @@ impl Host {
         }
     }
 
-    /// Starts the entities of this host with a reminder that is due, from the position `after` in the index.
-    pub(super) fn start_reminded(&mut self, after: String, ctx: &mut Context<Self>) {
+    /// Starts the entities of this host with a timer that is due, from the position `after` in the index.
+    pub(super) fn start_due(&mut self, after: String, ctx: &mut Context<Self>) {
         let (entity_store, kind) = (self.entity_store.clone(), self.kind.name);
         let is_own = self.placement.owned_by(ctx.node().address());
         let due = async move {
@@ -64,19 +64,17 @@ impl Host {
         };
         ctx.defer_movable(due, |host, due, ctx| {
             let (mut keys, next) = due.unwrap_or_else(|error| {
-                tracing::debug!(%error, "cannot read reminders, retrying");
+                tracing::debug!(%error, "cannot read timers, retrying");
                 Default::default()
             });
             // An entity that is running here has its own timer.
             keys.retain(|key| !host.entities.contains_key(key));
             let started = join_all(keys.into_iter().map(|key| host.starting(key, ctx)));
             match next {
-                Some(next) => {
-                    ctx.defer_movable(started, |host, _, ctx| host.start_reminded(next, ctx))
-                }
+                Some(next) => ctx.defer_movable(started, |host, _, ctx| host.start_due(next, ctx)),
                 None => {
                     ctx.defer_movable(started, |_, _, _| {});
-                    ctx.after(REMINDERS, |host, ctx| host.start_reminded(String::new(), ctx));
+                    ctx.after(DUE_SEARCH, |host, ctx| host.start_due(String::new(), ctx));
                 }
             }
         });

@@ -1,4 +1,4 @@
-//! Finds the work in the store that no running entity is responsible for: mail, unfinished entities, failed starts,
+//! Finds the work in the store that no running entity is responsible for: posts, unfinished entities, failed starts,
 //! and replies that have expired.
 
 use std::time::Duration;
@@ -27,7 +27,7 @@ pub(super) const SWEEP: Duration = Duration::from_secs(60);
 const NEXT_SWEPT: Duration = Duration::from_secs(1);
 
 impl Host {
-    /// Starts the entities that have mail or are unfinished, from the position `after`.
+    /// Starts the entities that have posts or are unfinished, from the position `after`.
     pub(super) fn find_work(&mut self, after: &str, ctx: &mut Context<Self>) {
         if self.closing.has_begun() || !self.kind.is_stored {
             return;
@@ -39,8 +39,8 @@ impl Host {
                 tracing::debug!(%error, "cannot list the work of entities, retrying");
                 Vec::new()
             });
-            for (key, has_mail) in mail::keys_with_work(&names) {
-                host.resume(key, has_mail, ctx);
+            for (key, has_posts) in mail::keys_with_work(&names) {
+                host.resume(key, has_posts, ctx);
             }
             let (pause, after) = match names.get(PAGE - 1) {
                 Some(last) => (NEXT_PAGE, mail::after_key(host.kind.name, mail::key_of(last))),
@@ -50,13 +50,13 @@ impl Host {
         });
     }
 
-    fn resume(&self, key: &str, has_mail: bool, ctx: &mut Context<Self>) {
+    fn resume(&self, key: &str, has_posts: bool, ctx: &mut Context<Self>) {
         let order = rendezvous::order(key, self.placement.hosts().iter().copied());
         let own = ctx.node().address();
         if !order.iter().take(SEARCHERS).any(|host| *host == own) {
             return;
         }
-        if has_mail {
+        if has_posts {
             let router = self.entity_store.router(ctx.node(), self.kind.name);
             ctx.defer_movable(posting::wake(router, key.to_owned()), |_, (), _| {});
         } else if !self.entities.contains_key(key) {
@@ -64,7 +64,7 @@ impl Host {
         }
     }
 
-    /// Notifies an entity of this host's kind that it has mail, wherever it runs. One that runs here needs no ask.
+    /// Notifies an entity of this host's kind that it has posts, wherever it runs. One that runs here needs no ask.
     pub(crate) fn notify(host: &Local<Host>, key: String) {
         host.run(move |host, ctx| {
             if !host.wake(&key) {
@@ -74,7 +74,7 @@ impl Host {
         });
     }
 
-    /// Notifies an entity that it has mail. Returns false if this host does not run it.
+    /// Notifies an entity that it has posts. Returns false if this host does not run it.
     fn wake(&mut self, key: &str) -> bool {
         let Some(Entity::Running(running)) = self.entities.get_mut(key) else {
             return false;
@@ -84,16 +84,16 @@ impl Host {
         true
     }
 
-    /// Starts an entity again that has ended, if it has left letters behind.
-    pub(super) fn wake_for_remaining_mail(&self, key: String, ctx: &mut Context<Self>) {
+    /// Starts an entity again that has ended, if it has left posts behind.
+    pub(super) fn wake_for_remaining_posts(&self, key: String, ctx: &mut Context<Self>) {
         if self.closing.has_begun() {
             return;
         }
-        let prefix = mail::letters_to(self.kind.name, &key);
-        let letters = self.entity_store.storage.names_after(&prefix, "", 1);
+        let prefix = mail::posts_to(self.kind.name, &key);
+        let posts = self.entity_store.storage.names_after(&prefix, "", 1);
         let router = self.entity_store.router(ctx.node(), self.kind.name);
         let woken = async move {
-            if letters.await.is_ok_and(|letters| !letters.is_empty()) {
+            if posts.await.is_ok_and(|posts| !posts.is_empty()) {
                 posting::wake(router, key).await;
             }
         };

@@ -1,4 +1,4 @@
-//! The variables that follow from a record, and change in the same commit: the entry in the index of reminders, and the
+//! The variables that follow from a record, and change in the same commit: the entry in the index of timers, and the
 //! JSON copy of the state.
 
 use state::{Change, Version};
@@ -16,7 +16,7 @@ impl Journal {
             self.add(Change::Expunge { name: self.names.json(), expected });
         }
         self.record.json_at = self.record.json_at.filter(|_| self.stored.json.is_some());
-        let lacks_entry = self.stored.due.is_none() && self.record.next_reminder().is_some();
+        let lacks_entry = self.stored.due.is_none() && self.record.next_due_ms().is_some();
         self.length += u64::from(lacks_entry || has_json && self.is_json_outdated());
     }
 
@@ -39,7 +39,7 @@ impl Journal {
 
     /// Returns [`Write::earlier_index`](super::Write::earlier_index).
     pub(super) fn update_earlier_index(&mut self, level: Level) -> Option<Option<u64>> {
-        let next = if level == Level::One { self.record.next_reminder() } else { None };
+        let next = if level == Level::One { self.record.next_due_ms() } else { None };
         (std::mem::replace(&mut self.earlier_due_ms, next) != next).then_some(next)
     }
 
@@ -50,7 +50,7 @@ impl Journal {
         stored: &mut Stored,
         changes: &mut Vec<Change>,
     ) {
-        let next = self.record.next_reminder().filter(|_| level > Level::One);
+        let next = self.record.next_due_ms().filter(|_| level > Level::One);
         if stored.due.map(|(time_ms, _)| time_ms) != next {
             let name = |time_ms| self.names.due(time_ms);
             changes.extend(

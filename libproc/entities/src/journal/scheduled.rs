@@ -1,7 +1,7 @@
-//! Delayed posts and steps in the journal. Each has a reminder with its name, which says when it is due.
+//! Timers in the journal: their actions, their order and their attempts.
 
 use super::Journal;
-use crate::scheduled::{Scheduled, Task};
+use crate::scheduled::{Task, TimerAction};
 use crate::timing::{self, Delay, Timing};
 
 /// A timer that was due when it was listed. Sorts by time, and then by creation.
@@ -15,34 +15,34 @@ pub(crate) struct DueTimer {
 }
 
 impl Journal {
-    pub(crate) fn scheduled(&self, name: &str) -> Option<&Scheduled> {
-        self.record.scheduled.get(name)
+    pub(crate) fn action_of(&self, name: &str) -> Option<&TimerAction> {
+        self.record.actions.get(name)
     }
 
-    /// Returns the size of all delayed posts and steps in bytes, without those for which `is_replaced` returns true.
-    pub(crate) fn scheduled_bytes(&self, is_replaced: impl Fn(&str) -> bool) -> usize {
+    /// Returns the size of all timers and steps in bytes, without those for which `is_replaced` returns true.
+    pub(crate) fn action_bytes(&self, is_replaced: impl Fn(&str) -> bool) -> usize {
         // The result of a step may have any size, and is only stored until its method runs.
-        let is_leaving = |name: &str, scheduled: &Scheduled| {
-            matches!(scheduled.task, Task::Post { .. })
+        let is_leaving = |name: &str, action: &TimerAction| {
+            matches!(action.task, Task::Post { .. })
                 && self.record.timings.get(name).is_some_and(|it| it.delay.length_ms == 0)
         };
-        let all = self.record.scheduled.iter();
+        let all = self.record.actions.iter();
         let kept = all.filter(|(name, it)| !is_replaced(name) && !is_leaving(name, it));
-        kept.map(|(name, scheduled)| name.len() + scheduled.size()).sum()
+        kept.map(|(name, action)| name.len() + action.size()).sum()
     }
 
-    /// Sets a delayed post or a step. `None` removes it.
-    pub(crate) fn schedule(&mut self, name: &str, scheduled: Option<(Scheduled, Delay)>) {
-        let (scheduled, delay) = scheduled.unzip();
-        let is_set = scheduled.is_some();
-        let before = match scheduled {
-            Some(scheduled) => self.record.scheduled.insert(name.to_owned(), scheduled),
-            None => self.record.scheduled.remove(name),
+    /// Sets a timer or a step. `None` removes it.
+    pub(crate) fn set_action(&mut self, name: &str, action: Option<(TimerAction, Delay)>) {
+        let (action, delay) = action.unzip();
+        let is_set = action.is_some();
+        let before = match action {
+            Some(action) => self.record.actions.insert(name.to_owned(), action),
+            None => self.record.actions.remove(name),
         };
         if is_set || before.is_some() {
             self.length += 1;
-            self.begun.scheduled.push((name.to_owned(), before));
-            self.remind(name, delay);
+            self.begun.actions.push((name.to_owned(), before));
+            self.set_timer(name, delay);
         }
     }
 
@@ -53,7 +53,7 @@ impl Journal {
 
     /// Returns true if the record describes more timers than it has due times.
     pub(crate) fn lacks_due_time(&self) -> bool {
-        self.record.scheduled.len().max(self.record.timings.len()) > self.record.reminders.len()
+        self.record.actions.len().max(self.record.timings.len()) > self.record.timers.len()
     }
 
     fn sequence_of(&self, name: &str) -> u64 {
@@ -62,7 +62,7 @@ impl Journal {
 
     /// Returns the timers that are due, in the order in which they run.
     pub(crate) fn due_timers(&self, now_ms: u64) -> Vec<DueTimer> {
-        let due = self.record.reminders.iter().filter(|(_, due_ms)| **due_ms <= now_ms);
+        let due = self.record.timers.iter().filter(|(_, due_ms)| **due_ms <= now_ms);
         let timer = |(name, &due_ms): (&String, &u64)| DueTimer {
             due_ms,
             sequence: self.sequence_of(name),
@@ -76,13 +76,13 @@ impl Journal {
 
     /// Returns false if a timer was cancelled or replaced since it was listed.
     pub(crate) fn is_current(&self, timer: &DueTimer) -> bool {
-        self.record.reminders.contains_key(&timer.name)
+        self.record.timers.contains_key(&timer.name)
             && self.sequence_of(&timer.name) == timer.sequence
     }
 
     /// Returns the number of attempts that was passed to [`attempt_again`](Journal::attempt_again).
     pub(crate) fn failures_of(&self, name: &str) -> u32 {
-        self.record.panics.get(name).copied().unwrap_or(0)
+        self.record.failures.get(name).copied().unwrap_or(0)
     }
 
     /// Returns [`Timing::attempts`].
@@ -102,17 +102,17 @@ impl Journal {
 
     /// See [`timing::follow_clock`]. Call it between handlers.
     pub(crate) fn follow_clock(&mut self, now_ms: u64, uncorrected_ms: Option<u64>) -> bool {
-        let (due, timings) = (&mut self.record.reminders, &self.record.timings);
+        let (due, timings) = (&mut self.record.timers, &self.record.timings);
         let has_changed = timing::follow_clock(due, timings, now_ms, uncorrected_ms);
         self.length += u64::from(has_changed);
         has_changed
     }
 
-    pub(super) fn undo_scheduled(&mut self) {
-        while let Some((name, before)) = self.begun.scheduled.pop() {
+    pub(super) fn undo_actions(&mut self) {
+        while let Some((name, before)) = self.begun.actions.pop() {
             match before {
-                Some(scheduled) => self.record.scheduled.insert(name, scheduled),
-                None => self.record.scheduled.remove(&name),
+                Some(action) => self.record.actions.insert(name, action),
+                None => self.record.actions.remove(&name),
             };
         }
     }

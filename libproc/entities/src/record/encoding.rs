@@ -177,12 +177,12 @@ impl Record {
             schema,
             archives,
             archived,
-            reminders,
+            timers,
             replies,
             batches_until_ms,
-            panics,
+            failures,
             raised_at,
-            scheduled,
+            actions,
             timings,
             json_at,
             format,
@@ -190,15 +190,15 @@ impl Record {
         let of_events: usize = events.iter().map(|event| event.len() + 2).sum();
         let of_replies: usize = replies.iter().map(capacity_for).sum();
         let mut to = Encoder::new(RECORD_BYTES + schema.len() + of_events + of_replies);
-        if *version > 0 || *archives > 0 || !reminders.is_empty() {
+        if *version > 0 || *archives > 0 || !timers.is_empty() {
             to.fields(1);
             to.field(b"later"); // see `Later`
         }
         let optional = [
             !replies.is_empty(),
-            !panics.is_empty(),
+            !failures.is_empty(),
             raised_at.is_some(),
-            !scheduled.is_empty(),
+            !actions.is_empty(),
             !timings.is_empty(),
             json_at.is_some(),
         ];
@@ -212,20 +212,20 @@ impl Record {
         to.field(b"schema").bytes(schema);
         to.field(b"archives").number((*archives).into());
         to.field(b"archived").number(*archived);
-        to.field(b"reminders").value(reminders);
+        to.field(b"reminders").value(timers);
         if !replies.is_empty() {
             to.field(b"replies").list(replies.len());
             replies.iter().for_each(|replied| to.reply(replied));
         }
         to.field(b"batches_until_ms").number(*batches_until_ms);
-        if !panics.is_empty() {
-            to.field(b"panics").value(panics);
+        if !failures.is_empty() {
+            to.field(b"panics").value(failures);
         }
         if let Some(raised_at) = raised_at {
             to.field(b"raised_at").number(*raised_at);
         }
-        if !scheduled.is_empty() {
-            to.field(b"scheduled").value(scheduled);
+        if !actions.is_empty() {
+            to.field(b"scheduled").value(actions);
         }
         if !timings.is_empty() {
             to.field(b"timings").value(timings);
@@ -246,7 +246,7 @@ mod tests {
     use super::*;
     use crate::fingerprint::Fingerprint;
     use crate::record::{Later, encode};
-    use crate::scheduled::{Scheduled, Task};
+    use crate::scheduled::{Task, TimerAction};
 
     /// Numbers and lengths on both sides of each change of their markers.
     const NUMBERS: [u64; 10] =
@@ -290,7 +290,7 @@ mod tests {
             let record = Record { owner: Some(owner), ..Record::default() };
             assert_eq!(record.to_bytes(), encode(&record), "{record:?}");
         }
-        let step = Scheduled {
+        let step = TimerAction {
             task: Task::Step { idempotency_key: "key".to_owned() },
             message: "charge".to_owned(),
             body: ByteBuf::from([0x80]),
@@ -310,12 +310,12 @@ mod tests {
                 schema: ByteBuf::from([5]),
                 archives: 6 * u32::from(has(2)),
                 archived: 7,
-                reminders: has(3).then(|| ("a".to_owned(), 8)).into_iter().collect(),
+                timers: has(3).then(|| ("a".to_owned(), 8)).into_iter().collect(),
                 replies: replies().into_iter().take(2 * usize::from(has(4))).collect(),
                 batches_until_ms: 9,
-                panics: has(5).then(|| ("a".to_owned(), 10)).into_iter().collect(),
+                failures: has(5).then(|| ("a".to_owned(), 10)).into_iter().collect(),
                 raised_at: has(6).then_some(11),
-                scheduled: has(7).then(|| ("a".to_owned(), step.clone())).into_iter().collect(),
+                actions: has(7).then(|| ("a".to_owned(), step.clone())).into_iter().collect(),
                 timings: has(7)
                     .then(|| ("a".to_owned(), (1, 2, 3, 4).into()))
                     .into_iter()

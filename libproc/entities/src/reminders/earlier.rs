@@ -1,7 +1,7 @@
-//! The index of reminders in a store of [level](crate::Level) 1: 64 maps `reminders/KIND/NUMBER` for each kind. At
+//! The index of timers in a store of [level](crate::Level) 1: 64 maps `reminders/KIND/NUMBER` for each kind. At
 //! higher levels, their entries are removed when they have been due, and a map when it is empty.
 //!
-//! An entry is added before its reminder is stored, and may have an earlier time than the record, never a later one.
+//! An entry is added before its timer is stored, and may have an earlier time than the record, never a later one.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,7 +29,7 @@ fn map_of(entry: &Entry) -> Result<Map, StorageError> {
     decode(&entry.value).map_err(|_| StorageError::Damaged(entry.name.clone()))
 }
 
-/// Makes the entry of an entity no later than this time. Called before the reminder is stored.
+/// Makes the entry of an entity no later than this time. Called before the timer is stored.
 pub(crate) async fn announce(
     storage: &dyn Storage,
     entity: (&str, &str),
@@ -110,9 +110,9 @@ pub(super) async fn due(
     Ok(keys)
 }
 
-/// Returns true if an entity has a reminder that the current index lacks. The entity adds it when it starts.
+/// Returns true if an entity has a timer that the current index lacks. The entity adds it when it starts.
 async fn is_needed(storage: &dyn Storage, names: &Names) -> Result<bool, StorageError> {
-    match opening::read(storage.get(&names.record).await?)?.next_reminder() {
+    match opening::read(storage.get(&names.record).await?)?.next_due_ms() {
         Some(time_ms) => Ok(storage.get(&names.due(time_ms)).await?.is_none()),
         None => Ok(false),
     }

@@ -21,7 +21,7 @@ use libproc::protocol;
 use serde::{Deserialize, Serialize};
 use state::{Change, Entry, Version};
 
-pub(crate) use quota::{MAIL_PART, with_reserve};
+pub(crate) use quota::{POSTS_PART, with_reserve};
 pub(crate) use remote::Remote;
 pub(crate) use server::serve;
 

@@ -6,10 +6,10 @@
 //! | --- | --- |
 //! | does not grow, or changes only leases | none |
 //! | takes over or deletes a stored entity | 110 % |
-//! | handles mail, or starts an entity that has stored nothing | 109 % |
+//! | handles posts, or starts an entity that has stored nothing | 109 % |
 //! | any other | 100 % |
 //!
-//! The same percentages apply to the part of the store that mail may take.
+//! The same percentages apply to the part of the store that posts may take.
 
 use std::borrow::Borrow;
 
@@ -17,12 +17,12 @@ use state::{Change, Entry};
 
 use crate::admin::Usage;
 use crate::lease::LEASES;
-use crate::loading::MAIL;
-use crate::mail::is_letter;
+use crate::loading::POSTS;
+use crate::mail::is_post;
 use crate::record::{RECORDS, Record};
 
-/// Mail may take the size of the store divided by this number.
-pub(crate) const MAIL_PART: u64 = 4;
+/// Posts may take the size of the store divided by this number.
+pub(crate) const POSTS_PART: u64 = 4;
 /// Percentages of the limit: see the module.
 const SHRINKING: u64 = 110;
 const CONTINUING: u64 = 109;
@@ -32,11 +32,11 @@ pub(crate) fn with_reserve(limit: u64) -> u64 {
     limit * SHRINKING / 100
 }
 
-/// Change of the size of all variables, and of the mail among them, in bytes.
+/// Change of the size of all variables, and of the posts among them, in bytes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Growth {
     all: i64,
-    mail: i64,
+    posts: i64,
 }
 
 /// The accounting of a leader.
@@ -44,16 +44,16 @@ pub(super) struct Growth {
 pub(super) struct Quota {
     /// In bytes. `None`: no limit.
     limit: Option<u64>,
-    /// Size of the stored mail in bytes.
-    mail: u64,
+    /// Size of the stored posts in bytes.
+    posts: u64,
     /// Number of commits in progress, and the growth of those that grow.
     commits: usize,
     reserved: Growth,
 }
 
 impl Quota {
-    pub(super) fn new(limit: Option<u64>, mail: u64) -> Quota {
-        Quota { limit, mail, commits: 0, reserved: Growth::default() }
+    pub(super) fn new(limit: Option<u64>, posts: u64) -> Quota {
+        Quota { limit, posts, commits: 0, reserved: Growth::default() }
     }
 
     /// Reserves room for a commit, or returns `None` if it does not fit. `bytes` is the size of the store, and `stored`
@@ -66,7 +66,7 @@ impl Quota {
     ) -> Option<Growth> {
         let (mut growth, mut is_current) = (Growth::default(), true);
         for change in changes {
-            let is_mail = MAIL.iter().any(|prefix| change.name().starts_with(prefix));
+            let is_mail = POSTS.iter().any(|prefix| change.name().starts_with(prefix));
             if self.limit.is_none() && !is_mail {
                 continue;
             }
@@ -82,18 +82,18 @@ impl Quota {
             is_current &= is_expected;
             growth.all += more;
             if is_mail {
-                growth.mail += more;
+                growth.posts += more;
             }
         }
         let fits = |limit: u64, percent: u64| {
             let within = |now: u64, reserved: i64, more: i64, limit: u64| {
                 more <= 0 || now.saturating_add_signed(reserved + more) <= limit * percent / 100
             };
-            let posts = changes
-                .iter()
-                .any(|change| change.expected().is_none() && is_letter(change.name()));
+            let posts =
+                changes.iter().any(|change| change.expected().is_none() && is_post(change.name()));
             within(bytes, self.reserved.all, growth.all, limit)
-                && (!posts || within(self.mail, self.reserved.mail, growth.mail, limit / MAIL_PART))
+                && (!posts
+                    || within(self.posts, self.reserved.posts, growth.posts, limit / POSTS_PART))
         };
         let is_lease = |change: &Change| change.name().starts_with(LEASES);
         // An outdated commit fails anyway, and its sender must learn that reason.
@@ -106,7 +106,7 @@ impl Quota {
         }
         self.commits += 1;
         self.reserved.all += growth.all.max(0);
-        self.reserved.mail += growth.mail.max(0);
+        self.reserved.posts += growth.posts.max(0);
         Some(growth)
     }
 
@@ -114,9 +114,9 @@ impl Quota {
     pub(super) fn settle(&mut self, growth: Growth, is_applied: bool) {
         self.commits -= 1;
         self.reserved.all -= growth.all.max(0);
-        self.reserved.mail -= growth.mail.max(0);
+        self.reserved.posts -= growth.posts.max(0);
         if is_applied {
-            self.mail = self.mail.saturating_add_signed(growth.mail);
+            self.posts = self.posts.saturating_add_signed(growth.posts);
         }
     }
 
@@ -126,7 +126,7 @@ impl Quota {
     }
 
     pub(super) fn usage(&self, bytes: u64) -> Usage {
-        Usage { bytes, limit: self.limit, mail_bytes: self.mail }
+        Usage { bytes, limit: self.limit, mail_bytes: self.posts }
     }
 }
 
@@ -141,7 +141,7 @@ fn percent_for<E: Borrow<Entry>>(changes: &[Change], stored: impl Fn(&str) -> Op
             Some(_) => 100,
         },
         Change::Check { .. } => 100,
-        _ if change.expected().is_some() && is_letter(change.name()) => CONTINUING,
+        _ if change.expected().is_some() && is_post(change.name()) => CONTINUING,
         Change::Set { .. } | Change::Expunge { .. } => 100,
     };
     changes.iter().map(percent).max().unwrap_or(100)
@@ -155,7 +155,7 @@ mod tests {
     use crate::record::set;
 
     const LIMIT: u64 = 100_000;
-    const LETTER: &str = "work/cart/a/mail/1/1/1";
+    const POST: &str = "work/cart/a/mail/1/1/1";
 
     fn record(epoch: u64, bytes: usize) -> Vec<u8> {
         let events = vec![vec![0; bytes].into()];
@@ -168,7 +168,7 @@ mod tests {
         let stored = |name: &str| {
             let value = match name {
                 "entities/cart/a" => record(1, 50),
-                LETTER => vec![0; 10],
+                POST => vec![0; 10],
                 _ => return None,
             };
             Some(Entry { name: name.to_owned(), version, value: value.into() })
@@ -185,7 +185,7 @@ mod tests {
             (vec![write(1, 200)], 99_000),
             (vec![write(1, 50), new("work/cart/b/mail/1/1/1")], 99_000),
             (vec![write(1, 200), new("leases/1")], 99_000),
-            (vec![write(1, 200), remove(LETTER)], 108_000),
+            (vec![write(1, 200), remove(POST)], 108_000),
             (vec![new("entities/cart/b")], 108_000),
             (vec![write(2, 200)], 109_000),
             (vec![remove("entities/cart/a"), new("replies/cart/a/1")], 109_000),
@@ -206,14 +206,14 @@ mod tests {
     fn commits_in_progress_count_and_mail_has_a_quarter() {
         let new = |name| [set(name, Version::fresh(), vec![0; 10_000], None)];
         let (mut quota, none) = (Quota::new(Some(LIMIT), 0), |_: &str| None::<Entry>);
-        let [first, second] = [(); 2].map(|()| quota.admit(0, &new(LETTER), none).unwrap());
-        assert_eq!(quota.admit(0, &new(LETTER), none), None);
+        let [first, second] = [(); 2].map(|()| quota.admit(0, &new(POST), none).unwrap());
+        assert_eq!(quota.admit(0, &new(POST), none), None);
         assert_eq!(quota.admit(75_000, &new("snapshots/cart/a"), none), None);
         quota.settle(first, true);
         quota.settle(second, false);
         assert!(quota.is_idle());
-        assert_eq!(quota.usage(0).mail_bytes, 10_000 + 64 + LETTER.len() as u64);
-        assert!(quota.admit(0, &new(LETTER), none).is_some());
+        assert_eq!(quota.usage(0).mail_bytes, 10_000 + 64 + POST.len() as u64);
+        assert!(quota.admit(0, &new(POST), none).is_some());
         assert!(quota.admit(0, &new("snapshots/cart/a"), none).is_some());
     }
 }

@@ -24,7 +24,7 @@ use super::{
 };
 use crate::lease::{self, LEASES};
 use crate::level::{self, LEVEL};
-use crate::loading::{self, MAIL, NotEmpty};
+use crate::loading::{self, NotEmpty, POSTS};
 use crate::record::{decode, encode};
 
 /// Pause before a replica that did not respond is asked again.
@@ -134,19 +134,19 @@ impl Server {
         let (storage, turn) = (self.storage.clone(), self.turn);
         let started = async move {
             storage.start().await?;
-            let mut mail = 0;
-            for prefix in MAIL {
-                mail += storage.entries_of(prefix).await?.iter().map(Entry::weight).sum::<u64>();
+            let mut posts = 0;
+            for prefix in POSTS {
+                posts += storage.entries_of(prefix).await?.iter().map(Entry::weight).sum::<u64>();
             }
-            Ok::<u64, StorageError>(mail)
+            Ok::<u64, StorageError>(posts)
         };
         ctx.defer(started, move |server, started, ctx| {
             if server.turn != turn {
                 return; // lost the leadership meanwhile
             }
             match started {
-                Ok(mail) => {
-                    server.quota = Quota::new(server.limit, mail);
+                Ok(posts) => {
+                    server.quota = Quota::new(server.limit, posts);
                     let stage = server.storage.cached(loading::STAGE);
                     server.enter(match loading::is_blank(stage.as_ref(), server.limit.is_some()) {
                         true => Phase::Blank,
@@ -509,7 +509,7 @@ impl Handler<Load> for Server {
             loading::load_in_parts(&storage, entries, needs_creation).await
         };
         ctx.defer(loaded, move |server, loaded, ctx| {
-            server.start_again(turn, ctx); // finds the new phase, and counts the mail
+            server.start_again(turn, ctx); // finds the new phase, and counts the posts
             answer.send(loaded.map_err(|error| server.failed(error, turn, ctx)));
         });
         later

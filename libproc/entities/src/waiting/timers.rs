@@ -7,7 +7,7 @@ use crate::check::Kinds;
 use crate::key::escape;
 use crate::opening::{self, EntityStore};
 use crate::record::{FORMAT, Names, RECORDS, set};
-use crate::scheduled::{Scheduled, Task};
+use crate::scheduled::{Task, TimerAction};
 use crate::store::Store;
 use crate::{mail, reminders};
 
@@ -24,7 +24,7 @@ impl Store {
     pub async fn timers_for(&self, kind: &str, method: &str) -> Result<Vec<Waiting>, StorageError> {
         let message = method.replace('_', "");
         let is_method = |of: &str, name: &str| of == kind && name.eq_ignore_ascii_case(&message);
-        let select = |row: Waiting, timer: &Scheduled| {
+        let select = |row: Waiting, timer: &TimerAction| {
             let receiver = match timer.task {
                 Task::Post { kind, .. } => kind,
                 Task::Step { .. } => &row.kind,
@@ -41,7 +41,7 @@ impl Store {
     /// # Errors
     /// [`StorageError`] if the store cannot be read.
     pub async fn unreadable_timers(&self, kinds: &Kinds) -> Result<Vec<Waiting>, StorageError> {
-        let select = |row: Waiting, timer: &Scheduled| {
+        let select = |row: Waiting, timer: &TimerAction| {
             Some(Waiting { error: Some(kinds.unreadable_timer(&row.kind, timer)?), ..row })
         };
         self.entity_store().timers(select).await
@@ -51,7 +51,7 @@ impl Store {
 impl EntityStore {
     async fn timers(
         &self,
-        select: impl Fn(Waiting, &Scheduled) -> Option<Waiting>,
+        select: impl Fn(Waiting, &TimerAction) -> Option<Waiting>,
     ) -> Result<Vec<Waiting>, StorageError> {
         let (mut rows, mut next) = (Vec::new(), Some(String::new()));
         while let Some(after) = next {
@@ -60,15 +60,15 @@ impl EntityStore {
                 let variable = entry.name.clone();
                 // The check reports damaged records.
                 let Ok(record) = opening::read(Some(entry)) else { continue };
-                for (name, timer) in record.scheduled {
+                for (name, timer) in record.actions {
                     let what = if matches!(timer.task, Task::Step { .. }) {
                         Work::Step
                     } else {
-                        Work::Reminder
+                        Work::Timer
                     };
                     let row = Waiting::new(mail::entity_of(&variable), what, timer.message.clone());
-                    let attempts = record.panics.get(&name).copied().unwrap_or(0);
-                    let row = select(Waiting { reminder: Some(name), attempts, ..row }, &timer);
+                    let attempts = record.failures.get(&name).copied().unwrap_or(0);
+                    let row = select(Waiting { timer: Some(name), attempts, ..row }, &timer);
                     rows.extend(row.map(|row| Waiting { pending: Some(timer), ..row }));
                 }
             }
@@ -86,20 +86,20 @@ impl EntityStore {
             let found = self.storage.get(&names.record).await?;
             let was = found.as_ref().map(|entry| entry.version);
             let mut record = opening::read(found)?;
-            if record.format > FORMAT || record.scheduled.remove(name) != row.pending {
+            if record.format > FORMAT || record.actions.remove(name) != row.pending {
                 break;
             }
-            let before_ms = record.next_reminder();
-            record.reminders.remove(name);
+            let before_ms = record.next_due_ms();
+            record.timers.remove(name);
             record.timings.remove(name);
-            record.panics.remove(name);
+            record.failures.remove(name);
             let mut changes = vec![set(&names.record, Version::fresh(), record.to_bytes(), was)];
-            if let Some(before_ms) = before_ms.filter(|it| Some(*it) != record.next_reminder()) {
+            if let Some(before_ms) = before_ms.filter(|it| Some(*it) != record.next_due_ms()) {
                 let entry = self.storage.get(&names.due(before_ms)).await?;
                 changes.extend(
                     entry.map(|it| Change::Expunge { name: it.name, expected: it.version }),
                 );
-                changes.extend(record.next_reminder().map(|next_ms| {
+                changes.extend(record.next_due_ms().map(|next_ms| {
                     set(&names.due(next_ms), Version::fresh(), reminders::value_for(&record), None)
                 }));
             }

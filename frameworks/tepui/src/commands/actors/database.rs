@@ -123,7 +123,7 @@ pub(super) fn warnings(report: &Report) -> Vec<String> {
     };
     let blocked = age.map(|age| {
         format!(
-            "a transaction has been open for {age}, and blocks vacuum, so posts and reminders get slower: find it in \
+            "a transaction has been open for {age}, and blocks vacuum, so posts and timers get slower: find it in \
              pg_stat_activity. A backup is such a transaction"
         )
     });

@@ -31,7 +31,7 @@ Examples:
   tepui actors deploy target/release/bank -p 8000    # runs its entities on the cluster, or upgrades them
   tepui actors ask bank account/ada Deposit '{\"amount\": 100}'
   tepui actors show bank account/ada                 # the state of an entity
-  tepui actors show bank --waiting                   # posts and reminders that are late or have failed
+  tepui actors show bank --waiting                   # posts and timers that are late or have failed
   tepui actors backup bank bank.backup
   tepui example primes --power=10                    # a program with ten thousand actors
   tepui actors list                                  # in another terminal: programs and their hosts

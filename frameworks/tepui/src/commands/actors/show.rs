@@ -66,14 +66,14 @@ pub(super) struct ShowArgs {
     /// Show the deployed program, even if one of this name is running
     #[arg(long)]
     deployed: bool,
-    /// List the posts, reminders and starts of entities that have failed, or are ten seconds late
+    /// List the posts, timers and starts of entities that have failed, or are ten seconds late
     #[arg(long)]
     waiting: bool,
     /// List the pending timers and steps that need this method. With --drop, delete them
     #[arg(long, value_name = "KIND/METHOD", value_parser = gateway::entity)]
     #[arg(conflicts_with_all = ["entity", "from", "waiting", "retry"])]
     timers: Option<EntityName>,
-    /// Post the failed posts again. With --waiting, also run failed reminders now
+    /// Post the failed posts again. With --waiting, also run failed timers now
     #[arg(long, conflicts_with_all = ["drop", "json"])]
     retry: bool,
     /// Delete the failed posts. With --waiting, delete all listed work that has failed, or all of one entity

@@ -139,7 +139,7 @@ async fn all_rows(store: &Store, entity: Option<&EntityName>) -> Result<Vec<Wait
     Ok(rows)
 }
 
-/// Runs failed posts and reminders again.
+/// Runs failed posts and timers again.
 pub(super) async fn retry(store: &Store, entity: Option<&EntityName>) -> Result<()> {
     let is_paused = |work: &Waiting| {
         work.error.is_some() && !matches!(work.what, Work::Post | Work::Start | Work::Other)
