@@ -2,23 +2,23 @@
 //! entities.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use libproc::text::Chain;
 use libproc::{Pid, Upid};
 use replog::{Consent, Log, ReplicaStatus, Status, Verdict};
-use serde::{Deserialize, Serialize};
 use state::StorageError;
 use tokio::time::timeout;
 
+use crate::admin_error::AdminError;
 use crate::key::{escape, escaped_prefixes, unescape};
-use crate::level::{Level, is_marker};
+use crate::level::is_marker;
 use crate::loading::{self, NotEmpty, POSTS, STAGE};
 use crate::record::{Names, RECORDS};
-use crate::served::{self, POSTS_PART};
-use crate::store::{LOG, Store};
+use crate::served::{self, LOG};
+use crate::store::Store;
+use crate::usage::Usage;
 
 /// Time for which [`Store::condition`] waits for a leader.
 const LEADER: Duration = Duration::from_secs(3);
@@ -26,31 +26,8 @@ const LEADER: Duration = Duration::from_secs(3);
 const STATUS: Duration = Duration::from_secs(1);
 /// Timeout of [`Store::recover`], which asks the other replicas for their status.
 const RECOVER: Duration = Duration::from_secs(30);
-/// Percentage of a limit from which a store is nearly full.
-const NEARLY_FULL: u64 = 80;
 /// Maximum number of keys that are listed at once.
 const KEYS_MAX: usize = 10_000;
-
-/// The size of a store.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Usage {
-    /// Size of everything that is stored, in bytes.
-    pub bytes: u64,
-    /// Size in bytes beyond which requests fail with [`StoreFull`](libproc::AskError::StoreFull). `None`: no limit.
-    pub limit: Option<u64>,
-    /// Size of the posts that wait or have failed, in bytes. They may take a quarter of the limit.
-    pub mail_bytes: u64,
-}
-
-impl Usage {
-    /// Returns true if the store, or its share for posts, has reached 80 % of its limit.
-    #[must_use]
-    pub fn is_nearly_full(&self) -> bool {
-        let fullest = self.bytes.max(self.mail_bytes.saturating_mul(POSTS_PART));
-        self.limit.is_some_and(|limit| fullest >= limit / 100 * NEARLY_FULL)
-    }
-}
 
 /// Whether a store serves requests. Returned by [`Store::condition`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -65,82 +42,6 @@ pub enum Condition {
     MajorityLost,
     /// No leader has replied.
     Unavailable,
-}
-
-/// The reason why the administration of a store has failed.
-#[derive(Debug, Clone, thiserror::Error)]
-#[non_exhaustive]
-pub enum AdminError {
-    /// A snapshot was not restored, because the store has entities.
-    #[error("the store is not empty, it has {name}: restore the snapshot into a new store")]
-    NotEmpty {
-        /// One of the entities, as `KIND/KEY`.
-        name: String,
-    },
-    /// The snapshot was not taken from a store of entities.
-    #[error("this is not a snapshot of entities: use a file that was saved from their store")]
-    Foreign,
-    /// The snapshot does not fit into the store.
-    #[error(
-        "the snapshot has {bytes} bytes, and the store is limited to {limit}: increase its size"
-    )]
-    TooLarge {
-        /// Size of the snapshot's variables in bytes.
-        bytes: u64,
-        /// Size limit of the store in bytes.
-        limit: u64,
-    },
-    /// The store is [blank](Condition::Blank).
-    #[error("the store is new or has lost its data, so there is nothing to save")]
-    Blank,
-    /// The store cannot or need not continue from one replica, for this reason.
-    #[error("cannot continue from one replica: {0}")]
-    NotRecoverable(String),
-    /// A snapshot was not restored, because a host is running.
-    #[error("a host is using the store: stop all hosts first")]
-    InUse,
-    /// The file of a snapshot cannot be written or read, for this reason.
-    #[error("{0}")]
-    File(String),
-    /// The store cannot be read or written.
-    #[error("{}", Chain(.0))]
-    Storage(StorageError),
-    /// The [level](Level) was not raised, because a build of an earlier release is running.
-    #[error(
-        "the host at {address} was built with an earlier release: run cargo update, build the program, and \
-         replace all its hosts first"
-    )]
-    #[non_exhaustive]
-    EarlierHost {
-        /// Address of its node.
-        address: SocketAddr,
-    },
-    /// A later release has raised the [level](Level) of the store.
-    #[error(
-        "the store has level {level}, and this build only supports levels up to {}: use a build of a later release",
-        Level::LATEST
-    )]
-    #[non_exhaustive]
-    LaterLevel {
-        /// Number of the store's level.
-        level: u32,
-    },
-    /// An entity was not deleted, because a host can read it and is running it.
-    #[error(
-        "the entity is running on the host at {address}: delete it with one of its methods, or repeat this when it is \
-         idle or that host has stopped"
-    )]
-    #[non_exhaustive]
-    Running {
-        /// Address of the host's node.
-        address: SocketAddr,
-    },
-}
-
-impl From<StorageError> for AdminError {
-    fn from(error: StorageError) -> AdminError {
-        AdminError::Storage(error)
-    }
 }
 
 /// Returns the replica with data, if most of the members have lost theirs.

@@ -13,13 +13,13 @@ use libproc::{AsyncContext, Soon};
 
 use crate::async_scope::{AsyncOn, AsyncScope};
 use crate::backlog::Queued;
+use crate::calls::Unhandled;
 use crate::entity::Entity;
 use crate::life;
 use crate::open_letters::{OpenPost, WorkToken};
 use crate::origin::Origin;
-
 use crate::scope::Scope;
-use crate::shell::{Inner, Shell};
+use crate::shell::Shell;
 
 type Run<A> =
     Box<dyn for<'a, 'b> FnOnce(&'a mut A, &'a mut AsyncScope<'b, A>) -> BoxFuture<'a, ()> + Send>;
@@ -32,30 +32,6 @@ struct AsyncHandler<A: Entity> {
     /// Set if a post or a reminder has begun it.
     work: Option<WorkToken>,
     run: Run<A>,
-}
-
-/// The answer to a message that is not being handled yet. If it is dropped, the ask fails with
-/// [`NoProcess`](AskError::NoProcess), so that its sender can safely send it again.
-pub(crate) struct Unhandled<T>(Option<Answer<T>>);
-
-impl<T> Unhandled<T> {
-    pub(crate) fn new() -> (Unhandled<T>, Later<T>) {
-        let (answer, later) = Later::new();
-        (Unhandled(Some(answer)), later.handling())
-    }
-
-    /// Returns the answer, because the handler begins.
-    pub(crate) fn begin(mut self) -> Answer<T> {
-        self.0.take().expect("taken only here and on drop")
-    }
-}
-
-impl<T> Drop for Unhandled<T> {
-    fn drop(&mut self) {
-        if let Some(answer) = self.0.take() {
-            answer.fail(AskError::NoProcess);
-        }
-    }
 }
 
 /// # `async` handlers
@@ -160,20 +136,6 @@ impl<A: Entity> Scope<'_, A> {
         self.inner
             .backlog
             .queue(Queued { work: self.inner.handler.work(), begin: Box::new(begin) });
-    }
-}
-
-impl<A: Entity> Inner<A> {
-    /// Returns true if the current `async` handler has changed, stopped or deleted the entity since its last write.
-    pub(crate) fn has_acted(&self) -> bool {
-        self.journal.has_changed() || self.life.is_closing() || self.handler.will_delete()
-    }
-
-    /// Returns true if the handler of a reminder waits for its turn. No reminder runs meanwhile.
-    pub(crate) fn has_queued_reminder(&self) -> bool {
-        let mut works = self.backlog.queued().iter().filter_map(|queued| queued.work.as_ref());
-        let reminders = self.schedule.open();
-        reminders.is_counting() || works.any(|work| reminders.has(work))
     }
 }
 

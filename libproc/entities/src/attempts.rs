@@ -10,9 +10,9 @@ use libproc::prelude::*;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
+use crate::background::run_in_background;
 use crate::entity::Entity;
 use crate::shell::{Inner, Shell};
-use crate::store::run_in_background;
 use crate::timing::is_set_back;
 
 /// Number of counted attempts after which a post fails.

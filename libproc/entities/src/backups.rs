@@ -8,7 +8,8 @@ use libproc::env;
 use state::{Change, Entry, Scan, Snapshot, SnapshotInfo, SnapshotReader, SnapshotWriter, Version};
 use tokio::time::sleep;
 
-use crate::admin::{AdminError, loaded};
+use crate::admin::loaded;
+use crate::admin_error::AdminError;
 use crate::lease::{self, LEASES};
 use crate::level::{LEVEL, MARKERS, is_marker};
 use crate::loading::{self, LOADING, NotEmpty, OPEN, PART, POSTS, STAGE, UNSAVED};

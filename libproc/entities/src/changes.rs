@@ -15,12 +15,15 @@ use state::StorageError;
 use tokio::sync::Notify;
 
 use crate::entity::Entity;
+use crate::entity_store::EntityStore;
+use crate::followers::{Following, Stored, followers};
 use crate::key::unescape;
-use crate::opening::{EntityStore, Readable, StoredState};
+use crate::kind;
 use crate::protocol::host_id;
 use crate::record::Names;
 use crate::shell::Shell;
 use crate::store::Store;
+use crate::stored_state::{Readable, StoredState};
 
 /// Number of names that are read at once.
 const PAGE: usize = 1000;
@@ -31,28 +34,6 @@ const BATCH: usize = 256;
 const SETTLED: Duration = Duration::from_secs(10);
 /// Interval at which all entities are compared in any case.
 const COMPARE: Duration = Duration::from_secs(15 * 60);
-
-protocol! {
-    /// Messages from entities to those who follow their kind.
-    pub(crate) protocol Following {
-        /// The entity with this key has stored events, or was deleted.
-        message Stored { key: String };
-    }
-}
-
-/// Returns the name of the group of processes that follow a kind.
-pub(crate) fn followers(kind: &str) -> String {
-    [kind, ".followers"].concat()
-}
-
-/// Reports that an entity has stored events.
-pub(crate) fn report(node: &Node, kind: &str, key: &str) {
-    let followers = node.group::<Following>(&followers(kind));
-    for follower in followers {
-        let key = key.to_owned();
-        node.tell(&follower, Stored { key });
-    }
-}
 
 /// Logs why this program cannot read a record, and returns the error for it.
 fn unreadable(name: String, error: &dyn std::fmt::Display) -> StorageError {
@@ -170,7 +151,7 @@ impl Store {
         let follower = self.node().spawn_anonymous(follower);
         Changes {
             entity_store: self.entity_store().clone(),
-            readable: Arc::new(Readable::of::<A>()),
+            readable: Arc::new(kind::readable::<A>()),
             queue,
             reading: Mutex::new(None),
             read: VecDeque::new(),

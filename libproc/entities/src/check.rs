@@ -1,31 +1,33 @@
 //! Reads stored entities without taking them over, and checks that a new version of a program can run them.
 
-mod accepted;
 mod arguments;
+pub(crate) mod error;
+pub(crate) mod progress;
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use futures_util::future::{BoxFuture, FutureExt as _, try_join_all};
-use libproc::text::Chain;
 use parking_lot::Mutex;
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
-use state::{StorageError, Version};
+use state::StorageError;
 use values::Decoder;
 
+use crate::builds::{PROGRESS, served_of, types_of};
+use crate::check::error::CheckError;
+use crate::check::progress::{CheckProgress, Deployments};
 use crate::entity::Entity;
+use crate::entity_store::EntityStore;
 use crate::key::{escape, unescape};
+use crate::kind::{self, Messages};
 use crate::lost_values::{Accepted, Finding, Judge, StoredTypes};
 use crate::mail::{self, Continuation, FAILED, StoredPost, WORK};
-use crate::opening::{self, EntityStore, Readable, StoredState};
-use crate::record::{Names, RECORDS, Record, decode, encode, set};
-use crate::reminding::Order;
+use crate::order::Order;
+use crate::record::{self, Names, RECORDS, Record};
 use crate::scheduled::{Task, TimerAction};
 use crate::schema::Schema;
 use crate::shell::Shell;
 use crate::store::Store;
-pub(crate) use arguments::Messages;
+use crate::stored_state::{Readable, StoredState};
 use arguments::{Checked, check_arguments};
 
 /// Beginnings of the names of the variables that are checked, sorted.
@@ -33,138 +35,6 @@ const CHECKED: [&str; 3] = [RECORDS, FAILED, WORK];
 /// Number of names that are listed at once, and of entities that are in memory at once.
 const PAGE: usize = 256;
 const READ_AT_ONCE: usize = 32;
-/// Name of the variable with the [`CheckProgress`] of the latest deployments.
-pub(crate) const PROGRESS: &str = "store/checks";
-/// Maximum number of deployments in this variable, and of types of one kind that are remembered as having served.
-const REMEMBERED_MAX: usize = 32;
-
-/// The reason why this program cannot read stored entities.
-#[derive(Debug, Clone, thiserror::Error)]
-#[non_exhaustive]
-pub enum CheckError {
-    /// The state or an event of an entity does not fit the types of this program.
-    #[error("{kind}/{key} cannot be read: {error}: {}", advice(error))]
-    Undecodable {
-        /// Kind of the entity.
-        kind: String,
-        /// Key of the entity.
-        key: String,
-        /// Text of the decoder's error.
-        error: String,
-    },
-    /// The store has entities of a kind that this program lacks.
-    #[error(
-        "{kind}/{key} is stored, but this program does not host the kind `{kind}`: add it again, or delete its entities first"
-    )]
-    MissingKind {
-        /// The missing kind.
-        kind: String,
-        /// Key of one of its entities.
-        key: String,
-    },
-    /// A higher [`Entity::VERSION`] has stored an entity.
-    #[error(
-        "{kind}/{key} was stored by VERSION {stored} of its type, and this program has {own}: use a program with VERSION {stored} or higher"
-    )]
-    LowerVersion {
-        /// Kind of the entity.
-        kind: String,
-        /// Key of the entity.
-        key: String,
-        /// Version that has stored it.
-        stored: u32,
-        /// Version in this program.
-        own: u32,
-    },
-    /// The state or an event of an entity has a value that the types of this program ignore.
-    #[error(
-        "{kind}/{key} has a value in {field:?}, which this version would lose: keep the field, add #[serde(rename = {field:?})] to its successor (an alias would prevent a rollback), or raise VERSION"
-    )]
-    #[non_exhaustive]
-    LostValue {
-        /// Kind of the entity.
-        kind: String,
-        /// Key of the entity.
-        key: String,
-        /// Name of the field.
-        field: String,
-    },
-    /// The types of this program read another value than the state or an event of an entity has stored.
-    #[error(
-        "{kind}/{key} has {change}: keep the type and the names of its variants, or raise VERSION if this is intended"
-    )]
-    #[non_exhaustive]
-    ChangedValue {
-        /// Kind of the entity.
-        kind: String,
-        /// Key of the entity.
-        key: String,
-        /// Describes the field, and its value before and after.
-        change: String,
-    },
-    /// A post that waits or has failed does not fit the protocol of its receiver.
-    #[error(
-        "a post to {kind}/{key} cannot be read: {error}: keep the message as it is until its posts are handled or dropped"
-    )]
-    #[non_exhaustive]
-    UnreadablePost {
-        /// Kind of the receiver.
-        kind: String,
-        /// Key of the receiver.
-        key: String,
-        /// Name of the message, and its problem.
-        error: String,
-    },
-    /// A timer or a step of an entity does not fit this program.
-    #[error(
-        "{kind}/{key} has a timer or a step that cannot be read: {error}: keep its method as it is until all of them have run, or drop them: run this version with --drop, or use `tepui actors show NAME --timers KIND/METHOD --drop`"
-    )]
-    #[non_exhaustive]
-    UnreadableScheduled {
-        /// Kind of the entity.
-        kind: String,
-        /// Key of the entity.
-        key: String,
-        /// Name of the message or the step, and its problem.
-        error: String,
-    },
-    /// An entity has a reminder, and its type has no method for it.
-    #[error(
-        "{kind}/{key} has the reminder `{name}`: keep `fn reminded` in the block of `#[entity]` until all reminders have run"
-    )]
-    #[non_exhaustive]
-    UnhandledReminder {
-        /// Kind of the entity.
-        kind: String,
-        /// Key of the entity.
-        key: String,
-        /// Name of the reminder.
-        name: String,
-    },
-    /// The store cannot be read at the moment.
-    #[error("{}", Chain(.0))]
-    Storage(StorageError),
-}
-
-impl From<StorageError> for CheckError {
-    fn from(error: StorageError) -> CheckError {
-        CheckError::Storage(error)
-    }
-}
-
-/// Returns the next step after an error of serde, which reports its kinds only as text.
-fn advice(error: &str) -> &'static str {
-    if error.contains("missing field") {
-        "add #[serde(default)]"
-    } else if error.contains("unknown variant") {
-        "keep the variant, or keep its stored name with #[serde(rename)] (an alias would prevent a rollback)"
-    } else if error.contains("unknown field") {
-        "keep the field, or remove #[serde(deny_unknown_fields)]"
-    } else {
-        "the types of the state and the events must still accept what earlier versions have stored. To give up this \
-         entity, use `tepui actors export` and `delete`, or the options --export and --delete of the program"
-    }
-}
 
 /// The kinds of entities of a program, for [`Store::check`].
 #[derive(Clone, Default)]
@@ -215,33 +85,6 @@ impl Kind {
             .find(|finding| !is_kept(finding) && !judge.lock().accepts(finding))
     }
 }
-
-/// Returns a hash of a version, and of the names in its state and events. Must not change: it is part of the stored
-/// data.
-fn types_of(readable: &Readable) -> u64 {
-    libproc::__private::fnv1a_seeded(
-        readable.version.into(),
-        readable.schemas.snapshot.to_bytes().iter().copied(),
-    )
-}
-
-/// Progress of the check of one deployment. Returned by [`Store::check_progress`].
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct CheckProgress {
-    /// Number of entities and posts that were read.
-    pub read: u64,
-    /// True if everything was read, and fits the program.
-    pub is_complete: bool,
-    /// Name of the last variable that was read.
-    after: String,
-    /// The further changes that were accepted so far, by kind.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    added: BTreeMap<String, Accepted>,
-}
-
-/// The content of [`PROGRESS`], by deployment. The latest one is last.
-type Deployments = Vec<(String, CheckProgress)>;
 
 impl Kinds {
     /// Returns an empty list.
@@ -315,9 +158,9 @@ impl Kinds {
     /// Adds the kind `A`.
     pub fn add<A: Entity>(&mut self) {
         let kind = Kind {
-            readable: Readable::of::<A>(),
+            readable: kind::readable::<A>(),
             replay: |past| replay::<A>(past).map(drop),
-            types: StoredTypes::of::<A>(),
+            types: kind::stored_types::<A>(),
             messages: Messages::of::<A>(),
             has_methods: A::METHODS.is_some(),
             handles_reminders: A::HANDLES_REMINDERS,
@@ -332,92 +175,7 @@ fn replay<A: Entity>(past: &StoredState) -> Result<A, values::Error> {
     replayed.unwrap_or_else(|_| Err(values::Error::other_type(&"`apply` has panicked")))
 }
 
-/// The highest version of a kind that has stored an entity. Earlier releases check only a sample, and need this.
-#[derive(Serialize, Deserialize)]
-struct Highest {
-    version: u32,
-    key: String,
-}
-
 impl EntityStore {
-    async fn highest(
-        &self,
-        kind: &str,
-    ) -> Result<(String, Option<(Highest, Version)>), StorageError> {
-        let name = format!("versions/{kind}");
-        let Some(entry) = self.storage.get(&name).await? else {
-            return Ok((name, None));
-        };
-        let highest = decode(&entry.value).map_err(|_| StorageError::Damaged(entry.name))?;
-        Ok((name, Some((highest, entry.version))))
-    }
-
-    /// Records that this version of a kind has stored an entity. If that fails, the next call tries again.
-    pub(crate) async fn note_version(&self, kind: &'static str, version: u32, key: &str) {
-        if !self.noted.lock().insert(kind) {
-            return;
-        }
-        let noted = async {
-            let (name, found) = self.highest(kind).await?;
-            let (highest, was) = found.unzip();
-            if highest.is_some_and(|highest| highest.version >= version) {
-                return Ok(true);
-            }
-            let highest = encode(&Highest { version, key: key.to_owned() });
-            self.storage.commit(vec![set(&name, Version::fresh(), highest, was)]).await
-        };
-        if !matches!(noted.await, Ok(true)) {
-            self.noted.lock().remove(kind);
-        }
-    }
-
-    /// Reads a list and its version. Empty if the variable does not exist.
-    async fn list<T: DeserializeOwned>(
-        &self,
-        name: &str,
-    ) -> Result<(Vec<T>, Option<Version>), StorageError> {
-        let Some(entry) = self.storage.get(name).await? else {
-            return Ok((Vec::new(), None));
-        };
-        let list = decode(&entry.value).map_err(|_| StorageError::Damaged(entry.name))?;
-        Ok((list, Some(entry.version)))
-    }
-
-    /// Stores the end of a list. Returns false if the variable has changed since it was read.
-    async fn set_list<T: Serialize>(
-        &self,
-        name: &str,
-        list: &[T],
-        was: Option<Version>,
-    ) -> Result<bool, StorageError> {
-        let list = encode(&&list[list.len().saturating_sub(REMEMBERED_MAX)..]);
-        self.storage.commit(vec![set(name, Version::fresh(), list, was)]).await
-    }
-
-    /// Records that a host of this kind has these types. Returns false if it must be called again.
-    pub(crate) async fn note_served(
-        &self,
-        kind: &str,
-        readable: &Readable,
-    ) -> Result<bool, StorageError> {
-        // Without a recorded level, this variable would show that 0.1.6 has served the store.
-        if self.settle_level().await.is_err() {
-            return Ok(false);
-        }
-        if !(self.note_changes(kind, readable.version).await?
-            && self.note_default(kind, readable).await?)
-        {
-            return Ok(false);
-        }
-        let (name, own) = (served_of(kind), types_of(readable));
-        let (mut served, was) = self.list::<u64>(&name).await?;
-        if served.contains(&own) {
-            return Ok(true);
-        }
-        served.push(own);
-        self.set_list(&name, &served, was).await
-    }
-
     /// Reads an entity, and passes its stored state to `replay`. `None`: it has not stored anything.
     async fn read_as<T>(
         &self,
@@ -468,7 +226,7 @@ impl EntityStore {
         }
         let Some(own) = own else {
             let is_blank = name.starts_with(RECORDS)
-                && opening::read(self.storage.get(name).await?)?.is_blank();
+                && record::read(self.storage.get(name).await?)?.is_blank();
             return if is_blank { Ok(()) } else { Err(CheckError::MissingKind { kind, key }) };
         };
         if !name.starts_with(RECORDS) {
@@ -565,37 +323,6 @@ impl EntityStore {
         }
         Ok(())
     }
-
-    /// Stores the progress of a deployment, or takes over that of another host which is ahead.
-    async fn share(
-        &self,
-        deployment: Option<&str>,
-        own: &mut CheckProgress,
-    ) -> Result<(), StorageError> {
-        let Some(deployment) = deployment else { return Ok(()) };
-        loop {
-            let (mut all, was): (Deployments, _) = self.list(PROGRESS).await?;
-            if let Some(position) = all.iter().position(|(name, _)| name == deployment) {
-                let (_, stored) = all.remove(position);
-                if (stored.is_complete, &stored.after) >= (own.is_complete, &own.after) {
-                    *own = stored;
-                    return Ok(());
-                }
-            }
-            all.push((deployment.to_owned(), own.clone()));
-            match self.set_list(PROGRESS, &all, was).await {
-                // Hosts must start with a full store, too. Each of them then reads everything.
-                Ok(true) | Err(StorageError::Full) => return Ok(()),
-                Ok(false) => {}
-                Err(error) => return Err(error),
-            }
-        }
-    }
-}
-
-/// Returns the name of the variable with the types that hosts of a kind have had.
-fn served_of(kind: &str) -> String {
-    format!("served/{kind}")
 }
 
 fn check_version((kind, key): (&str, &str), stored: u32, own: u32) -> Result<(), CheckError> {
@@ -614,7 +341,7 @@ impl Store {
     /// # Errors
     /// [`CheckError`] if the store cannot be read, or the state does not fit `A`.
     pub async fn read<A: Entity>(&self, key: &str) -> Result<Option<A>, CheckError> {
-        let (key, readable) = (escape(key), Readable::of::<A>());
+        let (key, readable) = (escape(key), kind::readable::<A>());
         let replay =
             |_: &Record, past: &StoredState| replay::<A>(past).map_err(|error| error.to_string());
         self.entity_store().read_as((A::KIND, &key), &readable, replay).await

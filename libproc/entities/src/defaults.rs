@@ -3,21 +3,21 @@
 //! An entity stores its default state with its first change. Releases up to 0.1.6 did not, so a new `Default` would
 //! change their entities. The first later host of a kind therefore records its default in the variable `defaults/KIND`.
 
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use values::{Fields, Purpose};
-
-use crate::entity::Entity;
 
 pub(crate) fn name_of(kind: &str) -> String {
     format!("defaults/{kind}")
 }
 
-fn encoded<A: Entity>(state: &A) -> Option<Vec<u8>> {
+fn encoded<A: Default + Serialize + DeserializeOwned>(state: &A) -> Option<Vec<u8>> {
     values::encode(state, Purpose::Stored).ok()
 }
 
 /// Returns the value of the variable: the default state without its random fields, which entities must not share.
 /// `None`: there is nothing to record.
-pub(crate) fn to_record<A: Entity>() -> Option<Vec<u8>> {
+pub(crate) fn to_record<A: Default + Serialize + DeserializeOwned>() -> Option<Vec<u8>> {
     let default = || std::panic::catch_unwind(|| encoded(&A::default())).ok()?;
     let (first, second) = (default()?, default()?);
     match Fields::of(&first).zip(Fields::of(&second)) {
@@ -27,7 +27,9 @@ pub(crate) fn to_record<A: Entity>() -> Option<Vec<u8>> {
 }
 
 /// Returns the state before the first event. `recorded`: the value of the variable, if it applies.
-pub(crate) fn initial<A: Entity>(recorded: Option<&[u8]>) -> Result<A, values::Error> {
+pub(crate) fn initial<A: Default + Serialize + DeserializeOwned>(
+    recorded: Option<&[u8]>,
+) -> Result<A, values::Error> {
     let default = A::default();
     let Some((recorded, own)) = recorded.and_then(|recorded| Some((recorded, encoded(&default)?)))
     else {

@@ -10,17 +10,18 @@ use std::time::Duration;
 use libproc::prelude::*;
 
 use crate::attempts::{Attempt, Turn};
+use crate::background::run_in_background;
+use crate::calls::Stashed;
 use crate::clock::Reading;
 use crate::entity::Entity;
 use crate::journal::DueTimer;
 use crate::open_reminders::OpenReminders;
+use crate::order::Order;
 use crate::origin::Origin;
 use crate::scheduled::{Task, TimerAction};
 use crate::shell::{Inner, Shell};
 use crate::site::Report;
 use crate::steps::pause_ms;
-use crate::stopping::Stashed;
-use crate::store::run_in_background;
 use crate::stuck::{Stuck, Work};
 use crate::timing::Delay;
 
@@ -253,6 +254,45 @@ impl<A: Entity> Shell<A> {
         if !self.inner.is_over() {
             self.end_batch(ctx);
         }
+    }
+
+    /// Runs a due reminder, begins an attempt of a step, or posts a timer to another entity.
+    fn run_due(
+        &mut self,
+        DueTimer { name, due_ms, .. }: DueTimer,
+        ctx: &mut Context<Self>,
+    ) -> Result<(), AskError> {
+        let (now_ms, journal) = (self.inner.site.now_ms(), &mut self.inner.journal);
+        let panics = journal.failures_of(&name);
+        journal.begin();
+        journal.set_timer(&name, None);
+        if journal.action_of(&name).is_some() {
+            return self.run(ctx, |_, scope| scope.run_action(&name, panics));
+        }
+        // The reminder may have ended the previous host.
+        let is_suspect = |taken_over_ms| panics > 0 || due_ms <= taken_over_ms;
+        if self.inner.site.taken_over_ms().is_some_and(is_suspect)
+            && !self.inner.schedule.open_mut().has_name(&name)
+        {
+            self.count_reminder(name, panics, now_ms, ctx);
+            return Ok(());
+        }
+        self.run_reminder(name, panics, now_ms, ctx)
+    }
+
+    /// Carries out the order of an operator, unless the timer has succeeded or was set again.
+    pub(crate) fn carry_out(&mut self, order: Order, name: &str, ctx: &mut Context<Self>) {
+        let (now_ms, journal) = (self.inner.site.now_ms(), &mut self.inner.journal);
+        match order {
+            Order::Retry => journal.hasten(name, now_ms),
+            Order::Discard if journal.is_waiting(name, now_ms) => {
+                journal.set_action(name, None);
+                journal.set_timer(name, None);
+            }
+            Order::Discard => {}
+        }
+        self.write(ctx);
+        self.set_alarm(ctx);
     }
 
     fn end_batch(&mut self, ctx: &mut Context<Self>) {

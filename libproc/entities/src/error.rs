@@ -1,28 +1,11 @@
 //! Errors of entities and of their store.
 
-use std::collections::BTreeSet;
-
 use libproc::{AskError, ClusterError, GroupError, SpawnError};
-use parking_lot::Mutex;
 use replog::LogError;
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 
+use crate::key::{Kind, decode_kind};
 use crate::protocol::NotStarted;
-
-/// Maximum number of names of kinds that are decoded. They are never freed.
-const KINDS_MAX: usize = 1024;
-
-/// The name of a kind. An alias, because serde would borrow a `&str` from its input.
-pub(crate) type Kind = &'static str;
-
-pub(crate) fn decode_kind<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Kind, D::Error> {
-    static KINDS: Mutex<BTreeSet<Kind>> = Mutex::new(BTreeSet::new());
-    let (name, mut kinds) = (String::deserialize(deserializer)?, KINDS.lock());
-    if !kinds.contains(&*name) && kinds.len() < KINDS_MAX && name.len() <= libproc::ID_MAX {
-        kinds.insert(name.clone().leak());
-    }
-    Ok(kinds.get(&*name).copied().unwrap_or("(unknown)"))
-}
 
 /// The reason why an entity did not reply. It can be part of a reply.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]

@@ -7,15 +7,17 @@ use state::{Change, Entry, StorageError};
 use tokio::time::{Instant, sleep};
 use values::to_json;
 
-use crate::admin::AdminError;
+use crate::admin_error::AdminError;
+use crate::entity_store::EntityStore;
 use crate::erasing::Erase;
+use crate::followers;
 use crate::key::escape;
 use crate::lease::{self, is_over};
 use crate::level::is_marker;
-use crate::opening::{EntityStore, StoredState};
 use crate::record::{Names, Record};
 use crate::replies::Replies;
 use crate::store::Store;
+use crate::stored_state::StoredState;
 use crate::stuck::STUCK;
 
 /// Pause before the owner of an entity is read again.
@@ -141,7 +143,7 @@ impl Store {
             let (notes, changes): (Vec<_>, Vec<_>) =
                 changes.into_iter().partition(|change| change.name().starts_with(STUCK));
             if store.remove(&names, &record, entry.version, &changes).await? {
-                crate::changes::report(self.node(), kind, &escape(key));
+                followers::report(self.node(), kind, &escape(key));
                 // Hosts remove outdated notes too.
                 for note in notes {
                     let _ = store.storage.commit(vec![note]).await;

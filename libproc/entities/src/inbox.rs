@@ -14,17 +14,16 @@ use state::{Entry, Page};
 use tokio::time::Instant;
 
 use crate::attempts::Attempt;
-use crate::check::Messages;
 use crate::entity::Entity;
 use crate::invariants::Violation;
+use crate::kind::Messages;
 use crate::mail::{self, StoredPost};
 use crate::open_letters::{OpenPost, OpenPosts, WorkToken};
+use crate::order::Order;
 use crate::origin::Origin;
+use crate::shell::{Inner, Shell};
 use counting::Attempts;
 use round::{Action, Event, Round, Unexpected, Wait};
-
-use crate::reminding::Order;
-use crate::shell::{Inner, Shell};
 
 /// Maximum number of posts that are read at once.
 const PAGE: usize = 64;

@@ -5,7 +5,11 @@
 //! `@` and two hexadecimal digits.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
+
+use parking_lot::Mutex;
+use serde::{Deserialize as _, Deserializer};
 
 /// Returns true for characters that process ids cannot contain.
 fn is_special(c: char) -> bool {
@@ -70,6 +74,21 @@ pub(crate) fn key_of(kind: &str, id: &str) -> Option<String> {
         Some(escaped) => Some(escaped.replace('%', "@")),
         None => rest.strip_prefix(':').map(str::to_owned),
     }
+}
+
+/// Maximum number of names of kinds that are decoded. They are never freed.
+const KINDS_MAX: usize = 1024;
+
+/// The name of a kind. An alias, because serde would borrow a `&str` from its input.
+pub(crate) type Kind = &'static str;
+
+pub(crate) fn decode_kind<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Kind, D::Error> {
+    static KINDS: Mutex<BTreeSet<Kind>> = Mutex::new(BTreeSet::new());
+    let (name, mut kinds) = (String::deserialize(deserializer)?, KINDS.lock());
+    if !kinds.contains(&*name) && kinds.len() < KINDS_MAX && name.len() <= libproc::ID_MAX {
+        kinds.insert(name.clone().leak());
+    }
+    Ok(kinds.get(&*name).copied().unwrap_or("(unknown)"))
 }
 
 #[cfg(test)]

@@ -12,9 +12,9 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 use crate::commit::commit;
+use crate::entity_store::EntityStore;
 use crate::leases::LIST;
 use crate::level::Level;
-use crate::opening::EntityStore;
 use crate::record::{decode, encode, set};
 
 /// Beginning of the names of all leases, and of their list.

@@ -11,8 +11,8 @@ use state::{Entry, StorageError, Version};
 use tokio::sync::watch::Sender;
 use tokio::time::{Instant, sleep};
 
+use crate::entity_store::EntityStore;
 use crate::lease::{Lease, LeaseContent, RENEWALS, is_over, live};
-use crate::opening::EntityStore;
 use crate::record::{decode, encode, set};
 use crate::rendezvous;
 

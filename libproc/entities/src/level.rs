@@ -13,7 +13,6 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use serde::Serialize;
 use serde_bytes::ByteBuf;
 
-use crate::entity::Entity;
 use crate::record::encode;
 
 /// Name of the variable with the level, in decimal digits. The schema in PostgreSQL reads it too.
@@ -40,14 +39,6 @@ pub enum Level {
 impl Level {
     /// The level of this release.
     pub const LATEST: Level = Level::Three;
-
-    /// Returns the level that the declarations of a kind need. Its hosts raise a store below it, once no earlier host
-    /// runs.
-    pub(crate) fn needed_by<A: Entity>() -> Level {
-        let features = [(A::METHODS.is_some(), Level::Two), (A::SQL, Level::Two)];
-        let needed = features.into_iter().filter_map(|(is_used, level)| is_used.then_some(level));
-        needed.max().unwrap_or(Level::One)
-    }
 
     /// Returns the number that commands show.
     #[must_use]

@@ -13,9 +13,8 @@ use libproc::__private::fnv1a;
 use serde::{Deserialize, Serialize};
 use values::{Change, Decoder, Difference, Fields};
 
-use crate::entity::Entity;
-use crate::opening::StoredState;
 use crate::record::Record;
+use crate::stored_state::StoredState;
 
 /// Number of signatures at one place, and of places, from which all count as accepted. Limits the stored size.
 const SIGNATURES_MAX: usize = 64;
@@ -80,14 +79,6 @@ pub(crate) struct StoredTypes {
 }
 
 impl StoredTypes {
-    pub(crate) fn of<A: Entity>() -> StoredTypes {
-        StoredTypes {
-            version: A::VERSION,
-            state: values::decoder::<A>,
-            event: values::decoder::<A::Event>,
-        }
-    }
-
     /// Returns what these types lose or alter in a stored entity that they can decode.
     pub(crate) fn findings(&self, record: &Record, past: &StoredState) -> Vec<Finding> {
         let raised_at = match self.version > record.version {

@@ -15,10 +15,9 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use state::{Change, Entry, Version};
 
-use crate::error::{Kind, decode_kind};
+use crate::key::{Kind, decode_kind};
 use crate::level::Level;
 use crate::record::{FORMAT, encode, encode_with, set};
-use crate::stuck::shortened;
 
 pub(crate) const WORK: &str = "work/";
 pub(crate) const FAILED: &str = "failed/";
@@ -266,6 +265,14 @@ impl StoredPost {
         let (_, rest) = self.name.split_once('/').unwrap_or_default();
         [self.removal(), set(&format!("{prefix}{rest}"), Version::fresh(), encode(post), None)]
     }
+}
+
+/// Maximum length of a stored error, in characters.
+const ERROR_MAX: usize = 1000;
+
+/// Returns the part of an error that is stored.
+pub(crate) fn shortened(error: &str) -> String {
+    error.chars().take(ERROR_MAX).collect()
 }
 
 #[cfg(test)]

@@ -8,8 +8,6 @@ use libproc::Node;
 use libproc::metrics::{Counter, Timer};
 use parking_lot::Mutex;
 
-use crate::store::Store;
-
 /// A kind, and the name of one of its messages.
 type Message = (&'static str, &'static str);
 
@@ -72,11 +70,9 @@ pub struct MeterReading {
     pub latency: Option<(Duration, Duration)>,
 }
 
-impl Store {
-    /// Returns the metrics of each message that entities on this node have received.
-    #[doc(hidden)]
-    pub fn meter_readings(&self) -> Vec<MeterReading> {
-        let meters = self.entity_store().meters.0.lock().clone();
+impl Meters {
+    pub(crate) fn readings(&self) -> Vec<MeterReading> {
+        let meters = self.0.lock().clone();
         let read = |((kind, message), meter): (Message, Option<Arc<Meter>>)| {
             let Meter { calls, failures, duration } = &*meter?;
             let (calls, failures) = (calls.get(), failures.get());

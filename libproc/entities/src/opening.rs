@@ -1,77 +1,32 @@
 //! Taking over an entity: writes this node into its record as the owner, which locks out the
 //! previous owner, and then reads its state.
 
-use std::any::Any;
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{try_join, try_join_all, try_join5};
-use libproc::Node;
-use parking_lot::Mutex;
 use serde_bytes::ByteBuf;
-use state::{Change, Entry, Storage, StorageError, Version};
+use state::{Change, Storage, StorageError, Version};
 
-use crate::clock::Clock;
 use crate::commit::commit;
 use crate::defaults;
-use crate::entity::Entity;
+use crate::entity_store::EntityStore;
 use crate::journal::{Journal, Sizes, Stored};
-use crate::lease::{Lease, Sightings, is_over};
-use crate::level::{Level, SharedLevel};
-use crate::lost_values::Accepted;
-use crate::meters::Meters;
-use crate::passivation::Residents;
-use crate::record::{FORMAT, Names, Owner, Record, decode, encode, set};
+use crate::lease::{Lease, is_over};
+use crate::level::Level;
+use crate::record::{Names, Owner, Record, decode, encode, read, set};
 use crate::replies::{self, MARGIN_MS, Replies};
-use crate::router::Router;
 use crate::schema::{Schema, Schemas};
-use crate::watching::Watched;
+use crate::stored_state::{Readable, StoredState};
 
 /// How long a storage may fail before the start of an entity is given up.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// The storage of the entities, with the leases observed in it.
-pub(crate) struct EntityStore {
-    pub(crate) storage: Arc<dyn Storage>,
-    /// The same storage, for renewals of the lease, which must not wait behind other requests.
-    pub(crate) urgent: Arc<dyn Storage>,
-    /// See [`EntityStore::level`].
-    pub(crate) level: Arc<SharedLevel>,
-    /// Highest level that the kinds of this node [need](Level::needed_by).
-    pub(crate) needed_level: SharedLevel,
-    /// See [`Store::starting_at`](crate::Store::starting_at).
-    pub(crate) first_level: SharedLevel,
-    /// See [`Store::set_certificate`](crate::Store::set_certificate).
-    pub(crate) certificate: OnceLock<String>,
-    pub(crate) residents: Arc<Residents>,
-    pub(crate) sightings: Mutex<Sightings>,
-    /// Known locations of entities, by kind.
-    routers: Mutex<BTreeMap<&'static str, Arc<Router>>>,
-    /// Last known content of the variables that [`Names::removed`] names.
-    removed: Mutex<BTreeMap<String, Removed>>,
-    /// Kinds whose version this node has [noted](EntityStore::note_version) in the store.
-    pub(crate) noted: Mutex<BTreeSet<&'static str>>,
-    /// The changes that the last successful check has accepted, by kind.
-    pub(crate) accepted: Mutex<BTreeMap<&'static str, Arc<Accepted>>>,
-    /// Held while a post [runs alone](crate::attempts).
-    pub(crate) counted_post: tokio::sync::Mutex<()>,
-    pub(crate) meters: Meters,
-    pub(crate) watched: Watched,
-    /// See [`Store::set_context`](crate::Store::set_context).
-    pub(crate) context: OnceLock<Arc<dyn Any + Send + Sync>>,
-    clock: Clock,
-    /// True while the [`Store`](crate::Store) closes.
-    pub(crate) is_closing: Arc<AtomicBool>,
-}
-
 /// Highest epoch of all removed entities of a kind, and the version of its variable in the store. New
 /// entities get a higher epoch, so that fencing tokens never decrease.
 #[derive(Debug, Clone, Copy)]
-struct Removed {
+pub(crate) struct Removed {
     epoch: u64,
     /// Time until which removed entities have batches of replies, in milliseconds since 1970. Follows the epoch
     /// in the variable, where earlier releases ignore it.
@@ -87,15 +42,6 @@ pub(crate) struct Opened {
     pub(crate) taken_over_ms: Option<u64>,
 }
 
-/// Stored state of an entity: its last snapshot, and the events since then.
-#[derive(Clone, Default, PartialEq, Eq, Hash)]
-pub(crate) struct StoredState {
-    /// The [recorded default](crate::defaults) that precedes the events. `None`: not needed, or not recorded.
-    pub(crate) default: Option<Bytes>,
-    pub(crate) snapshot: Option<Bytes>,
-    pub(crate) events: Vec<ByteBuf>,
-}
-
 /// The state of an entity, and the versions of its snapshot and its archives.
 type VersionedState = (StoredState, Option<Version>, Vec<Version>);
 
@@ -107,94 +53,7 @@ pub(crate) enum Opening {
     Unreadable(String, u64),
 }
 
-/// What the entities of a kind can read in the version of this node.
-#[derive(Debug, Clone)]
-pub(crate) struct Readable {
-    pub(crate) version: u32,
-    pub(crate) schemas: Schemas,
-    /// [`Entity::REPLIES`] in milliseconds.
-    pub(crate) replies_ms: u64,
-    /// [`Entity::NAMED_REPLIES`] in milliseconds.
-    pub(crate) named_replies_ms: u64,
-    /// [`Entity::SQL`].
-    pub(crate) has_json: bool,
-    /// Returns an error if an event cannot be decoded.
-    pub(crate) check_event: fn(&[u8]) -> Result<(), values::Error>,
-    /// See [`defaults::to_record`].
-    pub(crate) default: fn() -> Option<Vec<u8>>,
-}
-
-impl Readable {
-    pub(crate) fn of<A: Entity>() -> Readable {
-        Readable {
-            version: A::VERSION,
-            schemas: Schemas::of::<A, A::Event>(),
-            replies_ms: u64::try_from(A::REPLIES.as_millis()).unwrap_or(u64::MAX),
-            named_replies_ms: u64::try_from(A::NAMED_REPLIES.as_millis()).unwrap_or(u64::MAX),
-            has_json: A::SQL,
-            check_event: |event| values::decode::<A::Event>(event).map(drop),
-            default: defaults::to_record::<A>,
-        }
-    }
-
-    /// Returns why an entity with this record cannot be read, if it cannot.
-    pub(crate) fn refuses(&self, record: &Record) -> Option<String> {
-        if record.format > FORMAT {
-            return Some("a later release of the crate `entities` has stored it".to_owned());
-        }
-        if record.version > self.version {
-            return Some(format!(
-                "it was stored by version {} of its type, and this node has version {}",
-                record.version, self.version
-            ));
-        }
-        let stored = Schema::from_bytes(&record.schema);
-        if self.version == record.version && self.schemas.snapshot.lacks_renamed(&stored) {
-            return Some("a later version has renamed one of its fields".to_owned());
-        }
-        let mut checked = record.events.iter().map(|event| (self.check_event)(event));
-        let error = checked.find_map(Result::err)?;
-        Some(format!("this node does not know one of its events: {error}"))
-    }
-}
-
 impl EntityStore {
-    pub(crate) fn new(storage: Arc<dyn Storage>) -> EntityStore {
-        EntityStore {
-            urgent: storage.urgent().unwrap_or_else(|| storage.clone()),
-            level: Arc::default(),
-            needed_level: SharedLevel::default(),
-            first_level: SharedLevel::default(),
-            certificate: OnceLock::new(),
-            residents: Arc::default(),
-            storage,
-            sightings: Mutex::default(),
-            routers: Mutex::default(),
-            removed: Mutex::default(),
-            noted: Mutex::default(),
-            accepted: Mutex::default(),
-            counted_post: tokio::sync::Mutex::default(),
-            meters: Meters::default(),
-            watched: Watched::default(),
-            context: OnceLock::new(),
-            clock: Clock::start(),
-            is_closing: Arc::default(),
-        }
-    }
-
-    /// Returns the time for timers, in milliseconds since 1970. It follows the system's clock, and
-    /// in tests a paused clock of tokio.
-    pub(crate) fn now_ms(&self) -> u64 {
-        self.clock.now_ms()
-    }
-
-    /// Returns the router that all entities of this node share for a kind.
-    pub(crate) fn router(&self, node: &Node, kind: &'static str) -> Arc<Router> {
-        let mut routers = self.routers.lock();
-        let new = || Arc::new(Router::new(node.clone(), kind, Some(self.is_closing.clone())));
-        routers.entry(kind).or_insert_with(new).clone()
-    }
-
     /// Makes this node the owner of an entity, unless the current owner may still be running it.
     pub(crate) async fn open(
         &self,
@@ -496,15 +355,10 @@ impl EntityStore {
     }
 }
 
-pub(crate) fn read(entry: Option<Entry>) -> Result<Record, StorageError> {
-    let Some(entry) = entry else {
-        return Ok(Record::default());
-    };
-    Record::from_bytes(&entry.value).map_err(|_| StorageError::Damaged(entry.name))
-}
-
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use super::*;
     use state::MemoryStorage;
 

@@ -3,11 +3,11 @@
 use delivery::RequestId;
 use libproc::Context;
 
+use crate::background::run_in_background;
 use crate::entity::Entity;
 use crate::fingerprint::Fingerprint;
 use crate::mail::{Post, StoredPost};
 use crate::shell::{Inner, Shell};
-use crate::store::run_in_background;
 
 /// The cause of a handler, if the store has to record that it was handled.
 pub(crate) enum Origin {

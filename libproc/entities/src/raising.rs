@@ -1,24 +1,22 @@
 //! Reads and raises the [level](crate::level) of a store.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use state::{Change, Entry, StorageError, Version};
 use tokio::time::sleep;
 
-use crate::admin::AdminError;
-use crate::check::PROGRESS;
-use crate::lease::{self, LEASES, LeaseContent};
+use crate::admin_error::AdminError;
+use crate::builds::PROGRESS;
+use crate::entity_store::EntityStore;
+use crate::lease::{self, LEASES};
 use crate::leases::LIST;
 use crate::level::{self, LEVEL, Level, MARKERS};
 use crate::loading::{self, STAGE};
 use crate::mail::{FAILED, WORK};
-use crate::opening::EntityStore;
 use crate::record::{RECORDS, set};
-use crate::store::Store;
 
 /// Pause before the level or the leases are read again.
-const AGAIN: Duration = Duration::from_millis(100);
+pub(crate) const AGAIN: Duration = Duration::from_millis(100);
 /// Beginnings of names that show which release has served a store without a recorded level. The first match counts.
 const TRACES: [(&str, Level); 7] = [
     ("served/", Level::Two),
@@ -31,11 +29,11 @@ const TRACES: [(&str, Level); 7] = [
 ];
 
 /// The level that was read from a store.
-struct Found {
+pub(crate) struct Found {
     /// `None`: no host has used the store.
-    level: Option<Level>,
+    pub(crate) level: Option<Level>,
     /// Version of [`LEVEL`]. `None`: the level is not recorded.
-    version: Option<Version>,
+    pub(crate) version: Option<Version>,
 }
 
 impl EntityStore {
@@ -44,11 +42,11 @@ impl EntityStore {
         self.level.get()
     }
 
-    fn level_of_new_store(&self) -> Level {
+    pub(crate) fn level_of_new_store(&self) -> Level {
         self.first_level.known().unwrap_or(Level::LATEST)
     }
 
-    async fn find_level(&self) -> Result<Found, AdminError> {
+    pub(crate) async fn find_level(&self) -> Result<Found, AdminError> {
         if let Some(Entry { name, version, value }) = self.storage.get(LEVEL).await? {
             let number = level::number_in(&value).ok_or(StorageError::Damaged(name))?;
             let level = Level::of_number(number).ok_or(AdminError::LaterLevel { level: number })?;
@@ -67,7 +65,7 @@ impl EntityStore {
     }
 
     /// Returns the leases that have not expired, and removes the others.
-    async fn live_leases(&self) -> Result<Vec<Entry>, StorageError> {
+    pub(crate) async fn live_leases(&self) -> Result<Vec<Entry>, StorageError> {
         let (mut live, mut after) = (Vec::new(), String::new());
         while let Some(name) = self.storage.names_after(LEASES, &after, 1).await?.pop() {
             if name != LIST {
@@ -82,7 +80,7 @@ impl EntityStore {
     /// that prevent this.
     ///
     /// A level only rises to the latest one, because the leases of 0.1.5 and 0.1.6 cannot be told apart.
-    async fn advance_level(&self, needed: Level) -> Result<Vec<Entry>, AdminError> {
+    pub(crate) async fn advance_level(&self, needed: Level) -> Result<Vec<Entry>, AdminError> {
         loop {
             // A restore or a failover may have undone a rise that this node has already acted on.
             let known = self.level();
@@ -197,84 +195,5 @@ impl EntityStore {
         while self.may_serve().await {
             sleep(interval).await;
         }
-    }
-}
-
-/// # Levels
-/// Find out and decide which builds can serve the store.
-impl Store {
-    /// Returns the level as this node knows it. That is [`Level::One`] until the node is [ready](Store::ready).
-    #[must_use]
-    pub fn level(&self) -> Level {
-        self.entity_store().level()
-    }
-
-    /// Reads the level. Changes nothing, and needs no host.
-    ///
-    /// # Errors
-    /// [`AdminError`] if the store cannot be read, or has the level of a later release.
-    pub async fn read_level(&self) -> Result<Level, AdminError> {
-        let store = self.entity_store();
-        Ok(store.find_level().await?.level.unwrap_or(store.level_of_new_store()))
-    }
-
-    /// Raises the level to [`Level::LATEST`], and returns when all running hosts know it. Builds of earlier releases
-    /// can then no longer serve the store. Waits for the leases of hosts that do not respond to expire.
-    ///
-    /// # Errors
-    /// [`AdminError::EarlierHost`] while a build of an earlier release runs. Calling this again is safe.
-    pub async fn raise_level(&self) -> Result<(), AdminError> {
-        let (store, mut seen) = (self.entity_store(), BTreeMap::new());
-        while let earlier @ [_, ..] = &store.advance_level(Level::LATEST).await?[..] {
-            for lease in earlier {
-                if *seen.entry(lease.name.clone()).or_insert(lease.version) != lease.version {
-                    return Err(AdminError::EarlierHost {
-                        address: LeaseContent::of(lease)?.address,
-                    });
-                }
-            }
-            sleep(AGAIN).await;
-        }
-        let is_behind = |lease: &Entry| {
-            let is_behind = |content: LeaseContent| {
-                content.address != self.node().address()
-                    && content.level.is_some_and(|level| level < Level::LATEST.number())
-            };
-            LeaseContent::of(lease).is_ok_and(is_behind)
-        };
-        while store.live_leases().await?.iter().any(is_behind) {
-            sleep(AGAIN).await;
-        }
-        Ok(())
-    }
-
-    /// Like [`raise_level`](Store::raise_level), but only if the program was built with this release, as far as the
-    /// store shows. Returns the resulting level.
-    #[doc(hidden)]
-    pub async fn raise_level_if_rebuilt(&self) -> Result<Level, AdminError> {
-        // Hosts of this release record the level.
-        if let Found { level: Some(level), version: None } =
-            self.entity_store().find_level().await?
-        {
-            return Ok(level);
-        }
-        match self.raise_level().await {
-            Ok(()) | Err(AdminError::EarlierHost { .. }) => Ok(self.level()),
-            Err(error) => Err(error),
-        }
-    }
-
-    /// Makes this host raise a store below this level, once no earlier host runs.
-    #[doc(hidden)]
-    pub fn need_level(&self, level: Level) {
-        self.entity_store().needed_level.raise(level);
-    }
-
-    /// Sets the level at which a new store begins, for tests. Call this before the first kind is hosted.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn starting_at(self, level: Level) -> Store {
-        self.entity_store().first_level.raise(level);
-        self
     }
 }

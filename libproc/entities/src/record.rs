@@ -11,7 +11,7 @@ use delivery::RequestId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
-use state::{Change, Entry, Version};
+use state::{Change, Entry, StorageError, Version};
 
 use crate::fingerprint::Fingerprint;
 use crate::level::Level;
@@ -58,7 +58,7 @@ impl Names {
     /// Returns the name of the entity's entry in the [index of timers](crate::reminders), for this time.
     pub(crate) fn due(&self, time_ms: u64) -> String {
         let (kind, key) = crate::mail::entity_of(&self.record);
-        crate::reminders::name_of(kind, time_ms, key)
+        due_name(kind, time_ms, key)
     }
 
     /// Returns the name of the [JSON copy](crate::json) of the state.
@@ -229,4 +229,20 @@ pub(crate) fn set(
 ) -> Change {
     let entry = Entry { name: name.to_owned(), version, value: value.into() };
     Change::Set { entry, expected }
+}
+
+pub(crate) fn read(entry: Option<Entry>) -> Result<Record, StorageError> {
+    let Some(entry) = entry else {
+        return Ok(Record::default());
+    };
+    Record::from_bytes(&entry.value).map_err(|_| StorageError::Damaged(entry.name))
+}
+
+/// Returns the beginning of the names in the index of timers of a kind.
+pub(crate) fn due_prefix(kind: &str) -> String {
+    format!("due/{kind}/")
+}
+
+pub(crate) fn due_name(kind: &str, time_ms: u64, key: &str) -> String {
+    format!("{}{time_ms:020}/{key}", due_prefix(kind))
 }

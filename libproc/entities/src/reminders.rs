@@ -9,8 +9,7 @@ pub(crate) mod earlier;
 use futures_util::future::try_join_all;
 use state::{Change, Storage, StorageError};
 
-use crate::opening;
-use crate::record::{Names, Record, decode, encode};
+use crate::record::{self, Names, Record, decode, due_name, due_prefix, encode};
 use crate::timing::is_set_back;
 
 /// Number of entries that are listed at once.
@@ -18,14 +17,6 @@ const PAGE: usize = 256;
 /// Time after which an entry is compared with the record of its entity, in milliseconds. A host of a release that does
 /// not know formats may have changed the record alone.
 const OVERDUE_MS: u64 = 60_000;
-
-fn prefix_of(kind: &str) -> String {
-    format!("due/{kind}/")
-}
-
-pub(crate) fn name_of(kind: &str, time_ms: u64, key: &str) -> String {
-    format!("{}{time_ms:020}/{key}", prefix_of(kind))
-}
 
 /// Returns the value of the entry for a record: the time at which its latest timer was set. Releases up to 0.1.6
 /// write empty values, and read none.
@@ -40,7 +31,7 @@ pub(crate) async fn set_in_future(
     (kind, after): (&str, &str),
     now_ms: u64,
 ) -> Result<(Vec<String>, Option<String>), StorageError> {
-    let page = storage.page(&prefix_of(kind), after, PAGE).await?;
+    let page = storage.page(&due_prefix(kind), after, PAGE).await?;
     let keys = page.entries.iter().filter_map(|entry| {
         let (set_ms, key) = (decode(&entry.value).ok()?, entry.name.splitn(4, '/').last()?);
         is_set_back(set_ms, now_ms).then(|| key.to_owned())
@@ -55,7 +46,7 @@ async fn list(
     now_ms: u64,
     most: usize,
 ) -> Result<Vec<(u64, String)>, StorageError> {
-    let prefix = prefix_of(kind);
+    let prefix = due_prefix(kind);
     let parse = |name: String| {
         let (time_ms, key) = name[prefix.len()..].split_once('/')?;
         Some((time_ms.parse().ok()?, key.to_owned()))
@@ -73,7 +64,7 @@ pub(crate) async fn due(
     is_own: impl Fn(&str) -> bool,
 ) -> Result<(Vec<String>, Option<String>), StorageError> {
     let mut entries = list(storage, (kind, after), now_ms, PAGE).await?;
-    let next = entries.get(PAGE - 1).map(|(time_ms, key)| name_of(kind, *time_ms, key));
+    let next = entries.get(PAGE - 1).map(|(time_ms, key)| due_name(kind, *time_ms, key));
     entries.retain(|(_, key)| is_own(key));
     let checked = entries.into_iter().map(async |(time_ms, key)| {
         let is_overdue = time_ms.saturating_add(OVERDUE_MS) <= now_ms;
@@ -99,7 +90,7 @@ async fn remove_if_outdated(
         name: names.record.clone(),
         expected: record.as_ref().map(|it| it.version),
     };
-    if opening::read(record).ok().is_none_or(|record| record.next_due_ms() == Some(time_ms)) {
+    if record::read(record).ok().is_none_or(|record| record.next_due_ms() == Some(time_ms)) {
         return Ok(false);
     }
     let Some(entry) = storage.get(&names.due(time_ms)).await? else { return Ok(true) };
@@ -152,7 +143,7 @@ mod tests {
     async fn entities_are_due_in_the_order_of_their_times_and_outdated_entries_are_removed() {
         let storage = MemoryStorage::default();
         for (key, time_ms) in [("b", 500), ("a", 9000)] {
-            put(&storage, &name_of("order", time_ms, key), Vec::new()).await;
+            put(&storage, &due_name("order", time_ms, key), Vec::new()).await;
         }
         put_record(&storage, "b", 500).await;
         assert_eq!(due_at(&storage, 499).await, [""; 0]);
@@ -170,7 +161,7 @@ mod tests {
         put_record(&storage, "a", 900_000).await;
         assert_eq!(due_at(&storage, 499).await, [""; 0]);
         assert_eq!(due_at(&storage, 500 + OVERDUE_MS).await, ["a"]);
-        put(&storage, &name_of("order", 900_000, "a"), Vec::new()).await;
+        put(&storage, &due_name("order", 900_000, "a"), Vec::new()).await;
         assert_eq!(due_at(&storage, 500 + OVERDUE_MS).await, [""; 0]);
         assert_eq!(storage.names_after("reminders/", "", 9).await.unwrap(), [""; 0]);
         assert_eq!(due_at(&storage, 900_000).await, ["a"]);

@@ -11,10 +11,10 @@ use state::LogStorage;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use crate::background::run_in_background;
 use crate::error::StoreError;
 use crate::members;
-use crate::served::{self, Serving};
-use crate::store::{LOG, run_in_background};
+use crate::served::{self, LOG, Serving};
 
 /// Time for a node that was just bound to become a member of its own cluster.
 const JOINED: Duration = Duration::from_secs(5);

@@ -12,8 +12,7 @@ use libproc::{Node, Pid};
 use replog::{Log, LogError, LogOptions, NodeId, Place, UNKNOWN_ADDRESS};
 use tokio::time::sleep;
 
-use crate::served::{Remote, Serving};
-use crate::store::LOG;
+use crate::served::{LOG, Remote, Serving};
 
 /// Interval at which the names are resolved.
 const LOOK_UP: Duration = match cfg!(test) {

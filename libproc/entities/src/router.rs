@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use libproc::{AskError, Node, Pid, Upid};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -356,4 +357,16 @@ impl Router {
     fn remember(&self, key: &str, upid: Upid) {
         self.known.lock().insert(key.to_owned(), upid);
     }
+}
+
+/// Time for which a receiver is notified. After that, the hosts find its posts.
+const WAKE: Duration = Duration::from_secs(5);
+
+/// Notifies an entity that it has posts.
+pub(crate) fn wake(router: Arc<Router>, key: String) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        if let Err(error) = router.wake(&key, Instant::now() + WAKE).await {
+            tracing::debug!(key, %error, "cannot notify an entity of its posts, trying again later");
+        }
+    })
 }

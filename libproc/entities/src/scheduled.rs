@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
-use crate::error::{Kind, decode_kind};
+use crate::key::{Kind, decode_kind};
 use crate::mail::Continuation;
 
 /// Approximate size of a timer or a step without its texts and arguments, in bytes.

@@ -5,9 +5,12 @@ use std::sync::{Arc, OnceLock};
 
 use tokio::time::Instant;
 
+use crate::entity_store::EntityStore;
 use crate::key::unescape;
 use crate::lease::Lease;
-use crate::opening::EntityStore;
+
+/// Reason for the exit of an entity whose node has lost its lease.
+pub(crate) const LEASE_EXPIRED: &str = "the lease of its node has expired: another node may run it";
 
 /// The host of an entity, as the entity sees it.
 pub(crate) trait Supervisor: Send + Sync {

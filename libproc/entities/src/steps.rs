@@ -14,12 +14,12 @@ use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, OptionFuture};
 use tokio::time::timeout;
 
+use crate::background::run_in_background;
 use crate::entity::Entity;
 use crate::mail::Continuation;
 use crate::scheduled::{Task, TimerAction};
 use crate::scope::Scope;
 use crate::shell::Inner;
-use crate::store::run_in_background;
 use crate::stuck::{Stuck, Work};
 use crate::timing::Delay;
 

@@ -2,18 +2,13 @@
 
 use std::time::Duration;
 
-use delivery::RequestId;
-use libproc::__private::current_deadline;
-use libproc::Soon;
 use libproc::prelude::*;
 use tokio::time::Instant;
 
-use crate::async_handlers::Unhandled;
-use crate::entity::{Entity, On};
+use crate::entity::Entity;
 use crate::life::{Action, Event};
 use crate::shell::Shell;
 use crate::site::{CloseReason, Report};
-use crate::writing::HELD_MAX;
 
 /// Interval at which a closing entity checks whether all requests are answered.
 const CHECK: Duration = Duration::from_millis(5);
@@ -22,26 +17,7 @@ const CHECK: Duration = Duration::from_millis(5);
 /// time.
 const COUNTING_MS: u64 = 6000;
 
-/// Handles a stashed request.
-pub(crate) type Stashed<A> = Box<dyn FnOnce(&mut Shell<A>, &mut Context<Shell<A>>) + Send>;
-
 impl<A: Entity> Shell<A> {
-    /// Handles a request on which no work in progress depends.
-    fn respond_to_new<M: Wire>(
-        &mut self,
-        message: M,
-        request: Option<RequestId>,
-        ctx: &mut Context<Self>,
-    ) -> Soon<M::Result>
-    where
-        A: On<M>,
-    {
-        self.inner.handler.set_late(self.inner.site.last_start().has_passed());
-        let reply = self.respond(message, request, ctx);
-        self.inner.handler.set_late(false);
-        reply
-    }
-
     pub(crate) fn close_if_idle(&mut self, ctx: &mut Context<Self>) {
         if self.inner.activity.check_idle() {
             self.close(ctx);
@@ -79,44 +55,6 @@ impl<A: Entity> Shell<A> {
                 self.advance_life(Event::HostStops { now: Instant::now(), until, lingers }, ctx);
             }
         }
-    }
-
-    /// Handles a request, unless it must wait for due timers or for the next instance. `continues`: work in progress
-    /// depends on it.
-    pub(crate) fn respond_in_turn<M: Wire>(
-        &mut self,
-        message: M,
-        request: Option<RequestId>,
-        continues: bool,
-        ctx: &mut Context<Self>,
-    ) -> Soon<M::Result>
-    where
-        A: On<M>,
-    {
-        let stash = match self.inner.life.stash() {
-            Some(stash) if !continues => stash,
-            _ => match self.inner.calls_behind_timers(ctx) {
-                Some(calls) => calls,
-                None if continues => return self.respond(message, request, ctx),
-                None => return self.respond_to_new(message, request, ctx),
-            },
-        };
-        if stash.len() >= HELD_MAX {
-            return Soon::Later(Later::failed(AskError::Busy));
-        }
-        let ((answer, later), deadline) = (Unhandled::new(), current_deadline());
-        let respond = move |shell: &mut Self, ctx: &mut Context<Self>| {
-            let answer = answer.begin();
-            if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
-                return answer.fail(AskError::Timeout);
-            }
-            match shell.respond_to_new(message, request, ctx) {
-                Soon::Now(value) => answer.send(value),
-                Soon::Later(later) => later.forward(answer),
-            }
-        };
-        stash.push_back(Box::new(ctx.postponed(respond)));
-        Soon::Later(later)
     }
 
     /// Returns true if the entity has promised an answer that it has not sent yet.

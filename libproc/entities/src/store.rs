@@ -17,24 +17,25 @@ use state::{Change, Storage, StorageError};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
+use crate::background::{run_in_background, spawn_background};
 use crate::entities::Entities;
 use crate::entity::Entity;
+use crate::entity_store::EntityStore;
 use crate::error::StoreError;
 use crate::host::{Host, Kind};
 use crate::in_memory::ENDLESS;
 use crate::key::escape;
+use crate::kind;
 use crate::lease::{self, Lease};
 use crate::leases::{self, OtherLease};
 use crate::level::Level;
-use crate::opening::{EntityStore, Readable};
+use crate::meters::MeterReading;
 use crate::protocol::{Close, Finish, Hosting, KeepRunning, host_id};
 use crate::replicas::{self, Replicas};
-use crate::served::{self, Remote};
+use crate::served::{self, LOG, Remote};
 use crate::shell::Shell;
 use crate::single::Single;
 
-/// Id of the process of each replica of the log.
-pub(crate) const LOG: &str = "entities.log";
 /// Default time for which a closing store lets its entities answer requests.
 const REQUESTS: Duration = Duration::from_secs(10);
 /// Maximum for this time.
@@ -46,11 +47,6 @@ const LINGER: Duration = Duration::from_secs(1);
 /// Minimum duration of a lease. Shorter ones could expire during a normal renewal over network and
 /// disk.
 const LENGTH_MIN: Duration = Duration::from_millis(500);
-
-protocol! {
-    /// Has no messages: the process only runs a future.
-    protocol Working {}
-}
 
 /// The store of entities, as used by one node. Cheap to clone.
 #[derive(Clone)]
@@ -213,6 +209,26 @@ impl Store {
         Ok(Store::with(node, storage).lease(ENDLESS))
     }
 
+    /// Returns the level as this node knows it. That is [`Level::One`] until the node is [ready](Store::ready).
+    #[must_use]
+    pub fn level(&self) -> Level {
+        self.entity_store().level()
+    }
+
+    /// Makes this host raise a store below this level, once no earlier host runs.
+    #[doc(hidden)]
+    pub fn need_level(&self, level: Level) {
+        self.entity_store().needed_level.raise(level);
+    }
+
+    /// Sets the level at which a new store begins, for tests. Call this before the first kind is hosted.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn starting_at(self, level: Level) -> Store {
+        self.entity_store().first_level.raise(level);
+        self
+    }
+
     /// Gives methods and steps a value of their program. Only the first call has an effect.
     #[doc(hidden)]
     pub fn set_context(&self, context: Arc<dyn Any + Send + Sync>) {
@@ -246,6 +262,12 @@ impl Store {
     #[must_use]
     pub fn memory_limit(&self) -> usize {
         self.entity_store.residents.limit()
+    }
+
+    /// Returns the metrics of each message that entities on this node have received.
+    #[doc(hidden)]
+    pub fn meter_readings(&self) -> Vec<MeterReading> {
+        self.entity_store.meters.readings()
     }
 
     /// Returns the addresses of the other nodes that have a lease, for [`Node::meet`]. `None`: they cannot find this
@@ -306,8 +328,9 @@ impl Store {
             let pid = ctx.spawn_linked(id, Shell::<A>::new(seed))?;
             Ok(pid.upid().clone())
         };
-        let kind = Kind { name: A::KIND, is_stored, readable: Arc::new(Readable::of::<A>()), make };
-        self.need_level(Level::needed_by::<A>());
+        let kind =
+            Kind { name: A::KIND, is_stored, readable: Arc::new(kind::readable::<A>()), make };
+        self.need_level(kind::needed_level::<A>());
         let host = Host::new(kind, self.entity_store.clone(), self.leased());
         let host = self.node.try_spawn(&host_id(A::KIND), host)?;
         self.local.lock().hosts.push(host);
@@ -430,46 +453,9 @@ impl Store {
                     () = leases::watch(&entity_store, &tell, address, length) => {}
                 }
             };
-            let work = Some(Box::pin(work) as Task);
-            let renewer = self.node.spawn_anonymous(Background { work });
-            (lease, renewer.upid().clone())
+            (lease, spawn_background(&self.node, Box::pin(work)))
         };
         let mut here = self.local.lock();
         here.lease.get_or_insert_with(renewed).0.clone()
     }
-}
-
-type Task = futures_util::future::BoxFuture<'static, ()>;
-
-/// Runs a future until it completes or the node is shut down.
-pub(crate) fn run_in_background(node: &Node, work: impl Future<Output = ()> + Send + 'static) {
-    let work = Some(Box::pin(work) as Task);
-    node.spawn_anonymous(Background { work });
-}
-
-/// Runs a future until it completes or the node is shut down.
-struct Background {
-    work: Option<Task>,
-}
-
-impl Actor for Background {
-    type Context = Context<Self>;
-
-    fn started(&mut self, ctx: &mut Context<Self>) {
-        let Some(work) = self.work.take() else { return };
-        let exit = ctx.node().exit_of(ctx.upid());
-        let until_exit = async move {
-            tokio::select! {
-                biased; // the same order in each run of a simulation
-                () = work => {}
-                _ = exit => {}
-            }
-        };
-        ctx.defer(until_exit, |_, (), ctx| ctx.stop());
-    }
-}
-
-impl Process for Background {
-    type Protocol = Working;
-    const IS_HEARTBEAT: bool = true; // it renews the lease
 }

@@ -12,13 +12,12 @@ use futures_util::future::{BoxFuture, FutureExt as _};
 use serde::{Deserialize, Serialize};
 use state::{Change, Entry, StorageError, Version};
 
+use crate::entity_store::EntityStore;
 use crate::key::escape;
-use crate::opening::{self, EntityStore};
-use crate::record::{Names, Record, decode, encode, set};
+use crate::mail::shortened;
+use crate::record::{self, Names, Record, decode, encode, set};
 
 pub(crate) const STUCK: &str = "stuck/";
-/// Maximum length of a stored error, in characters.
-const ERROR_MAX: usize = 1000;
 /// Time for which a failed start counts if its entity has stored nothing, in milliseconds. Longer than the pause
 /// between starts.
 const BLANK_MS: u64 = 60_000;
@@ -79,11 +78,6 @@ pub(crate) struct Stuck {
     /// Times of the first and of the last failure, in milliseconds since 1970.
     pub(crate) since_ms: u64,
     last_ms: u64,
-}
-
-/// Returns the part of an error that is stored.
-pub(crate) fn shortened(error: &str) -> String {
-    error.chars().take(ERROR_MAX).collect()
 }
 
 impl Stuck {
@@ -162,7 +156,7 @@ impl EntityStore {
         };
         let stuck: Stuck = decode(&value).map_err(|_| StorageError::Damaged(name.clone()))?;
         let (kind, key) = crate::mail::entity_of(variable);
-        let record = opening::read(self.storage.get(&Names::record(kind, key)).await?)?;
+        let record = record::read(self.storage.get(&Names::record(kind, key)).await?)?;
         Ok(Some(Noted {
             is_current: stuck.is_current(&record, self.now_ms()),
             is_blank: record.is_blank(),

@@ -9,12 +9,12 @@ use std::time::Duration;
 use futures_util::future::try_join_all;
 use state::{Change, Entry, StorageError};
 
+use crate::entity_store::EntityStore;
 use crate::key::{escape, unescape};
 use crate::mail::{self, FAILED, Post, StoredPost, WORK};
-use crate::opening::{self, EntityStore};
-use crate::record::{Names, RECORDS, decode};
+use crate::order::Order;
+use crate::record::{self, Names, RECORDS, decode};
 use crate::reminders;
-use crate::reminding::Order;
 use crate::scheduled::{Task, TimerAction};
 use crate::store::Store;
 use crate::stuck::{Noted, STUCK, Work};
@@ -151,7 +151,7 @@ impl EntityStore {
 
     /// Returns the timers of an entity that are late.
     async fn late_timers(&self, kind: &str, key: &str) -> Result<Vec<Waiting>, StorageError> {
-        let record = opening::read(self.storage.get(&Names::record(kind, key)).await?)?;
+        let record = record::read(self.storage.get(&Names::record(kind, key)).await?)?;
         let row = |(name, due_ms): (&String, &u64)| {
             let (what, shown) = match record.actions.get(name) {
                 Some(TimerAction { task: Task::Step { .. }, message, .. }) => (Work::Step, message),
@@ -219,7 +219,7 @@ impl Store {
     pub async fn next_work(&self) -> Result<Option<Duration>, StorageError> {
         let store = self.entity_store();
         let due_ms = |entry: Entry| match entry.name.starts_with(RECORDS) {
-            true => opening::read(Some(entry)).ok()?.next_due_ms(),
+            true => record::read(Some(entry)).ok()?.next_due_ms(),
             false => (entry.name.starts_with(WORK) && mail::is_post(&entry.name)).then_some(0),
         };
         let first = store.storage.entries().await?.into_iter().filter_map(due_ms).min();

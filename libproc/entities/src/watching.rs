@@ -1,35 +1,27 @@
 //! Follows the stored state of single entities.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{BoxStream, unfold};
 use libproc::prelude::*;
-use parking_lot::Mutex;
-
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::changes::{Following, Stored, followers};
 use crate::entity::Entity;
+use crate::entity_store::EntityStore;
+use crate::followers::{Following, Keys, Stored, followers};
 use crate::key::escape;
-use crate::opening::{EntityStore, Readable, StoredState};
+use crate::kind;
 use crate::record::Names;
 use crate::shell::Shell;
 use crate::store::Store;
+use crate::stored_state::{Readable, StoredState};
 
 /// Interval at which a state is read without a report of its change, which can be lost.
 const READ: Duration = Duration::from_secs(10);
 /// The first interval. It doubles each time. Other nodes send no reports until they know the follower of this one.
 const FIRST_READ: Duration = Duration::from_millis(100);
-
-/// Notifies the watchers of each escaped key.
-type Keys = Arc<Mutex<HashMap<String, watch::Sender<()>>>>;
-
-/// The watched keys of each kind. A kind has a follower from its first watcher on.
-#[derive(Default)]
-pub(crate) struct Watched(Mutex<HashMap<&'static str, Keys>>);
 
 /// Receives the keys of entities that have changed.
 struct Follower {
@@ -113,7 +105,7 @@ impl Store {
         let keys = entity_store.watched.0.lock().entry(A::KIND).or_insert_with(follow).clone();
         let names = Names::new(A::KIND, &key);
         let reports = keys.lock().entry(key).or_default().subscribe();
-        let readable = Readable::of::<A>();
+        let readable = kind::readable::<A>();
         let watcher =
             Watcher { entity_store, names, readable, reports, pause: FIRST_READ, last: None };
         Box::pin(unfold(watcher, |mut watcher| async move {

@@ -12,12 +12,11 @@ use state::StorageError;
 
 use crate::commit::{commit, is_refusal};
 use crate::entity::Entity;
+use crate::entity_store::EntityStore;
 use crate::journal::Write;
-use crate::opening::EntityStore;
 use crate::reminders::earlier;
-
 use crate::shell::{Inner, Shell};
-use crate::{changes, json, life, mail, posting};
+use crate::{followers, json, life, mail, router};
 
 /// Time that a write may take before the entity stops. Pending asks then fail.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -84,14 +83,14 @@ impl<A: Entity> Inner<A> {
             return Err("another node has taken it over".to_owned());
         }
         self.journal.written(&write);
-        changes::report(ctx.node(), A::KIND, self.site.key());
+        followers::report(ctx.node(), A::KIND, self.site.key());
         for (kind, key) in write.receivers {
             if kind == A::KIND {
                 self.site.notify(key);
                 continue;
             }
             let router = self.site.store().router(ctx.node(), kind);
-            ctx.defer_movable(posting::wake(router, key), |_, (), _| {});
+            ctx.defer_movable(router::wake(router, key), |_, (), _| {});
         }
         while let Some(act) = self.backlog.release(self.journal.kept()) {
             act(self, ctx);

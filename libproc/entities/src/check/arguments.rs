@@ -1,48 +1,10 @@
 //! Checks that a version can read the stored arguments of posts and steps.
 
-use libproc::{Accepts, MessageTable as _, MessageVisitor, Wire};
 use parking_lot::Mutex;
 use values::Decoder;
 
-use crate::entity::Entity;
+use crate::kind::misfit;
 use crate::lost_values::{Finding, Judge};
-
-/// The messages of a kind, by name.
-#[derive(Clone)]
-pub(crate) struct Messages(Vec<(&'static str, Decoder<'static>)>);
-
-impl<P> MessageVisitor<P> for Messages {
-    fn visit<M: Wire + Clone>(&mut self)
-    where
-        P: Accepts<M>,
-    {
-        self.0.push((M::NAME, values::decoder::<M>));
-    }
-}
-
-impl Messages {
-    pub(crate) fn of<A: Entity>() -> Messages {
-        let mut messages = Messages(Vec::new());
-        A::Protocol::visit_messages(&mut messages);
-        messages
-    }
-
-    pub(super) fn decoder(&self, name: &str) -> Result<Decoder<'static>, String> {
-        let found = self.0.iter().find(|(own, _)| *own == name);
-        found
-            .map(|(_, decoder)| *decoder)
-            .ok_or_else(|| format!("this version has no message `{name}`"))
-    }
-
-    /// Fails with the reason if a message cannot be decoded.
-    pub(crate) fn decode(&self, name: &str, body: &[u8]) -> Result<(), String> {
-        values::changes(body, self.decoder(name)?).map(drop).map_err(|error| misfit(name, &error))
-    }
-}
-
-fn misfit(name: &str, error: &values::Error) -> String {
-    format!("`{name}` does not fit this version: {error}")
-}
 
 /// The variable that is being checked, and the judge of its kind.
 #[derive(Clone, Copy)]

@@ -6,8 +6,9 @@ use std::time::Duration;
 use libproc::prelude::*;
 use tokio::time::Instant;
 
-use super::{CloseReason, Entity, Host, LOOK};
+use super::{Entity, Host, LOOK};
 use crate::protocol::{Close, Finish, host_id};
+use crate::site::CloseReason;
 
 /// Time after which an entity is terminated that was asked to stop and has not answered its requests in
 /// time, because its `async` handler is still waiting.

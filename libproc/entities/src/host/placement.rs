@@ -7,8 +7,9 @@ use std::time::Duration;
 use libproc::prelude::*;
 use tokio::time::Instant;
 
-use super::{CloseReason, Entity, Host, REMEMBERED_MAX, Running};
+use super::{Entity, Host, REMEMBERED_MAX, Running};
 use crate::rendezvous;
+use crate::site::CloseReason;
 
 /// Time without changes to the set of hosts before entities move.
 const SETTLED: Duration = Duration::from_secs(2);

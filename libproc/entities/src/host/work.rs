@@ -8,9 +8,9 @@ use state::StorageError;
 
 use super::{Entity, Host};
 use crate::protocol::Wake;
-use crate::replies::Swept;
+use crate::replies::{self, Swept};
 use crate::stuck::{STUCK, Work};
-use crate::{mail, posting, rendezvous, replies};
+use crate::{mail, rendezvous, router};
 
 /// Interval at which a host looks for work.
 const SEARCH: Duration = Duration::from_secs(5);
@@ -58,7 +58,7 @@ impl Host {
         }
         if has_posts {
             let router = self.entity_store.router(ctx.node(), self.kind.name);
-            ctx.defer_movable(posting::wake(router, key.to_owned()), |_, (), _| {});
+            ctx.defer_movable(router::wake(router, key.to_owned()), |_, (), _| {});
         } else if !self.entities.contains_key(key) {
             self.start_anywhere(key.to_owned(), ctx);
         }
@@ -69,7 +69,7 @@ impl Host {
         host.run(move |host, ctx| {
             if !host.wake(&key) {
                 let router = host.entity_store.router(ctx.node(), host.kind.name);
-                ctx.defer_movable(posting::wake(router, key), |_, (), _| {});
+                ctx.defer_movable(router::wake(router, key), |_, (), _| {});
             }
         });
     }
@@ -94,7 +94,7 @@ impl Host {
         let router = self.entity_store.router(ctx.node(), self.kind.name);
         let woken = async move {
             if posts.await.is_ok_and(|posts| !posts.is_empty()) {
-                posting::wake(router, key).await;
+                router::wake(router, key).await;
             }
         };
         ctx.defer_movable(woken, |_, (), _| {});

@@ -1,8 +1,14 @@
 //! Timers in the journal: their actions, their order and their attempts.
 
 use super::Journal;
+use crate::record::Record;
 use crate::scheduled::{Task, TimerAction};
 use crate::timing::{self, Delay, Timing};
+
+/// Pause before a timer runs again that has panicked, in milliseconds. Doubles each time, up to
+/// `AGAIN_MAX_MS`.
+const AGAIN_MS: u64 = 5000;
+const AGAIN_MAX_MS: u64 = 3_600_000;
 
 /// A timer that was due when it was listed. Sorts by time, and then by creation.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,6 +55,77 @@ impl Journal {
     /// Returns the time from which all delays of the current handler count.
     pub(crate) fn handler_time(&mut self, now_ms: impl FnOnce() -> u64) -> u64 {
         *self.begun.time_ms.get_or_insert_with(now_ms)
+    }
+
+    /// Sets or removes a timer.
+    pub(crate) fn set_timer(&mut self, name: &str, delay: Option<Delay>) {
+        let Record { failures, timers, timings, .. } = &mut self.record;
+        failures.remove(name);
+        let (before, timing) = match delay {
+            Some(delay) => {
+                self.sequence += 1;
+                let timing = Timing { sequence: self.sequence, delay, attempts: 0 };
+                (
+                    timers.insert(name.to_owned(), delay.due_ms()),
+                    timings.insert(name.to_owned(), timing),
+                )
+            }
+            None => (timers.remove(name), timings.remove(name)),
+        };
+        if before.is_some() || delay.is_some() {
+            self.length += 1;
+            self.begun.timers.push((name.to_owned(), before, timing));
+        }
+    }
+
+    /// Returns the time of the next timer.
+    pub(crate) fn next_due_ms(&self) -> Option<u64> {
+        self.record.next_due_ms()
+    }
+
+    /// Sets a timer again that has panicked, after this many earlier panics. Returns the pause in milliseconds.
+    pub(crate) fn postpone(&mut self, name: &str, failures: u32, now_ms: u64) -> u64 {
+        let pause_ms = (AGAIN_MS << failures.min(20)).min(AGAIN_MAX_MS);
+        self.attempt_again(name, failures.saturating_add(1), Delay::new(now_ms, pause_ms));
+        pause_ms
+    }
+
+    /// Returns true if a timer was [postponed](Journal::postpone) after this many panics, and not set or removed
+    /// since.
+    pub(crate) fn is_postponed(&self, name: &str, failures: u32) -> bool {
+        self.record.failures.get(name) == Some(&failures.saturating_add(1))
+    }
+
+    /// Removes a timer that was [postponed](Journal::postpone) after this many panics, with a write that is
+    /// needed anyway. Returns false if it was set or removed since.
+    pub(crate) fn attach_forget(&mut self, name: &str, failures: u32) -> bool {
+        self.has_forgotten = self.is_postponed(name, failures);
+        if self.has_forgotten {
+            let length = self.length;
+            self.set_timer(name, None);
+            self.length = length;
+        }
+        self.has_forgotten
+    }
+
+    /// Sets a timer, with the number of its attempts so far.
+    pub(crate) fn attempt_again(&mut self, name: &str, attempts: u32, delay: Delay) {
+        self.set_timer(name, Some(delay));
+        self.record.failures.insert(name.to_owned(), attempts);
+    }
+
+    /// Returns true if a timer is due, or was [postponed](Journal::postpone).
+    pub(crate) fn is_waiting(&self, name: &str, now_ms: u64) -> bool {
+        let is_due = self.record.timers.get(name).is_some_and(|due| *due <= now_ms);
+        is_due || self.record.failures.contains_key(name)
+    }
+
+    /// Ends the pause of a timer, and keeps the number of its panics.
+    pub(crate) fn hasten(&mut self, name: &str, now_ms: u64) {
+        if let Some(failures) = self.record.failures.get(name).copied() {
+            self.set_timer(name, Some(Delay::new(now_ms, 0)));
+            self.record.failures.insert(name.to_owned(), failures);
+        }
     }
 
     /// Returns true if the record describes more timers than it has due times.

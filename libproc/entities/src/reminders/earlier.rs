@@ -11,8 +11,7 @@ use state::{Change, Entry, Storage, StorageError, Version};
 
 use super::OVERDUE_MS;
 use crate::commit::commit;
-use crate::opening;
-use crate::record::{Names, decode, encode, set};
+use crate::record::{self, Names, decode, encode, set};
 
 const MAPS: usize = 64;
 /// Timeout for changing the index.
@@ -112,7 +111,7 @@ pub(super) async fn due(
 
 /// Returns true if an entity has a timer that the current index lacks. The entity adds it when it starts.
 async fn is_needed(storage: &dyn Storage, names: &Names) -> Result<bool, StorageError> {
-    match opening::read(storage.get(&names.record).await?)?.next_due_ms() {
+    match record::read(storage.get(&names.record).await?)?.next_due_ms() {
         Some(time_ms) => Ok(storage.get(&names.due(time_ms)).await?.is_none()),
         None => Ok(false),
     }

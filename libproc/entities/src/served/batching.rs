@@ -14,7 +14,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::remote::Leader;
 use super::replica_client::{ANSWER, ReplicaClient};
 use super::{Batch, Request, Response, SERVER};
-use crate::store::run_in_background;
+use crate::background::run_in_background;
 
 /// Maximum number of batches in flight. Requests that arrive meanwhile form the next one.
 const IN_FLIGHT: usize = 2;

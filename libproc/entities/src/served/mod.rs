@@ -21,18 +21,21 @@ use libproc::protocol;
 use serde::{Deserialize, Serialize};
 use state::{Change, Entry, Version};
 
+use crate::loading::NotEmpty;
+use crate::usage::Usage;
+
 pub(crate) use quota::{POSTS_PART, with_reserve};
 pub(crate) use remote::Remote;
 pub(crate) use server::serve;
-
-use crate::admin::Usage;
-use crate::loading::NotEmpty;
 
 /// Maximum size of a value or a commit in bytes, as a protection against invalid requests.
 const LARGE_MAX: u64 = 1 << 30;
 
 /// Maximum size of a snapshot in bytes, for the same reason.
 const SNAPSHOT_MAX: u64 = 8 << 30;
+
+/// Id of the process of each replica of the log.
+pub(crate) const LOG: &str = "entities.log";
 
 /// Id of the process of the store on each node that has a replica.
 const SERVER: &str = "entities.store";

@@ -15,11 +15,11 @@ use std::borrow::Borrow;
 
 use state::{Change, Entry};
 
-use crate::admin::Usage;
 use crate::lease::LEASES;
 use crate::loading::POSTS;
 use crate::mail::is_post;
 use crate::record::{RECORDS, Record};
+use crate::usage::Usage;
 
 /// Posts may take the size of the store divided by this number.
 pub(crate) const POSTS_PART: u64 = 4;

@@ -4,9 +4,9 @@ use state::{Change, StorageError, Version};
 
 use super::{PAGE, Waiting, Work};
 use crate::check::Kinds;
+use crate::entity_store::EntityStore;
 use crate::key::escape;
-use crate::opening::{self, EntityStore};
-use crate::record::{FORMAT, Names, RECORDS, set};
+use crate::record::{self, FORMAT, Names, RECORDS, set};
 use crate::scheduled::{Task, TimerAction};
 use crate::store::Store;
 use crate::{mail, reminders};
@@ -59,7 +59,7 @@ impl EntityStore {
             for entry in page.entries {
                 let variable = entry.name.clone();
                 // The check reports damaged records.
-                let Ok(record) = opening::read(Some(entry)) else { continue };
+                let Ok(record) = record::read(Some(entry)) else { continue };
                 for (name, timer) in record.actions {
                     let what = if matches!(timer.task, Task::Step { .. }) {
                         Work::Step
@@ -85,7 +85,7 @@ impl EntityStore {
         for _ in 0..DROPS_MAX {
             let found = self.storage.get(&names.record).await?;
             let was = found.as_ref().map(|entry| entry.version);
-            let mut record = opening::read(found)?;
+            let mut record = record::read(found)?;
             if record.format > FORMAT || record.actions.remove(name) != row.pending {
                 break;
             }
