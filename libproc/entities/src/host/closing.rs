@@ -7,8 +7,8 @@ use libproc::prelude::*;
 use tokio::time::Instant;
 
 use super::{Entity, Host, LOOK};
-use crate::protocol::{Close, Finish, host_id};
-use crate::site::CloseReason;
+use crate::instance::site::CloseReason;
+use crate::routing::protocol::{Close, Finish, host_id};
 
 /// Time after which an entity is terminated that was asked to stop and has not answered its requests in
 /// time, because its `async` handler is still waiting.

@@ -1,4 +1,4 @@
-//! Finds the timers that a corrected clock affects. Their entities then [adapt them](crate::timing).
+//! Finds the timers that a corrected clock affects. Their entities then [adapt them](crate::forms::timing).
 
 use std::time::Duration;
 
@@ -6,9 +6,9 @@ use futures_util::future::join_all;
 use libproc::prelude::*;
 
 use super::{Entity, Host, LOOK};
-use crate::clock::Reading;
-use crate::reminders;
-use crate::timing::CORRECTION_MS;
+use crate::forms::timing::CORRECTION_MS;
+use crate::node::clock::Reading;
+use crate::storage::timer_index;
 
 /// Pause between two pages of the index. Bounds the load on the store.
 const NEXT_PAGE: Duration = Duration::from_millis(100);
@@ -56,7 +56,7 @@ impl Host {
     fn search_timers(&mut self, after: String, ctx: &mut Context<Self>) {
         let (store, kind) = (self.entity_store.clone(), self.kind.name);
         let page = async move {
-            reminders::set_in_future(&*store.storage, (kind, &after), store.now_ms()).await
+            timer_index::set_in_future(&*store.storage, (kind, &after), store.now_ms()).await
         };
         ctx.defer_movable(page, |host, page, ctx| {
             let (mut keys, next) = page.unwrap_or_else(|error| {

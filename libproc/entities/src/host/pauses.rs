@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::REMEMBERED_MAX;
-use crate::protocol::NotStarted;
+use crate::routing::protocol::NotStarted;
 
 /// Pause after the start of an entity has failed. Doubles with each failure in a row, up to
 /// `AGAIN_MAX`.

@@ -8,8 +8,8 @@ use libproc::prelude::*;
 use tokio::time::Instant;
 
 use super::{Entity, Host, REMEMBERED_MAX, Running};
-use crate::rendezvous;
-use crate::site::CloseReason;
+use crate::instance::site::CloseReason;
+use crate::routing::rendezvous;
 
 /// Time without changes to the set of hosts before entities move.
 const SETTLED: Duration = Duration::from_secs(2);

@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use libproc::prelude::*;
 
 use super::{Entity, Host};
-use crate::protocol::{Find, IsRunning, KeepRunning, ListKeys, NotStarted};
-use crate::record::Names;
+use crate::forms::record::Names;
+use crate::routing::protocol::{Find, IsRunning, KeepRunning, ListKeys, NotStarted};
 
 /// Maximum number of keys in one reply.
 const KEYS_MAX: u32 = 10_000;

@@ -8,7 +8,7 @@ use libproc::prelude::*;
 use tokio::time::Instant;
 
 use super::Host;
-use crate::reminders;
+use crate::storage::timer_index;
 
 /// Interval at which a host looks for entities with a timer that is due.
 pub(super) const DUE_SEARCH: Duration = Duration::from_secs(5);
@@ -60,7 +60,7 @@ impl Host {
         let is_own = self.placement.owned_by(ctx.node().address());
         let due = async move {
             let now_ms = entity_store.now_ms();
-            reminders::due(&*entity_store.storage, (kind, &after), now_ms, is_own).await
+            timer_index::due(&*entity_store.storage, (kind, &after), now_ms, is_own).await
         };
         ctx.defer_movable(due, |host, due, ctx| {
             let (mut keys, next) = due.unwrap_or_else(|error| {

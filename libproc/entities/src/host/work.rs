@@ -7,10 +7,11 @@ use libproc::prelude::*;
 use state::StorageError;
 
 use super::{Entity, Host};
-use crate::protocol::Wake;
-use crate::replies::{self, Swept};
-use crate::stuck::{STUCK, Work};
-use crate::{mail, rendezvous, router};
+use crate::forms::post;
+use crate::routing::protocol::Wake;
+use crate::routing::{rendezvous, router};
+use crate::storage::replies::{self, Swept};
+use crate::storage::stuck::{STUCK, Work};
 
 /// Interval at which a host looks for work.
 const SEARCH: Duration = Duration::from_secs(5);
@@ -32,18 +33,18 @@ impl Host {
         if self.closing.has_begun() || !self.kind.is_stored {
             return;
         }
-        let prefix = mail::work_of(self.kind.name);
+        let prefix = post::work_of(self.kind.name);
         let names = self.entity_store.storage.names_after(&prefix, after, PAGE);
         ctx.defer_movable(names, |host, names, ctx| {
             let names = names.unwrap_or_else(|error| {
                 tracing::debug!(%error, "cannot list the work of entities, retrying");
                 Vec::new()
             });
-            for (key, has_posts) in mail::keys_with_work(&names) {
+            for (key, has_posts) in post::keys_with_work(&names) {
                 host.resume(key, has_posts, ctx);
             }
             let (pause, after) = match names.get(PAGE - 1) {
-                Some(last) => (NEXT_PAGE, mail::after_key(host.kind.name, mail::key_of(last))),
+                Some(last) => (NEXT_PAGE, post::after_key(host.kind.name, post::key_of(last))),
                 None => (SEARCH, String::new()),
             };
             ctx.after(pause, move |host, ctx| host.find_work(&after, ctx));
@@ -89,7 +90,7 @@ impl Host {
         if self.closing.has_begun() {
             return;
         }
-        let prefix = mail::posts_to(self.kind.name, &key);
+        let prefix = post::posts_to(self.kind.name, &key);
         let posts = self.entity_store.storage.names_after(&prefix, "", 1);
         let router = self.entity_store.router(ctx.node(), self.kind.name);
         let woken = async move {
@@ -112,7 +113,7 @@ impl Host {
             let names = store.storage.names_after(&prefix, &after, REVIEWED).await?;
             let mut keys = Vec::new();
             for name in &names {
-                let key = mail::key_of(name);
+                let key = post::key_of(name);
                 if rendezvous::order(key, hosts.iter().copied()).first() != Some(&own) {
                     continue;
                 }

@@ -1,0 +1,156 @@
+//! Exports and deletes one entity without its type, so that an operator can resolve one that its program cannot read.
+
+use std::time::Duration;
+
+use serde_json::{Map, Value, json};
+use state::{Change, Entry, StorageError};
+use tokio::time::{Instant, sleep};
+use values::to_json;
+
+use crate::forms::key::escape;
+use crate::forms::level::is_marker;
+use crate::forms::record::{Names, Record};
+use crate::forms::stored_state::StoredState;
+use crate::host::store::Store;
+use crate::routing::followers;
+use crate::storage::entity_store::EntityStore;
+use crate::storage::erasing::Erase;
+use crate::storage::error::AdminError;
+use crate::storage::lease::{self, is_over};
+use crate::storage::replies::Replies;
+use crate::storage::stuck::STUCK;
+
+/// Pause before the owner of an entity is read again.
+const AGAIN: Duration = Duration::from_millis(100);
+/// Time for which the ids of handled requests are kept, in milliseconds. Only the type of the entity has the exact one.
+const REPLIES_MS: u64 = 24 * 3_600_000;
+/// Number of variables that are read at once.
+const PAGE: usize = 256;
+
+/// Returns the names of an entity. `None`: no entity can have this kind.
+fn names_of(kind: &str, key: &str) -> Option<Names> {
+    let names = Names::new(kind, &escape(key));
+    (!kind.contains('/') && !is_marker(&names.record)).then_some(names)
+}
+
+fn described(record: &Record, past: &StoredState) -> Value {
+    let timers = record.timers.iter().map(|(name, due_ms)| {
+        let mut timer = json!({"name": name, "due_ms": due_ms});
+        if let Some(action) = record.actions.get(name) {
+            timer["method"] = json!(action.message);
+            timer["arguments"] = to_json(&action.body);
+        }
+        timer
+    });
+    json!({
+        "version": record.version,
+        "state": past.snapshot.as_deref().map(to_json),
+        "events": past.events.iter().map(|event| to_json(event)).collect::<Value>(),
+        "timers": timers.collect::<Value>(),
+    })
+}
+
+impl EntityStore {
+    /// Reads the variables of an entity that can be found without its record.
+    async fn parts_of(&self, names: &Names) -> Result<Vec<Entry>, StorageError> {
+        let (kind, key) = crate::forms::post::entity_of(&names.record);
+        let mut parts = Vec::new();
+        for name in [&names.snapshot, &names.unfinished, &names.json()] {
+            parts.extend(self.storage.get(name).await?);
+        }
+        for prefix in [names.archives(), format!("{STUCK}{kind}/{key}/")] {
+            let mut next = Some(String::new());
+            while let Some(after) = next {
+                let page = self.storage.page(&prefix, &after, PAGE).await?;
+                parts.extend(page.entries);
+                next = page.next;
+            }
+        }
+        Ok(parts)
+    }
+
+    /// Returns the changes that delete everything of an entity except its record, its posts and the ids of its
+    /// requests.
+    async fn deletion(
+        &self,
+        names: &Names,
+        record: &mut Record,
+    ) -> Result<Vec<Change>, StorageError> {
+        let mut parts = self.parts_of(names).await?;
+        if let Some(time_ms) = record.next_due_ms() {
+            parts.extend(self.storage.get(&names.due(time_ms)).await?);
+        }
+        Erase::All.apply(record.replies.iter_mut());
+        let mut changes = Replies::new(REPLIES_MS, Vec::new()).move_all(names, record);
+        changes.extend(
+            parts.into_iter().map(|it| Change::Expunge { name: it.name, expected: it.version }),
+        );
+        Ok(changes)
+    }
+}
+
+/// # Unreadable entities
+/// Export and delete an entity without its type. Hosts may keep running.
+impl Store {
+    /// Returns what an entity has stored, as a JSON object: its last snapshot in `state`, the later `events`, and its
+    /// `timers`. A damaged entity has `error` and its raw `variables` instead. `None`: it has not stored anything.
+    ///
+    /// # Errors
+    /// [`AdminError`] if the store cannot be read.
+    pub async fn export(&self, kind: &str, key: &str) -> Result<Option<Value>, AdminError> {
+        self.read_level().await?;
+        let Some(names) = names_of(kind, key) else { return Ok(None) };
+        let store = self.entity_store();
+        let mut exported = match store.read_with_record(&names).await {
+            Ok(None) => return Ok(None),
+            Ok(Some((record, past))) => described(&record, &past),
+            Err(error @ StorageError::Damaged(_)) => {
+                let mut parts = store.parts_of(&names).await?;
+                parts.extend(store.storage.get(&names.record).await?);
+                let parts = parts.into_iter().map(|part| (part.name, to_json(&part.value)));
+                json!({"error": error.to_string(), "variables": parts.collect::<Map<_, _>>()})
+            }
+            Err(error) => return Err(error.into()),
+        };
+        exported["entity"] = json!(format!("{kind}/{key}"));
+        Ok(Some(exported))
+    }
+
+    /// Deletes the state, the timers and the stored replies of an entity that is not running. Posts that wait for it
+    /// reach its default state, and repeated requests are not handled again. Returns false if it does not exist.
+    ///
+    /// # Errors
+    /// [`AdminError::Running`] if a host runs the entity.
+    pub async fn delete(&self, kind: &str, key: &str) -> Result<bool, AdminError> {
+        self.read_level().await?;
+        let Some(names) = names_of(kind, key) else { return Ok(false) };
+        // Hosts own an unreadable entity briefly in each attempt to start it, and a lost host until its lease expires.
+        let (store, until) = (self.entity_store(), Instant::now() + lease::LENGTH * 3 / 2);
+        while let Some(entry) = store.storage.get(&names.record).await? {
+            let mut record = Record::from_bytes(&entry.value).unwrap_or_default();
+            if let Some(owner) = &record.owner
+                && !is_over(&*store.storage, &store.sightings, &owner.lease).await?
+            {
+                if Instant::now() >= until {
+                    return Err(AdminError::Running { address: owner.address });
+                }
+                sleep(AGAIN).await;
+                continue;
+            }
+            Erase::All.in_batches(&*store.storage, &names).await?;
+            let changes = store.deletion(&names, &mut record).await?;
+            // A host may change a note about failed starts at any time, which must not fail the commit.
+            let (notes, changes): (Vec<_>, Vec<_>) =
+                changes.into_iter().partition(|change| change.name().starts_with(STUCK));
+            if store.remove(&names, &record, entry.version, &changes).await? {
+                followers::report(self.node(), kind, &escape(key));
+                // Hosts remove outdated notes too.
+                for note in notes {
+                    let _ = store.storage.commit(vec![note]).await;
+                }
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}

@@ -1,0 +1,9 @@
+//! The requests of operators, and the check of a new version. None of them needs a running entity.
+
+pub(crate) mod backups;
+pub(crate) mod check;
+pub(crate) mod exporting;
+pub(crate) mod failed_posts;
+pub(crate) mod levels;
+pub(crate) mod overview;
+pub(crate) mod waiting;

@@ -1,0 +1,5 @@
+//! Calls entities by their keys, and repeats the calls that were lost.
+
+pub(crate) mod asking;
+pub(crate) mod entities;
+pub(crate) mod single;

@@ -1,0 +1,16 @@
+//! The stored forms: the names of variables, their bytes, and which versions can read them. Performs no I/O.
+
+pub(crate) mod defaults;
+pub(crate) mod fingerprint;
+pub(crate) mod json;
+pub(crate) mod key;
+pub(crate) mod level;
+pub(crate) mod lost_values;
+pub(crate) mod order;
+pub(crate) mod post;
+pub(crate) mod record;
+pub(crate) mod schema;
+pub(crate) mod stored_state;
+pub(crate) mod timer_action;
+pub(crate) mod timing;
+pub(crate) mod value;

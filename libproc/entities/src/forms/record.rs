@@ -1,0 +1,248 @@
+//! The stored form of an entity: a record with its owner and the latest events, archives with
+//! earlier ones, and the snapshot before them.
+
+mod encoding;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::net::SocketAddr;
+
+use bytes::Bytes;
+use delivery::RequestId;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
+use state::{Change, Entry, StorageError, Version};
+
+use crate::forms::fingerprint::Fingerprint;
+use crate::forms::level::Level;
+use crate::forms::timer_action::TimerAction;
+use crate::forms::timing::Timing;
+
+pub(crate) use encoding::encode_replies;
+
+/// Format of records, and of the replies and posts that belong to them. Nodes do not use later formats. Releases
+/// that do not know this number can use format 1, and ignore its batches of replies and its posts.
+pub(crate) const FORMAT: u32 = Level::LATEST.number();
+
+/// Beginning of the names of all records.
+pub(crate) const RECORDS: &str = "entities/";
+
+/// Names of the variables of one entity.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Names {
+    pub(crate) record: String,
+    pub(crate) snapshot: String,
+    /// Exists while the entity is unfinished: see [`post`](crate::forms::post).
+    pub(crate) unfinished: String,
+    /// Beginning of the names of its batches of [`replies`](crate::storage::replies).
+    pub(crate) batches: String,
+}
+
+impl Names {
+    /// Returns the name of an archive. They are numbered from zero.
+    pub(crate) fn archive(&self, number: u32) -> String {
+        format!("{}{number}", self.archives())
+    }
+
+    /// Returns the beginning of the names of its archives.
+    pub(crate) fn archives(&self) -> String {
+        self.record.replacen("entities", "archives", 1) + "/"
+    }
+
+    /// Returns the name of the variable with the highest epoch of all removed entities of this kind.
+    pub(crate) fn removed(&self) -> String {
+        let kind = self.record.split('/').nth(1).unwrap_or_default();
+        format!("removed/{kind}")
+    }
+
+    /// Returns the name of the entity's entry in the [index of timers](crate::storage::timer_index), for this time.
+    pub(crate) fn due(&self, time_ms: u64) -> String {
+        let (kind, key) = crate::forms::post::entity_of(&self.record);
+        due_name(kind, time_ms, key)
+    }
+
+    /// Returns the name of the [JSON copy](crate::forms::json) of the state.
+    pub(crate) fn json(&self) -> String {
+        self.record.replacen("entities", "json", 1)
+    }
+
+    /// Returns the name of the record of an entity. With an empty key: the beginning of all names of this
+    /// kind.
+    pub(crate) fn record(kind: &str, key: &str) -> String {
+        format!("{RECORDS}{kind}/{key}")
+    }
+
+    /// Returns the beginning of the names of all batches of replies of a kind.
+    pub(crate) fn batches_of(kind: &str) -> String {
+        format!("replies/{kind}/")
+    }
+
+    pub(crate) fn new(kind: &str, key: &str) -> Names {
+        Names {
+            record: Names::record(kind, key),
+            snapshot: format!("snapshots/{kind}/{key}"),
+            unfinished: crate::forms::post::unfinished(kind, key),
+            batches: format!("{}{key}/", Names::batches_of(kind)),
+        }
+    }
+}
+
+/// The record of an entity. Every write expects the version that was read, so a node that writes
+/// after another one has taken over the entity fails and changes nothing.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(Serialize))]
+pub(crate) struct Record {
+    pub(crate) owner: Option<Owner>,
+    /// Number of times the entity was started. Used as its fencing token.
+    pub(crate) epoch: u64,
+    /// Number of events contained in the snapshot.
+    pub(crate) before: u64,
+    /// Events since the snapshot and the archives.
+    pub(crate) events: Vec<ByteBuf>,
+    /// Highest [`Entity::VERSION`](crate::Entity::VERSION) that has stored this entity.
+    #[serde(default)]
+    pub(crate) version: u32,
+    /// [`Schema`](crate::forms::schema::Schema) of the snapshot and the events.
+    #[serde(default)]
+    pub(crate) schema: ByteBuf,
+    /// Number of archives, and of the events in them.
+    #[serde(default)]
+    pub(crate) archives: u32,
+    #[serde(default)]
+    pub(crate) archived: u64,
+    /// Due times of the timers by name, in milliseconds since 1970.
+    #[serde(rename = "reminders", default)]
+    pub(crate) timers: BTreeMap<String, u64>,
+    /// Replies to the latest requests that must be handled once.
+    #[serde(default, skip_serializing_if = "VecDeque::is_empty")]
+    pub(crate) replies: VecDeque<Replied>,
+    /// Time until which earlier replies may be in batches, in milliseconds since 1970.
+    #[serde(default)]
+    pub(crate) batches_until_ms: u64,
+    /// Number of attempts of a timer that have not succeeded, by name.
+    #[serde(rename = "panics", default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) failures: BTreeMap<String, u32>,
+    /// Number of events that versions lower than `version` have stored. `None`: an earlier release has raised the
+    /// version, or it is 0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) raised_at: Option<u64>,
+    /// The posts and steps of the timers, by name. A timer without one is a reminder of `entity!`.
+    #[serde(rename = "scheduled", default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) actions: BTreeMap<String, TimerAction>,
+    /// Details of the timers, by name. Missing for those that an earlier release has written.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) timings: BTreeMap<String, Timing>,
+    /// [Length](Record::length) at which the JSON copy was written. `None`: there is no copy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) json_at: Option<u64>,
+    /// See [`FORMAT`]. 0: written by a release without this number.
+    #[serde(default)]
+    pub(crate) format: u32,
+}
+
+/// The reply to a request that must be handled once.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(Serialize))]
+pub(crate) struct Replied {
+    pub(crate) request: RequestId,
+    /// Empty: the request was begun, and has no reply yet.
+    pub(crate) reply: ByteBuf,
+    /// When it was handled, or the time of its id if that is later, in milliseconds since 1970. For a name it is
+    /// later by the additional time for which the reply is kept.
+    pub(crate) at_ms: u64,
+    /// Identifies the message. Unknown if the id was one of its fields, as for [`Scope::once`](crate::Scope::once).
+    #[serde(default, skip_serializing_if = "Fingerprint::is_unknown")]
+    pub(crate) message: Fingerprint,
+    /// True if the request has changed nothing.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_read: bool,
+}
+
+/// A record that releases without archives, versions and timers must not use. They cannot decode it.
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(Serialize))]
+struct Later<R> {
+    later: R,
+}
+
+impl Record {
+    /// Returns the number of events since the entity was created.
+    pub(crate) fn length(&self) -> u64 {
+        self.before + self.archived + self.events.len() as u64
+    }
+
+    /// Returns true if the entity has not stored anything, except for replies.
+    pub(crate) fn is_blank(&self) -> bool {
+        self.length() == 0 && self.timers.is_empty()
+    }
+
+    /// Returns the time of the next timer.
+    pub(crate) fn next_due_ms(&self) -> Option<u64> {
+        self.timers.values().min().copied()
+    }
+
+    /// Sets the lowest format that can hold this record in a store of this level.
+    pub(crate) fn set_format(&mut self, level: Level) {
+        let is_indexed = level > Level::One && !self.timers.is_empty();
+        let is_plain = !is_indexed && self.actions.is_empty() && self.json_at.is_none();
+        self.format = level.format(if is_plain { Level::One } else { Level::Two });
+    }
+
+    pub(crate) fn from_bytes(bytes: &[u8]) -> Result<Record, rmp_serde::decode::Error> {
+        decode(bytes).or_else(|_| decode::<Later<Record>>(bytes).map(|record| record.later))
+    }
+}
+
+/// The node that runs an entity while its lease is valid.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Owner {
+    pub(crate) lease: String,
+    pub(crate) address: SocketAddr,
+}
+
+/// Encodes a value with named fields.
+///
+/// # Panics
+/// When serde cannot serialize the value. This is a bug in its type, which the first test reveals.
+pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
+    encode_with(24, value)
+}
+
+/// Like [`encode`], into a buffer that begins with this capacity in bytes.
+pub(crate) fn encode_with(capacity: usize, value: &impl Serialize) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(capacity);
+    rmp_serde::encode::write_named(&mut bytes, value)
+        .expect("the type of the value can be encoded");
+    bytes
+}
+
+pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, rmp_serde::decode::Error> {
+    rmp_serde::from_slice(bytes)
+}
+
+/// Returns a change that sets a variable if it is at the expected version.
+pub(crate) fn set(
+    name: &str,
+    version: Version,
+    value: impl Into<Bytes>,
+    expected: Option<Version>,
+) -> Change {
+    let entry = Entry { name: name.to_owned(), version, value: value.into() };
+    Change::Set { entry, expected }
+}
+
+pub(crate) fn read(entry: Option<Entry>) -> Result<Record, StorageError> {
+    let Some(entry) = entry else {
+        return Ok(Record::default());
+    };
+    Record::from_bytes(&entry.value).map_err(|_| StorageError::Damaged(entry.name))
+}
+
+/// Returns the beginning of the names in the index of timers of a kind.
+pub(crate) fn due_prefix(kind: &str) -> String {
+    format!("due/{kind}/")
+}
+
+pub(crate) fn due_name(kind: &str, time_ms: u64, key: &str) -> String {
+    format!("{}{time_ms:020}/{key}", due_prefix(kind))
+}

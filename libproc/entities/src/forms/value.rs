@@ -1,0 +1,136 @@
+//! Encodes the values of programs with the crate `values`, and words the refusal of those that would not come back.
+
+use std::fmt::Display;
+
+use libproc::{AskError, Wire};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use values::Purpose;
+
+use crate::forms::level::Level;
+
+/// The encoded value, or the error for the call that has produced it.
+pub(crate) type Encoded = Result<Vec<u8>, AskError>;
+
+/// Encodes a value. `subject` names it in the error, such as "the state".
+///
+/// # Errors
+/// [`AskError::InvalidValue`] if it would not come back unchanged.
+#[doc(hidden)]
+pub fn encode<T: Serialize + DeserializeOwned>(
+    subject: &dyn Display,
+    value: &T,
+    purpose: Purpose,
+) -> Result<Vec<u8>, AskError> {
+    values::encode(value, purpose).map_err(|error| invalid(subject, &error))
+}
+
+/// Encodes a message that is posted.
+///
+/// # Errors
+/// [`AskError::InvalidValue`] if its receiver would not get it unchanged.
+#[doc(hidden)]
+pub fn encode_post<M: Wire>(message: &M) -> Result<Vec<u8>, AskError> {
+    let subject = format_args!("the post `{}`", M::NAME);
+    let body = encode(&subject, message, Purpose::Stored)?;
+    match M::IS_VERIFIED || M::from_wire(&body).is_ok() {
+        true => Ok(body),
+        false => Err(invalid(
+            &subject,
+            &"only messages of `entity!` and `#[entity]` can have such a value",
+        )),
+    }
+}
+
+fn invalid(subject: &dyn Display, error: &dyn Display) -> AskError {
+    AskError::InvalidValue(Box::new(format!(
+        "{subject} would not be read back as it was given: {error}. Use another value, or change the type so that it \
+         deserializes what it serializes"
+    )))
+}
+
+impl Level {
+    /// Fails if a store of this level cannot hold `subject`.
+    pub(crate) fn require(self, needed: Level, subject: &dyn Display) -> Result<(), AskError> {
+        if self >= needed {
+            return Ok(());
+        }
+        Err(AskError::InvalidValue(Box::new(format!(
+            "{subject} needs a store of level {needed}, and this one has level {self}: run \
+             `tepui actors raise-level NAME`, or the program with `--raise-level`. Builds of earlier releases can then \
+             no longer serve it"
+        ))))
+    }
+
+    /// Fails if a store of this level cannot hold an encoded value.
+    pub(crate) fn admit(self, subject: &dyn Display, encoded: &[u8]) -> Result<(), AskError> {
+        if self >= Level::Three || !values::is_extended(encoded) {
+            return Ok(());
+        }
+        match &*values::extended_fields(encoded).join("` or `") {
+            "" => self.require(Level::Three, subject),
+            fields => self.require(Level::Three, &format_args!("field `{fields}` of {subject}")),
+        }
+    }
+
+    /// Encodes a value for a store of this level.
+    pub(crate) fn encode<T: Serialize + DeserializeOwned>(
+        self,
+        subject: &dyn Display,
+        value: &T,
+        purpose: Purpose,
+    ) -> Encoded {
+        let encoded = encode(subject, value, purpose)?;
+        self.admit(subject, &encoded).map(|()| encoded)
+    }
+
+    /// Encodes a reply that is stored: for repeats of its request, or as a post.
+    pub(crate) fn encode_reply<T: Serialize + DeserializeOwned>(self, reply: &T) -> Encoded {
+        self.encode(&"the reply", reply, Purpose::Reply)
+    }
+
+    /// Encodes a state that consists of stored events. `None`: it would not come back, so the events must be kept.
+    pub(crate) fn encode_snapshot<T: Serialize + DeserializeOwned>(
+        self,
+        kind: &str,
+        state: &T,
+    ) -> Option<Vec<u8>> {
+        let warn = |error: &AskError| tracing::warn!(kind, %error, "cannot write a snapshot, keeping the events");
+        self.encode(&"the state", state, Purpose::Stored).inspect_err(warn).ok()
+    }
+}
+
+/// The encoding of messages to entities on other nodes, and of their replies. Used by `protocol!`.
+#[doc(hidden)]
+pub mod codec {
+    use libproc::__private::DecodeError;
+    use serde::Serialize;
+    use serde::de::{DeserializeOwned, Error as _};
+    use values::Purpose;
+
+    pub const IS_VERIFIED: bool = true;
+
+    fn append(encoded: Result<Vec<u8>, values::Error>, to: &mut Vec<u8>) -> bool {
+        let warn = |error: &values::Error| tracing::warn!(%error, "cannot send a value without changing it");
+        encoded.inspect_err(warn).map(|bytes| to.extend(bytes)).is_ok()
+    }
+
+    pub fn encode_message<T: Serialize + DeserializeOwned>(message: &T, to: &mut Vec<u8>) -> bool {
+        append(values::encode(message, Purpose::Arguments), to)
+    }
+
+    pub fn encode_answer<T: Serialize + DeserializeOwned>(answer: &T, to: &mut Vec<u8>) -> bool {
+        append(values::encode(answer, Purpose::Reply), to)
+    }
+
+    pub fn decode_message<T: Serialize + DeserializeOwned>(body: &[u8]) -> Result<T, DecodeError> {
+        match values::attached_json(body) {
+            Some(json) => serde_json::from_slice(json).map_err(DecodeError::custom),
+            None => decode_answer(body),
+        }
+    }
+
+    pub fn decode_answer<T: Serialize + DeserializeOwned>(body: &[u8]) -> Result<T, DecodeError> {
+        values::decode(body).map_err(DecodeError::custom)
+    }
+}

@@ -1,0 +1,460 @@
+//! The host process of one kind of entities on a node. It starts entities on demand, and stops
+//! those that belong to another node.
+//!
+//! This file has the lifecycle of entities: starting, running, leaving. `requests` answers clients, and
+//! `unasked` and `work` start entities that need no message. `placement` knows the other hosts, `pauses`
+//! decides when an entity that has failed may start again, and `closing` stops the host.
+
+mod closing;
+mod corrections;
+pub(crate) mod in_memory;
+mod pauses;
+mod placement;
+mod requests;
+pub(crate) mod store;
+mod unasked;
+mod work;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use libproc::prelude::*;
+use libproc::{GroupEvent, SpawnError};
+use state::StorageError;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use crate::forms::key::{entity_id, key_of};
+use crate::forms::record::Names;
+use crate::forms::stored_state::Readable;
+use crate::host::in_memory::earlier_host;
+use crate::instance::shell::Seed;
+use crate::instance::site::{Controls, Report, Site, Supervisor};
+use crate::node::passivation::Seat;
+use crate::routing::protocol::{Hosting, NotStarted, host_id};
+use crate::storage::entity_store::EntityStore;
+use crate::storage::lease::Lease;
+use crate::storage::opening::Opening;
+use crate::storage::stuck::{Stuck, Work};
+use closing::Closing;
+use corrections::Corrections;
+use pauses::Pauses;
+use placement::Placement;
+use unasked::DUE_SEARCH;
+
+/// Interval at which a host checks for expired leases, entities that belong to other hosts, and
+/// entities that must always run.
+const LOOK: Duration = Duration::from_secs(1);
+/// Maximum number of failed starts, and of moved entities, that a host remembers.
+const REMEMBERED_MAX: usize = 10_000;
+
+/// Spawns the process of an entity, linked to the host.
+pub(crate) type Make = fn(&mut Context<Host>, &str, Seed) -> Result<Upid, SpawnError>;
+type Waiting = Vec<Answer<Result<SocketAddr, NotStarted>>>;
+
+/// A kind of entities: its name, what this node can read, and how to start one.
+pub(crate) struct Kind {
+    pub(crate) name: &'static str,
+    /// False for entities that exist only in the memory of their host. The store of each host then only
+    /// knows its own entities.
+    pub(crate) is_stored: bool,
+    pub(crate) readable: Arc<Readable>,
+    pub(crate) make: Make,
+}
+
+/// Runs the entities of one kind on this node.
+pub(crate) struct Host {
+    kind: Kind,
+    entity_store: Arc<EntityStore>,
+    lease: watch::Receiver<Option<Arc<Lease>>>,
+    entities: BTreeMap<String, Entity>,
+    /// The leases under which entities have started, until they are invalid.
+    used_leases: Vec<Arc<Lease>>,
+    pauses: Pauses,
+    placement: Placement,
+    closing: Closing,
+    corrections: Corrections,
+    /// Keys of entities that run even if no message is sent to them.
+    always: BTreeSet<String>,
+}
+
+/// State of an entity on this node.
+enum Entity {
+    /// Taking over the entity from the store, or replaying its events.
+    Starting {
+        epoch: u64,
+        waiting: Waiting,
+        /// Hosts that cannot run the entity.
+        refused: Vec<SocketAddr>,
+        /// Why its state cannot be decoded, if so.
+        unreadable: Option<String>,
+    },
+    Running(Running),
+    /// The process has exited, and the entity is being released in the store.
+    Leaving {
+        waiting: Waiting,
+    },
+}
+
+struct Running {
+    epoch: u64,
+    /// Hosts that cannot run the entity.
+    refused: Vec<SocketAddr>,
+    lease: Arc<Lease>,
+    controls: Controls,
+    /// True if it was notified of posts, so that it may leave some behind.
+    was_woken: bool,
+    /// True if it ends although a timer is due.
+    leaves_timer: bool,
+}
+
+impl Host {
+    pub(crate) fn new(
+        kind: Kind,
+        entity_store: Arc<EntityStore>,
+        lease: watch::Receiver<Option<Arc<Lease>>>,
+    ) -> Host {
+        Host {
+            kind,
+            corrections: Corrections::new(entity_store.now_ms()),
+            entity_store,
+            lease,
+            entities: BTreeMap::new(),
+            used_leases: Vec::new(),
+            pauses: Pauses::default(),
+            placement: Placement::new(),
+            closing: Closing::default(),
+            always: BTreeSet::new(),
+        }
+    }
+
+    fn start(
+        &mut self,
+        key: String,
+        waiting: Waiting,
+        mut refused: Vec<SocketAddr>,
+        ctx: &mut Context<Self>,
+    ) {
+        let now = Instant::now();
+        if let Some(why) = self.pauses.error(&key, now) {
+            return tell(waiting, &Err(why.clone()));
+        }
+        let lease = self.lease.borrow().clone();
+        let is_open = !self.closing.has_begun() || self.closing.is_needed(&key);
+        let may_start = |lease: &Arc<Lease>| is_open && lease.is_valid();
+        let Some(lease) = lease.filter(may_start) else {
+            return tell(waiting, &Err(NotStarted::NoLease));
+        };
+        if let Some(rest) = self.pauses.after_panic(&key, now) {
+            self.entities.insert(key.clone(), Entity::Leaving { waiting });
+            ctx.after(rest, move |host, ctx| host.left(key, ctx));
+            return;
+        }
+        refused.extend(self.placement.returned(&key));
+        let is_elsewhere = |home| home != ctx.node().address();
+        self.placement.may_be_wrong |=
+            self.placement.home_of(&key, &refused).is_some_and(is_elsewhere);
+        let starting = Entity::Starting { epoch: 0, waiting, refused, unreadable: None };
+        self.entities.insert(key.clone(), starting);
+        let (entity_store, names) = (self.entity_store.clone(), Names::new(self.kind.name, &key));
+        let readable = self.kind.readable.clone();
+        let earlier = self.earlier_host(&key, ctx);
+        let may_stop = self.kind.is_stored && !self.always.contains(&key);
+        let opening = async move {
+            let seat = entity_store.residents.admit(may_stop).await?;
+            let opened = match earlier.await {
+                Some(host) => Ok(Opening::Elsewhere(host)),
+                None => entity_store.open(names, &lease, &readable).await,
+            };
+            Some((opened, lease, seat.into_seat()))
+        };
+        ctx.defer_movable(opening, |host, opening, ctx| match opening {
+            Some((opening, lease, seat)) => host.opened(key, opening, (lease, seat), ctx),
+            None => host.not_started(&key, &Err(NotStarted::HostFull)),
+        });
+    }
+
+    /// Returns the host that still runs an entity without stored state.
+    fn earlier_host(
+        &self,
+        key: &str,
+        ctx: &Context<Self>,
+    ) -> impl Future<Output = Option<SocketAddr>> + use<> {
+        let (node, kind, key) = (ctx.node().clone(), self.kind.name, key.to_owned());
+        let hosts: Vec<SocketAddr> = match self.kind.is_stored {
+            true => Vec::new(),
+            false => self.placement.hosts().iter().copied().collect(),
+        };
+        let own = node.address();
+        async move { earlier_host(node, kind, &key, own, hosts).await }
+    }
+
+    fn opened(
+        &mut self,
+        key: String,
+        opening: Result<Opening, StorageError>,
+        (lease, seat): (Arc<Lease>, Option<Seat>),
+        ctx: &mut Context<Self>,
+    ) {
+        let opened = match opening {
+            Ok(Opening::Opened(opened)) => opened,
+            // An earlier run of this node has the lease. Clients would take its address for a running entity.
+            Ok(Opening::Elsewhere(address)) if address == ctx.node().address() => {
+                return self.not_started(&key, &Err(NotStarted::NoLease));
+            }
+            Ok(Opening::Elsewhere(address)) => return self.not_started(&key, &Ok(address)),
+            Ok(Opening::Unreadable(why, epoch)) => {
+                let why = NotStarted::Unreadable(why);
+                self.note_failed_start(&key, &why, epoch, ctx);
+                self.pauses.start_failed(&key, why.clone(), Instant::now());
+                return self.not_started(&key, &Err(why));
+            }
+            Err(StorageError::Full) => return self.not_started(&key, &Err(NotStarted::StoreFull)),
+            Err(error) => {
+                return self.not_started(&key, &Err(NotStarted::Store(error.to_string())));
+            }
+        };
+        if let Some(Entity::Starting { epoch, .. }) = self.entities.get_mut(&key) {
+            *epoch = opened.journal.epoch();
+        }
+        let (store, host) = (self.entity_store.clone(), Box::new(ctx.local()));
+        let site = Site::new(key.clone(), store, lease, host, opened.taken_over_ms);
+        let seed = Seed { site, opened: *opened, seat };
+        let id = entity_id(self.kind.name, &key);
+        if let Err(error) = (self.kind.make)(ctx, &id, seed) {
+            self.leave(key, NotStarted::Ended(error.to_string()), ctx);
+        }
+    }
+
+    /// Records for operators that an entity cannot start.
+    fn note_failed_start(&self, key: &str, why: &NotStarted, epoch: u64, ctx: &mut Context<Self>) {
+        if self.kind.is_stored {
+            let stuck = Stuck::new(Work::Start, "", &why.to_string(), 1, epoch);
+            ctx.defer_movable(
+                self.entity_store.note_stuck(self.kind.name, key, stuck),
+                |_, (), _| {},
+            );
+        }
+    }
+
+    /// Called by an entity whose stored state cannot be decoded, before it exits.
+    fn is_unreadable(&mut self, key: &str, why: String) {
+        if let Some(Entity::Starting { unreadable, .. }) = self.entities.get_mut(key) {
+            *unreadable = Some(why);
+        }
+    }
+
+    /// Called by an entity with a due timer, before it exits. It is then started again.
+    fn leaves_timer(&mut self, key: &str) {
+        if let Some(Entity::Running(running)) = self.entities.get_mut(key) {
+            running.leaves_timer = true;
+        }
+    }
+
+    fn not_started(&mut self, key: &str, why: &Result<SocketAddr, NotStarted>) {
+        if let Some(Entity::Starting { waiting, .. } | Entity::Leaving { waiting }) =
+            self.entities.remove(key)
+        {
+            tell(waiting, why);
+        }
+    }
+
+    /// Called by an entity that has started.
+    fn started(&mut self, key: &str, address: SocketAddr, lease: Arc<Lease>, controls: Controls) {
+        if let Some(entity) = self.entities.get_mut(key)
+            && let Entity::Starting { epoch, waiting, refused, .. } = entity
+        {
+            let (epoch, waiting) = (*epoch, std::mem::take(waiting));
+            let refused = std::mem::take(refused);
+            if let Some(reason) = self.closing.reason_for(key) {
+                (controls.close)(reason);
+            }
+            if !self.used_leases.iter().any(|used| Arc::ptr_eq(used, &lease)) {
+                self.used_leases.push(lease.clone());
+            }
+            *entity = Entity::Running(Running {
+                epoch,
+                refused,
+                lease,
+                controls,
+                was_woken: false,
+                leaves_timer: false,
+            });
+            self.pauses.started(key);
+            tell(waiting, &Ok(address));
+        }
+    }
+
+    /// Releases an entity whose process has exited, so that any host can start it.
+    fn leave(&mut self, key: String, why: NotStarted, ctx: &mut Context<Self>) {
+        let Some(entity) = self.entities.get_mut(&key) else {
+            return;
+        };
+        let was_woken = matches!(entity, Entity::Running(running) if running.was_woken);
+        let leaves_timer = matches!(entity, Entity::Running(running) if running.leaves_timer);
+        let (epoch, failed) = match entity {
+            Entity::Starting { epoch, waiting, unreadable, .. } => {
+                let why = unreadable.take().map_or(why, NotStarted::Unreadable);
+                tell(std::mem::take(waiting), &Err(why.clone()));
+                (*epoch, Some(why))
+            }
+            Entity::Running(running) => (running.epoch, None),
+            Entity::Leaving { .. } => return,
+        };
+        *entity = Entity::Leaving { waiting: Vec::new() };
+        // An entity that keeps panicking does not start either.
+        if let Some(why) = failed.as_ref().or(self.pauses.error(&key, Instant::now())) {
+            self.note_failed_start(&key, why, epoch, ctx);
+        }
+        if let Some(why) = failed {
+            self.pauses.start_failed(&key, why, Instant::now());
+        }
+        let (entity_store, names) = (self.entity_store.clone(), Names::new(self.kind.name, &key));
+        let replies_ms = self.kind.readable.replies_ms;
+        let released = async move { entity_store.release(&names, epoch, replies_ms).await };
+        ctx.defer_movable(released, move |host, released, ctx| {
+            // Without a lease, all entities fail alike, and its loss has been logged.
+            let has_lease = host.lease.borrow().as_ref().is_some_and(|lease| lease.is_valid());
+            if let (Err(error), true) = (released, has_lease) {
+                tracing::warn!(key, %error, "cannot release an entity after its exit: other nodes must wait until the lease expires");
+            }
+            if leaves_timer && !host.closing.has_begun() {
+                Host::notify(&ctx.local(), key.clone());
+            } else if was_woken {
+                host.wake_for_remaining_posts(key.clone(), ctx);
+            }
+            host.left(key, ctx);
+        });
+    }
+
+    /// Starts an entity again that was stopped, if it is needed.
+    fn left(&mut self, key: String, ctx: &mut Context<Self>) {
+        if let Some(Entity::Leaving { waiting }) = self.entities.remove(&key)
+            && !waiting.is_empty()
+        {
+            self.start(key, waiting, Vec::new(), ctx);
+        }
+        self.end_if_closed(ctx);
+    }
+
+    /// Terminates entities whose lease has expired: other nodes may already run them.
+    fn end_outdated(&mut self, ctx: &Context<Self>) {
+        if self.used_leases.extract_if(.., |lease| !lease.is_valid()).count() == 0 {
+            return;
+        }
+        let is_outdated = |entity: &Entity| match entity {
+            Entity::Running(running) => !running.lease.is_valid(),
+            Entity::Starting { .. } | Entity::Leaving { .. } => false,
+        };
+        let entities = self.entities.iter();
+        let outdated = entities.filter(|(_, entity)| is_outdated(entity));
+        self.end(outdated.map(|(key, _)| key), ctx);
+    }
+
+    /// Terminates the processes of entities.
+    fn end<'a>(&self, keys: impl IntoIterator<Item = &'a String>, ctx: &Context<Self>) {
+        for key in keys {
+            if let Ok(upid) = Upid::new(entity_id(self.kind.name, key), ctx.node().address()) {
+                ctx.node().terminate(&upid);
+            }
+        }
+    }
+
+    fn check_entities(&mut self, ctx: &mut Context<Self>) {
+        self.end_outdated(ctx);
+        self.check_clock();
+        self.move_away(ctx);
+        self.start_always(ctx);
+        ctx.after(LOOK, Self::check_entities);
+    }
+}
+
+fn tell(waiting: Waiting, what: &Result<SocketAddr, NotStarted>) {
+    for answer in waiting {
+        answer.send(what.clone());
+    }
+}
+
+impl Supervisor for Local<Host> {
+    fn report(&self, key: String, report: Report) {
+        self.run(move |host, _| match report {
+            Report::Started(address, lease, controls) => {
+                host.started(&key, address, lease, controls)
+            }
+            Report::Unreadable(why) => host.is_unreadable(&key, why),
+            Report::Answered => host.answered(&key),
+            Report::LeavesTimer => host.leaves_timer(&key),
+        });
+    }
+
+    fn notify(&self, key: String) {
+        Host::notify(self, key);
+    }
+}
+
+impl Actor for Host {
+    type Context = Context<Self>;
+
+    fn started(&mut self, ctx: &mut Context<Self>) {
+        let (node, group) = (ctx.node().clone(), host_id(self.kind.name));
+        if let Err(error) = node.join(&group, ctx.upid()).and(ctx.watch_group(&group)) {
+            return ctx.fail(error.to_string());
+        }
+        self.check_entities(ctx);
+        ctx.after(DUE_SEARCH, |host, ctx| host.start_due(String::new(), ctx));
+        ctx.after(LOOK, |host, ctx| host.find_work("", ctx));
+        ctx.after(work::SWEEP, |host, ctx| host.sweep_replies(String::new(), ctx));
+        if self.kind.is_stored {
+            self.note_served(ctx);
+            Self::await_search(ctx);
+            ctx.after(LOOK, |host, ctx| host.review_stuck(String::new(), ctx));
+        }
+    }
+}
+
+impl Process for Host {
+    type Protocol = Hosting;
+    const STARTS_TRACES: bool = false;
+}
+
+impl Handler<GroupEvent> for Host {
+    type Result = ();
+    fn handle(&mut self, event: GroupEvent, _: &mut Context<Self>) {
+        let (address, is_host) = match event {
+            GroupEvent::Joined { upid, .. } => (upid.address(), true),
+            GroupEvent::Left { upid, .. } => (upid.address(), false),
+        };
+        self.placement.changed(address, is_host);
+        if !is_host {
+            self.corrections.request_search(); // its clock may have been ahead
+        }
+        for entity in self.entities.values_mut() {
+            if let Entity::Running(Running { refused, .. }) | Entity::Starting { refused, .. } =
+                entity
+            {
+                refused.retain(|host| *host != address);
+            }
+        }
+    }
+}
+
+impl Handler<Exited> for Host {
+    type Result = ();
+    fn handle(&mut self, Exited { upid, reason }: Exited, ctx: &mut Context<Self>) {
+        let Some(key) = &key_of(self.kind.name, upid.id()) else {
+            return;
+        };
+        if reason != ExitReason::Stopped {
+            tracing::warn!(%upid, %reason, "entity exited unexpectedly");
+        }
+        let was_running = matches!(self.entities.get(key), Some(Entity::Running(_)));
+        let why = NotStarted::Ended(reason.to_string());
+        if was_running && matches!(reason, ExitReason::Panicked(_)) {
+            self.pauses.panicked(key, why.clone(), Instant::now());
+        }
+        self.answered(key);
+        self.leave(key.to_owned(), why, ctx);
+    }
+}

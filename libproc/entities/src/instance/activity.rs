@@ -1,0 +1,97 @@
+//! The work in progress that keeps an entity loaded, and on its host.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+use crate::instance::waits::memory_timers::MemoryTimers;
+use crate::node::passivation::Seat;
+
+pub(crate) struct Activity {
+    /// True if the entity was used since the last check for idleness.
+    was_used: bool,
+    /// Number of asks, futures and streams that the entity waits for.
+    waits: u32,
+    timers: MemoryTimers,
+    changes: Arc<AtomicU64>,
+    /// Idempotency keys of the steps of which an attempt is running.
+    steps: BTreeSet<String>,
+    seat: Option<Seat>,
+}
+
+impl Activity {
+    pub(crate) fn new(seat: Option<Seat>) -> Activity {
+        let (timers, changes, steps) = Default::default();
+        Activity { was_used: true, waits: 0, timers, changes, steps, seat }
+    }
+
+    pub(crate) fn note_use(&mut self) {
+        self.was_used = true;
+    }
+
+    /// Returns true if the entity has no work, and was not used since the last call.
+    pub(crate) fn check_idle(&mut self) -> bool {
+        !std::mem::take(&mut self.was_used) && self.pending() == 0
+    }
+
+    /// Returns true if a move would lose nothing. A request that has waited for longer than the idle time is probably
+    /// given up.
+    pub(crate) fn can_move(&self, owes_answer: bool) -> bool {
+        self.waits == 0 && self.timers.are_all_repeated() && !(owes_answer && self.was_used)
+    }
+
+    pub(crate) fn begin_wait(&mut self) {
+        self.waits += 1;
+    }
+
+    pub(crate) fn end_waits(&mut self, count: u32) {
+        self.waits -= count;
+    }
+
+    pub(crate) fn has_waits(&self) -> bool {
+        self.waits > 0
+    }
+
+    /// Returns the number of waits and of timers in memory.
+    #[inline]
+    pub(crate) fn pending(&self) -> u32 {
+        self.waits + self.timers.count()
+    }
+
+    /// Returns the timers that exist only in memory.
+    pub(crate) fn timers(&mut self) -> &mut MemoryTimers {
+        &mut self.timers
+    }
+
+    /// Returns the number of handlers and writes that have changed something. Each promised answer holds a clone until
+    /// it is sent.
+    pub(crate) fn changes(&self) -> &Arc<AtomicU64> {
+        &self.changes
+    }
+
+    pub(crate) fn has_promised_answer(&self) -> bool {
+        Arc::strong_count(&self.changes) > 1
+    }
+
+    /// Returns false if an attempt of this step is already running.
+    pub(crate) fn begin_attempt(&mut self, idempotency_key: &str) -> bool {
+        self.steps.insert(idempotency_key.to_owned())
+    }
+
+    pub(crate) fn end_attempt(&mut self, idempotency_key: &str) {
+        self.steps.remove(idempotency_key);
+    }
+
+    /// Returns `None` if the entity is not stopped to save memory.
+    pub(crate) fn seat(&self) -> Option<&Seat> {
+        self.seat.as_ref()
+    }
+
+    /// Updates the entity's share of the memory of its host.
+    pub(crate) fn update_seat(&mut self, stored_bytes: impl FnOnce() -> usize) {
+        let has_work = self.pending() > 0;
+        if let Some(seat) = &mut self.seat {
+            seat.used(stored_bytes(), has_work);
+        }
+    }
+}

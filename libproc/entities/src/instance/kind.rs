@@ -1,0 +1,76 @@
+//! Describes a type of entities to the code that is not generic over it.
+
+use libproc::{Accepts, MessageTable as _, MessageVisitor, Wire};
+use values::Decoder;
+
+use crate::forms::defaults;
+use crate::forms::level::Level;
+use crate::forms::lost_values::StoredTypes;
+use crate::forms::schema::Schemas;
+use crate::forms::stored_state::Readable;
+use crate::instance::entity::Entity;
+
+/// Returns the level that the declarations of a kind need. Its hosts raise a store below it, once no earlier host
+/// runs.
+pub(crate) fn needed_level<A: Entity>() -> Level {
+    let features = [(A::METHODS.is_some(), Level::Two), (A::SQL, Level::Two)];
+    let needed = features.into_iter().filter_map(|(is_used, level)| is_used.then_some(level));
+    needed.max().unwrap_or(Level::One)
+}
+
+pub(crate) fn readable<A: Entity>() -> Readable {
+    Readable {
+        version: A::VERSION,
+        schemas: Schemas::of::<A, A::Event>(),
+        replies_ms: u64::try_from(A::REPLIES.as_millis()).unwrap_or(u64::MAX),
+        named_replies_ms: u64::try_from(A::NAMED_REPLIES.as_millis()).unwrap_or(u64::MAX),
+        has_json: A::SQL,
+        check_event: |event| values::decode::<A::Event>(event).map(drop),
+        default: defaults::to_record::<A>,
+    }
+}
+
+pub(crate) fn stored_types<A: Entity>() -> StoredTypes {
+    StoredTypes {
+        version: A::VERSION,
+        state: values::decoder::<A>,
+        event: values::decoder::<A::Event>,
+    }
+}
+
+/// The messages of a kind, by name.
+#[derive(Clone)]
+pub(crate) struct Messages(Vec<(&'static str, Decoder<'static>)>);
+
+impl<P> MessageVisitor<P> for Messages {
+    fn visit<M: Wire + Clone>(&mut self)
+    where
+        P: Accepts<M>,
+    {
+        self.0.push((M::NAME, values::decoder::<M>));
+    }
+}
+
+impl Messages {
+    pub(crate) fn of<A: Entity>() -> Messages {
+        let mut messages = Messages(Vec::new());
+        A::Protocol::visit_messages(&mut messages);
+        messages
+    }
+
+    pub(crate) fn decoder(&self, name: &str) -> Result<Decoder<'static>, String> {
+        let found = self.0.iter().find(|(own, _)| *own == name);
+        found
+            .map(|(_, decoder)| *decoder)
+            .ok_or_else(|| format!("this version has no message `{name}`"))
+    }
+
+    /// Fails with the reason if a message cannot be decoded.
+    pub(crate) fn decode(&self, name: &str, body: &[u8]) -> Result<(), String> {
+        values::changes(body, self.decoder(name)?).map(drop).map_err(|error| misfit(name, &error))
+    }
+}
+
+pub(crate) fn misfit(name: &str, error: &values::Error) -> String {
+    format!("`{name}` does not fit this version: {error}")
+}

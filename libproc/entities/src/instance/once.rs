@@ -1,0 +1,149 @@
+//! Requests that an entity handles once, however often they are sent.
+
+use delivery::RequestId;
+use libproc::__private::refuse;
+use libproc::Soon;
+use libproc::prelude::*;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use values::{Purpose, decode};
+
+use crate::forms::fingerprint::Fingerprint;
+use crate::forms::value::{self, Encoded};
+use crate::instance::entity::Entity;
+use crate::instance::origin::Origin;
+use crate::instance::scope::Scope;
+use crate::instance::shell::{Inner, Shell};
+use crate::storage::replies::Recalled;
+
+/// Sends an encoded reply to one of the askers of a request.
+pub(crate) type Asker = Box<dyn FnOnce(&Encoded) + Send>;
+
+impl<A: Entity> Inner<A> {
+    /// Returns the reply to a request that was handled before, or `None` if it is new.
+    pub(crate) fn recall<R>(
+        &mut self,
+        request: RequestId,
+        decode: fn(&[u8]) -> Result<R, values::Error>,
+    ) -> Result<Option<R>, AskError> {
+        match self.journal.recall(request, self.site.now_ms()) {
+            Recalled::New => Ok(None),
+            Recalled::Begun if self.handler.has_begun(request) => Ok(None),
+            Recalled::Begun => Err(AskError::Interrupted),
+            Recalled::Replied(reply) => decode(reply).map(Some).map_err(|_| AskError::Undecodable),
+            Recalled::Erased => Err(AskError::Erased),
+            Recalled::Expired => Err(AskError::Expired),
+            Recalled::Full if A::METHODS.is_some() => Err(AskError::RepliesFull),
+            Recalled::Full => Err(AskError::Busy),
+        }
+    }
+
+    /// Like [`recall`](Inner::recall), and ends the handler if the request must not be handled.
+    pub(crate) fn replied<R: Serialize + DeserializeOwned>(
+        &mut self,
+        request: RequestId,
+    ) -> Option<R> {
+        self.recall(request, decode).unwrap_or_else(|error| refuse(error))
+    }
+
+    /// Encodes a reply for the store. Ends the handler if it would not come back.
+    pub(crate) fn reply_to_store<R: Serialize + DeserializeOwned>(&self, reply: &R) -> Vec<u8> {
+        self.site.store().level().encode_reply(reply).unwrap_or_else(|error| refuse(error))
+    }
+
+    /// Encodes the reply of the current handler, also for a caller on this node, so that the result of a call does not
+    /// depend on the host. Empty if nothing needs to be verified.
+    pub(crate) fn encode_reply<M: Wire>(&self, reply: &M::Result) -> Encoded {
+        match self.handler.origin() {
+            Some(Origin::Post(stored)) if stored.post.then.is_none() => Ok(Vec::new()),
+            Some(Origin::Timer(post)) if post.then.is_none() => Ok(Vec::new()),
+            Some(_) => self.site.store().level().encode_reply(reply),
+            None if M::IS_VERIFIED => value::encode(&"the reply", reply, Purpose::Reply),
+            None => Ok(Vec::new()),
+        }
+    }
+
+    pub(crate) fn remember(&mut self, request: RequestId, reply: Vec<u8>) {
+        let now_ms = self.site.now_ms();
+        self.journal.remember((request, None), reply, now_ms);
+    }
+
+    /// Like [`remember`](Inner::remember), for the first entry of a request of `ask_once`.
+    pub(crate) fn remember_first(
+        &mut self,
+        request: RequestId,
+        message: Fingerprint,
+        reply: Vec<u8>,
+    ) {
+        let now_ms = self.site.now_ms();
+        self.journal.remember((request, Some(message)), reply, now_ms);
+    }
+
+    /// Returns the reply to a request with an id, if it is a repeat. Ends the handler if the id belongs to another
+    /// message.
+    pub(crate) fn repeated<R>(
+        &mut self,
+        request: RequestId,
+        message: &Fingerprint,
+    ) -> Option<Soon<R>>
+    where
+        R: Serialize + DeserializeOwned + Send + 'static,
+    {
+        let now_ms = self.site.now_ms();
+        if self.journal.is_reused(request, message, now_ms) {
+            refuse(AskError::IdReused);
+        }
+        match self.backlog.has_askers(request) {
+            true => Some(Soon::Later(self.await_promised(request))),
+            false => self.replied(request).map(Soon::Now),
+        }
+    }
+
+    fn await_promised<R: Serialize + DeserializeOwned + Send + 'static>(
+        &mut self,
+        request: RequestId,
+    ) -> Later<R> {
+        let (answer, later) = Later::new();
+        let asker = move |reply: &Encoded| match reply.as_deref().map(decode::<R>) {
+            Ok(Ok(reply)) => answer.send(reply),
+            Ok(Err(_)) => answer.fail(AskError::Undecodable),
+            Err(error) => answer.fail(error.clone()),
+        };
+        self.backlog.add_asker(request, Box::new(asker));
+        later
+    }
+
+    /// Stores the reply to a request with an id, now or when it is available. `encoded` is empty for a later one.
+    pub(crate) fn store_reply<R>(
+        &mut self,
+        request: RequestId,
+        message: Fingerprint,
+        (reply, encoded): (Soon<R>, Vec<u8>),
+        ctx: &mut Context<Shell<A>>,
+    ) -> Soon<R>
+    where
+        R: Serialize + DeserializeOwned + Send + 'static,
+    {
+        self.remember_first(request, message, encoded);
+        let Soon::Later(later) = reply else { return reply };
+        let level = self.site.store().level();
+        let reply = async move { level.encode_reply(&later.await.ok_or(AskError::Interrupted)?) };
+        ctx.defer_movable(reply, move |shell, reply, ctx| {
+            // An error means that the entity stops.
+            let _ = shell.enter(ctx, |_, scope| scope.reply_as_promised(request, reply));
+        });
+        Soon::Later(self.await_promised(request))
+    }
+}
+
+impl<A: Entity> Scope<'_, A> {
+    fn reply_as_promised(&mut self, request: RequestId, reply: Encoded) {
+        if let Ok(reply) = &reply {
+            self.inner.remember(request, reply.clone());
+        }
+        let askers = self.inner.backlog.take_askers(request);
+        self.inner.hold(self.ctx, move |_, _| {
+            askers.into_iter().for_each(|asker| asker(&reply));
+        });
+    }
+}

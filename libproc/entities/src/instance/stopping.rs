@@ -1,0 +1,115 @@
+//! How an entity stops: when it is idle, when it moves, when memory is short, and when its host stops.
+
+use std::time::Duration;
+
+use libproc::prelude::*;
+use tokio::time::Instant;
+
+use crate::instance::entity::Entity;
+use crate::instance::life::{Action, Event};
+use crate::instance::shell::Shell;
+use crate::instance::site::{CloseReason, Report};
+
+/// Interval at which a closing entity checks whether all requests are answered.
+const CHECK: Duration = Duration::from_millis(5);
+/// Time after a takeover for which an entity does not move, in milliseconds. Its next instance would not know that its
+/// posts may have ended a host, and would not [count the attempts](crate::instance::posts::attempts). Hosts find them
+/// within this time.
+const COUNTING_MS: u64 = 6000;
+
+impl<A: Entity> Shell<A> {
+    pub(crate) fn close_if_idle(&mut self, ctx: &mut Context<Self>) {
+        if self.inner.activity.check_idle() {
+            self.close(ctx);
+        }
+        ctx.after(A::IDLE, Self::close_if_idle);
+    }
+
+    /// Stops the entity to save memory, unless it has work.
+    pub(crate) fn make_room(&mut self, ctx: &mut Context<Self>) {
+        let has_work = self.inner.activity.pending() > 0
+            || self.owes_answer()
+            || self.inner.inbox.is_reading();
+        match self.inner.activity.seat() {
+            Some(seat) if has_work || !self.inner.journal.is_settled() => seat.stay(),
+            Some(_) | None => self.close(ctx),
+        }
+    }
+
+    /// Stops the entity at the request of its host. It moves only when no timer, ask or answer is
+    /// pending, because these are lost, except for timers that it sets at each start.
+    pub(crate) fn close_for(&mut self, why: CloseReason, ctx: &mut Context<Self>) {
+        match why {
+            CloseReason::Moves => {
+                let now_ms = self.inner.site.now_ms();
+                let may_count = self
+                    .inner
+                    .site
+                    .taken_over_ms()
+                    .is_some_and(|at_ms| now_ms.abs_diff(at_ms) < COUNTING_MS);
+                if self.inner.activity.can_move(self.owes_answer()) && !may_count {
+                    self.close(ctx);
+                }
+            }
+            CloseReason::HostCloses { until, lingers } => {
+                self.advance_life(Event::HostStops { now: Instant::now(), until, lingers }, ctx);
+            }
+        }
+    }
+
+    /// Returns true if the entity has promised an answer that it has not sent yet.
+    fn owes_answer(&self) -> bool {
+        self.inner.activity.has_promised_answer()
+            || !self.inner.backlog.queued().is_empty()
+            || self.inner.schedule.has_calls()
+    }
+
+    /// Passes an event to the [`Life`](crate::instance::life::Life) of the entity, and carries out the resulting
+    /// action.
+    pub(crate) fn advance_life(&mut self, event: Event, ctx: &mut Context<Self>) {
+        let Some(action) = self.inner.life.advance(event) else { return };
+        match action {
+            Action::Check => self.check_answers(ctx),
+            Action::CheckLater { unstashes } => {
+                ctx.after(CHECK, Self::check_answers);
+                while unstashes
+                    && self.inner.life.stash().is_some()
+                    && !self.inner.handler.is_async()
+                    && self.inner.backlog.queued().is_empty()
+                {
+                    self.advance_life(Event::Ready, ctx);
+                }
+            }
+            Action::Begin(respond) => match self.inner.calls_behind_timers(ctx) {
+                Some(calls) => calls.push_back(respond),
+                None => respond(self, ctx),
+            },
+            Action::Finish(unhandled) => {
+                if let messages @ 1.. = unhandled.len() {
+                    tracing::info!(upid = %ctx.upid(), messages, "messages not delivered: the entity stops");
+                }
+                drop(unhandled); // they fail with `NoProcess`, like those that remain in the mailbox
+                ctx.pause();
+                self.inner.site.report(Report::Answered);
+                self.write(ctx);
+            }
+            Action::Exit(panic) => {
+                self.inner.report_due_timer();
+                match panic {
+                    Some(panic) => std::panic::resume_unwind(panic),
+                    None => ctx.terminate(),
+                }
+            }
+        }
+    }
+
+    fn check_answers(&mut self, ctx: &mut Context<Self>) {
+        let (owes_answer, has_waits) = (self.owes_answer(), self.inner.activity.has_waits());
+        self.advance_life(Event::Checked { now: Instant::now(), owes_answer, has_waits }, ctx);
+    }
+
+    fn close(&mut self, ctx: &mut Context<Self>) {
+        self.inner.life.advance(Event::Close);
+        self.write(ctx);
+    }
+}

@@ -1,0 +1,4 @@
+//! Runs the stored timers and steps of a running entity.
+
+pub(crate) mod due;
+pub(crate) mod steps;

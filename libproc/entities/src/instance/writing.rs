@@ -1,0 +1,177 @@
+//! Writes the journal of a running entity to the store, and holds back its replies and messages until then.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use libproc::__private::refuse;
+use libproc::prelude::*;
+use libproc::text::Chain;
+use state::StorageError;
+
+use crate::forms::{json, post};
+use crate::instance::entity::Entity;
+use crate::instance::life;
+use crate::instance::shell::{Inner, Shell};
+use crate::routing::{followers, router};
+use crate::storage::commit::{commit, is_refusal};
+use crate::storage::entity_store::EntityStore;
+use crate::storage::journal::Write;
+use crate::storage::timer_index::earlier;
+
+/// Time that a write may take before the entity stops. Pending asks then fail.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// Maximum number of replies and messages that are held back. If it is exceeded, the entity stops.
+pub(crate) const HELD_MAX: usize = 65_536;
+
+/// A reply or message that is held back until the events before it are stored.
+pub(crate) type Held<A> = Box<dyn FnOnce(&mut Inner<A>, &mut Context<Shell<A>>) + Send>;
+
+/// A write, and whether it has succeeded.
+pub(crate) type Written = (Result<bool, StorageError>, Write);
+
+impl<A: Entity> Inner<A> {
+    /// Runs an action now, or once all events so far are stored.
+    pub(crate) fn hold(
+        &mut self,
+        ctx: &mut Context<Shell<A>>,
+        act: impl FnOnce(&mut Inner<A>, &mut Context<Shell<A>>) + Send + 'static,
+    ) {
+        if self.journal.is_settled() {
+            return act(self, ctx);
+        }
+        self.backlog.hold(self.journal.length(), Box::new(act));
+    }
+
+    /// Drops the held actions. The asks whose replies are among them fail with `error`.
+    fn fail_held(&mut self, error: AskError) {
+        let held = self.backlog.take_held();
+        // An answer that is dropped while a refusal unwinds gets its error.
+        drop(catch_unwind(AssertUnwindSafe(move || {
+            let _held = held;
+            refuse(error);
+        })));
+    }
+
+    /// Adds the JSON copy of a state to the next write, if the kind has one.
+    pub(crate) fn update_json(&mut self, state: Option<&A>) {
+        if A::SQL
+            && let Some(state) = state
+        {
+            self.journal.update_json(|| json::encode(A::KIND, self.site.unescaped_key(), state));
+        }
+    }
+
+    /// Returns a future that stores a write.
+    pub(crate) fn store(&self, write: Write) -> BoxFuture<'static, Written> {
+        store(self.site.store().clone(), A::KIND, A::VERSION, write)
+    }
+
+    /// Runs the actions that were held for a write, and notifies read models. If the write has failed,
+    /// returns the reason with which the entity must end.
+    pub(crate) fn written(
+        &mut self,
+        (kept, write): Written,
+        ctx: &mut Context<Shell<A>>,
+    ) -> Result<(), String> {
+        match &kept {
+            Err(StorageError::Full) => self.fail_held(AskError::StoreFull),
+            // As after a panic, nothing is stored, and a repeat would fail again.
+            Err(error) if is_refusal(error) => self.fail_held(AskError::Panicked),
+            Ok(_) | Err(_) => {}
+        }
+        if !kept.map_err(|error| format!("cannot store its events: {}", Chain(&error)))? {
+            return Err("another node has taken it over".to_owned());
+        }
+        self.journal.written(&write);
+        followers::report(ctx.node(), A::KIND, self.site.key());
+        for (kind, key) in write.receivers {
+            if kind == A::KIND {
+                self.site.notify(key);
+                continue;
+            }
+            let router = self.site.store().router(ctx.node(), kind);
+            ctx.defer_movable(router::wake(router, key), |_, (), _| {});
+        }
+        while let Some(act) = self.backlog.release(self.journal.kept()) {
+            act(self, ctx);
+        }
+        Ok(())
+    }
+}
+
+impl<A: Entity> Shell<A> {
+    /// Starts the next write, if there are events to store. If everything is stored, stops the entity if that was
+    /// requested, or begins the next `async` handler.
+    pub(crate) fn write(&mut self, ctx: &mut Context<Self>) {
+        self.inner.activity.update_seat(|| self.inner.journal.stored_bytes());
+        if self.inner.handler.is_async() {
+            return; // the handler writes, and calls this at its end
+        }
+        self.inner.note_unfinished();
+        self.inner.update_json(self.state.as_ref());
+        let level = self.inner.site.store().level();
+        let state = || level.encode_snapshot(A::KIND, self.state.as_ref()?);
+        if let Some(write) = self.inner.journal.write(state) {
+            ctx.defer_movable(self.inner.store(write), |shell, written, ctx| {
+                match shell.inner.written(written, ctx) {
+                    Ok(()) => shell.write(ctx),
+                    Err(why) => ctx.fail(why),
+                }
+            });
+        }
+        if self.inner.backlog.held_count() > HELD_MAX {
+            ctx.fail("the store is too slow: too many replies are waiting for events to be stored");
+        }
+        self.inner.check_invariants(ctx);
+        if self.inner.journal.is_settled() {
+            if self.inner.life.is_closing() {
+                self.advance_life(life::Event::Settled, ctx);
+            } else if let Some(queued) = self.inner.backlog.next_queued() {
+                (queued.begin)(self, queued.work, ctx);
+            }
+        }
+    }
+}
+
+/// Stores a write of an entity of this kind and version.
+fn store(
+    entity_store: Arc<EntityStore>,
+    kind: &'static str,
+    version: u32,
+    write: Write,
+) -> BoxFuture<'static, Written> {
+    Box::pin(async move {
+        let storage = &*entity_store.storage;
+        // Rare steps are boxed, so that this future stays small.
+        if let Some(Some(time_ms)) = write.earlier_index
+            && let Err(error) = Box::pin(earlier::announce(storage, write.entity(), time_ms)).await
+        {
+            return (Err(error), write);
+        }
+        let stored = match write.removes.as_deref() {
+            Some((names, record, erase)) => {
+                Box::pin(async {
+                    if record.batches_until_ms > 0 {
+                        erase.in_batches(storage, names).await?;
+                    }
+                    entity_store.remove(names, record, write.was, &write.changes).await
+                })
+                .await
+            }
+            None => {
+                let versions = (Some(write.was), Some(write.becomes));
+                commit(storage, &write.changes, write.record(), versions, PATIENCE).await
+            }
+        };
+        if let (Some(time_ms), Ok(true)) = (write.earlier_index, &stored) {
+            // If this fails, the entity is started without need.
+            let _ = Box::pin(earlier::update(storage, write.entity(), move |_| time_ms)).await;
+        }
+        if version > 0 && matches!(stored, Ok(true)) && write.removes.is_none() {
+            Box::pin(entity_store.note_version(kind, version, post::key_of(write.record()))).await;
+        }
+        (stored, write)
+    })
+}

@@ -1,0 +1,7 @@
+//! The resources that the entities of a node share: clock, memory, metrics and background work.
+
+pub(crate) mod background;
+pub(crate) mod clock;
+pub(crate) mod memory;
+pub(crate) mod meters;
+pub(crate) mod passivation;

@@ -1,0 +1,344 @@
+//! Keeps the running entities of a host within its memory, by stopping those that were not used recently.
+//!
+//! The order is that of the CLOCK algorithm: a message only sets a flag, and a hand that passes all entities in turn
+//! clears it, or stops the entity if it is clear. Sizes are estimates, so the real memory has the last word: while it
+//! is short, no more entities run than before, and only then is a start refused.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::{Instant, sleep};
+
+/// Estimated memory of an entity without its stored data, in bytes.
+const BASE: usize = 8 << 10;
+/// Estimated bytes of memory for each stored byte.
+pub(crate) const EXPANSION: usize = 3;
+/// Change of an estimate in bytes from which it is recorded. Spares most messages the lock.
+const STEP: usize = 512;
+/// Percentage of the memory from which entities stop, and up to which others start without waiting for that.
+const STOP_PERCENT: usize = 45;
+const FULL_PERCENT: usize = 50;
+/// Maximum number of entities that the hand passes at a time.
+const PASSED_MAX: usize = 256;
+/// Number of starts after which the real memory is read again.
+const STARTS_PER_READING: u64 = 32;
+/// Number of small entities that may run however short the memory is.
+const RESIDENTS_MIN: usize = 32;
+/// Maximum number of entities that start at once.
+const STARTS_MAX: usize = 256;
+/// Maximum time for which a start waits for room, and the interval at which it checks.
+const PATIENCE: Duration = Duration::from_secs(1);
+const AGAIN: Duration = Duration::from_millis(2);
+
+/// Asks an entity to stop. It does, or calls [`Seat::stay`].
+type Stop = Box<dyn Fn() + Send>;
+
+/// The running entities of a host, of all kinds.
+pub(crate) struct Residents {
+    /// Memory of the process in bytes. Unset: there is no limit.
+    limit: OnceLock<usize>,
+    clock: Mutex<Clock>,
+    starts: Semaphore,
+}
+
+#[derive(Default)]
+struct Clock {
+    residents: BTreeMap<u64, Resident>,
+    /// Number of the next resident, and of the one that the hand passes next.
+    next: u64,
+    hand: u64,
+    /// Sum of all estimates, and of those of the entities that were asked to stop.
+    bytes: usize,
+    leaving: usize,
+    /// The highest percentage of the memory during the present shortage, and the sum of the estimates that is allowed
+    /// since. `None`: memory is not short.
+    ceiling: Option<(usize, usize)>,
+}
+
+struct Resident {
+    bytes: usize,
+    flags: Arc<Flags>,
+    is_asked: bool,
+    /// `None`: the entity is still starting.
+    stop: Option<Stop>,
+}
+
+#[derive(Default)]
+struct Flags {
+    was_used: AtomicBool,
+    is_busy: AtomicBool,
+}
+
+impl Clock {
+    /// Asks entities to stop, until the others fit into their share of the memory `limit`.
+    fn shrink(&mut self, limit: usize) {
+        let target = self.share(limit, STOP_PERCENT);
+        for _ in 0..PASSED_MAX.min(2 * self.residents.len()) {
+            if self.bytes - self.leaving <= target {
+                return;
+            }
+            if self.residents.range(self.hand..).next().is_none() {
+                self.hand = 0;
+            }
+            let Some((number, resident)) = self.residents.range_mut(self.hand..).next() else {
+                return;
+            };
+            self.hand = number + 1;
+            let stays = resident.flags.was_used.swap(false, Relaxed)
+                || resident.flags.is_busy.load(Relaxed);
+            if let Some(stop) = resident.stop.as_ref().filter(|_| !stays && !resident.is_asked) {
+                stop();
+                resident.is_asked = true;
+                self.leaving += resident.bytes;
+            }
+        }
+    }
+
+    /// Lowers the ceiling whenever a shortage grows. The allocator keeps freed memory, so a shortage does not shrink
+    /// with it.
+    fn observe(&mut self, shortage: Option<usize>) {
+        let lower = (self.bytes - self.bytes / 20).max(RESIDENTS_MIN * BASE);
+        self.ceiling = shortage.map(|percent| match self.ceiling {
+            Some((highest, bytes)) if percent <= highest => (highest, bytes),
+            _ => (percent, lower),
+        });
+    }
+
+    /// Returns the sum of the estimates at a percentage of the memory `limit`.
+    fn share(&self, limit: usize, percent: usize) -> usize {
+        let ceiling = self.ceiling.map_or(usize::MAX, |(_, bytes)| bytes / FULL_PERCENT * percent);
+        (limit / 100 * percent).min(ceiling)
+    }
+
+    /// Changes a resident, and keeps the sums right.
+    fn update(&mut self, number: u64, change: impl FnOnce(&mut Resident)) {
+        let Some(resident) = self.residents.get_mut(&number) else { return };
+        self.bytes -= resident.bytes;
+        self.leaving -= resident.bytes * usize::from(resident.is_asked);
+        change(resident);
+        self.bytes += resident.bytes;
+        self.leaving += resident.bytes * usize::from(resident.is_asked);
+    }
+}
+
+impl Default for Residents {
+    fn default() -> Residents {
+        Residents {
+            limit: OnceLock::new(),
+            clock: Mutex::default(),
+            starts: Semaphore::new(STARTS_MAX),
+        }
+    }
+}
+
+/// The permission to start an entity. `None`: it needs none.
+pub(crate) struct Admitted<'a>(Option<(Seat, SemaphorePermit<'a>)>);
+
+impl Admitted<'_> {
+    /// Lets the next entity start.
+    pub(crate) fn into_seat(self) -> Option<Seat> {
+        self.0.map(|(seat, _)| seat)
+    }
+}
+
+impl Residents {
+    pub(crate) fn set_limit(&self, bytes: usize) {
+        self.limit.get_or_init(|| bytes);
+    }
+
+    pub(crate) fn limit(&self) -> usize {
+        self.limit.get().copied().unwrap_or(usize::MAX)
+    }
+
+    /// Waits until another entity may start. `None`: there is no room. Without `may_stop`, the entity is not counted.
+    pub(crate) async fn admit(self: &Arc<Self>, may_stop: bool) -> Option<Admitted<'_>> {
+        self.admit_with(may_stop, crate::node::memory::shortage).await
+    }
+
+    async fn admit_with(
+        self: &Arc<Self>,
+        may_stop: bool,
+        shortage: fn() -> Option<usize>,
+    ) -> Option<Admitted<'_>> {
+        if !may_stop || self.limit.get().is_none() {
+            return Some(Admitted(None));
+        }
+        let until = Instant::now() + PATIENCE;
+        let permit = self.starts.acquire().await.ok()?;
+        loop {
+            let (is_full, is_shrinking, is_short) = {
+                let mut clock = self.clock.lock();
+                if clock.next.is_multiple_of(STARTS_PER_READING) {
+                    clock.observe(shortage());
+                }
+                clock.shrink(self.limit());
+                (
+                    clock.bytes > clock.share(self.limit(), FULL_PERCENT),
+                    clock.leaving > 0,
+                    clock.ceiling.is_some(),
+                )
+            };
+            let is_late = Instant::now() >= until;
+            if !is_full || (!is_shrinking || is_late) && !is_short {
+                return Some(Admitted(Some((self.seat(), permit))));
+            }
+            if is_late {
+                // No start follows that would notice the end of the shortage.
+                self.clock.lock().observe(shortage());
+                return None;
+            }
+            sleep(AGAIN).await;
+        }
+    }
+
+    fn seat(self: &Arc<Self>) -> Seat {
+        let (mut clock, flags) = (self.clock.lock(), Arc::<Flags>::default());
+        let number = clock.next;
+        clock.next += 1;
+        clock.bytes += BASE;
+        clock.residents.insert(
+            number,
+            Resident { bytes: BASE, flags: flags.clone(), is_asked: false, stop: None },
+        );
+        Seat { residents: self.clone(), number, bytes: BASE, flags }
+    }
+}
+
+/// The place of one entity among the residents, until it is dropped.
+pub(crate) struct Seat {
+    residents: Arc<Residents>,
+    number: u64,
+    /// The estimate that was recorded last.
+    bytes: usize,
+    flags: Arc<Flags>,
+}
+
+impl Seat {
+    pub(crate) fn set_stop(&self, stop: Stop) {
+        self.residents.clock.lock().update(self.number, |resident| resident.stop = Some(stop));
+    }
+
+    /// Records that the entity has done something, how many bytes it has stored, and whether it has pending work.
+    pub(crate) fn used(&mut self, stored: usize, is_busy: bool) {
+        self.flags.was_used.store(true, Relaxed);
+        self.flags.is_busy.store(is_busy, Relaxed);
+        let bytes = BASE + EXPANSION * stored;
+        if bytes.abs_diff(self.bytes) >= STEP {
+            self.bytes = bytes;
+            let mut clock = self.residents.clock.lock();
+            clock.update(self.number, |resident| resident.bytes = bytes);
+            clock.shrink(self.residents.limit());
+        }
+    }
+
+    /// Called by an entity that was asked to stop, and has work.
+    pub(crate) fn stay(&self) {
+        self.flags.was_used.store(true, Relaxed);
+        self.residents.clock.lock().update(self.number, |resident| resident.is_asked = false);
+    }
+}
+
+impl Drop for Seat {
+    fn drop(&mut self) {
+        let mut clock = self.residents.clock.lock();
+        clock.update(self.number, |resident| resident.bytes = 0);
+        clock.residents.remove(&self.number);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Entities stop from the 46th on, and the host is full with 51.
+    const LIMIT: usize = 100 * BASE;
+
+    /// A host whose entities stop as soon as they are asked.
+    #[derive(Default)]
+    struct Host {
+        residents: Arc<Residents>,
+        seats: BTreeMap<u32, Seat>,
+        asked: Arc<Mutex<Vec<u32>>>,
+    }
+
+    impl Host {
+        async fn start(
+            &mut self,
+            key: u32,
+            is_busy: bool,
+            shortage: fn() -> Option<usize>,
+        ) -> bool {
+            self.residents.set_limit(LIMIT);
+            let residents = self.residents.clone();
+            let admitted = residents.admit_with(true, shortage).await;
+            self.stop_asked();
+            let Some(admitted) = admitted else { return false };
+            let (mut seat, asked) = (admitted.into_seat().unwrap(), self.asked.clone());
+            seat.set_stop(Box::new(move || asked.lock().push(key)));
+            seat.used(0, is_busy);
+            self.seats.insert(key, seat);
+            self.stop_asked();
+            true
+        }
+
+        fn stop_asked(&mut self) {
+            let asked = std::mem::take(&mut *self.asked.lock());
+            self.seats.retain(|key, _| !asked.contains(key));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn entities_that_are_used_or_busy_outlast_the_others() {
+        let mut host = Host::default();
+        for key in 0..1000 {
+            assert!(host.start(key, key == 0, || None).await);
+            host.seats.get_mut(&7).into_iter().for_each(|seat| seat.used(0, false));
+            assert!(host.seats.len() <= 46);
+        }
+        assert!(
+            [0, 7, 999].iter().all(|key| host.seats.contains_key(key)) && host.seats.len() >= 45
+        );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn entity_that_grows_makes_others_stop() {
+        let mut host = Host::default();
+        for key in 0..40 {
+            host.start(key, false, || None).await;
+        }
+        host.seats.get_mut(&39).unwrap().used(7 * BASE, false);
+        host.stop_asked();
+        assert_eq!(host.seats.len(), 24);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn start_is_refused_only_if_all_are_busy_and_memory_is_really_short() {
+        let mut host = Host::default();
+        for key in 0..200 {
+            assert!(host.start(key, true, || None).await);
+        }
+        for key in 200..224 {
+            assert!(host.start(key, true, || Some(90)).await);
+        }
+        assert!(!host.start(224, false, || Some(90)).await);
+        host.seats.retain(|key, _| *key < 40);
+        assert!(host.start(224, false, || Some(90)).await);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn no_more_entities_run_while_memory_is_short_although_the_estimates_allow_it() {
+        let mut host = Host::default();
+        host.residents.set_limit(100 * LIMIT);
+        for key in 0..1000 {
+            assert!(
+                host.start(key, false, if key < 128 { || None } else { || Some(80) }).await
+                    || key == 128
+            );
+        }
+        assert!((100..128).contains(&host.seats.len()), "{}", host.seats.len());
+    }
+}

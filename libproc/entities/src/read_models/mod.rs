@@ -1,0 +1,4 @@
+//! Follows stored states without starting their entities.
+
+pub(crate) mod changes;
+pub(crate) mod watching;

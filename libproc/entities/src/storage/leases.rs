@@ -1,0 +1,170 @@
+//! The list of all leases, which every host watches. So the wait for an expired lease begins when
+//! its node is lost, and not when somebody asks for one of its entities.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use state::{Entry, StorageError, Version};
+use tokio::sync::watch::Sender;
+use tokio::time::{Instant, sleep};
+
+use crate::forms::record::{decode, encode, set};
+use crate::routing::rendezvous;
+use crate::storage::entity_store::EntityStore;
+use crate::storage::lease::{Lease, LeaseContent, RENEWALS, is_over, live};
+
+/// Name of the variable with the list.
+pub(crate) const LIST: &str = "leases/list";
+/// Maximum number of hosts that watch the same lease. More would only add load to the store.
+const WATCHERS_MAX: usize = 4;
+/// Maximum attempts to change the list while other hosts change it too.
+const ATTEMPTS: usize = 10;
+/// Interval at which a host checks whether it has got a lease.
+const FIRST_LEASE: Duration = Duration::from_millis(20);
+
+/// Lease ids, with the address of the node that holds each.
+type List = BTreeMap<String, SocketAddr>;
+
+/// Adds the lease of this node to the list, and watches the others. Never returns.
+pub(crate) async fn watch(
+    entity_store: &EntityStore,
+    own: &Sender<Option<Arc<Lease>>>,
+    address: SocketAddr,
+    length: Duration,
+) {
+    loop {
+        let lease = own.borrow().clone();
+        if let Err(error) = check(entity_store, lease.as_deref(), address).await {
+            tracing::debug!(%error, "cannot check the leases of other nodes, retrying");
+        }
+        // Other hosts may find this one by its entry, so its first lease is added at once.
+        let until = Instant::now() + length / RENEWALS;
+        while lease.is_none() && own.borrow().is_none() && Instant::now() < until {
+            sleep(FIRST_LEASE).await;
+        }
+        if lease.is_some() {
+            sleep(length / RENEWALS).await;
+        }
+    }
+}
+
+async fn check(
+    entity_store: &EntityStore,
+    own: Option<&Lease>,
+    address: SocketAddr,
+) -> Result<(), StorageError> {
+    let (mut list, _) = read(entity_store).await?;
+    let mut ended = Vec::new();
+    for lease in watched(&list, own, address) {
+        if is_over(&*entity_store.storage, &entity_store.sightings, &lease).await? {
+            ended.push(lease);
+        }
+    }
+    for _ in 0..ATTEMPTS {
+        let is_listed = own.is_none_or(|own| list.contains_key(&own.id));
+        if is_listed && !ended.iter().any(|lease| list.contains_key(lease)) {
+            break;
+        }
+        let version;
+        (list, version) = read(entity_store).await?;
+        list.retain(|lease, _| !ended.contains(lease));
+        list.extend(own.map(|own| (own.id.clone(), address)));
+        let change = set(LIST, Version::fresh(), encode(&list), version);
+        if entity_store.storage.commit(vec![change]).await? {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// The lease of another host.
+#[derive(Debug, Clone)]
+pub struct OtherLease {
+    /// Name of its variable.
+    pub id: String,
+    /// Changes with each renewal.
+    pub version: Version,
+    /// Address of the host's node.
+    pub address: SocketAddr,
+    /// `None`: the host has published none.
+    pub certificate: Option<String>,
+}
+
+/// Returns the leases of other hosts that have not expired. `None`: the list does not have `own` yet.
+pub(crate) async fn others(
+    entity_store: &EntityStore,
+    own: &Lease,
+) -> Result<Option<Vec<OtherLease>>, StorageError> {
+    let (mut list, _) = read(entity_store).await?;
+    if list.remove(&own.id).is_none() {
+        return Ok(None);
+    }
+    let read = list.keys().map(|id| live(&*entity_store.storage, &entity_store.sightings, id));
+    let decoded = |entry: Entry| {
+        let LeaseContent { address, certificate, .. } = LeaseContent::of(&entry)?;
+        Ok(OtherLease { id: entry.name, version: entry.version, address, certificate })
+    };
+    try_join_all(read).await?.into_iter().flatten().map(decoded).collect::<Result<_, _>>().map(Some)
+}
+
+/// Returns the addresses of the hosts that renew their leases within this time.
+pub(crate) async fn renewing(
+    entity_store: &EntityStore,
+    within: Duration,
+) -> Result<Vec<SocketAddr>, StorageError> {
+    let (list, _) = read(entity_store).await?;
+    let renewed = list.into_iter().map(async |(lease, address)| {
+        let Some(before) = entity_store.storage.get(&lease).await? else { return Ok(None) };
+        sleep(within).await;
+        let after = entity_store.storage.get(&lease).await?;
+        Ok::<_, StorageError>(
+            after.filter(|after| after.version != before.version).map(|_| address),
+        )
+    });
+    let addresses: BTreeSet<_> = try_join_all(renewed).await?.into_iter().flatten().collect();
+    Ok(addresses.into_iter().collect())
+}
+
+async fn read(entity_store: &EntityStore) -> Result<(List, Option<Version>), StorageError> {
+    let Some(entry) = entity_store.storage.get(LIST).await? else {
+        return Ok((List::new(), None));
+    };
+    let list = decode(&entry.value).map_err(|_| StorageError::Damaged(LIST.to_owned()))?;
+    Ok((list, Some(entry.version)))
+}
+
+/// Returns the leases that the host at `address` watches.
+fn watched(list: &List, own: Option<&Lease>, address: SocketAddr) -> Vec<String> {
+    let is_own = |lease: &String| own.is_some_and(|own| own.id == *lease);
+    let hosts: BTreeSet<_> = list.values().copied().chain([address]).collect();
+    let watches = |lease: &&String| {
+        let order = rendezvous::order(lease, hosts.iter().copied());
+        !is_own(lease) && order.iter().take(WATCHERS_MAX).any(|host| *host == address)
+    };
+    list.keys().filter(watches).cloned().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_lease_is_watched_by_several_other_hosts() {
+        let host = |number: u8| SocketAddr::from(([10, 0, 0, number], 5050));
+        let list: List =
+            (1..=20).map(|number| (format!("leases/{number}"), host(number))).collect();
+        let mut watchers = BTreeMap::<String, usize>::new();
+        for number in 1..=20 {
+            let own = Lease::for_tests(&format!("leases/{number}"));
+            for lease in watched(&list, Some(&own), host(number)) {
+                assert_ne!(lease, own.id);
+                *watchers.entry(lease).or_default() += 1;
+            }
+        }
+        assert_eq!(watchers.len(), 20);
+        assert!(watchers.values().all(|count| *count >= WATCHERS_MAX - 1));
+    }
+}

@@ -1,0 +1,16 @@
+//! Reads and commits the stored forms on any [`Storage`](state::Storage), under a lease.
+
+pub(crate) mod builds;
+pub(crate) mod commit;
+pub(crate) mod entity_store;
+pub(crate) mod erasing;
+pub(crate) mod error;
+pub(crate) mod journal;
+pub(crate) mod lease;
+pub(crate) mod leases;
+pub(crate) mod loading;
+pub(crate) mod opening;
+pub(crate) mod raising;
+pub(crate) mod replies;
+pub(crate) mod stuck;
+pub(crate) mod timer_index;

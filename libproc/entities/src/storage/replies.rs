@@ -1,0 +1,444 @@
+//! The replies to requests that are handled once. Performs no I/O, except for [`read`] and [`sweep`].
+//!
+//! The latest replies are in the record of their entity. Earlier ones, and those of a deleted entity, move to
+//! batches: variables named `replies/KIND/KEY/UNTIL-…` that never change. Hosts remove them after that time.
+//!
+//! A reply is kept for longer than its id is accepted. So an id that is accepted and unknown was never handled.
+//! Names have no age and are always accepted. Their replies are kept much longer, in batches of their own.
+
+use std::collections::{HashMap, VecDeque};
+
+use delivery::RequestId;
+use futures_util::stream::{StreamExt as _, iter};
+use serde_bytes::ByteBuf;
+use state::{Change, Storage, StorageError, Version};
+
+use crate::forms::fingerprint::Fingerprint;
+use crate::forms::record::{Names, Record, Replied, decode, encode_replies, set};
+use crate::node::passivation::EXPANSION;
+use crate::storage::erasing::ERASED;
+
+/// Time for which a reply is kept after its id has become too old, in milliseconds. Allows for the different
+/// clocks of two hosts.
+pub(crate) const MARGIN_MS: u64 = 60_000;
+/// Maximum number of replies in a record, and their maximum size in bytes. Each write contains all of them. Hosts of
+/// releases without batches know only these replies.
+const RECENT_MAX: usize = 1000;
+const RECENT_BYTES: usize = 64 << 10;
+/// Lower limits for replies to `ask_once`, which those releases never need. Each write repeats half of them on average.
+/// Smaller batches would take more room, and delay the start of an entity, which reads all of them.
+const ASKED_MAX: usize = 8;
+const ASKED_BYTES: usize = 1 << 10;
+/// Maximum size of the batches of an entity, in bytes. Beyond it, new requests are refused.
+const MOVED_BYTES: usize = 64 << 20;
+/// Size of a stored reply without its value, in bytes.
+const REPLY_BYTES: usize = 64;
+/// Number of batches that are listed at once, and that a sweep reads at once.
+const PAGE: usize = 1000;
+const READS: usize = 256;
+/// Number of batches that a starting entity reads first, and the intended size of its later pages in bytes.
+const FIRST_PAGE: usize = 32;
+const PAGE_BYTES: usize = 4 << 20;
+
+/// The stored status of a request.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Recalled<'a> {
+    /// The request was never handled.
+    New,
+    /// The request was never handled, and there is no room for its reply.
+    Full,
+    /// The handler has begun, and has not stored a reply.
+    Begun,
+    Replied(&'a [u8]),
+    /// The request was handled, and its entity was deleted later.
+    Erased,
+    /// The id is so old that a reply may have been removed.
+    Expired,
+}
+
+/// Replies that have left the record together.
+pub(crate) struct Batch {
+    /// Time from which it is not needed, in milliseconds since 1970.
+    until_ms: u64,
+    replies: Vec<Replied>,
+}
+
+/// The batches of a running entity.
+#[derive(Debug)]
+pub(crate) struct Replies {
+    /// Time for which an id is accepted, in milliseconds.
+    valid_ms: u64,
+    /// Time for which the reply to a request with a name is kept, in milliseconds.
+    named_ms: u64,
+    /// Each reply with the end of its batch, and its message.
+    moved: HashMap<RequestId, (u64, ByteBuf, Fingerprint)>,
+    /// The highest id that was ever among them, as a number. Most new requests have a higher one, and need no search.
+    highest: u128,
+    /// End, size and requests of each batch, sorted by their ends.
+    batches: VecDeque<(u64, usize, Vec<RequestId>)>,
+    bytes: usize,
+}
+
+fn size(replied: &Replied) -> usize {
+    REPLY_BYTES + replied.reply.len()
+}
+
+impl Replies {
+    pub(crate) fn new(valid_ms: u64, batches: Vec<Batch>) -> Replies {
+        let mut replies = Replies {
+            valid_ms,
+            named_ms: valid_ms,
+            moved: HashMap::new(),
+            highest: 0,
+            batches: VecDeque::new(),
+            bytes: 0,
+        };
+        batches.into_iter().for_each(|batch| replies.add(batch));
+        replies
+    }
+
+    /// Sets the time for which new replies to requests with names are kept, in milliseconds.
+    pub(crate) fn named_for(self, named_ms: u64) -> Replies {
+        Replies { named_ms, ..self }
+    }
+
+    /// Returns the stored size in bytes of a state that needs as much memory as the batches. Their values stay encoded,
+    /// so they do not expand like a state.
+    pub(crate) fn weight(&self) -> usize {
+        let entries = REPLY_BYTES * self.moved.len();
+        entries + self.bytes.saturating_sub(entries) / EXPANSION
+    }
+
+    fn add(&mut self, Batch { until_ms, replies }: Batch) {
+        let bytes = replies.iter().map(size).sum();
+        let requests = replies.iter().map(|replied| replied.request).collect();
+        self.bytes += bytes;
+        let position = self.batches.partition_point(|batch| batch.0 <= until_ms);
+        self.batches.insert(position, (until_ms, bytes, requests));
+        for Replied { request, reply, message, .. } in replies {
+            self.highest = self.highest.max(request.to_bits());
+            if !reply.is_empty() || !self.moved.contains_key(&request) {
+                self.moved.insert(request, (until_ms, reply, message));
+            }
+        }
+    }
+
+    fn expire(&mut self, now_ms: u64) {
+        let is_over = |batch: &mut (u64, usize, Vec<RequestId>)| batch.0 < now_ms;
+        while let Some((_, bytes, requests)) = self.batches.pop_front_if(is_over) {
+            self.bytes -= bytes;
+            for request in requests {
+                if self.moved.get(&request).is_some_and(|it| it.0 < now_ms) {
+                    self.moved.remove(&request);
+                }
+            }
+        }
+    }
+
+    /// Returns the latest reply to a request, and its message.
+    fn find<'a>(
+        &'a self,
+        record: &'a Record,
+        request: RequestId,
+    ) -> Option<(&'a ByteBuf, &'a Fingerprint)> {
+        let recent = record.replies.iter().rfind(|it| it.request == request);
+        let moved = || {
+            let moved = (request.to_bits() <= self.highest).then_some(&self.moved)?;
+            moved.get(&request).map(|(_, reply, message)| (reply, message))
+        };
+        recent.map(|it| (&it.reply, &it.message)).or_else(moved)
+    }
+
+    /// Returns true if a different message was handled with this id.
+    pub(crate) fn is_reused(
+        &mut self,
+        record: &Record,
+        request: RequestId,
+        message: &Fingerprint,
+        now_ms: u64,
+    ) -> bool {
+        self.expire(now_ms);
+        self.find(record, request).is_some_and(|(_, first)| first.differs_from(message))
+    }
+
+    pub(crate) fn recall<'a>(
+        &'a mut self,
+        record: &'a Record,
+        request: RequestId,
+        now_ms: u64,
+    ) -> Recalled<'a> {
+        self.expire(now_ms);
+        let is_expired = |issued_ms: u64| issued_ms.abs_diff(now_ms) > self.valid_ms;
+        match self.find(record, request).map(|(reply, _)| reply) {
+            Some(reply) if reply.is_empty() => Recalled::Begun,
+            Some(reply) if reply == ERASED => Recalled::Erased,
+            Some(reply) => Recalled::Replied(reply),
+            None if request.issued_ms().is_some_and(is_expired) => Recalled::Expired,
+            None if self.bytes > MOVED_BYTES => Recalled::Full,
+            None => Recalled::New,
+        }
+    }
+
+    /// Adds a reply to a record. An empty one marks a request that was begun. Without a `message`, the reply
+    /// gets that of this mark.
+    pub(crate) fn remember(
+        &self,
+        record: &mut Record,
+        (request, message): (RequestId, Option<Fingerprint>),
+        reply: Vec<u8>,
+        now_ms: u64,
+    ) {
+        let message = message.or_else(|| Some(self.find(record, request)?.1.clone()));
+        self.forget(record, now_ms);
+        let latest_ms = now_ms.saturating_add(self.valid_ms);
+        let issued_ms = request.issued_ms().unwrap_or(now_ms);
+        let at_ms = match request.is_named() {
+            true => now_ms.saturating_add(self.named_ms.saturating_sub(self.valid_ms)),
+            false => issued_ms.clamp(now_ms, latest_ms),
+        };
+        record.replies.push_back(Replied {
+            request,
+            reply: ByteBuf::from(reply),
+            at_ms,
+            message: message.unwrap_or_default(),
+            is_read: false,
+        });
+    }
+
+    /// Removes the replies from a record that are not needed any more.
+    pub(crate) fn forget(&self, record: &mut Record, now_ms: u64) {
+        let is_over = |replied: &mut Replied| self.end_of(replied) < now_ms;
+        while record.replies.pop_front_if(is_over).is_some() {}
+    }
+
+    fn end_of(&self, replied: &Replied) -> u64 {
+        let kept_ms = self.valid_ms.saturating_add(MARGIN_MS);
+        replied.at_ms.saturating_add(kept_ms)
+    }
+
+    /// Moves the older replies to batches if a record has too many. Returns the changes that store them.
+    pub(crate) fn move_excess(&mut self, names: &Names, record: &mut Record) -> Vec<Change> {
+        let asked = record.replies.iter().take_while(|it| !it.message.is_unknown());
+        let (count, bytes) = (asked.clone().count(), asked.map(size).sum::<usize>());
+        let mut changes = Vec::new();
+        if count > ASKED_MAX || bytes > ASKED_BYTES {
+            changes = self.move_first(count, names, record);
+        }
+        let (count, mut bytes) =
+            (record.replies.len(), record.replies.iter().map(size).sum::<usize>());
+        if count <= RECENT_MAX && bytes <= RECENT_BYTES {
+            return changes;
+        }
+        let mut moved = 0;
+        while moved + 1 < count && (count - moved > RECENT_MAX / 2 || bytes > RECENT_BYTES / 2) {
+            bytes -= size(&record.replies[moved]);
+            moved += 1;
+        }
+        changes.extend(self.move_first(moved, names, record));
+        changes
+    }
+
+    /// Moves all replies to batches, because the record is removed. Returns the changes that store them.
+    pub(crate) fn move_all(&mut self, names: &Names, record: &mut Record) -> Vec<Change> {
+        self.move_first(record.replies.len(), names, record)
+    }
+
+    fn move_first(&mut self, count: usize, names: &Names, record: &mut Record) -> Vec<Change> {
+        let moved = record.replies.drain(..count);
+        let (named, dated) = moved.partition(|replied| replied.request.is_named());
+        let batches = [named, dated].map(|replies| self.batch(replies, names, record));
+        batches.into_iter().flatten().collect()
+    }
+
+    fn batch(
+        &mut self,
+        replies: Vec<Replied>,
+        names: &Names,
+        record: &mut Record,
+    ) -> Option<Change> {
+        let until_ms = replies.iter().map(|replied| self.end_of(replied)).max()?;
+        record.batches_until_ms = record.batches_until_ms.max(until_ms);
+        let version = Version::fresh();
+        let name = format!("{}{until_ms:020}-{version:?}", names.batches);
+        let change = set(&name, version, encode_replies(&replies), None);
+        self.add(Batch { until_ms, replies });
+        Some(change)
+    }
+}
+
+/// Returns the end of the batch with this name.
+fn until_of(name: &str) -> Option<u64> {
+    name.rsplit_once('/')?.1.split_once('-')?.0.parse().ok()
+}
+
+/// Reads the batches of an entity that are still needed, the oldest first.
+pub(crate) async fn read(
+    storage: &dyn Storage,
+    names: &Names,
+    now_ms: u64,
+) -> Result<Vec<Batch>, StorageError> {
+    let (mut batches, mut after) = (Vec::new(), format!("{}{now_ms:020}", names.batches));
+    let mut most = FIRST_PAGE;
+    loop {
+        let page = storage.page(&names.batches, &after, most).await?;
+        let largest = page.entries.iter().map(|entry| entry.value.len()).fold(1, usize::max);
+        most = (PAGE_BYTES / largest).clamp(1, PAGE);
+        for entry in page.entries {
+            let batch = until_of(&entry.name).zip(decode(&entry.value).ok());
+            let (until_ms, replies) = batch.ok_or(StorageError::Damaged(entry.name))?;
+            batches.push(Batch { until_ms, replies });
+        }
+        match page.next {
+            Some(next) => after = next,
+            None => return Ok(batches),
+        }
+    }
+}
+
+/// The result of one step of a [`sweep`].
+pub(crate) struct Swept {
+    /// Position of the next step. `None`: all batches were seen.
+    pub(crate) next: Option<String>,
+    /// True if at least a quarter of the batches had expired. Continuing at once only then, as Redis does with its
+    /// keys, makes the work proportional to what is removed, and not to what is stored.
+    pub(crate) was_worthwhile: bool,
+}
+
+/// Looks at one page of the batches of a kind, and removes those that are not needed any more, of the keys for which
+/// `is_own` returns true.
+pub(crate) async fn sweep(
+    storage: &dyn Storage,
+    (kind, after): (&str, &str),
+    now_ms: u64,
+    is_own: impl Fn(&str) -> bool,
+) -> Result<Swept, StorageError> {
+    let prefix = Names::batches_of(kind);
+    let mut names = storage.names_after(&prefix, after, PAGE).await?;
+    let next = names.get(PAGE - 1).cloned();
+    names.retain(|name| is_own(crate::forms::post::key_of(name)));
+    let own = names.len();
+    names.retain(|name| until_of(name).is_some_and(|until_ms| until_ms < now_ms));
+    let reads: Vec<_> = names.iter().map(|name| storage.get(name)).collect();
+    let (mut entries, mut changes) = (iter(reads).buffered(READS), Vec::new());
+    while let Some(entry) = entries.next().await {
+        changes.extend(
+            entry?.map(|entry| Change::Expunge { name: entry.name, expected: entry.version }),
+        );
+    }
+    let was_worthwhile = !changes.is_empty() && 4 * changes.len() >= own;
+    if !changes.is_empty() {
+        // Fails if another host has removed one of them. The others are removed next time.
+        storage.commit(changes).await?;
+    }
+    Ok(Swept { next, was_worthwhile })
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::rngs::StdRng;
+    use rand::{Rng as _, SeedableRng as _};
+
+    use super::*;
+
+    const VALID_MS: u64 = 600_000;
+
+    #[test]
+    fn handled_request_is_never_new_again() {
+        for seed in 0..4 {
+            let (mut chance, names) = (StdRng::seed_from_u64(seed), Names::new("cart", "a"));
+            let (mut replies, mut record) = (Replies::new(VALID_MS, Vec::new()), Record::default());
+            let (mut now_ms, mut handled, mut expired) = (1 << 40, Vec::new(), 0);
+            for _ in 0..2000 {
+                now_ms += chance.random_range(0..2000);
+                // The clock of the client differs by up to the whole time.
+                let issued_ms = now_ms - VALID_MS + chance.random_range(0..=2 * VALID_MS);
+                let request = RequestId::issued_at(issued_ms);
+                assert_eq!(replies.recall(&record, request, now_ms), Recalled::New);
+                let reply = vec![7; chance.random_range(1..2000)];
+                replies.remember(&mut record, (request, None), reply.clone(), now_ms);
+                replies.move_excess(&names, &mut record);
+                assert!(record.replies.iter().map(size).sum::<usize>() <= RECENT_BYTES);
+                handled.push((request, issued_ms, reply));
+
+                let (request, issued_ms, reply) = &handled[chance.random_range(0..handled.len())];
+                // The clock of another host is behind.
+                match replies.recall(&record, *request, now_ms - chance.random_range(0..MARGIN_MS))
+                {
+                    Recalled::Expired => {
+                        assert!(issued_ms + VALID_MS < now_ms, "seed {seed}");
+                        expired += 1;
+                    }
+                    recalled => assert_eq!(recalled, Recalled::Replied(reply), "seed {seed}"),
+                }
+            }
+            assert!(expired > 0, "seed {seed}");
+        }
+    }
+
+    #[test]
+    fn replies_to_names_outlast_the_others_without_retaining_them() {
+        const DAY_MS: u64 = 86_400_000;
+        let mut replies = Replies::new(VALID_MS, Vec::new()).named_for(DAY_MS);
+        let (names, mut record, now_ms) = (Names::new("cart", "a"), Record::default(), 1 << 40);
+        let (named, dated) = (RequestId::named("invoice-17"), RequestId::issued_at(now_ms));
+        replies.remember(&mut record, (named, None), vec![7], now_ms);
+        replies.remember(&mut record, (dated, None), vec![8; 1000], now_ms);
+        assert_eq!(replies.move_all(&names, &mut record).len(), 2);
+
+        assert_eq!(replies.recall(&record, named, now_ms + DAY_MS), Recalled::Replied(&[7]));
+        assert_eq!(replies.bytes, REPLY_BYTES + 1);
+        let later_ms = now_ms + DAY_MS + MARGIN_MS + 1;
+        assert_eq!(replies.recall(&record, named, later_ms), Recalled::New);
+    }
+
+    #[test]
+    fn replies_to_ask_once_leave_the_record_early_and_keep_their_message() {
+        libproc::protocol! { protocol Banking { message Deposit { amount: u32 }; } }
+        let message = |amount| Fingerprint::of(&Deposit { amount });
+        let (mut replies, mut record) = (Replies::new(VALID_MS, Vec::new()), Record::default());
+        let (names, now_ms) = (Names::new("cart", "a"), 1 << 40);
+        let requests: Vec<_> = (0..300).map(|_| RequestId::issued_at(now_ms)).collect();
+        for (amount, request) in (0..).zip(&requests) {
+            for (message, reply) in [(Some(message(amount)), Vec::new()), (None, vec![7])] {
+                replies.remember(&mut record, (*request, message), reply, now_ms);
+                replies.move_excess(&names, &mut record);
+                assert!(record.replies.len() <= ASKED_MAX);
+            }
+        }
+        for (amount, request) in (0..).zip(requests) {
+            assert_eq!(replies.recall(&record, request, now_ms), Recalled::Replied(&[7]));
+            assert!(!replies.is_reused(&record, request, &message(amount), now_ms));
+            assert!(replies.is_reused(&record, request, &message(amount + 1), now_ms));
+        }
+        // Hosts of earlier releases need the replies of `Scope::once`.
+        for _ in 0..RECENT_MAX / 2 {
+            replies.remember(&mut record, (RequestId::issued_at(now_ms), None), vec![7], now_ms);
+            replies.move_excess(&names, &mut record);
+        }
+        assert!(record.replies.len() >= RECENT_MAX / 2);
+    }
+
+    #[test]
+    fn new_requests_are_refused_while_there_is_no_room() {
+        let (mut replies, mut record) = (Replies::new(VALID_MS, Vec::new()), Record::default());
+        let (names, now_ms) = (Names::new("cart", "a"), 1 << 40);
+        let (first, next) = (RequestId::issued_at(now_ms), RequestId::issued_at(now_ms));
+        replies.remember(&mut record, (first, None), vec![7], now_ms);
+        let large = Replied {
+            request: RequestId::issued_at(now_ms),
+            reply: ByteBuf::from(vec![0; MOVED_BYTES]),
+            at_ms: now_ms,
+            message: Fingerprint::default(),
+            is_read: false,
+        };
+        record.replies.push_back(large);
+        replies.move_all(&names, &mut record);
+        assert_eq!(replies.recall(&record, next, now_ms), Recalled::Full);
+        assert_eq!((replies.weight() * EXPANSION) >> 20, 64, "values count once");
+        assert_eq!(replies.recall(&record, first, now_ms), Recalled::Replied(&[7]));
+        let later_ms = now_ms + VALID_MS + MARGIN_MS + 1;
+        let later = RequestId::issued_at(later_ms);
+        assert_eq!(replies.recall(&record, later, later_ms), Recalled::New);
+        assert_eq!(replies.recall(&record, first, later_ms), Recalled::Expired);
+    }
+}
