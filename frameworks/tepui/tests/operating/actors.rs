@@ -344,7 +344,7 @@ fn member_learns_what_goes_wrong_while_the_previous_version_serves() {
         ));
     }
     shell.eventually("tepui actors show bank", |text| text.matches("unlucky").count() == 2);
-    let failed = "! posts, reminders or starts of entities wait in bank: 2 failed";
+    let failed = "! posts, timers or starts of entities wait in bank: 2 failed";
     assert!(shell.sh("! tepui status").contains(failed));
     let waiting = shell.sh("tepui actors show bank account/bob --waiting");
     assert!(

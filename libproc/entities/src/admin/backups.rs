@@ -143,7 +143,7 @@ impl Store {
     }
 
     /// Replaces the variables of a store that is not a replicated log, with several commits.
-    pub(crate) async fn load_stream(
+    pub(super) async fn load_stream(
         &self,
         entries: impl Iterator<Item = Result<Entry, AdminError>>,
     ) -> Result<(), AdminError> {

@@ -151,7 +151,7 @@ impl Kinds {
 
     /// Returns why this version cannot run a timer or a step of an entity of this kind. `None`: it can, or it lacks the
     /// whole kind.
-    pub(crate) fn unreadable_timer(&self, kind: &str, timer: &TimerAction) -> Option<String> {
+    pub(super) fn unreadable_timer(&self, kind: &str, timer: &TimerAction) -> Option<String> {
         self.check_timer(self.0.get(kind)?, timer, None).err()
     }
 

@@ -220,7 +220,7 @@ impl Store {
     }
 }
 
-pub(crate) fn loaded(
+pub(super) fn loaded(
     outcome: Result<Result<(), NotEmpty>, StorageError>,
 ) -> Result<(), AdminError> {
     outcome?.map_err(|NotEmpty(name)| AdminError::NotEmpty { name })

@@ -58,7 +58,7 @@ pub struct AsyncScope<'a, A: Entity> {
 }
 
 impl<'a, A: Entity> AsyncScope<'a, A> {
-    pub(crate) fn new(inner: &'a mut Inner<A>, ctx: &'a AsyncContext<Shell<A>>) -> Self {
+    pub(super) fn new(inner: &'a mut Inner<A>, ctx: &'a AsyncContext<Shell<A>>) -> Self {
         AsyncScope {
             key: inner.site.unescaped_key().clone(),
             changes_before: inner.activity.changes().load(Ordering::Relaxed),
@@ -208,19 +208,19 @@ impl<A: Entity> AsyncScope<'_, A> {
     }
 
     /// Returns true if the handler has begun a write.
-    pub(crate) fn has_stored(&self) -> bool {
+    pub(super) fn has_stored(&self) -> bool {
         self.inner.lock().activity.changes().load(Ordering::Relaxed) != self.changes_before
     }
 
     /// Deletes the entity if the handler, which has completed, has requested this.
-    pub(crate) fn delete_if_requested(&mut self) {
+    pub(super) fn delete_if_requested(&mut self) {
         if self.inner.get_mut().handler.complete_async() {
             self.with(|scope| scope.delete_now());
         }
     }
 
     /// Stores the rest of a handler that has completed. `pending` is its part of the entity's pending work.
-    pub(crate) async fn complete(&mut self, state: &mut A, pending: u32) {
+    pub(super) async fn complete(&mut self, state: &mut A, pending: u32) {
         self.finish_write().await;
         self.delete_if_requested();
         let inner = self.inner.get_mut();
@@ -258,7 +258,7 @@ impl<A: Entity> AsyncScope<'_, A> {
     }
 
     /// Completes the write in progress, if there is one.
-    pub(crate) async fn finish_write(&self) {
+    pub(super) async fn finish_write(&self) {
         let mut writing = self.writing.lock().await;
         self.await_write(&mut writing, false).await;
     }
@@ -290,7 +290,7 @@ impl<A: Entity> AsyncScope<'_, A> {
         }
     }
 
-    pub(crate) async fn check_lease(&self) {
+    pub(super) async fn check_lease(&self) {
         let is_valid = self.inner.lock().site.lease().is_valid();
         if !is_valid {
             self.end(LEASE_EXPIRED).await;

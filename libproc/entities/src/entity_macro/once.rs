@@ -53,9 +53,9 @@ impl<A: Entity> Scope<'_, A> {
     /// ```
     ///
     /// The limits are those of `ask_once`. Beyond them, the handler ends here and stores nothing, and the ask fails
-    /// with [`Expired`](AskError::Expired) or [`Busy`](AskError::Busy). Call this before the handler changes the state:
-    /// otherwise the entity must be started again, as after a panic. Unlike `ask_once`, this does not see the message:
-    /// any request with the same id counts as a repeat.
+    /// with [`Expired`](libproc::AskError::Expired) or [`Busy`](libproc::AskError::Busy). Call this before the handler
+    /// changes the state: otherwise the entity must be started again, as after a panic. Unlike `ask_once`, this does
+    /// not see the message: any request with the same id counts as a repeat.
     pub fn once<R: Serialize + DeserializeOwned>(
         &mut self,
         state: &mut A,
@@ -76,7 +76,7 @@ impl<A: Entity> Scope<'_, A> {
 /// Handle a request once, although its sender repeats it.
 impl<A: Entity> AsyncScope<'_, A> {
     /// Like [`Scope::once`], for work that waits. If it is cut off after it has stored something, repeats fail with
-    /// [`Interrupted`](AskError::Interrupted).
+    /// [`Interrupted`](libproc::AskError::Interrupted).
     pub async fn once<R: Serialize + DeserializeOwned>(
         &mut self,
         state: &mut A,
@@ -97,7 +97,7 @@ impl<A: Entity> AsyncScope<'_, A> {
     ///
     /// # Panics
     /// Beyond these limits, if the handler has stored something. Its ask then fails with
-    /// [`Interrupted`](AskError::Interrupted).
+    /// [`Interrupted`](libproc::AskError::Interrupted).
     #[must_use]
     pub fn replied<R: DeserializeOwned>(&self, request: RequestId) -> Option<R> {
         let recalled = self.inner.lock().recall(request, values::decode_unrepaired);

@@ -14,7 +14,7 @@ use crate::instance::shell::{Inner, Shell};
 use crate::routing::error::EntityError;
 
 impl<A: Entity> Inner<A> {
-    pub(crate) fn keep(&mut self, state: &mut A, event: A::Event) {
+    pub(super) fn keep(&mut self, state: &mut A, event: A::Event) {
         let level = self.site.store().level();
         let encoded = level
             .encode(&"an event", &event, Purpose::Stored)

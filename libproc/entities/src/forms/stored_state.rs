@@ -20,15 +20,15 @@ pub(crate) struct StoredState {
 pub(crate) struct Readable {
     pub(crate) version: u32,
     pub(crate) schemas: Schemas,
-    /// [`Entity::REPLIES`] in milliseconds.
+    /// [`Entity::REPLIES`](crate::Entity::REPLIES) in milliseconds.
     pub(crate) replies_ms: u64,
-    /// [`Entity::NAMED_REPLIES`] in milliseconds.
+    /// [`Entity::NAMED_REPLIES`](crate::Entity::NAMED_REPLIES) in milliseconds.
     pub(crate) named_replies_ms: u64,
-    /// [`Entity::SQL`].
+    /// [`Entity::SQL`](crate::Entity::SQL).
     pub(crate) has_json: bool,
     /// Returns an error if an event cannot be decoded.
     pub(crate) check_event: fn(&[u8]) -> Result<(), values::Error>,
-    /// See [`defaults::to_record`].
+    /// See [`defaults::to_record`](super::defaults::to_record).
     pub(crate) default: fn() -> Option<Vec<u8>>,
 }
 

@@ -1,4 +1,4 @@
-//! The access of a handler to its entity. [`entity_macro`](crate::entity_macro) adds the methods that only `entity!`
+//! The access of a handler to its entity. The folder `entity_macro` adds the methods that only `entity!`
 //! uses.
 
 use libproc::prelude::*;

@@ -36,7 +36,7 @@ pub(crate) struct EntityStore {
     pub(crate) sightings: Mutex<Sightings>,
     /// Known locations of entities, by kind.
     routers: Mutex<BTreeMap<&'static str, Arc<Router>>>,
-    /// Last known content of the variables that [`Names::removed`] names.
+    /// Last known content of the variables that [`Names::removed`](crate::forms::record::Names::removed) names.
     pub(crate) removed: Mutex<BTreeMap<String, Removed>>,
     /// Kinds whose version this node has [noted](EntityStore::note_version) in the store.
     pub(crate) noted: Mutex<BTreeSet<&'static str>>,

@@ -30,7 +30,7 @@ pub enum AdminError {
         /// Size limit of the store in bytes.
         limit: u64,
     },
-    /// The store is [blank](Condition::Blank).
+    /// The store is [blank](crate::Condition::Blank).
     #[error("the store is new or has lost its data, so there is nothing to save")]
     Blank,
     /// The store cannot or need not continue from one replica, for this reason.

@@ -1,4 +1,4 @@
-//! Reads and raises the [level](crate::forms::level) of a store.
+//! Reads and raises the [level] of a store.
 
 use std::time::Duration;
 

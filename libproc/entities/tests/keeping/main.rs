@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 mod awaiting;
+mod design;
 mod exporting;
 mod gated;
 mod grouped;

@@ -53,7 +53,7 @@ impl Backlog {
         let at_least = if self.has_more { "at least " } else { "" };
         let oldest = self.oldest_ms.map(|ms| format!(", for up to {}", elapsed(ms, 0)));
         let text = format!(
-            "posts, reminders or starts of entities wait in {name}: {at_least}{counts}{}. `tepui actors show {name} --waiting` \
+            "posts, timers or starts of entities wait in {name}: {at_least}{counts}{}. `tepui actors show {name} --waiting` \
              lists them",
             oldest.unwrap_or_default()
         );
@@ -249,7 +249,7 @@ mod tests {
     fn failed_and_overdue_work_is_a_problem() {
         let line = |backlog| with_backlog(3, &[], serving(false), backlog).concat();
         let late = Backlog { overdue: 2, oldest_ms: Some(130_000), ..Backlog::default() };
-        let text = "! posts, reminders or starts of entities wait in bank: 2 overdue, for up to 2m. `tepui actors show bank \
+        let text = "! posts, timers or starts of entities wait in bank: 2 overdue, for up to 2m. `tepui actors show bank \
                     --waiting` lists them";
         assert_eq!(line(Some(late)), text);
         let many = Backlog { failed: 1, oldest_ms: None, has_more: true, ..late };

@@ -27,7 +27,7 @@ pub enum CheckError {
         /// Key of one of its entities.
         key: String,
     },
-    /// A higher [`Entity::VERSION`] has stored an entity.
+    /// A higher [`Entity::VERSION`](crate::Entity::VERSION) has stored an entity.
     #[error(
         "{kind}/{key} was stored by VERSION {stored} of its type, and this program has {own}: use a program with VERSION {stored} or higher"
     )]

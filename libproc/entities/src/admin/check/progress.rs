@@ -9,7 +9,7 @@ use crate::forms::lost_values::Accepted;
 use crate::storage::builds::PROGRESS;
 use crate::storage::entity_store::EntityStore;
 
-/// Progress of the check of one deployment. Returned by [`Store::check_progress`].
+/// Progress of the check of one deployment. Returned by [`Store::check_progress`](crate::Store::check_progress).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct CheckProgress {

@@ -6,7 +6,7 @@ use std::any::TypeId;
 #[derive(Default)]
 pub(crate) struct MemoryTimers {
     count: u32,
-    /// Number of timers that [`Entity::started`] sets again after a move.
+    /// Number of timers that [`Entity::started`](crate::Entity::started) sets again after a move.
     repeated: u32,
     /// Types of the functions that such timers call.
     begun: Vec<TypeId>,
@@ -18,7 +18,7 @@ pub(crate) struct MemoryTimers {
 pub(crate) enum Running {
     #[default]
     Message,
-    /// [`Entity::started`].
+    /// [`Entity::started`](crate::Entity::started).
     Start,
     /// The function of a timer, of this type. `started` has set the timer, or one that led to it.
     Timer(TypeId),
@@ -29,7 +29,7 @@ impl MemoryTimers {
         self.count
     }
 
-    /// Returns true if [`Entity::started`] sets all pending timers again after a move.
+    /// Returns true if [`Entity::started`](crate::Entity::started) sets all pending timers again after a move.
     pub(crate) fn are_all_repeated(&self) -> bool {
         self.count == self.repeated
     }
@@ -46,8 +46,8 @@ impl MemoryTimers {
         matches!(self.running, Running::Start)
     }
 
-    /// Counts a new timer that calls a function of this type. Returns true if [`Entity::started`] sets
-    /// it again after a move.
+    /// Counts a new timer that calls a function of this type. Returns true if
+    /// [`Entity::started`](crate::Entity::started) sets it again after a move.
     pub(crate) fn begin(&mut self, function: TypeId) -> bool {
         // A function that sets its own timer again recurs.
         let recurs = [Running::Start, Running::Timer(function)].contains(&self.running);
