@@ -8,8 +8,8 @@ use std::net::Ipv4Addr;
 use std::process::{Child, Command, Stdio};
 use std::time::Instant;
 
-use durable::__private::{Credentials, Peers, client_of};
 use durable::entities::Store;
+use durable::hosting::{Credentials, Peers, client_of};
 use durable::libproc::{Node, env};
 use durable::prelude::*;
 use state::Storage as _;

@@ -10,7 +10,7 @@ use crate::cluster::Cluster;
 impl Cluster {
     /// Returns a client for the methods of the program's entities. Keep it: it remembers where they run.
     pub fn client(&self) -> durable::Client {
-        durable::__private::client_of(&self.node, &self.kinds.entities)
+        durable::hosting::client_of(&self.node, &self.kinds.entities)
     }
 
     /// Returns the entities of the type `A`.

@@ -1,6 +1,6 @@
 //! Errors of programs and of spawned actors.
 
-pub use durable::__private::{Error, Result};
+pub use durable::hosting::{Error, Result};
 
 use crate::fleet::{End, Impossible};
 

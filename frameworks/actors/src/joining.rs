@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use durable::__private::{Hosted, JOIN, hosted};
+use durable::hosting::{Hosted, JOIN, hosted};
 use libproc::Node;
 use sdk::MasterClient;
 use sdk::programs::{self, Opened, ProgramError, ProgramRefusal};

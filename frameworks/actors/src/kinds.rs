@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use durable::__private::EntityKinds;
+use durable::hosting::EntityKinds;
 use libproc::{Node, SpawnOnError, Spawnable, Upid};
 
 /// The kinds of a program.

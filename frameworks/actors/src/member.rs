@@ -1,6 +1,6 @@
 //! Membership in a deployed program: its replicas, its hosts, its runs and commands such as `tepui actors backup`.
 
-pub use durable::__private::{Access, Instance, Protection, Settings};
+pub use durable::hosting::{Access, Instance, Protection, Settings};
 
 #[cfg(test)]
 mod tests {
@@ -18,6 +18,6 @@ mod tests {
 
     #[test]
     fn hosts_read_the_variable_that_the_master_sets() {
-        assert_eq!(durable::__private::KEY_VARIABLE, sdk::programs::KEY_VARIABLE);
+        assert_eq!(durable::hosting::KEY_VARIABLE, sdk::programs::KEY_VARIABLE);
     }
 }

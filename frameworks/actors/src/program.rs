@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use std::process::exit;
 use std::time::Duration;
 
-use durable::__private::{STORE_VARIABLE, run_host, run_on_database};
 use durable::App;
+use durable::hosting::{STORE_VARIABLE, run_host, run_on_database};
 use entities::Entity;
 use libproc::{Node, Pid, SecurityError, Spawnable, Upid};
 use sdk::programs::{KEY_VARIABLE, ProgramKey};

@@ -16,6 +16,8 @@ mod error;
 mod failure;
 mod gateway;
 pub mod guide;
+#[doc(hidden)]
+pub mod hosting;
 mod inspector;
 mod local;
 mod log;

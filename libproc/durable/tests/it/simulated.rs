@@ -183,7 +183,7 @@ async fn start(
     }
     let node = world.here().await;
     node.cluster(seeds).unwrap();
-    let client = durable::__private::client_of(&node, app().kinds());
+    let client = durable::hosting::client_of(&node, app().kinds());
     (node, client)
 }
 

@@ -3,7 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use actors::durable::__private::{STORE_VARIABLE, access_of_database};
+use actors::durable::hosting::{STORE_VARIABLE, access_of_database};
 use actors::member::{Access, Protection};
 use anyhow::{Context as _, Result};
 use entities::Store;

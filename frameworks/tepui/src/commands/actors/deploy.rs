@@ -8,7 +8,7 @@ use std::time::Duration;
 use actors::deployment::{
     self, Build, Deployment, HOSTS, HostOptions, Invalid, RESTORE_LABEL, STORE, StoreShape,
 };
-use actors::durable::__private::STORE_VARIABLE;
+use actors::durable::hosting::STORE_VARIABLE;
 use actors::member::{Access, Protection};
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use api::master::AgentSummary;

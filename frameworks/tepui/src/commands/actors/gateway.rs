@@ -3,7 +3,7 @@
 use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::time::Duration;
 
-use actors::durable::__private::OPERATOR_HEADER;
+use actors::durable::hosting::OPERATOR_HEADER;
 use actors::member::Access;
 use anyhow::{Context as _, Result, anyhow, bail};
 use client::http::connect;

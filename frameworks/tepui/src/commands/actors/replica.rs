@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actors::deployment::DATA;
-use actors::durable::__private::inspect_store;
+use actors::durable::hosting::inspect_store;
 use actors::member::Instance;
 use anyhow::{Context as _, Result, anyhow};
 use api::problems::{Backlog, StoreReport, StoreState};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use actors::durable::__private::rotate_token;
+use actors::durable::hosting::rotate_token;
 use actors::member::Access;
 use anyhow::{Result, anyhow, bail};
 use entities::Level;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use actors::deployment::{self, Build, Deployment, HostOptions, StoreShape};
 use actors::member::{Access, Protection};
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use durable::__private::client_of;
+use durable::hosting::client_of;
 use entities::Condition;
 use libproc::Node;
 use serde_json::{Value, json};
