@@ -174,6 +174,21 @@ impl Request {
         self.others.extend(siblings);
     }
 
+    /// Returns [`Request::others`] without one running task for each entry of `ended`.
+    pub(crate) fn others_without(
+        &self,
+        ended: &[AgentIndex],
+        agents: &Agents,
+    ) -> Vec<(usize, Siblings)> {
+        let mut request = self.clone();
+        for agent in ended {
+            request.running.entry(*agent).and_modify(|count| *count = count.saturating_sub(1));
+        }
+        request.running.retain(|_, count| *count > 0);
+        request.count_siblings(agents);
+        request.others
+    }
+
     /// Returns the number of tasks on an agent, and of those that it was offered for.
     pub(crate) fn here(&self, agent: AgentIndex) -> u32 {
         self.running.get(&agent).copied().unwrap_or(0) + self.offered.on(agent)

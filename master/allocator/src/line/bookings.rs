@@ -196,15 +196,25 @@ impl Walk<'_> {
             self.note_released(&booking);
         }
         for own in 0..self.changes.bookings.len() {
-            let Some(ask) = self.booking(Some(own)).and_then(|it| it.ask) else { continue };
-            while self.changes.bookings[own].is_some() && self.start(ask, Some(own)) {}
-            self.review(ask, own);
+            self.start_booked(own);
+            self.review(own);
+        }
+        // A booking that has moved or ended can leave room or quota to one that has had its turn.
+        while std::mem::take(&mut self.changes.has_released) {
+            (0..self.changes.bookings.len()).for_each(|own| self.start_booked(own));
         }
     }
 
-    fn review(&mut self, ask: usize, own: usize) {
+    /// Offers free room to as many tasks of a booking as possible.
+    fn start_booked(&mut self, own: usize) {
+        let Some(ask) = self.booking(Some(own)).and_then(|it| it.ask) else { return };
+        while self.changes.bookings[own].is_some() && self.start(ask, Some(own)) {}
+    }
+
+    fn review(&mut self, own: usize) {
         let now_ms = self.all.now_ms;
         let Some(booking) = self.booking(Some(own)).cloned() else { return };
+        let Some(ask) = booking.ask else { return };
         let suits = booking.agents().all(|agent| self.agent(agent).active);
         if booking.is_stopping(now_ms) && suits {
             return self.wake(booking.stopping_ms);
@@ -221,7 +231,9 @@ impl Walk<'_> {
         // Half of the budget is left for new bookings, and all bookings get a part of the other half.
         let turns = 2 * self.changes.bookings.len() * self.all.agents.len() / SEARCHED;
         let is_due = now_ms >= booking.checked_ms + SEARCH_MS.max(turns as u64 * BUDGET_MS);
-        let is_forced = !suits || booking.is_outdated || self.is_subject(ask);
+        // A forecast needs a new search, but a trial of ended tasks has to search only when a round would.
+        let is_explained = self.is_subject(ask) && self.changes.ended.is_empty();
+        let is_forced = !suits || booking.is_outdated || is_explained;
         // A search would take the room that stops free on its agents for its own.
         let beside = booking.agents().filter_map(|agent| self.changes.booked.get(&agent)).flatten();
         let is_paused = suits
@@ -522,6 +534,7 @@ impl Walk<'_> {
     pub(super) fn note_released(&mut self, booking: &Booking) {
         let agents: Vec<AgentIndex> = booking.agents().collect();
         self.changes.released.extend(&agents);
+        self.changes.has_released = true;
         self.reopen(&agents);
     }
 }

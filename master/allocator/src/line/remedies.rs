@@ -118,13 +118,24 @@ impl Trial<'_> {
     /// task has a booking, where it then starts without stopping them. Otherwise the result would depend on the moments
     /// of the ends.
     fn starts_after(&mut self, tasks: &[(AgentIndex, Task)]) -> bool {
+        self.starts_after_ends(tasks, true)
+            && (!self.all.has_bookings() || self.starts_after_ends(tasks, false))
+    }
+
+    /// Tries one timing of the ends. Bookings that are due for a search may move to the room of a task. `is_due`: they
+    /// are due at the first end already, and not only at the later ones.
+    fn starts_after_ends(&mut self, tasks: &[(AgentIndex, Task)], is_due: bool) -> bool {
         let (bookings, mut taken) = (self.all.line.bookings.clone(), Vec::new());
         let (step, mut booked) = (tasks.len().div_ceil(STEPS_MAX).max(1), BTreeSet::new());
         let mut counts = (1..tasks.len()).step_by(step).chain([tasks.len()]);
         let starts = counts.find_map(|ended| {
+            if is_due || ended > 1 {
+                self.all.line.bookings.iter_mut().for_each(|it| it.checked_ms = 0);
+            }
             let (mut changes, asks) = self.all.begin_with(&[self.subject]);
             let mut walk = Walk { all: self.all, changes: &mut changes };
             tasks[..ended].iter().for_each(|(on, task)| walk.end(*on, task));
+            walk.forget_siblings(&tasks[..ended]);
             taken.iter().for_each(|offer| walk.repeat(offer));
             walk.run(false);
             let Plan { now, later, .. } = walk.plan(asks[0]);
@@ -179,6 +190,15 @@ impl Trial<'_> {
         self.starts(set).map(|_| Effect::Starts).or_else(|| books().then_some(Effect::Books))
     }
 
+    /// Returns the effect of setting a quota, which also makes all bookings search again.
+    fn effect_of_quota(&mut self, role: &Role, quota: &Quota) -> Option<Effect> {
+        let bookings = self.all.line.bookings.clone();
+        self.all.review_bookings();
+        let effect = self.effect(Some((role, quota)));
+        self.all.line.bookings = bookings;
+        effect
+    }
+
     fn try_quotas(&mut self) {
         let (top, needed, checked) =
             (top_of(&self.tasks.role), self.needed(), &self.outlook.quotas);
@@ -189,7 +209,7 @@ impl Trial<'_> {
             let wanted = |name| checked.consumed.get(name) + needed.get(name);
             let raised = limits(quota.limits.iter().map(|(name, it)| (name, it.max(wanted(name)))));
             let quota = Quota { limits: raised, ..quota.clone() };
-            let effect = self.effect(Some((&top, &quota)));
+            let effect = self.effect_of_quota(&top, &quota);
             self.found.extend(effect.map(|effect| Remedy::RaiseLimit(top.clone(), quota, effect)));
         }
         if self.tasks.priority == Priority::Low {
@@ -204,7 +224,7 @@ impl Trial<'_> {
         if let Some((role, _)) = others.find(|(_, lacks)| lacks.contains(&missing)) {
             let mut quota = ledger.roles[role].0.clone();
             quota.guarantees -= &missing;
-            let effect = self.effect(Some((role, &quota)));
+            let effect = self.effect_of_quota(role, &quota);
             self.found.extend(effect.map(|it| Remedy::LowerGuarantee(role.clone(), quota, it)));
         }
     }
@@ -335,6 +355,25 @@ impl Walk<'_> {
         *free += &task.detail.resources;
         tasks.retain(|it| !it.is(task));
         self.reopen(&[agent]);
+    }
+
+    /// Removes ended tasks from those that constraints compare. Tasks do not name their requests, so they are matched
+    /// by owner, size and agent.
+    fn forget_siblings(&mut self, ended: &[(AgentIndex, Task)]) {
+        for ask in 0..self.changes.asks.len() {
+            let (request, asked) = (self.request(ask), &mut self.changes.asks[ask]);
+            if request.others.is_empty() {
+                continue;
+            }
+            let key = (asked.client, &request.tasks.account, request.amounts);
+            let own =
+                ended.iter().filter(|(_, it)| (it.client, &it.detail.account, it.amounts) == key);
+            let agents: Vec<AgentIndex> = own.map(|(agent, _)| *agent).collect();
+            if !agents.is_empty() {
+                asked.others = Some(request.others_without(&agents, &self.all.agents));
+                asked.memo.is_settled = false;
+            }
+        }
     }
 
     /// Takes the room that an earlier walk has offered.

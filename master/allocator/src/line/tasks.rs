@@ -4,6 +4,7 @@ use std::ops::{AddAssign, SubAssign};
 use std::sync::Arc;
 use std::time::Duration;
 
+use rand::Rng as _;
 use types::{AgentId, FrameworkId, OfferedTasks, Priority, Resources, Role, TaskId};
 
 use super::{Amounts, UNKNOWN, top_of};
@@ -209,6 +210,11 @@ impl Allocator {
             self.advance(now_ms);
             self.note_duration(client, task.detail.started_ms);
             self.agents.get_mut(index).decliners = None;
+            // With strict alternation, periodic tasks could always end before a grant to likely frameworks. A framework
+            // that was idle once would never be offered their room.
+            if self.frameworks.get(client.framework).requests.is_none() {
+                self.likely_next = self.random.random();
+            }
         }
         self.recover(framework, agent, role, resources, None, now_ms);
     }

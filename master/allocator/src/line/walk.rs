@@ -49,6 +49,8 @@ pub(crate) struct Changes {
     pub(crate) bookings: Vec<Option<Booking>>,
     /// Agents of bookings that have ended.
     pub(crate) released: Vec<AgentIndex>,
+    /// True if a booking has moved or ended since all booked tasks last tried to start.
+    pub(super) has_released: bool,
     /// When the next round is needed, in milliseconds. `None`: only after a change.
     pub(crate) wake_ms: Option<u64>,
     /// Positions of the bookings on each agent.
@@ -111,7 +113,7 @@ pub(crate) struct Ask {
     /// Number of tasks that the walk has offered room for, by agent.
     pub(super) offered: BTreeMap<AgentIndex, u32>,
     /// Replaces [`Request::others`] after the walk has changed them.
-    others: Option<Vec<(usize, Siblings)>>,
+    pub(super) others: Option<Vec<(usize, Siblings)>>,
 }
 
 /// State of a request between rounds. Times are in milliseconds.

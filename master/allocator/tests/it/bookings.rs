@@ -350,3 +350,42 @@ fn booking_goes_to_a_job_that_its_queue_has_moved_ahead() {
     cluster.settle().run(100);
     assert_eq!(["young", "old"].map(|it| cluster.start_of(it)), [Some(100), None]);
 }
+
+#[test]
+fn booked_task_starts_in_room_that_a_younger_booking_leaves() {
+    let mut cluster = Cluster::new(&[]);
+    let agents = [
+        &[(7, FOR_EVER, 1_000)][..],
+        &[(4, FOR_EVER, 2_000), (4, 100, 2_000)],
+        &[(6, FOR_EVER, 1_500), (2, 100, 3_000)],
+    ];
+    for tasks in agents {
+        cluster.add_agent(8, "");
+        for &(cpus, runs, limit) in tasks {
+            cluster.submit(job("running", "a", cpus, runs).limit(limit));
+        }
+    }
+    for (name, cpus) in [("old", 4), ("young", 8), ("small", 1)] {
+        cluster.submit(job(name, name, cpus, FOR_EVER)).run(1);
+    }
+    assert_eq!(cluster.explain("young").booking.unwrap().agents, [agent("n1")]);
+    cluster.run(200);
+    assert_eq!(cluster.explain("young").booking.unwrap().agents, [agent("n2")]);
+    assert_eq!(cluster.start_of("old"), Some(100));
+}
+
+#[test]
+fn waiting_is_not_suggested_for_room_that_another_booking_moves_to() {
+    let mut cluster = Cluster::new(&[4, 4, 8]);
+    cluster.submit(job("short", "a", 4, FOR_EVER).limit(1_000));
+    cluster.submit(job("long", "a", 6, FOR_EVER).limit(2_000));
+    cluster.submit(job("gang", "b", 3, FOR_EVER).gang(3)).run(1);
+    cluster.submit(job("borrower", "c", 2, FOR_EVER).array(3).limit(3_000).low());
+    cluster.submit(job("mine", "c", 7, 10).limit(600)).run(2);
+    let remedies = cluster.explain("mine").remedies;
+    assert!(!remedies.iter().any(|it| matches!(it, allocator::Remedy::Wait(_))), "{remedies:?}");
+    let long = cluster.running[1].id.clone();
+    cluster.end(&long);
+    cluster.run(2);
+    assert_eq!(["gang", "mine"].map(|it| cluster.start_of(it).is_some()), [true, false]);
+}

@@ -1,4 +1,5 @@
-//! A round only looks at agents that have changed. A round over all agents finds nothing more.
+//! A round only looks at agents that have changed. A round over all agents finds nothing more, apart from offers
+//! to frameworks without requests that a planned round makes.
 
 use allocator::{Allocation, Allocator, Command, FrameworkEntry, Options};
 use proptest::collection::vec;
@@ -10,6 +11,8 @@ use crate::requests::{add_with, request, set};
 
 const CONSTRAINTS: [&str; 5] =
     ["rack:IS:r1", "rack:UNLIKE:r2", "hostname:UNIQUE", "rack:MAX_PER:2", "rack:GROUP_BY"];
+/// Longest time for which an offer to a framework without requests is deferred, in milliseconds.
+const DEFERRED_MS: u64 = 5_000;
 
 /// Requests of a framework: cpus and memory of a task, number of tasks, constraint, and whether they are spread.
 type Wanted = (u64, u64, u32, usize, bool);
@@ -50,6 +53,41 @@ fn check(
     steps: &[(usize, Vec<Wanted>)],
     has_silent: bool,
 ) {
+    run(seed, agents, steps, has_silent, |allocator, step, now_ms| {
+        let deferred = allocator.allocate_all(now_ms);
+        assert!(deferred.iter().all(|it| it.request.is_none()), "{deferred:?}");
+        if deferred.is_empty() {
+            return;
+        }
+        // Repeats the steps, with the planned rounds in place of the last round over all agents.
+        run(seed, agents, &steps[..=step], has_silent, |allocator, repeated, mut now_ms| {
+            if repeated < step {
+                allocator.allocate_all(now_ms);
+                return;
+            }
+            let until_ms = now_ms + DEFERRED_MS;
+            while let Some(next_ms) = allocator.next_expiry_ms().filter(|it| *it <= until_ms) {
+                now_ms = next_ms;
+                allocator.allocate(now_ms);
+                while allocator.has_candidates() {
+                    allocator.allocate(now_ms);
+                }
+            }
+            for missed in allocator.allocate_all(now_ms) {
+                assert!(deferred.iter().all(|it| it.agent != missed.agent), "{missed:?}");
+            }
+        });
+    });
+}
+
+/// Runs the steps. Calls `inspect` with the number and time of each, before its offers are answered.
+fn run(
+    seed: u64,
+    agents: &[(u64, u64, usize)],
+    steps: &[(usize, Vec<Wanted>)],
+    has_silent: bool,
+    inspect: impl Fn(&mut Allocator, usize, u64),
+) {
     let mut allocator = Allocator::new(Options { seed, ..Options::default() });
     for name in 0..4 {
         let entry = FrameworkEntry::new(framework(&format!("f{name}")), [role("*")]);
@@ -76,7 +114,7 @@ fn check(
             assert!(further.iter().all(|it| it.request.is_none()), "{further:?}");
             round.extend(further);
         }
-        assert_eq!(allocator.allocate_all(now_ms), []);
+        inspect(&mut allocator, step, now_ms);
         answer(&mut allocator, &round, now_ms);
     }
     allocator.assert_consistent();
@@ -87,6 +125,24 @@ fn agent_of_an_ended_booking_is_offered_to_a_framework_without_requests() {
     let agents = [(1, 4, 1), (4, 1, 1), (4, 1, 1), (5, 5, 1)];
     let steps = [(2, vec![(2, 0, 1, 0, false), (0, 2, 3, 4, false)]), (0, vec![])];
     check(623_061_202_056_765_971, &agents, &steps, true);
+}
+
+#[test]
+fn planned_round_reconsiders_a_withheld_agent() {
+    let agents = [(2, 2, 1), (1, 0, 1), (1, 3, 1), (4, 2, 1)];
+    let steps = [
+        (1, vec![(0, 3, 1, 0, true), (3, 2, 1, 0, false)]),
+        (1, vec![(0, 1, 2, 0, false)]),
+        (2, vec![]),
+        (1, vec![(0, 2, 2, 0, false)]),
+    ];
+    check(5_067_975_625_440_243_339, &agents, &steps, true);
+}
+
+#[test]
+fn planned_round_offers_free_room_that_a_probe_has_booked() {
+    let steps = [(1, vec![(2, 0, 1, 0, false)]), (0, vec![]), (1, vec![(0, 1, 1, 0, false)])];
+    check(0, &[(2, 0, 1)], &steps, true);
 }
 
 proptest! {

@@ -206,6 +206,18 @@ fn outlook_of_a_framework_names_the_booking_in_its_way() {
 }
 
 #[test]
+fn framework_that_was_idle_gets_room_that_becomes_free_periodically() {
+    for idle in [1, 6] {
+        let mut cluster = Cluster::new(&[8]);
+        cluster.connect_silent("late").run(idle);
+        cluster.connect_silent("busy").submit(job("endless", "busy", 1, FOR_EVER));
+        cluster.submit(job("periodic", "busy", 5, 50).array(100)).run(20);
+        cluster.submit(job("large", "late", 7, 10)).run(600);
+        assert!(cluster.start_of("large").is_some(), "{idle}: {}", cluster.history());
+    }
+}
+
+#[test]
 fn all_work_that_fits_starts() {
     for_seeds(40, |seed| {
         let mut random = StdRng::seed_from_u64(seed);

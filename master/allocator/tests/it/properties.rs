@@ -395,35 +395,67 @@ fn apply(cluster: &mut Cluster, place: usize, remedy: &Remedy) -> bool {
     true
 }
 
+/// Applies each remedy for a waiting job of a random cluster, and returns the remedies.
+fn check_remedies(seed: u64) -> Vec<Remedy> {
+    let busy = || {
+        let mut random = Random::new(seed);
+        random.run(3 + seed as usize % 12, |_| {});
+        random.cluster
+    };
+    let mut cluster = busy();
+    let Some(place) = (seed as usize / 12).checked_rem(cluster.waiting.len()) else {
+        return Vec::new();
+    };
+    let job = cluster.waiting[place].clone();
+    let remedies = cluster.explain(&job.tasks.name).remedies;
+    let helps = |remedy: &Remedy| {
+        let mut cluster = busy();
+        let before = cluster.started.len();
+        apply(&mut cluster, place, remedy).then(|| {
+            cluster.settle().run(2);
+            cluster.started[before..].iter().any(|run| run.job.tasks.name == job.tasks.name)
+        })
+    };
+    for remedy in &remedies {
+        assert_ne!(helps(remedy), Some(false), "{remedy:?} for {job:?}");
+    }
+    let is_named = remedies.iter().any(|it| matches!(it, Remedy::Urgent(_)));
+    assert!(is_named || helps(&Remedy::Urgent(0)) == Some(false), "--urgent helps {job:?}");
+    remedies
+}
+
+#[test]
+fn waiting_helps_before_other_bookings_search_again() {
+    check_remedies(900_000_237);
+}
+
+#[test]
+fn waiting_helps_before_the_own_booking_searches_again() {
+    check_remedies(900_002_333);
+}
+
+#[test]
+fn waiting_helps_although_an_end_lifts_a_constraint() {
+    check_remedies(900_001_706);
+}
+
+#[test]
+fn waiting_helps_although_an_end_lowers_a_share() {
+    check_remedies(900_002_206);
+}
+
+#[test]
+fn higher_limit_helps_although_it_moves_a_booking() {
+    check_remedies(900_000_285);
+}
+
 #[test]
 fn each_remedy_starts_a_task() {
     let kinds = std::cell::RefCell::new(BTreeSet::new());
     for_seeds(200, |seed| {
-        let busy = || {
-            let mut random = Random::new(seed);
-            random.run(3 + seed as usize % 12, |_| {});
-            random.cluster
-        };
-        let mut cluster = busy();
-        let Some(place) = (seed as usize / 12).checked_rem(cluster.waiting.len()) else {
-            return;
-        };
-        let job = cluster.waiting[place].clone();
-        let remedies = cluster.explain(&job.tasks.name).remedies;
-        let helps = |remedy: &Remedy| {
-            let mut cluster = busy();
-            let before = cluster.started.len();
-            apply(&mut cluster, place, remedy).then(|| {
-                cluster.settle().run(2);
-                cluster.started[before..].iter().any(|run| run.job.tasks.name == job.tasks.name)
-            })
-        };
-        for remedy in &remedies {
-            assert_ne!(helps(remedy), Some(false), "{remedy:?} for {job:?}");
+        for remedy in check_remedies(seed) {
             kinds.borrow_mut().insert(format!("{remedy:?}").split('(').next().unwrap().to_owned());
         }
-        let is_named = remedies.iter().any(|it| matches!(it, Remedy::Urgent(_)));
-        assert!(is_named || helps(&Remedy::Urgent(0)) == Some(false), "--urgent helps {job:?}");
     });
     assert!(kinds.borrow().len() >= 8 || std::env::var("TEPUI_SEED").is_ok(), "{kinds:?}");
 }
