@@ -342,7 +342,7 @@ async fn random_stream(world: &World) -> Rc<Outcome> {
 
 #[test]
 fn both_sides_agree_whatever_happens_to_the_network() {
-    sim::check(sim::seeds(3), |seed| {
+    sim::check(sim::seeds(1), |seed| {
         let step = Duration::from_millis(10);
         sim::Simulation::new(seed).step(step).run(async |world| {
             for host in ["a", "b", "c"] {

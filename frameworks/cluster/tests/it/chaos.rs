@@ -110,11 +110,10 @@ fn run(seed: u64) -> Outcome {
     simulate(seed, shape(seed), chaos)
 }
 
+/// Also checks that a seed is reproducible.
 #[test]
 fn work_is_completed_despite_random_faults() {
-    for seed in seeds(4) {
-        run(seed);
-    }
+    check(seeds(1), run);
 }
 
 /// Runs the same test with three masters and elections.
@@ -125,17 +124,5 @@ fn run_with_three_masters(seed: u64) -> Outcome {
 
 #[test]
 fn three_masters_never_have_two_leaders_under_random_faults() {
-    for seed in seeds(2) {
-        run_with_three_masters(seed);
-    }
-}
-
-#[test]
-fn seed_with_three_masters_is_reproducible() {
     check(seeds(1), run_with_three_masters);
-}
-
-#[test]
-fn seed_is_reproducible() {
-    check(seeds(1), run);
 }

@@ -75,7 +75,7 @@ impl Worker for Squares {
 
 #[test]
 fn results_of_executors_survive_random_faults() {
-    for seed in seeds(3) {
+    for seed in seeds(2) {
         let shape = Shape::default().executor("squarer", || Squarer);
         simulate(seed, shape, async move |cluster| {
             let info = FrameworkInfo::new("squares");

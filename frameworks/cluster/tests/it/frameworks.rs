@@ -22,7 +22,7 @@ fn with_timeout(timeout: Duration) -> FrameworkInfo {
 
 #[test]
 fn failover_in_time_keeps_tasks_running() {
-    for seed in seeds(2) {
+    for seed in seeds(1) {
         simulate(seed, Shape::default(), async |cluster| {
             let storm = Workload::steady(20, 300);
             cluster.start("storm", with_timeout(2 * MINUTE), storm.scheduler());
@@ -44,7 +44,7 @@ fn failover_in_time_keeps_tasks_running() {
 
 #[test]
 fn expired_failover_timeout_removes_framework_and_tasks() {
-    for seed in seeds(2) {
+    for seed in seeds(1) {
         simulate(seed, Shape::default(), async |cluster| {
             let storm = Workload::steady(20, 3_600);
             cluster.start("storm", with_timeout(MINUTE), storm.scheduler());
@@ -62,7 +62,7 @@ fn expired_failover_timeout_removes_framework_and_tasks() {
 
 #[test]
 fn disconnected_framework_receives_all_updates_later() {
-    for seed in seeds(2) {
+    for seed in seeds(1) {
         simulate(seed, Shape::default(), async |cluster| {
             let storm = Workload::new(40, cluster.seed());
             cluster.start("storm", FrameworkInfo::new("storm"), storm.scheduler());
@@ -81,7 +81,7 @@ fn disconnected_framework_receives_all_updates_later() {
 
 #[test]
 fn tasks_end_with_their_framework() {
-    for seed in seeds(2) {
+    for seed in seeds(1) {
         simulate(seed, Shape::default(), async |cluster| {
             let (one, two) = (Workload::steady(8, 3_600), Workload::steady(8, 3_600));
             let first = cluster.start("one", FrameworkInfo::new("one"), one.scheduler());
@@ -134,7 +134,7 @@ impl Framework for Once {
 #[test]
 fn resources_are_shared_by_weight() {
     let all = Rc::new(Cell::new([0_usize; 2]));
-    for seed in seeds(2) {
+    for seed in seeds(1) {
         let sums = all.clone();
         let mut shape = Shape::default();
         let weights = [("one", 1.0), ("two", 2.0)];

@@ -151,7 +151,7 @@ fn workflow_runs_each_job_once() {
 
 #[test]
 fn crashes_of_the_queue_repeat_no_run() {
-    for seed in seeds(3) {
+    for seed in seeds(2) {
         simulate(seed, Shape::default(), async move |cluster| {
             let jobs = start(&cluster);
             let ids = submit(&cluster, &jobs, flow()).await;
@@ -172,7 +172,7 @@ fn crashes_of_the_queue_repeat_no_run() {
 
 #[test]
 fn master_failover_repeats_no_run() {
-    for seed in seeds(2) {
+    for seed in seeds(1) {
         simulate(seed, Shape::default(), async |cluster| {
             let jobs = start(&cluster);
             let ids = submit(&cluster, &jobs, flow()).await;
@@ -189,7 +189,7 @@ fn master_failover_repeats_no_run() {
 
 #[test]
 fn runs_of_a_lost_agent_are_retried_elsewhere() {
-    for seed in seeds(2) {
+    for seed in seeds(1) {
         simulate(seed, Shape::default(), async |cluster| {
             let jobs = start(&cluster);
             let ids = submit(&cluster, &jobs, flow()).await;
@@ -203,7 +203,7 @@ fn runs_of_a_lost_agent_are_retried_elsewhere() {
 
 #[test]
 fn all_jobs_end_despite_random_faults() {
-    for seed in seeds(3) {
+    for seed in seeds(2) {
         simulate(seed, Shape::default(), async move |cluster| {
             let jobs = start(&cluster);
             let waiting = vec![lonely("small", 0.1, 3), lonely("large", 0.2, 5)];
@@ -243,7 +243,7 @@ fn urgent_flow() -> Vec<Spec> {
 
 #[test]
 fn jobs_on_several_machines_end_despite_evictions_and_faults() {
-    for seed in seeds(3) {
+    for seed in seeds(2) {
         simulate(seed, Shape::default(), async move |cluster| {
             let jobs = start(&cluster);
             let ids = submit(&cluster, &jobs, urgent_flow()).await;

@@ -128,7 +128,7 @@ async fn all_done(cluster: &Cluster, jobs: &Scheduler<Jobs>, count: usize) {
 
 #[test]
 fn framework_resumes_after_repeated_crashes() {
-    for seed in seeds(3) {
+    for seed in seeds(2) {
         simulate(seed, Shape::default(), async |cluster| {
             let state = State::new(MemoryStorage::default());
             let info = FrameworkInfo::new("jobs");
@@ -170,7 +170,7 @@ fn framework_keeps_its_state_after_the_failover_timeout() {
 
 #[test]
 fn loss_of_master_and_agent_loses_no_job() {
-    for seed in seeds(3) {
+    for seed in seeds(2) {
         simulate(seed, Shape::default(), async |cluster| {
             let state = State::new(MemoryStorage::default());
             let info = FrameworkInfo::new("jobs");

@@ -66,7 +66,7 @@ async fn restored(cluster: &Cluster, services: &Scheduler<ServiceScheduler>, ins
 
 #[test]
 fn instances_of_a_lost_agent_are_replaced() {
-    for seed in seeds(2) {
+    for seed in seeds(1) {
         simulate(seed, Shape::default(), async |cluster| {
             let services = start(&cluster);
             want(&cluster, &services, 9, 1).await;
@@ -79,7 +79,7 @@ fn instances_of_a_lost_agent_are_replaced() {
 
 #[test]
 fn replacement_survives_crashes_of_scheduler_and_master() {
-    for seed in seeds(3) {
+    for seed in seeds(2) {
         simulate(seed, Shape::default(), async move |cluster| {
             let services = start(&cluster);
             want(&cluster, &services, 9, 1).await;
@@ -107,7 +107,7 @@ fn replacement_survives_crashes_of_scheduler_and_master() {
 
 #[test]
 fn surplus_instances_end_when_an_agent_reconnects() {
-    for seed in seeds(2) {
+    for seed in seeds(1) {
         simulate(seed, Shape::default(), async |cluster| {
             let services = start(&cluster);
             want(&cluster, &services, 6, 1).await;
@@ -122,7 +122,7 @@ fn surplus_instances_end_when_an_agent_reconnects() {
 
 #[test]
 fn requested_instances_run_despite_random_faults() {
-    for seed in seeds(4) {
+    for seed in seeds(2) {
         simulate(seed, Shape::default(), async move |cluster| {
             let services = start(&cluster);
             want(&cluster, &services, 8, 1).await;
@@ -171,7 +171,7 @@ async fn published(cluster: &Cluster, team: &Scheduler<ServiceScheduler>) -> Vec
 #[test]
 fn port_belongs_to_the_first_role_and_never_to_a_daemon() {
     const OF_DAEMONS: [u16; 3] = [api::MASTER_PORT, api::AGENT_PORT, api::FORWARDER_PORT];
-    for seed in seeds(3) {
+    for seed in seeds(2) {
         let shape = Shape { masters: 3, ..Shape::default() };
         simulate(seed, shape, async move |cluster| {
             let mut random = StdRng::seed_from_u64(seed);

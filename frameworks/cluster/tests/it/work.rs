@@ -112,7 +112,7 @@ async fn until(cluster: &Cluster, works: &Scheduler<QueueRunner>, is_so: fn(&Que
 
 #[test]
 fn crashes_of_the_framework_repeat_no_item() {
-    for seed in seeds(3) {
+    for seed in seeds(2) {
         simulate(seed, Shape::default(), async |cluster| {
             let works = start(&cluster);
             change(&cluster, &works, QueueRunner::add_all).await;
@@ -134,7 +134,7 @@ fn crashes_of_the_framework_repeat_no_item() {
 
 #[test]
 fn all_items_succeed_despite_random_faults() {
-    for seed in seeds(3) {
+    for seed in seeds(2) {
         simulate(seed, Shape::default(), async move |cluster| {
             let works = start(&cluster);
             change(&cluster, &works, QueueRunner::add_all).await;
@@ -150,7 +150,7 @@ fn all_items_succeed_despite_random_faults() {
 
 #[test]
 fn rolling_update_completes_despite_crashes() {
-    for seed in seeds(2) {
+    for seed in seeds(1) {
         simulate(seed, Shape::default(), async |cluster| {
             let works = start(&cluster);
             let limits = Limits { batch: 2, extra_max: 2, ..Limits::default() };

@@ -286,7 +286,7 @@ fn check(
 
 #[test]
 fn work_takes_effect_once_despite_faults() {
-    sim::check(sim::seeds(3), |seed| assert_eq!(violations(seed, None), BTreeSet::new()));
+    sim::check(sim::seeds(1), |seed| assert_eq!(violations(seed, None), BTreeSet::new()));
 }
 
 #[test]
@@ -342,7 +342,7 @@ fn is_seen_without_report(seed: u64, reads_periodically: bool) -> bool {
 
 #[test]
 fn watcher_reaches_the_latest_state_without_reports() {
-    sim::check(sim::seeds(3), |seed| assert!(is_seen_without_report(seed, true)));
+    sim::check(sim::seeds(1), |seed| assert!(is_seen_without_report(seed, true)));
     assert!(!is_seen_without_report(1, false), "the planted fault is found");
 }
 

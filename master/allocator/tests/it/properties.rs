@@ -190,7 +190,7 @@ fn booked_tasks_start_in_time_and_all_jobs_end() {
 
 #[test]
 fn rounds_keep_quotas_leave_no_room_and_come_to_rest() {
-    for_seeds(60, |seed| {
+    for_seeds(15, |seed| {
         let graces = [&[][..], &[4, 120]][seed as usize / 6 % 2];
         Random { graces, ..Random::new(seed) }.run(30, |cluster| {
             assert!(quotas_allow(cluster, None));

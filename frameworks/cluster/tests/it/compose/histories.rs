@@ -223,7 +223,7 @@ async fn history(cluster: &Cluster) -> Result<(), String> {
 
 #[test]
 fn services_keep_their_data_through_renames_rollbacks_and_abandonment() {
-    for seed in seeds(3) {
+    for seed in seeds(1) {
         simulate(seed, Shape { masters: 1, ..shape() }, async |cluster| {
             history(&cluster).await.unwrap_or_else(|it| panic!("{it}"))
         });

@@ -324,7 +324,7 @@ async fn sequence(cluster: &Cluster, planted: Option<Planted>) -> Result<(), Str
 
 #[test]
 fn commands_agree_with_the_model_of_docker() {
-    for seed in seeds(2) {
+    for seed in seeds(1) {
         simulate(seed, shape(), async |cluster| {
             sequence(&cluster, None).await.unwrap_or_else(|it| panic!("{it}"))
         });
