@@ -163,18 +163,18 @@ impl<A: Entity> Shell<A> {
         let owes_reply = work.as_ref().is_some_and(|work| self.inner.inbox.owes_reply(work));
         // Waits that the handler begins are work of its post or reminder too.
         self.inner.handler.set_work(work.clone());
-        if let Some((name, panics)) =
+        if let Some((name, failures)) =
             work.as_ref().and_then(|it| self.inner.schedule.open_mut().take(it))
         {
-            origin = Some(Origin::Reminder { name, panics });
+            origin = Some(Origin::Reminder { name, failures });
         }
         let was_open = self.inner.take_post(work);
         let mut open_name = was_open.as_ref().map(|stored| stored.name.clone());
         origin = was_open.map(Origin::Post).or(origin);
         let checkpoint = self.inner.checkpoint();
         self.inner.journal.begin();
-        if let Some(Origin::Reminder { name, panics }) = &origin
-            && !self.inner.journal.attach_forget(name, *panics)
+        if let Some(Origin::Reminder { name, failures }) = &origin
+            && !self.inner.journal.attach_forget(name, *failures)
         {
             origin = None;
         }
@@ -210,12 +210,12 @@ impl<A: Entity> Shell<A> {
                 let has_stored = scope.has_stored();
                 let inner = scope.inner.get_mut();
                 let work = inner.handler.take_work().unwrap_or_default();
-                if let Some(Origin::Reminder { name, panics }) = origin {
+                if let Some(Origin::Reminder { name, failures }) = origin {
                     if !has_stored && !inner.has_acted() {
                         let now_ms = inner.site.now_ms();
                         let inner = &mut **inner;
                         inner.schedule.open_mut().open(
-                            (name, panics),
+                            (name, failures),
                             work,
                             &mut inner.journal,
                             now_ms,

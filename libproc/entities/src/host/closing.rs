@@ -43,7 +43,7 @@ impl Closing {
     /// Returns why an entity must stop, if the host is stopping.
     pub(super) fn reason_for(&self, key: &str) -> Option<CloseReason> {
         let (until, lingers) = (self.until?, self.is_needed(key));
-        Some(CloseReason::HostCloses { until, lingers })
+        Some(CloseReason::HostStops { until, lingers })
     }
 
     fn end_if_answered(&mut self) {

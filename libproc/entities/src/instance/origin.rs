@@ -19,7 +19,7 @@ pub(crate) enum Origin {
     /// A reminder, and the number of times that it has panicked before.
     Reminder {
         name: String,
-        panics: u32,
+        failures: u32,
     },
 }
 
@@ -59,10 +59,10 @@ impl<A: Entity> Inner<A> {
                     number,
                 ));
             }
-            Some(Origin::Reminder { name, panics }) => {
-                let pause_s = self.journal.postpone(&name, panics, self.site.now_ms()) / 1000;
+            Some(Origin::Reminder { name, failures }) => {
+                let pause_s = self.journal.postpone(&name, failures, self.site.now_ms()) / 1000;
                 tracing::error!(%upid, name, error, pause_s, "a reminder has failed, and runs again after a pause");
-                let noted = self.note_reminder(&name, panics.saturating_add(1), error);
+                let noted = self.note_reminder(&name, failures.saturating_add(1), error);
                 // The entity may end next.
                 self.hold(ctx, |_, ctx| run_in_background(ctx.node(), noted));
             }

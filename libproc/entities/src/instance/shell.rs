@@ -309,7 +309,7 @@ impl<A: Entity> Actor for Shell<A> {
         let (lease, address) = (self.inner.site.lease().clone(), ctx.node().address());
         let last_start = self.inner.site.last_start().clone();
         let close = Box::new(move |why| {
-            if let CloseReason::HostCloses { until, .. } = why {
+            if let CloseReason::HostStops { until, .. } = why {
                 last_start.set_before(until);
             }
             local.run(move |shell: &mut Shell<A>, ctx| shell.close_for(why, ctx));

@@ -47,7 +47,7 @@ pub(crate) enum CloseReason {
     Moves,
     /// The host stops. The entity has time until then to answer its requests. It `lingers` if it was
     /// started for the requests of others, and stops when it is asked again without that.
-    HostCloses { until: Instant, lingers: bool },
+    HostStops { until: Instant, lingers: bool },
 }
 
 /// Time from which a stopping host would probably cut off a new `async` handler. The host sets it directly, because its

@@ -51,7 +51,7 @@ impl<A: Entity> Shell<A> {
                     self.close(ctx);
                 }
             }
-            CloseReason::HostCloses { until, lingers } => {
+            CloseReason::HostStops { until, lingers } => {
                 self.advance_life(Event::HostStops { now: Instant::now(), until, lingers }, ctx);
             }
         }

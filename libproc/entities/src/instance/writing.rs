@@ -94,7 +94,7 @@ impl<A: Entity> Inner<A> {
             let router = self.site.store().router(ctx.node(), kind);
             ctx.defer_movable(router::wake(router, key), |_, (), _| {});
         }
-        while let Some(act) = self.backlog.release(self.journal.kept()) {
+        while let Some(act) = self.backlog.release(self.journal.stored_length()) {
             act(self, ctx);
         }
         Ok(())

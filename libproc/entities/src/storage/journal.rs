@@ -59,7 +59,7 @@ pub(crate) struct Journal {
     is_marked: bool,
     /// Number of events and other changes, and how many of them are stored.
     length: u64,
-    kept: u64,
+    stored_length: u64,
     /// The JSON copy for the next write. `None`: it stays as it is.
     json: Option<Vec<u8>>,
     /// See [`REWRITTEN_MAX`].
@@ -177,7 +177,7 @@ impl Journal {
             is_unfinished: stored.unfinished.is_some(),
             is_marked: stored.unfinished.is_some(),
             length: record.length(),
-            kept: record.length(),
+            stored_length: record.length(),
             json: None,
             archives_early: false,
             level: Arc::new(SharedLevel::new(Level::LATEST)),
@@ -339,13 +339,13 @@ impl Journal {
         self.is_writing
     }
 
-    pub(crate) fn kept(&self) -> u64 {
-        self.kept
+    pub(crate) fn stored_length(&self) -> u64 {
+        self.stored_length
     }
 
     /// Returns true if all events and timers are stored.
     pub(crate) fn is_settled(&self) -> bool {
-        self.kept == self.length
+        self.stored_length == self.length
     }
 
     pub(crate) fn recall(&mut self, request: RequestId, now_ms: u64) -> Recalled<'_> {
@@ -380,7 +380,7 @@ impl Journal {
 
     /// Returns the number of events and changed timers that are not stored yet.
     pub(crate) fn unstored(&self) -> u64 {
-        self.length - self.kept
+        self.length - self.stored_length
     }
 
     pub(crate) fn append(&mut self, event: Vec<u8>) {
@@ -557,7 +557,7 @@ impl Journal {
 
     /// Records that a write has succeeded.
     pub(crate) fn written(&mut self, write: &Write) {
-        self.kept = write.up_to;
+        self.stored_length = write.up_to;
         self.is_writing = false;
     }
 }
@@ -593,7 +593,7 @@ mod tests {
         journal.append(vec![3]);
         assert!(journal.write(|| Some(Vec::new())).is_none(), "one at a time");
         journal.written(&first);
-        assert_eq!((journal.kept(), journal.is_settled()), (1, false));
+        assert_eq!((journal.stored_length(), journal.is_settled()), (1, false));
         let second = journal.write(|| Some(Vec::new())).unwrap();
         assert_eq!(second.was, first.becomes);
         assert_eq!(record_of(&second).events.len(), 3);
@@ -646,7 +646,7 @@ mod tests {
         journal.append(vec![8]);
         journal.written(&write);
         let many = EVENTS_MAX as u64 + 1;
-        assert_eq!((journal.kept(), journal.length()), (many, many + 1));
+        assert_eq!((journal.stored_length(), journal.length()), (many, many + 1));
         let next =
             journal.write(|| unreachable!("a snapshot was written, so none is due")).unwrap();
         let record = record_of(&next);
@@ -700,7 +700,7 @@ mod tests {
             journal.written(&write.unwrap());
         }
         let many = 3 * (EVENTS_MAX as u64 + 1);
-        assert_eq!((journal.record.archives, journal.kept()), (3, many));
+        assert_eq!((journal.record.archives, journal.stored_length()), (3, many));
         journal.schema = Some(ByteBuf::new());
         for _ in 0..=EVENTS_MAX {
             journal.append(vec![7]);

@@ -102,7 +102,7 @@ impl Stuck {
             }
             Work::Start => record.epoch <= self.epoch,
             Work::Other => true,
-            _ => record.failures.get(&self.name).is_some_and(|panics| *panics >= self.attempts),
+            _ => record.failures.get(&self.name).is_some_and(|failures| *failures >= self.attempts),
         }
     }
 

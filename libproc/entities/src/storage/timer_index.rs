@@ -33,8 +33,8 @@ pub(crate) async fn set_in_future(
 ) -> Result<(Vec<String>, Option<String>), StorageError> {
     let page = storage.page(&due_prefix(kind), after, PAGE).await?;
     let keys = page.entries.iter().filter_map(|entry| {
-        let (set_ms, key) = (decode(&entry.value).ok()?, entry.name.splitn(4, '/').last()?);
-        is_set_back(set_ms, now_ms).then(|| key.to_owned())
+        let (from_ms, key) = (decode(&entry.value).ok()?, entry.name.splitn(4, '/').last()?);
+        is_set_back(from_ms, now_ms).then(|| key.to_owned())
     });
     Ok((keys.collect(), page.next))
 }

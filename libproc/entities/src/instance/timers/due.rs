@@ -263,21 +263,21 @@ impl<A: Entity> Shell<A> {
         ctx: &mut Context<Self>,
     ) -> Result<(), AskError> {
         let (now_ms, journal) = (self.inner.site.now_ms(), &mut self.inner.journal);
-        let panics = journal.failures_of(&name);
+        let failures = journal.failures_of(&name);
         journal.begin();
         journal.set_timer(&name, None);
         if journal.action_of(&name).is_some() {
-            return self.run(ctx, |_, scope| scope.run_action(&name, panics));
+            return self.run(ctx, |_, scope| scope.run_action(&name, failures));
         }
         // The reminder may have ended the previous host.
-        let is_suspect = |taken_over_ms| panics > 0 || due_ms <= taken_over_ms;
+        let is_suspect = |taken_over_ms| failures > 0 || due_ms <= taken_over_ms;
         if self.inner.site.taken_over_ms().is_some_and(is_suspect)
             && !self.inner.schedule.open_mut().has_name(&name)
         {
-            self.count_reminder(name, panics, now_ms, ctx);
+            self.count_reminder(name, failures, now_ms, ctx);
             return Ok(());
         }
-        self.run_reminder(name, panics, now_ms, ctx)
+        self.run_reminder(name, failures, now_ms, ctx)
     }
 
     /// Carries out the order of an operator, unless the timer has succeeded or was set again.

@@ -10,7 +10,7 @@ use crate::storage::journal::Journal;
 struct OpenReminder {
     name: String,
     /// Number of its panics before this run.
-    panics: u32,
+    failures: u32,
     work: WorkToken,
 }
 
@@ -33,14 +33,14 @@ impl OpenReminders {
     /// Keeps a reminder in the journal if some of its work is still in progress.
     pub(crate) fn open(
         &mut self,
-        (name, panics): (String, u32),
+        (name, failures): (String, u32),
         work: WorkToken,
         journal: &mut Journal,
         now_ms: u64,
     ) {
         if work.is_in_progress() {
-            journal.postpone(&name, panics, now_ms);
-            self.open.push(OpenReminder { name, panics, work });
+            journal.postpone(&name, failures, now_ms);
+            self.open.push(OpenReminder { name, failures, work });
         }
     }
 
@@ -48,14 +48,14 @@ impl OpenReminders {
     /// true if it is open, so that it does not run beside its own work.
     pub(crate) fn extend(
         &mut self,
-        (name, panics): (&str, u32),
+        (name, failures): (&str, u32),
         journal: &mut Journal,
         now_ms: u64,
     ) -> bool {
         // Another number means that a handler has set the reminder again, which replaces the open one.
-        self.open.retain(|open| open.name != name || open.panics.saturating_add(1) == panics);
+        self.open.retain(|open| open.name != name || open.failures.saturating_add(1) == failures);
         let open = self.open.iter().find(|open| open.name == name);
-        open.map(|open| journal.postpone(name, open.panics, now_ms)).is_some()
+        open.map(|open| journal.postpone(name, open.failures, now_ms)).is_some()
     }
 
     /// Returns true if this work belongs to an open reminder.
@@ -73,7 +73,7 @@ impl OpenReminders {
     pub(crate) fn take(&mut self, work: &WorkToken) -> Option<(String, u32)> {
         let position = self.open.iter().position(|open| open.work.is_same(work))?;
         let open = self.open.remove(position);
-        Some((open.name, open.panics))
+        Some((open.name, open.failures))
     }
 
     /// Removes the reminder of the work that has `acted`, and those whose work is over.
@@ -81,7 +81,7 @@ impl OpenReminders {
         self.open.retain(|open| {
             let has_acted = acted.is_some_and(|work| open.work.is_same(work));
             let stays = open.work.is_in_progress() && !has_acted;
-            if !stays && journal.is_postponed(&open.name, open.panics) {
+            if !stays && journal.is_postponed(&open.name, open.failures) {
                 journal.set_timer(&open.name, None);
             }
             stays

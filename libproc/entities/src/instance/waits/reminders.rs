@@ -34,23 +34,23 @@ impl<A: Entity> Shell<A> {
     pub(crate) fn run_reminder(
         &mut self,
         name: String,
-        panics: u32,
+        failures: u32,
         now_ms: u64,
         ctx: &mut Context<Self>,
     ) -> Result<(), AskError> {
         self.run(ctx, |state, scope| {
             let inner = &mut *scope.inner;
-            if inner.schedule.open_mut().extend((&name, panics), &mut inner.journal, now_ms) {
+            if inner.schedule.open_mut().extend((&name, failures), &mut inner.journal, now_ms) {
                 return;
             }
-            inner.handler.set_origin(Some(Origin::Reminder { name: name.clone(), panics }));
+            inner.handler.set_origin(Some(Origin::Reminder { name: name.clone(), failures }));
             inner.handler.set_work(Some(WorkToken::default()));
             let length = inner.journal.length();
             state.reminded(&name, scope);
             let inner = &mut *scope.inner;
             let work = inner.handler.take_work().unwrap_or_default();
             if inner.journal.length() == length && !inner.life.is_closing() {
-                inner.schedule.open_mut().open((name, panics), work, &mut inner.journal, now_ms);
+                inner.schedule.open_mut().open((name, failures), work, &mut inner.journal, now_ms);
             }
         })
     }
@@ -60,23 +60,23 @@ impl<A: Entity> Shell<A> {
     pub(crate) fn count_reminder(
         &mut self,
         name: String,
-        panics: u32,
+        failures: u32,
         now_ms: u64,
         ctx: &mut Context<Self>,
     ) {
-        self.inner.journal.postpone(&name, panics, now_ms);
+        self.inner.journal.postpone(&name, failures, now_ms);
         self.inner.schedule.open_mut().set_counting(true);
         let error = "its host ended, or its last attempt has failed";
-        let noted = (panics > 0).then(|| self.inner.note_reminder(&name, panics + 1, error));
+        let noted = (failures > 0).then(|| self.inner.note_reminder(&name, failures + 1, error));
         let run = move |shell: &mut Self, _, ctx: &mut Context<Self>| {
             let inner = &mut shell.inner;
             inner.schedule.open_mut().set_counting(false);
             // A handler may have set or removed it meanwhile.
-            if !inner.is_over() && inner.journal.is_postponed(&name, panics) {
+            if !inner.is_over() && inner.journal.is_postponed(&name, failures) {
                 inner.journal.begin();
                 inner.journal.set_timer(&name, None);
                 // An error means that the entity stops.
-                let _ = shell.run_reminder(name, panics, now_ms, ctx);
+                let _ = shell.run_reminder(name, failures, now_ms, ctx);
             }
             shell.set_alarm(ctx);
         };
