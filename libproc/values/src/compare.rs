@@ -53,13 +53,7 @@ pub enum Change {
 /// # Errors
 /// If the type cannot decode the bytes.
 pub fn changes(stored: &[u8], decoder: Decoder<'_>) -> Result<Vec<Difference>, Error> {
-    let is_unchanged = |written: Writer| {
-        !written.has_some
-            && (written.bytes == stored
-                || written.bytes.len() == stored.len()
-                    && Node::parse(stored).is_ok()
-                    && digest(&written.bytes) == digest(stored))
-    };
+    let is_unchanged = |written: Writer| !written.has_some && is_reordered(stored, &written.bytes);
     match decoder(stored)
         .and_then(|value| writer::plain(&*value, Form::Compact))
         .is_ok_and(is_unchanged)
@@ -67,6 +61,14 @@ pub fn changes(stored: &[u8], decoder: Decoder<'_>) -> Result<Vec<Difference>, E
         true => Ok(Vec::new()),
         false => changes_of_readable(&repair::repaired(stored, decoder)?, decoder),
     }
+}
+
+/// Returns true if two encoded values differ at most in the order of their elements.
+pub(crate) fn is_reordered(stored: &[u8], written: &[u8]) -> bool {
+    written == stored
+        || written.len() == stored.len()
+            && Node::parse(stored).is_ok()
+            && digest(written) == digest(stored)
 }
 
 /// Like [`changes`], without repairs.
@@ -169,6 +171,7 @@ impl Comparison<'_> {
             (Token::List(old), Token::List(new)) if old == new => {
                 return self.lists(before, after, pattern);
             }
+            (old, new) if is_zero_without_sign(old, new) => true,
             // The machine that has stored the time may have had another zone.
             (Token::Text(_), _)
                 if self.rule == Rule::Upgrade && after.prefixes.contains(&token::LOCAL_TIME) =>
@@ -413,6 +416,17 @@ fn type_number(token: Token<'_>) -> u64 {
         Token::Bytes(_) | Token::Extension(..) => 6,
         Token::List(_) => 7,
         Token::Map(_) => 8,
+    }
+}
+
+/// Returns true if a negative zero has become an equal, positive one, as with `rust_decimal`.
+fn is_zero_without_sign(before: Token<'_>, after: Token<'_>) -> bool {
+    match (before, after) {
+        (Token::Text([b'-', old @ ..]), Token::Text(new @ [b'0', ..])) => {
+            old == new && new.iter().all(|it| b"0.".contains(it))
+        }
+        (Token::F64(old), Token::F64(new)) => old == 0.0 && new == 0.0,
+        _ => false,
     }
 }
 

@@ -86,6 +86,15 @@ pub fn decode_unrepaired<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> 
     reader::Reader::new(bytes).read()
 }
 
+/// Returns true if a type would store the same values that it reads from these bytes: it adds and converts none.
+#[must_use]
+pub fn is_complete(stored: &[u8], decoder: Decoder<'_>) -> bool {
+    let Ok(value) = decoder(stored) else { return false };
+    let is_same = |bytes: Vec<u8>| compare::is_reordered(stored, &bytes);
+    writer::plain(&*value, token::Form::Compact).is_ok_and(|written| is_same(written.bytes))
+        || round_trip::encode(&*value, decoder, Purpose::Stored).is_ok_and(is_same)
+}
+
 /// Returns true if releases up to 0.1.6 cannot decode these bytes.
 #[must_use]
 pub fn is_extended(bytes: &[u8]) -> bool {

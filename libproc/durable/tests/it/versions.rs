@@ -503,6 +503,7 @@ fn rebuild_starts_on_changed_and_unreadable_values_of_an_earlier_release() {
 macro_rules! ledger {
     ($name:ident, $credit:literal) => {
         #[derive(serde::Serialize, serde::Deserialize)]
+        #[serde(default)]
         struct $name {
             credit: i64,
         }
@@ -560,4 +561,25 @@ fn new_default_applies_only_to_new_entities() {
         Ok(())
     })
     .unwrap();
+}
+
+#[test]
+fn default_of_an_added_field_is_stored_with_the_next_change() {
+    let storage = MemoryStorage::default();
+    for key in ["booked", "set"] {
+        serve::<Modest, _>(&storage, async |bank| bank.get::<Modest>(key).set(1).await).unwrap();
+        overwrite(&storage, &format!("snapshots/ledger/{key}"), Some(b"\x80"));
+    }
+    serve::<Modest, _>(&storage, async |bank| {
+        bank.get::<Modest>("booked").book(-30).await?;
+        bank.get::<Modest>("set").set(100).await
+    })
+    .unwrap();
+    let credits = serve::<Generous, _>(&storage, async |bank| {
+        Ok([
+            bank.get::<Generous>("booked").credit().await?,
+            bank.get::<Generous>("set").credit().await?,
+        ])
+    });
+    assert_eq!(credits.unwrap(), [70, 100]);
 }

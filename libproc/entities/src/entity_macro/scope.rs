@@ -19,8 +19,7 @@ impl<A: Entity> Inner<A> {
         let encoded = level
             .encode(&"an event", &event, Purpose::Stored)
             .unwrap_or_else(|error| refuse(error));
-        // A later version may have another `Default`.
-        if self.journal.is_new()
+        if self.journal.has_unstored_values()
             && let Some(default) = level.encode_snapshot(A::KIND, state)
         {
             self.journal.replace_state(default.into());

@@ -245,6 +245,18 @@ impl<A: Entity> Shell<A> {
             state.map_err(|error| format!("its stored state cannot be decoded: {error}"))?;
         let (journal, has_methods) = (&mut self.inner.journal, A::METHODS.is_some());
         let lacks_names = journal.may_have_unknown_fields();
+        let is_complete = |snapshot: &[u8]| values::is_complete(snapshot, values::decoder::<A>);
+        if !(lacks_names || journal.is_new() || past.snapshot.as_deref().is_some_and(is_complete))
+            && self
+                .inner
+                .site
+                .store()
+                .level()
+                .encode(&"the state", &state, values::Purpose::Stored)
+                .is_ok()
+        {
+            journal.mark_incomplete();
+        }
         // Hosts of a later version may have stored values since this one was checked.
         let accepted = self.inner.site.store().enforced_changes(A::KIND);
         if accepted.is_none() && !(has_methods && lacks_names) {

@@ -196,13 +196,12 @@ impl<A: Entity> Scope<'_, A> {
         before: Option<&[u8]>,
         effects: &[Effect],
     ) -> Result<Option<Vec<u8>>, AskError> {
-        // The first change stores the state even if it equals the default, which a later version may change.
         let creates = |effect: &Effect| {
             matches!(effect, Effect::Keep(_))
                 || matches!(effect, Effect::Send(outgoing) if outgoing.needs_timer())
         };
-        let is_first =
-            self.inner.journal.is_new() && (before.is_some() || effects.iter().any(creates));
+        let is_first = self.inner.journal.has_unstored_values()
+            && (before.is_some() || effects.iter().any(creates));
         if before.is_none() && !is_first
             || effects.iter().any(|effect| matches!(effect, Effect::Delete))
         {

@@ -155,6 +155,15 @@ fn numbers_that_json_lacks_come_back() {
 }
 
 #[test]
+fn negated_zero_amount_is_accepted() {
+    for scale in [0, 2, 28] {
+        let amounts = [-rust_decimal::Decimal::new(0, scale), 5.into()];
+        let decoder = values::decoder::<Tagged<[rust_decimal::Decimal; 2]>>;
+        assert_eq!(values::changes(&kept(&tagged(amounts)), decoder).unwrap(), []);
+    }
+}
+
+#[test]
 fn deep_value_is_refused_without_overflowing_the_stack() {
     let nested = |depth| (0..depth).fold(Value::Null, |inner, _| Value::Array(vec![inner]));
     kept(&tagged((nested(250), Some(()))));

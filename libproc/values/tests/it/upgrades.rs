@@ -101,6 +101,13 @@ fn fields_that_need_the_extended_form_are_named() {
 }
 
 #[test]
+fn value_with_a_default_is_incomplete() {
+    let is_complete = |seat| values::is_complete(&released(&[seat]), decoder::<Vec<Seat>>);
+    assert!(is_complete(json!({"row": 1, "number": 2, "is_free": false})));
+    assert!(!is_complete(json!({"row": 1, "number": 2})));
+}
+
+#[test]
 fn aliases_added_fields_and_wider_types_change_nothing() {
     let seats: Vec<_> = (0..50).map(|number| json!({"row": 1, "number": number})).collect();
     for stored in [

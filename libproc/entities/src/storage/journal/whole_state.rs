@@ -25,6 +25,9 @@ pub(super) struct WholeState {
     pub(super) unknown: Fields,
     /// Names that this version or a writer of the stored state knows. `None`: this version knows all of them.
     pub(super) shared_schema: Option<ByteBuf>,
+    /// [`Record::before`](crate::forms::record::Record::before) of a snapshot that this version completes with defaults
+    /// or converts. `None`: the entity has started with exactly its stored values.
+    incomplete_at: Option<u64>,
 }
 
 impl Journal {
@@ -45,6 +48,18 @@ impl Journal {
     /// Returns true if the entity has neither a state nor an event so far.
     pub(crate) fn is_new(&self) -> bool {
         self.record.length() == 0 && self.whole.unwritten.is_none()
+    }
+
+    pub(crate) fn mark_incomplete(&mut self) {
+        self.whole.incomplete_at = Some(self.record.before);
+    }
+
+    /// Returns true if the state has values that come from the program, and not from the store. The next change must
+    /// store them, because a later version may have other defaults.
+    pub(crate) fn has_unstored_values(&self) -> bool {
+        self.is_new()
+            || self.whole.incomplete_at == Some(self.record.before)
+                && self.whole.unwritten.is_none()
     }
 
     /// Prevents snapshots of the state in memory, which no longer matches the stored one.
