@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use entities::Store;
+use entities::{Level, Store};
 use libproc::Node;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
@@ -44,7 +44,8 @@ impl Search {
         let mut others: Vec<SocketAddr> = leases.iter().map(|lease| lease.address).collect();
         trust.observe(leases, Instant::now());
         if let Some(credentials) = credentials {
-            credentials.apply(node.security(), store.level(), &trust.certificates())?;
+            let is_shared = store.level() < Level::Three && trust.has_earlier_host();
+            credentials.apply(node.security(), is_shared, &trust.certificates())?;
         }
         let _ = node.meet(trust.to_greet()); // fails only while the node shuts down
         let members = node.members();

@@ -1,13 +1,13 @@
 //! The certificates with which hosts without masters authenticate each other.
 //!
 //! Each process has a random authority of its own, whose certificate is in its lease. The database has no private key,
-//! so a copy of it opens no host. Below level 3, hosts derive one authority from the key of the schema, as 0.1.6 does.
+//! so a copy of it opens no host. Only while a host of 0.1.6 writes to their database, hosts use the authority that
+//! this release derives from the key of the schema.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use entities::Level;
 use libproc::__private::derive_secret;
 use libproc::security::{Authorities, Authority, HttpAccess, Identity, Issued, Names, from_now};
 use libproc::{Security, SecurityError};
@@ -15,7 +15,8 @@ use tokio::time::Instant;
 
 /// Validity of certificates. Longer than any host runs.
 const LIFE: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
-/// Time for which the shared authority is still trusted after the level has risen, while other hosts learn of that.
+/// Time for which the shared authority is still trusted after the last host of 0.1.6 has left, while other hosts learn
+/// of that.
 const OVERLAP: Duration = Duration::from_secs(4);
 
 /// The certificate of an authority in PEM format, and one that it has issued to this host.
@@ -81,14 +82,14 @@ impl Credentials {
         &self.own.authority
     }
 
-    /// Makes the settings of the node trust the hosts with these certificates, in a store of this level.
+    /// Makes the settings of the node trust the hosts with these certificates. `is_shared`: also those of 0.1.6.
     pub(super) fn apply(
         &mut self,
         security: &Security,
-        level: Level,
+        is_shared: bool,
         trusted: &BTreeSet<&str>,
     ) -> Result<(), SecurityError> {
-        let (is_shared, now) = (level < Level::Three, Instant::now());
+        let now = Instant::now();
         if is_shared {
             self.shared_until = Some(now + OVERLAP);
         }
@@ -129,10 +130,14 @@ mod tests {
         answer.is_ok()
     }
 
-    fn security(host: &mut Credentials, level: Level, trusted: Option<&Credentials>) -> Security {
+    fn security(
+        host: &mut Credentials,
+        is_shared: bool,
+        trusted: Option<&Credentials>,
+    ) -> Security {
         let security = host.security().unwrap();
         let trusted = trusted.into_iter().map(Credentials::certificate).collect();
-        host.apply(&security, level, &trusted).unwrap();
+        host.apply(&security, is_shared, &trusted).unwrap();
         security
     }
 
@@ -140,18 +145,18 @@ mod tests {
     async fn hosts_connect_only_if_each_trusts_the_other() {
         for (first_trusts, second_trusts) in [(true, true), (true, false), (false, true)] {
             let [mut first, mut second] = [(); 2].map(|()| Credentials::new(&KEY, HERE).unwrap());
-            let from = security(&mut first, Level::Three, first_trusts.then_some(&second));
-            let to = security(&mut second, Level::Three, second_trusts.then_some(&first));
+            let from = security(&mut first, false, first_trusts.then_some(&second));
+            let to = security(&mut second, false, second_trusts.then_some(&first));
             assert_eq!(connects(from, to).await, first_trusts && second_trusts);
         }
     }
 
     #[tokio::test]
-    async fn key_of_the_schema_opens_a_host_only_below_level_three() {
-        for level in [Level::Two, Level::Three] {
+    async fn key_of_the_schema_opens_a_host_only_beside_earlier_ones() {
+        for is_shared in [true, false] {
             let earlier = Access::new(&KEY, Protection::Tls).security(HERE).unwrap();
-            let host = security(&mut Credentials::new(&KEY, HERE).unwrap(), level, None);
-            assert_eq!(connects(earlier, host).await, level == Level::Two);
+            let host = security(&mut Credentials::new(&KEY, HERE).unwrap(), is_shared, None);
+            assert_eq!(connects(earlier, host).await, is_shared);
         }
     }
 }

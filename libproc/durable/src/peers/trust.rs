@@ -50,6 +50,13 @@ impl Trust {
         trusted.filter_map(|seen| seen.lease.certificate.as_deref()).collect()
     }
 
+    /// Returns true if a host of 0.1.6, which publishes no certificate, has a lease and has written to this database.
+    pub(super) fn has_earlier_host(&self) -> bool {
+        let mut present =
+            self.seen.values().filter(|seen| seen.has_written && Some(seen.last) == self.read);
+        present.any(|seen| seen.lease.certificate.is_none())
+    }
+
     /// Returns the trusted hosts that have a lease, and have had time to trust this one.
     pub(super) fn to_greet(&self) -> Vec<SocketAddr> {
         let is_ready = |seen: &&Seen| {
@@ -71,6 +78,17 @@ mod tests {
             version: Version::fresh(),
             address: ([10, 0, 0, 1], port).into(),
             certificate: Some(port.to_string()),
+        }
+    }
+
+    #[test]
+    fn earlier_host_counts_from_its_first_write_until_its_lease_ends() {
+        let (mut trust, mut now) = (Trust::default(), Instant::now());
+        let earlier = || OtherLease { certificate: None, ..lease(1) };
+        for (present, expected) in [(earlier(), false), (earlier(), true), (lease(2), false)] {
+            now += NOTICE;
+            trust.observe(vec![present], now);
+            assert_eq!(trust.has_earlier_host(), expected);
         }
     }
 
