@@ -1,4 +1,5 @@
-//! The process that runs an entity. It runs handlers only while the lease is valid, and undoes those that fail.
+//! The process that runs an entity, and its parts. It runs handlers only while the lease is valid, and undoes those
+//! that fail.
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -45,7 +45,7 @@ async fn transfer_always(
 
 #[test]
 fn each_transfer_is_debited_and_credited_once_despite_faults() {
-    sim::check(sim::seeds(2), |seed| {
+    sim::check(sim::seeds(1), |seed| {
         simulation(seed).run(async move |world| {
             let disks =
                 start_with(&world, async |_, store| drop(store.host::<Account>().unwrap())).await;

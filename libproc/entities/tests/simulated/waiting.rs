@@ -112,7 +112,7 @@ async fn start(world: &World, storage: &Pausable, host: fn(&Store)) -> Node {
 }
 
 #[test]
-fn mail_is_handled_within_ten_seconds_after_each_fault() {
+fn posts_are_handled_within_ten_seconds_after_each_fault() {
     for seed in sim::seeds(3) {
         simulation(seed).run(async move |world| {
             let (storage, mut chance) = (Pausable::new(seed), StdRng::seed_from_u64(seed));
