@@ -3,6 +3,7 @@
 use std::future::{Future, IntoFuture, Pending, pending};
 use std::marker::PhantomData;
 use std::pin::Pin;
+use std::slice;
 use std::time::Duration;
 
 use crate::ask::AskError;
@@ -32,7 +33,7 @@ impl Node {
     /// Returns the methods of the process at an address. Each returns a [`Call`]: await it like [`ask`](Node::ask), or
     /// [`tell`](Call::tell) it.
     pub fn at<'a, P: Methods>(&'a self, to: &'a Pid<P>) -> P::Client<'a, Node> {
-        P::client(Target { from: self, to })
+        P::client(Target::new(self, slice::from_ref(to)))
     }
 }
 
@@ -40,18 +41,19 @@ impl<A: Process> Context<A> {
     /// Like [`Node::at`]. Receivers of [`tell`](Call::tell) see this process as the sender. To wait for a reply, use an
     /// `async` method, or pass `call.into_future()` to [`defer`](Context::defer).
     pub fn at<'a, P: Methods>(&'a self, to: &'a Pid<P>) -> P::Client<'a, Self> {
-        P::client(Target { from: self, to })
+        P::client(Target::new(self, slice::from_ref(to)))
     }
 }
 
 impl<A: Process> AsyncContext<A> {
     /// Like [`Node::at`], with this process as the sender, and the timeout of [`ask`](AsyncContext::ask).
     pub fn at<'a, P: Methods>(&'a self, to: &'a Pid<P>) -> P::Client<'a, Self> {
-        P::client(Target { from: self, to })
+        P::client(Target::new(self, slice::from_ref(to)))
     }
 }
 
-/// A message that was not sent yet. Awaiting it sends it, and returns the reply or an [`AskError`].
+/// A message that was not sent yet. Awaiting it sends it, and returns the reply or an error. That of a node or
+/// a context is an [`AskError`].
 #[must_use = "a call does nothing until you use `.await` or `.tell()`"]
 pub struct Call<D>(D);
 
@@ -69,13 +71,13 @@ impl<D: Dispatch> Call<D> {
     pub fn within(
         self,
         within: Duration,
-    ) -> impl Future<Output = Result<D::Reply, AskError>> + Send + 'static + use<D> {
+    ) -> impl Future<Output = Result<D::Reply, D::Error>> + Send + 'static + use<D> {
         self.0.ask_within(within)
     }
 }
 
 impl<D: Dispatch> IntoFuture for Call<D> {
-    type Output = Result<D::Reply, AskError>;
+    type Output = Result<D::Reply, D::Error>;
     type IntoFuture = D::Asked;
 
     #[inline]
@@ -84,65 +86,86 @@ impl<D: Dispatch> IntoFuture for Call<D> {
     }
 }
 
-type Boxed<T> = Pin<Box<dyn Future<Output = Result<T, AskError>> + Send>>;
+type Boxed<T, E> = Pin<Box<dyn Future<Output = Result<T, E>> + Send>>;
 
 /// Sends a message whose type callers cannot name.
 #[doc(hidden)]
 pub trait Dispatch {
     type Reply: 'static;
-    type Asked: Future<Output = Result<Self::Reply, AskError>> + Send + 'static;
+    type Error: 'static;
+    type Asked: Future<Output = Result<Self::Reply, Self::Error>> + Send + 'static;
 
     fn tell(self);
     fn ask(self) -> Self::Asked;
-    fn ask_within(self, within: Duration) -> Boxed<Self::Reply>;
+    fn ask_within(self, within: Duration) -> Boxed<Self::Reply, Self::Error>;
 }
 
-/// A node, or the context of a process.
+/// A node, the context of a process, or a handle of the crate `actors`. Only a team has other than one receiver.
 #[doc(hidden)]
 pub trait Sends: 'static {
-    fn tell<P: Accepts<M>, M: Wire>(&self, to: &Pid<P>, message: M);
+    /// The result of a call whose receivers each return an `R`.
+    type Reply<R: 'static>: 'static;
+    type Error: 'static;
 
-    fn ask<P: Accepts<M>, M: Wire>(
+    fn convert<T: 'static, R: 'static, U: Fn(T) -> R>(
+        reply: Self::Reply<T>,
+        unwrap: U,
+    ) -> Self::Reply<R>;
+
+    fn tell<P: Accepts<M> + 'static, M: Wire + Clone>(&self, to: &[Pid<P>], message: M);
+
+    fn ask<P: Accepts<M> + 'static, M: Wire + Clone>(
         &self,
-        to: &Pid<P>,
+        to: &[Pid<P>],
         message: M,
-    ) -> impl Future<Output = Result<M::Result, AskError>> + Send + 'static + use<Self, P, M>;
+    ) -> impl Future<Output = Result<Self::Reply<M::Result>, Self::Error>>
+    + Send
+    + 'static
+    + use<Self, P, M>;
 
-    fn ask_within<P: Accepts<M>, M: Wire>(
+    fn ask_within<P: Accepts<M> + 'static, M: Wire + Clone>(
         &self,
-        to: &Pid<P>,
+        to: &[Pid<P>],
         message: M,
         within: Duration,
-    ) -> Boxed<M::Result>;
+    ) -> Boxed<Self::Reply<M::Result>, Self::Error>;
 }
 
 /// Implements [`Sends`]. `$asker` returns the value whose `ask` needs no `&mut`.
 macro_rules! sends {
     ($type:ty, [$($actor:ident)?], |$this:ident| $asker:expr) => {
         impl<$($actor: Process)?> Sends for $type {
+            type Reply<R: 'static> = R;
+            type Error = AskError;
+
             #[inline]
-            fn tell<P: Accepts<M>, M: Wire>(&self, to: &Pid<P>, message: M) {
-                <$type>::tell(self, to, message);
+            fn convert<T: 'static, R: 'static, U: Fn(T) -> R>(reply: T, unwrap: U) -> R {
+                unwrap(reply)
             }
 
             #[inline]
-            fn ask<P: Accepts<M>, M: Wire>(
+            fn tell<P: Accepts<M> + 'static, M: Wire + Clone>(&self, to: &[Pid<P>], message: M) {
+                <$type>::tell(self, &to[0], message);
+            }
+
+            #[inline]
+            fn ask<P: Accepts<M> + 'static, M: Wire + Clone>(
                 &self,
-                to: &Pid<P>,
+                to: &[Pid<P>],
                 message: M,
             ) -> impl Future<Output = Result<M::Result, AskError>> + Send + 'static + use<$($actor,)? P, M> {
                 let $this = self;
-                $asker.ask(to, message)
+                $asker.ask(&to[0], message)
             }
 
-            fn ask_within<P: Accepts<M>, M: Wire>(
+            fn ask_within<P: Accepts<M> + 'static, M: Wire + Clone>(
                 &self,
-                to: &Pid<P>,
+                to: &[Pid<P>],
                 message: M,
                 within: Duration,
-            ) -> Boxed<M::Result> {
+            ) -> Boxed<M::Result, AskError> {
                 let $this = self;
-                Box::pin($asker.ask_within(to, message, within))
+                Box::pin($asker.ask_within(&to[0], message, within))
             }
         }
     };
@@ -152,28 +175,35 @@ sends!(Node, [], |node| node);
 sends!(Context<A>, [A], |ctx| ctx.node());
 sends!(AsyncContext<A>, [A], |ctx| ctx);
 
-/// The sender and the receiver of the messages of a handle.
+/// The sender and the receivers of the messages of a handle.
 #[doc(hidden)]
 pub struct Target<'a, From, P> {
     from: &'a From,
-    to: &'a Pid<P>,
+    to: &'a [Pid<P>],
 }
 
 impl<'a, From: Sends, P: 'static> Target<'a, From, P> {
+    #[inline]
+    pub fn new(from: &'a From, to: &'a [Pid<P>]) -> Self {
+        Target { from, to }
+    }
+
     /// Returns the call of a message. `unwrap` converts its reply to the type of the method.
     #[inline]
-    pub fn call<M: Wire, R: 'static, U>(
+    pub fn call<M: Wire + Clone, R: 'static, U>(
         &self,
         message: M,
         unwrap: U,
-    ) -> Call<impl Dispatch<Reply = R> + use<'a, From, P, M, R, U>>
+    ) -> Call<impl Dispatch<Reply = From::Reply<R>, Error = From::Error> + use<'a, From, P, M, R, U>>
     where
         P: Accepts<M>,
-        U: FnOnce(M::Result) -> R + Copy + Send + 'static,
+        U: Fn(M::Result) -> R + Copy + Send + 'static,
     {
-        let ask = move |from: &From, to: &Pid<P>, message: M| {
+        let ask = move |from: &From, to: &[Pid<P>], message: M| {
             let asked = Sends::ask(from, to, message);
-            futures_util::FutureExt::map(asked, move |reply| reply.map(unwrap))
+            futures_util::FutureExt::map(asked, move |reply| {
+                reply.map(|reply| From::convert::<M::Result, R, U>(reply, unwrap))
+            })
         };
         Call(Message { from: self.from, to: self.to, message, unwrap, ask })
     }
@@ -181,21 +211,22 @@ impl<'a, From: Sends, P: 'static> Target<'a, From, P> {
 
 struct Message<'a, From, P, M, U, Ask> {
     from: &'a From,
-    to: &'a Pid<P>,
+    to: &'a [Pid<P>],
     message: M,
     unwrap: U,
     /// A closure, because its future has no name.
     ask: Ask,
 }
 
-impl<From: Sends, P: Accepts<M>, M: Wire, R: 'static, U, Ask, Asked> Dispatch
+impl<From: Sends, P: Accepts<M> + 'static, M: Wire + Clone, R: 'static, U, Ask, Asked> Dispatch
     for Message<'_, From, P, M, U, Ask>
 where
-    U: FnOnce(M::Result) -> R + Send + 'static,
-    Ask: FnOnce(&From, &Pid<P>, M) -> Asked,
-    Asked: Future<Output = Result<R, AskError>> + Send + 'static,
+    U: Fn(M::Result) -> R + Send + 'static,
+    Ask: FnOnce(&From, &[Pid<P>], M) -> Asked,
+    Asked: Future<Output = Result<From::Reply<R>, From::Error>> + Send + 'static,
 {
-    type Reply = R;
+    type Reply = From::Reply<R>;
+    type Error = From::Error;
     type Asked = Asked;
 
     #[inline]
@@ -208,19 +239,22 @@ where
         (self.ask)(self.from, self.to, self.message)
     }
 
-    fn ask_within(self, within: Duration) -> Boxed<R> {
+    fn ask_within(self, within: Duration) -> Boxed<Self::Reply, Self::Error> {
         let (asked, unwrap) = (self.from.ask_within(self.to, self.message, within), self.unwrap);
-        Box::pin(async move { asked.await.map(unwrap) })
+        Box::pin(
+            async move { asked.await.map(|reply| From::convert::<M::Result, R, U>(reply, unwrap)) },
+        )
     }
 }
 
 /// Stands in for the message of a method that does not compile.
 #[doc(hidden)]
-pub struct NotSent<R>(PhantomData<R>);
+pub struct NotSent<From, R>(PhantomData<fn(From) -> R>);
 
-impl<R: 'static> Dispatch for NotSent<R> {
-    type Reply = R;
-    type Asked = Pending<Result<R, AskError>>;
+impl<From: Sends, R: 'static> Dispatch for NotSent<From, R> {
+    type Reply = From::Reply<R>;
+    type Error = From::Error;
+    type Asked = Pending<Result<Self::Reply, Self::Error>>;
 
     fn tell(self) {}
 
@@ -228,7 +262,7 @@ impl<R: 'static> Dispatch for NotSent<R> {
         pending()
     }
 
-    fn ask_within(self, _: Duration) -> Boxed<R> {
+    fn ask_within(self, _: Duration) -> Boxed<Self::Reply, Self::Error> {
         Box::pin(pending())
     }
 }

@@ -8,7 +8,7 @@ use syn::{Error, ItemImpl, Type};
 use crate::block::{self, Method, Receiver};
 use crate::messages::{self, Messages, local};
 use crate::options::Options;
-use crate::syntax;
+use crate::{spawn, syntax};
 
 /// Constants of the block that configure its process.
 const CONSTANTS: [&str; 3] = ["CAPACITY", "OVERFLOW", "STARTS_TRACES"];
@@ -17,6 +17,8 @@ pub(crate) fn expand(options: TokenStream, mut block: ItemImpl) -> TokenStream {
     let mut errors = Vec::new();
     let options = Options::parse(options, &["protocol"], &mut errors);
     let functions = block::read(&mut block, &["Context", "AsyncContext", "Routes"]);
+    let mut messages = Messages::new(quote!(libproc), options.protocol.is_some());
+    let spawn = spawn::expand(&functions, &block, &mut messages, &mut errors);
     let (hooks, mut methods): (Vec<_>, Vec<_>) = functions.into_iter().partition(is_hook);
     methods.retain(|method| method.receiver != Receiver::None || method.step.is_some());
     methods.iter_mut().for_each(|method| check(method, &block));
@@ -26,7 +28,6 @@ pub(crate) fn expand(options: TokenStream, mut block: ItemImpl) -> TokenStream {
     let own = &block.self_ty;
     let name = syntax::last_name(own).expect("the type was checked");
     let client = format_ident!("{name}Client");
-    let mut messages = Messages::new(quote!(libproc), options.protocol.is_some());
     let protocol = options.protocol.unwrap_or_else(|| format_ident!("{name}Protocol"));
     let (mut handlers, mut calls) = (TokenStream::new(), TokenStream::new());
     for method in &methods {
@@ -55,6 +56,7 @@ pub(crate) fn expand(options: TokenStream, mut block: ItemImpl) -> TokenStream {
             #hidden
             #process
             #handlers
+            #spawn
             impl libproc::Methods for #protocol {
                 type Client<'a, __From: 'a> = #client<'a, __From>;
                 fn client<'a, __From>(
@@ -191,7 +193,7 @@ fn call(method: &Method, messages: &Messages) -> TokenStream {
     let (Method { name, visibility, docs, .. }, reply) = (method, reply(method));
     if method.mistake.is_some() {
         let reply = messages::stand_in_reply(method, quote!(#reply));
-        let output = quote! { libproc::Call<libproc::__private::NotSent<#reply>> };
+        let output = quote! { libproc::Call<libproc::__private::NotSent<__From, #reply>> };
         return messages::stand_in(method, &output);
     }
     let parameters = messages::parameters(method.fields());
@@ -202,7 +204,12 @@ fn call(method: &Method, messages: &Messages) -> TokenStream {
         #(#docs)*
         #visibility fn #name(
             &self, #parameters
-        ) -> libproc::Call<impl libproc::__private::Dispatch<Reply = #reply> + use<'a, __From>> {
+        ) -> libproc::Call<
+            impl libproc::__private::Dispatch<
+                Reply = <__From as libproc::__private::Sends>::Reply<#reply>,
+                Error = <__From as libproc::__private::Sends>::Error,
+            > + use<'a, __From>,
+        > {
             self.0.call(#ty { #fields }, |#value| #unwrapped)
         }
     }

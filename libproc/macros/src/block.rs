@@ -26,6 +26,8 @@ pub(crate) struct Method {
     pub(crate) asyncness: Option<Span>,
     /// Position of `#[step]`.
     pub(crate) step: Option<Span>,
+    /// Its `#[spawn]` attributes.
+    pub(crate) spawn: Vec<Attribute>,
     pub(crate) parameters: Vec<Parameter>,
     pub(crate) output: Type,
     /// First mistake in its signature. It then has no message.
@@ -152,6 +154,7 @@ fn read_method(function: &mut ImplItemFn, own: &Type, contexts: &[&str]) -> Meth
         receiver: Receiver::None,
         asyncness: signature.asyncness.map(|keyword| keyword.span),
         step: take(&mut function.attrs, "step").first().map(|attribute| attribute.span()),
+        spawn: take(&mut function.attrs, "spawn"),
         parameters: Vec::new(),
         output: match &signature.output {
             ReturnType::Default => syn::parse_quote_spanned!(signature.ident.span()=> ()),

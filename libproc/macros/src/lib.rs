@@ -11,6 +11,7 @@ mod block;
 mod entity;
 mod messages;
 mod options;
+mod spawn;
 mod syntax;
 
 use proc_macro::TokenStream;

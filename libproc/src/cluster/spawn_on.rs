@@ -37,7 +37,8 @@ const ACCEPT_AGAIN: Duration = Duration::from_millis(1);
     message = "`{Self}` cannot be started by other nodes",
     label = "does not implement `Spawnable`",
     note = "`impl Spawnable for {Self}` names the kind, and creates the process from arguments that \
-            can be sent"
+            can be sent",
+    note = "with the crate `actors`, add `#[spawn]` to a constructor in its `#[actor]` block"
 )]
 pub trait Spawnable: Process + Send {
     /// Name of the process kind. Must be the same on all nodes.
@@ -46,6 +47,12 @@ pub trait Spawnable: Process + Send {
     type Args: Serialize + DeserializeOwned + Send + 'static;
     /// Creates the actor. A panic fails the spawn with [`SpawnOnError::Crashed`].
     fn from_args(args: Self::Args) -> Self;
+
+    /// Like `from_args`, but returns the error of a constructor with `#[spawn]`.
+    #[doc(hidden)]
+    fn __construct(args: Self::Args) -> Result<Self, String> {
+        Ok(Self::from_args(args))
+    }
 }
 
 /// Why a process could not be spawned on another node.

@@ -14,6 +14,10 @@ pub(super) fn check(
     options: &Options,
     errors: &mut Vec<Error>,
 ) -> (Vec<Method>, Vec<Method>) {
+    for attribute in functions.iter().flat_map(|function| &function.spawn) {
+        let text = "an entity starts with its first message: remove `#[spawn]`, or use `#[actor]`";
+        errors.push(Error::new(attribute.span(), text));
+    }
     let is_hook = |method: &Method| match method.name.to_string().as_str() {
         "apply" => options.event.is_some(),
         "started" | "reminded" => method.context().is_some_and(|it| syntax::is_named(it, "Scope")),
