@@ -1,6 +1,6 @@
 //! Interface of a program to its actors: spawn, find, ask and stop them.
 
-use std::net::SocketAddr;
+use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,23 +13,37 @@ use crate::directory::Directory;
 use crate::error::SpawnError;
 use crate::kinds::Kinds;
 use crate::losses::{self, Losses};
-use crate::overseer::{Addresses, Args, Overseer, Spawn};
-use crate::protocol::id_of;
+use crate::overseer::{Overseer, Spawn};
+use crate::remote::encode;
 use crate::team::Team;
 
-/// Maximum size of an actor's encoded arguments, in bytes.
-const ARGS_MAX: usize = 8 << 20;
-
 /// A handle to the actors of a program, wherever they run. Cheap to clone.
+///
+/// [`spawn_actor`](Directory::spawn_actor), [`spawn_team`](Directory::spawn_team) and [`at`](Directory::at) are methods
+/// of its [`Directory`], which actors have too. A function for both `main` and actors takes a `&Directory`.
 #[derive(Clone)]
 pub struct Cluster {
     pub(crate) node: Node,
     pub(crate) overseer: Local<Overseer>,
     pub(crate) directory: Directory,
-    pub(crate) kinds: Kinds,
+    pub(crate) kinds: Arc<Kinds>,
+}
+
+impl Deref for Cluster {
+    type Target = Directory;
+
+    fn deref(&self) -> &Directory {
+        &self.directory
+    }
 }
 
 impl Cluster {
+    pub(crate) fn new(node: Node, overseer: Local<Overseer>, kinds: Kinds) -> Cluster {
+        let kinds = Arc::new(kinds);
+        let directory = Directory::of(&node).owned_by(None, Some(kinds.clone()));
+        Cluster { node, overseer, directory, kinds }
+    }
+
     /// Returns a handle with which an actor reaches other actors of its program, also after their restarts. `node` is
     /// the node of its context.
     ///
@@ -124,22 +138,15 @@ impl Cluster {
         if !self.kinds.has(A::KIND) {
             return Err(SpawnError::UnknownKind(A::KIND.to_owned()));
         }
-        let anywhere = SocketAddr::from(([0; 4], 0));
-        Upid::new(id_of(A::KIND, u64::MAX), anywhere)
-            .map_err(|_| SpawnError::InvalidKind(A::KIND.to_owned()))?;
-        let args: Result<Vec<Args>, SpawnError> = args.into_iter().map(encode).collect();
         let spawn = Spawn {
-            kind: Arc::from(A::KIND),
+            kind: A::KIND.to_owned(),
             need: need.clone(),
             constraints: constraints.to_vec(),
-            args: args?,
+            args: args.into_iter().map(encode).collect::<Result<_, _>>()?,
             is_team,
+            parent: None,
         };
-        let (spawned, places) = oneshot::channel();
-        self.overseer.run(move |overseer, ctx| overseer.spawn(spawn, spawned, ctx));
-        let Addresses { first, addresses } = places.await.map_err(|_| SpawnError::Ending)??;
-        let places = (first..).zip(addresses);
-        Ok(places.map(|(number, at)| pid(A::KIND, number, at)).collect())
+        self.directory.start(spawn).await
     }
 
     /// Returns the current address of an actor, given any earlier address. Waits while the actor is
@@ -253,14 +260,9 @@ impl Cluster {
         losses
     }
 
-    /// Stops an actor permanently. Messages in its queue are dropped.
+    /// Stops an actor permanently, and then its children. Messages in its queue are dropped.
     pub fn stop<P>(&self, pid: &Pid<P>) {
-        let upid = pid.upid().clone();
-        self.overseer.run(move |overseer, ctx| {
-            if let Some(actor) = overseer.actor_at(&upid) {
-                overseer.stop(actor, ctx);
-            }
-        });
+        self.directory.stop(pid);
     }
 
     /// Sets the minimum number of hosts, which are kept even if they are idle.
@@ -286,19 +288,4 @@ impl Cluster {
     pub async fn look(&self) -> Result<crate::fleet::ProgramView, SpawnError> {
         self.stats().await
     }
-}
-
-fn encode<T: serde::Serialize>(args: T) -> Result<Args, SpawnError> {
-    let bytes = rmp_serde::to_vec_named(&args);
-    let bytes = bytes.map_err(|error| SpawnError::BadArgs(error.to_string()))?;
-    if bytes.len() > ARGS_MAX {
-        let why = format!("they have {} bytes, and the limit is {ARGS_MAX}", bytes.len());
-        return Err(SpawnError::BadArgs(why));
-    }
-    Ok(bytes.into())
-}
-
-fn pid<P>(kind: &str, number: u64, address: SocketAddr) -> Pid<P> {
-    let upid = Upid::new(id_of(kind, number), address);
-    Pid::assume(upid.expect("the kind was validated before the spawn"))
 }

@@ -1,9 +1,12 @@
 //! Sends messages to actors at their current address, from the program and from its hosts.
 
+mod calls;
 mod many;
+mod spawning;
 
 use std::future::{Future, ready};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use libproc::__private::{Request, Tags};
@@ -12,7 +15,9 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::error::SpawnError;
+use crate::fleet::Parent;
 use crate::host::Host;
+use crate::kinds::Kinds;
 use crate::overseer::Overseer;
 use crate::protocol::{HOST, Location, OVERSEER};
 
@@ -28,12 +33,16 @@ const DROPPED_MAX: u32 = 3;
 
 type Boxed<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
-/// Reaches the actors of a program by any of their earlier addresses: see [`Cluster::of`](crate::Cluster::of). Cheap to
-/// clone.
+/// Spawns the actors of a program, and reaches them by any of their earlier addresses. An actor gets it from
+/// [`cx.cluster()`](crate::ContextExt::cluster), and a [`Cluster`](crate::Cluster) dereferences to it. Cheap to clone.
 #[derive(Clone)]
 pub struct Directory {
     node: Node,
     source: Source,
+    /// The actor whose children this handle spawns. `None`: it does not belong to an actor.
+    parent: Option<Parent>,
+    /// `None`: the handle belongs neither to `main` nor to a spawned actor, and cannot spawn.
+    kinds: Option<Arc<Kinds>>,
 }
 
 /// The local process that resolves the addresses of actors.
@@ -67,7 +76,12 @@ impl Directory {
         let host = || node.local::<Host>(&Pid::assume(upid(HOST)?));
         let source = program.map(Source::Program);
         let source = source.or_else(|| host().map(Source::Host));
-        Directory { node: node.clone(), source: source.unwrap_or(Source::Missing) }
+        Directory {
+            node: node.clone(),
+            source: source.unwrap_or(Source::Missing),
+            parent: None,
+            kinds: None,
+        }
     }
 
     /// Returns the current address of an actor: see [`Cluster::find`](crate::Cluster::find).

@@ -8,9 +8,9 @@ use crate::cluster::Cluster;
 /// Reach the entities of the deployed program. Inside an actor, use [`Entities::of`] and [`Single::of`] with the node
 /// of its context.
 impl Cluster {
-    /// Returns a client for the methods of the program's entities. Keep it: it remembers where they run.
+    /// Returns a client for the methods of the program's entities.
     pub fn client(&self) -> durable::Client {
-        durable::hosting::client_of(&self.node, &self.kinds.entities)
+        self.directory.client()
     }
 
     /// Returns the entities of the type `A`.

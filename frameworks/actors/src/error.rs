@@ -5,11 +5,11 @@ pub use durable::hosting::{Error, Result};
 use crate::fleet::{End, Impossible};
 
 /// The reason why actors were not started, or have ended.
-#[derive(Debug, Clone, PartialEq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, serde::Serialize, serde::Deserialize, thiserror::Error)]
 #[non_exhaustive]
 pub enum SpawnError {
-    /// The kind was not registered with [`Program::kind`](crate::Program::kind).
-    #[error("unknown kind `{0}`: register it with Program::kind")]
+    /// The kind was not registered with [`actor`](crate::AppExt::actor) or [`Program::kind`](crate::Program::kind).
+    #[error("unknown kind `{0}`: register it with App::actor or Program::kind")]
     UnknownKind(String),
     /// The name of the kind is not valid in a process id.
     #[error("invalid kind `{0}`: it must be valid in the id of an actor")]
@@ -37,6 +37,14 @@ pub enum SpawnError {
         "this node does not belong to a running program: pass the node of an actor to Cluster::of"
     )]
     NoProgram,
+    /// An amount or a constraint of a [`Remote`](crate::Remote) is invalid, or those of a team's members differ.
+    #[error("invalid resources or constraints: {0}")]
+    InvalidNeeds(String),
+    /// The handle belongs neither to `main` nor to a spawned actor, or that actor has ended or restarted.
+    #[error(
+        "this handle cannot spawn: use that of `main`, or `cx.cluster()` of a running spawned actor"
+    )]
+    NoParent,
 }
 
 /// Describes how an actor ended.

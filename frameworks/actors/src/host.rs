@@ -1,5 +1,6 @@
 //! A host runs actors of a program as long as it is connected to it.
 
+mod children;
 #[cfg(test)]
 mod tests;
 

@@ -1,10 +1,13 @@
 //! The actor types of a program. Every host registers them, and starts actors by the name of their
 //! kind.
 
+use std::any::TypeId;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::OnceLock;
 
-use durable::hosting::EntityKinds;
+use durable::Client;
+use durable::hosting::{EntityKinds, Error, Result, client_of};
 use libproc::{Node, SpawnOnError, Spawnable, Upid};
 
 /// The kinds of a program.
@@ -12,18 +15,21 @@ use libproc::{Node, SpawnOnError, Spawnable, Upid};
 pub(crate) struct Kinds {
     actors: BTreeMap<&'static str, Kind>,
     pub(crate) entities: EntityKinds,
+    /// The client of the entities, for the node that uses this copy.
+    pub(crate) client: OnceLock<Client>,
 }
 
 #[derive(Clone, Copy)]
 struct Kind {
+    of: TypeId,
     offer: fn(&Node),
-    spawn: fn(&Node, &str, &[u8], usize) -> Result<Upid, SpawnOnError>,
+    spawn: fn(&Node, &str, &[u8], usize) -> Result<Upid>,
 }
 
 impl Kinds {
     pub(crate) fn add<A: Spawnable>(&mut self) {
         let (offer, spawn) = (Node::offer::<A>, spawn::<A>);
-        self.actors.insert(A::KIND, Kind { offer, spawn });
+        self.actors.insert(A::KIND, Kind { of: TypeId::of::<A>(), offer, spawn });
     }
 
     pub(crate) fn has_actors(&self) -> bool {
@@ -32,6 +38,14 @@ impl Kinds {
 
     pub(crate) fn has(&self, kind: &str) -> bool {
         self.actors.contains_key(kind)
+    }
+
+    pub(crate) fn has_type<A: Spawnable>(&self) -> bool {
+        self.actors.get(A::KIND).is_some_and(|kind| kind.of == TypeId::of::<A>())
+    }
+
+    pub(crate) fn client(&self, node: &Node) -> Client {
+        self.client.get_or_init(|| client_of(node, &self.entities)).clone()
     }
 
     /// Registers all kinds on a node, so that the program and actors on other nodes can start them
@@ -48,24 +62,20 @@ impl Kinds {
         id: &str,
         args: &[u8],
         thread: usize,
-    ) -> Result<Upid, SpawnOnError> {
+    ) -> Result<Upid> {
         let unknown = || SpawnOnError::UnknownKind(kind.to_owned());
         (self.actors.get(kind).ok_or_else(unknown)?.spawn)(node, id, args, thread)
     }
 }
 
-fn spawn<A: Spawnable>(
-    node: &Node,
-    id: &str,
-    args: &[u8],
-    thread: usize,
-) -> Result<Upid, SpawnOnError> {
+fn spawn<A: Spawnable>(node: &Node, id: &str, args: &[u8], thread: usize) -> Result<Upid> {
     let invalid = |_| SpawnOnError::BadArgs(A::KIND.to_owned());
     let args: A::Args = libproc::decode(args).map_err(invalid)?;
-    let actor = catch_unwind(AssertUnwindSafe(|| A::from_args(args))).map_err(|panic| {
+    let actor = catch_unwind(AssertUnwindSafe(|| A::__construct(args))).map_err(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);
         let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
         SpawnOnError::Crashed(text.unwrap_or("no message").to_owned())
     })?;
-    Ok(node.spawn_pinned(id, thread, || actor)?.upid().clone())
+    let actor = actor.map_err(Error::new)?;
+    Ok(node.spawn_pinned(id, thread, || actor).map_err(SpawnOnError::from)?.upid().clone())
 }

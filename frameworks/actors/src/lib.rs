@@ -5,38 +5,28 @@
 //! also started on agents of the cluster, as a *host* for its actors:
 //!
 //! ```no_run
-//! use actors::prelude::*;
+//! use actors::app::*;
 //!
-//! protocol! {
-//!     /// Messages of a squarer.
-//!     pub protocol Squaring { message Square { number: u64 } -> u64; }
-//! }
+//! struct Scaler(u64);
 //!
-//! struct Squarer;
-//! impl Actor for Squarer { type Context = Context<Self>; }
-//! impl Process for Squarer { type Protocol = Squaring; }
-//! impl Spawnable for Squarer {
-//!     const KIND: &'static str = "squarer";
-//!     type Args = ();
-//!     fn from_args((): ()) -> Squarer { Squarer }
-//! }
-//! impl Handler<Square> for Squarer {
-//!     type Result = u64;
-//!     fn handle(&mut self, Square { number }: Square, _: &mut Context<Self>) -> u64 { number * number }
+//! #[actor]
+//! impl Scaler {
+//!     #[spawn(cpus = 0.5)]
+//!     fn new(factor: u64) -> Self { Scaler(factor) }
+//!     pub fn scale(&self, number: u64) -> u64 { self.0 * number }
 //! }
 //!
 //! fn main() -> actors::Result {
-//!     Program::new("squares").kind::<Squarer>().run(async |cluster| {
-//!         let need = Resources::new().cpus(0.1);
-//!         let squarer = cluster.spawn::<Squarer>(&need, &[], ()).await?;
-//!         println!("{squarer} says {}", cluster.ask(&squarer, Square { number: 7 }).await?);
+//!     App::new("scale").actor::<Scaler>().run(async |cluster| {
+//!         let scaler = cluster.spawn_actor(Scaler::remote(6)).await?;
+//!         println!("{}", cluster.at(&scaler).scale(7).await?);
 //!         Ok(())
 //!     })
 //! }
 //! ```
 //!
-//! Actors end with `main`. *Entities* keep their state: see the crate [`durable`]. `Program::from(app)` gives such a
-//! program a `main` with actors.
+//! Without a cluster, this program runs in one process. Actors end with `main`. *Entities* keep their state, and can be
+//! part of the same `App`: see the crate [`durable`].
 //!
 //! The module `fleet` makes all decisions and does no I/O. `README.md` is the user's guide.
 
@@ -47,8 +37,15 @@
 #[doc = include_str!("../README.md")]
 pub struct Manual;
 
+#[cfg(test)]
+#[allow(unused_extern_crates, reason = "`#[spawn]` names this crate, also in its tests")]
+extern crate self as actors;
+
+#[doc(hidden)]
+pub mod __private;
 mod builds;
 mod cluster;
+mod context;
 #[doc(hidden)]
 pub mod deployment;
 mod directory;
@@ -67,6 +64,7 @@ mod overseer;
 mod program;
 #[doc(hidden)]
 pub mod protocol;
+mod remote;
 mod scheduler;
 mod sending;
 mod team;
@@ -74,16 +72,33 @@ mod trust;
 mod worker;
 
 pub use cluster::Cluster;
+pub use context::ContextExt;
 pub use directory::Directory;
 pub use error::{Error, Result, SpawnError};
 pub use fleet::{Limits, Loss};
 pub use losses::Losses;
-pub use program::{Program, is_host};
+pub use program::{AppExt, Program, is_host};
+pub use remote::Remote;
 pub use team::Team;
 /// The crates below this one, so that a program needs no other dependency.
 pub use {delivery, durable, entities, libproc, state};
 
-/// Commonly used items, for `use actors::prelude::*`.
+/// The imports of a program with `#[actor]` and `#[entity]`, for `use actors::app::*`.
+pub mod app {
+    pub use ::durable::prelude::*;
+    pub use ::libproc::prelude::ActorContext as _;
+    pub use ::libproc::{Answer, AskError, AsyncContext, Context, Later, Pid, Spawnable, actor};
+    pub use types::Resources;
+
+    pub use crate::{
+        AppExt as _, Cluster, ContextExt as _, Directory, Program, Remote, SpawnError, Team,
+    };
+    // The code of the attributes names these crates.
+    #[doc(hidden)]
+    pub use crate::{durable, libproc};
+}
+
+/// The imports of a program with `process!` and `entity!`, for `use actors::prelude::*`.
 pub mod prelude {
     pub use entities::{Entities, Entity, EntityError, Scope, Single, entity};
     pub use libproc::prelude::*;

@@ -2,6 +2,7 @@
 //! code.
 
 mod actions;
+mod children;
 mod moves;
 mod stalled_teams;
 mod waiting;
@@ -28,7 +29,7 @@ use crate::protocol::{Excuse, Find, Hosting, Join, Leave, Location, Overseeing, 
 use crate::scheduler::Scheduler;
 use waiting::Waiting;
 
-pub(crate) use waiting::{Addresses, Found, Spawn, tell};
+pub(crate) use waiting::{Addresses, Found, Spawn, Spawned, tell};
 
 /// Interval at which the fleet checks for due actions.
 const TICK: Duration = Duration::from_millis(100);
@@ -41,11 +42,13 @@ const LOOK: Duration = Duration::from_secs(1);
 pub(crate) struct Overseer {
     fleet: Fleet,
     began: Instant,
-    launcher: Launcher,
+    /// `None`: the only host is in this process.
+    launcher: Option<Launcher>,
     builds: BuildCheck,
     /// The reason why the last host that has registered was rejected. `None`: it was accepted.
     rejection: Option<String>,
-    scheduler: Remote<Scheduler>,
+    /// `None`: the program runs without a cluster.
+    scheduler: Option<Remote<Scheduler>>,
     /// The requests last sent to the scheduler.
     requests: Vec<TaskRequest>,
     hosts: BTreeMap<HostNumber, Pid<Hosting>>,
@@ -63,9 +66,9 @@ impl Overseer {
     /// Creates an overseer for a fleet. `ready` receives its local address.
     pub(crate) fn new(
         fleet: Fleet,
-        launcher: Launcher,
+        launcher: Option<Launcher>,
         builds: BuildCheck,
-        scheduler: Remote<Scheduler>,
+        scheduler: Option<Remote<Scheduler>>,
         ready: oneshot::Sender<Local<Overseer>>,
     ) -> Overseer {
         Overseer {

@@ -1,5 +1,7 @@
 //! A program with actors. Its user starts it once, and agents start it again as hosts.
 
+mod in_process;
+
 use std::env;
 use std::future::{Future, pending};
 use std::net::{IpAddr, SocketAddr};
@@ -11,6 +13,7 @@ use durable::App;
 use durable::hosting::{STORE_VARIABLE, run_host, run_on_database};
 use entities::Entity;
 use libproc::{Node, Pid, SecurityError, Spawnable, Upid};
+use sdk::no_cluster::finds_no_cluster;
 use sdk::programs::{KEY_VARIABLE, ProgramKey};
 use sdk::{Options, Task};
 use serde::{Deserialize, Serialize};
@@ -19,7 +22,6 @@ use types::{FrameworkInfo, Resources, Role, TaskInfo};
 
 use crate::builds::{Build, BuildCheck};
 use crate::cluster::Cluster;
-use crate::directory::Directory;
 use crate::error::{Error, Result};
 use crate::fleet::{Fleet, HostNumber, Limits};
 use crate::host::{Host, Quit};
@@ -74,6 +76,8 @@ pub struct Program {
     command: Option<Vec<String>>,
     own_words: Vec<String>,
     fetch: Option<String>,
+    /// False if it runs in this process when there is no master.
+    needs_cluster: bool,
 }
 
 /// Instructions of the program for a host.
@@ -102,8 +106,24 @@ impl From<App> for Program {
     }
 }
 
+/// Adds [`actor`](AppExt::actor) to an [`App`].
+pub trait AppExt {
+    /// Registers a type of actors that `main` and other actors can spawn. Add routes before it.
+    ///
+    /// The program runs in this process, unless a master is named by `--master`, the environment or
+    /// [`Program::options`], or listens on this machine.
+    #[must_use]
+    fn actor<A: Spawnable>(self) -> Program;
+}
+
+impl AppExt for App {
+    fn actor<A: Spawnable>(self) -> Program {
+        Program { needs_cluster: false, ..Program::from(self) }.actor::<A>()
+    }
+}
+
 impl Program {
-    /// Creates a program. The cluster shows this name.
+    /// Creates a program that needs a cluster, which shows this name.
     pub fn new(name: impl Into<String>) -> Program {
         let mut info = FrameworkInfo::new(name);
         info.failover_timeout = FAILOVER;
@@ -120,10 +140,32 @@ impl Program {
             command: None,
             own_words: own_words(),
             fetch: None,
+            needs_cluster: true,
         }
     }
 
-    /// Registers a type of actor.
+    /// Registers a type of actors.
+    ///
+    /// # Panics
+    /// If another type has the same name of its kind.
+    #[must_use]
+    #[track_caller]
+    pub fn actor<A: Spawnable>(self) -> Program {
+        assert!(
+            !self.kinds.has(A::KIND) || self.kinds.has_type::<A>(),
+            "two types of actors have the kind `{}`: give one another with `#[spawn(kind = \"…\")]`",
+            A::KIND
+        );
+        self.kind::<A>()
+    }
+
+    /// Adds a value for the methods and steps of entities: see [`App::with`].
+    #[must_use]
+    pub fn with<T: Send + Sync + 'static>(self, value: T) -> Program {
+        Program { app: self.app.with(value), ..self }
+    }
+
+    /// Like [`actor`](Program::actor), but replaces a type with the same name of its kind.
     #[must_use]
     pub fn kind<A: Spawnable>(mut self) -> Program {
         self.kinds.add::<A>();
@@ -131,7 +173,7 @@ impl Program {
     }
 
     /// Registers a type of entities. They run on the hosts that `tepui actors deploy` starts, and keep their state. A
-    /// program with entities must be deployed before it is [run](Program::run).
+    /// program with entities must be deployed before it is [run](Program::run) on a cluster.
     #[must_use]
     pub fn entity<A: Entity>(mut self) -> Program {
         self.kinds.entities.add::<A>(None);
@@ -215,7 +257,8 @@ impl Program {
     ///
     /// # Errors
     /// Returns errors of `main`, and fails if there is no master or the connection to it is lost
-    /// permanently. A program with entities fails before `main` if it is not deployed.
+    /// permanently. A program with entities fails before `main` if it is not deployed. A program from
+    /// [`App::actor`](AppExt::actor) that runs in this process needs neither.
     pub fn run(self, main: impl AsyncFnOnce(Cluster) -> Result) -> Result {
         match env::var(VARIABLE) {
             Ok(_) if is_deployed() => run_host(self.app.with_kinds(self.kinds.entities)),
@@ -242,6 +285,11 @@ impl Program {
             })?;
             let _ = libproc::blocking(|| host.join().is_ok()).await;
             exit(PANICKED)
+        }
+        if let Ok(config) = env::var(VARIABLE) {
+            let host = std::thread::Builder::new().stack_size(STACK);
+            let host = host.spawn(move || self.host(&config))?;
+            return libproc::blocking(|| host.join()).await.unwrap_or_else(|_| exit(PANICKED));
         }
         let (begin, begun) = oneshot::channel();
         let (finish, finished) = oneshot::channel::<Result>();
@@ -271,6 +319,9 @@ impl Program {
 
     /// Runs the scheduler and the overseer until `main` returns.
     async fn supervise(mut self, main: impl AsyncFnOnce(Cluster) -> Result) -> Result {
+        if !self.needs_cluster && self.options.is_none() && finds_no_cluster().await {
+            return Box::pin(self.run_in_process(env::args_os().skip(1).collect(), main)).await;
+        }
         let options = self.options.clone().unwrap_or_else(Options::from_env);
         let (options, info) = options.for_user(self.info.clone()).await?;
         self.info = info;
@@ -348,15 +399,18 @@ impl Program {
         };
         let launcher = Launcher { source: source.clone(), silence: self.silence, trust };
         let (ready, overseer) = oneshot::channel();
-        let process = Overseer::new(Fleet::new(limits), launcher, builds, scheduler.clone(), ready);
+        let process = Overseer::new(
+            Fleet::new(limits),
+            Some(launcher),
+            builds,
+            Some(scheduler.clone()),
+            ready,
+        );
         node.spawn(OVERSEER, process);
         let overseer = overseer.await?;
         let local = overseer.clone();
         scheduler.ask(move |scheduler, _| scheduler.serve(local, &source)).await;
-        let kinds = self.kinds.clone();
-        let cluster =
-            Cluster { directory: Directory::of(&node), node, overseer: overseer.clone(), kinds };
-        Ok((cluster, overseer))
+        Ok((Cluster::new(node, overseer.clone(), self.kinds.clone()), overseer))
     }
 
     /// Starts the node of a run. If the program has entities, the node joins its deployment.

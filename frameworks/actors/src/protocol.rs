@@ -7,7 +7,9 @@ use libproc::{ExitReason, Pid, Upid, protocol};
 use serde::{Deserialize, Serialize};
 
 use crate::builds::Build;
+use crate::error::SpawnError;
 use crate::fleet::{ActorNumber, ActorView, End, HostNumber, ProgramView};
+use crate::overseer::{Addresses, Spawn};
 
 /// Id of the process that answers operators, on the scheduler's node.
 pub const ACTORS: &str = "actors";
@@ -48,6 +50,10 @@ protocol! {
         message Find { upid: Upid } -> Result<Location, Option<End>>;
         /// Reports that a request has made an actor panic, which does not count as its failure.
         message Excuse { upid: Upid };
+        /// Starts children of an actor, and returns their addresses once they are running.
+        message SpawnChildren { spawn: Spawn } -> Result<Addresses, SpawnError>;
+        /// Stops an actor permanently.
+        message StopActor { upid: Upid } -> ();
     }
 }
 
@@ -90,6 +96,9 @@ pub(crate) struct Recipe {
     pub(crate) kind: String,
     #[serde(with = "serde_bytes")]
     pub(crate) args: Vec<u8>,
+    /// Number of its restarts so far.
+    #[serde(default)]
+    pub(crate) restarts: u64,
 }
 
 /// Returns the process id of an actor, which is the same on every host.

@@ -9,7 +9,7 @@ use libproc::{Accepts, Pid, Wire};
 use crate::directory::Directory;
 use crate::error::SpawnError;
 
-/// Actors of one kind that were started together by [`Cluster::team`](crate::Cluster::team). Cheap to clone.
+/// Actors of one kind that were started together by [`spawn_team`](Directory::spawn_team). Cheap to clone.
 ///
 /// A message to a team crosses the network once per host. Dropping a team does not stop its members: use
 /// [`Cluster::stop`](crate::Cluster::stop) for each of its [`pids`](Team::pids).
@@ -17,7 +17,7 @@ use crate::error::SpawnError;
 /// In an `async` handler, a message fails with [`Deadlock`](libproc::AskError::Deadlock) if a member waits for that
 /// handler.
 pub struct Team<P> {
-    directory: Directory,
+    pub(crate) directory: Directory,
     pids: Arc<[Pid<P>]>,
 }
 

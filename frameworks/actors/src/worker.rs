@@ -4,11 +4,13 @@
 //! that blocks delays the actors of its thread, but not the heartbeats of the host.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use libproc::prelude::*;
 use libproc::{Local, SpawnError};
 
-use crate::fleet::ActorNumber;
+use crate::context;
+use crate::fleet::{ActorNumber, Parent};
 use crate::host::Host;
 use crate::kinds::Kinds;
 use crate::protocol::{Recipe, id_of};
@@ -21,7 +23,7 @@ protocol! {
 /// Creates actors on its own thread, and reports their starts and ends to the host.
 pub(crate) struct Worker {
     thread: usize,
-    kinds: Kinds,
+    kinds: Arc<Kinds>,
     host: Local<Host>,
     actors: BTreeMap<Upid, ActorNumber>,
     addresses: BTreeMap<ActorNumber, Upid>,
@@ -37,7 +39,7 @@ impl Worker {
     ) -> Result<Local<Worker>, SpawnError> {
         let make = move || Worker {
             thread,
-            kinds,
+            kinds: Arc::new(kinds),
             host,
             actors: BTreeMap::new(),
             addresses: BTreeMap::new(),
@@ -49,12 +51,13 @@ impl Worker {
     /// Starts actors, and reports the results to the host.
     pub(crate) fn start(&mut self, actors: Vec<Recipe>, ctx: &mut Context<Self>) {
         let mut results = Vec::with_capacity(actors.len());
-        for Recipe { number, kind, args } in actors {
+        for Recipe { number, kind, args, restarts } in actors {
             let id = id_of(&kind, number);
             match self.kinds.spawn(ctx.node(), &kind, &id, &args, self.thread) {
                 Ok(upid) => {
                     // The first turn of the actor follows on this thread, so its exit cannot be missed.
                     ctx.link(&upid);
+                    context::register(&upid, Parent { actor: number, restarts }, &self.kinds);
                     self.actors.insert(upid.clone(), number);
                     self.addresses.insert(number, upid);
                     results.push((number, None));
@@ -84,6 +87,7 @@ impl Handler<Exited> for Worker {
     type Result = ();
     fn handle(&mut self, Exited { upid, reason }: Exited, _: &mut Context<Self>) {
         if let Some(number) = self.actors.remove(&upid) {
+            context::forget(&upid);
             self.addresses.remove(&number);
             self.host.run(move |host, ctx| host.actor_ended(number, reason, ctx));
         }

@@ -188,4 +188,38 @@ fn printed_programs_compile_outside_the_repository() {
         }
     }
     assert!(count >= 13 && tests >= 2, "only {count} programs and {tests} tests were found");
+    check_mistakes_with_spawn(&files["actors"], scratch.path());
+}
+
+/// Checks that each mistake causes one error, at its line, although the actor is also registered and spawned.
+fn check_mistakes_with_spawn(actors: &Path, scratch: &Path) {
+    let mistakes = [
+        ("#[spawn(cpu = 1)] fn new(n: u8) -> Self", "unknown option"),
+        ("#[spawn(mem = 512)] fn new(n: u8) -> Self", "such as `mem = \"2GB\"`"),
+        ("#[spawn] async fn new(n: u8) -> Self", "a constructor cannot wait"),
+        ("#[spawn] fn new(n: &str) -> Self", "cannot borrow"),
+        ("#[spawn] fn new(n: u8) -> Option<Self>", "returns `Self`, or a `Result"),
+        ("#[spawn] fn add(&self, n: u8)", "belongs on a constructor"),
+        ("#[spawn] #[spawn] fn new(n: u8) -> Self", "has one `#[spawn]`"),
+    ];
+    for (signature, expected) in mistakes {
+        let source = format!(
+            "use actors::app::*; struct A; #[actor] impl A {{
+                {signature} {{ loop {{}} }}
+            }}
+            fn main() {{ (App::new(\"a\").actor::<A>(), A::remote(1).cpus(2)); }}"
+        );
+        std::fs::write(scratch.join("mistake.rs"), source).expect("a program");
+        let compiled = rustc()
+            .args(["--edition=2024", "--emit=metadata", "--error-format=short", "-Awarnings"])
+            .arg(format!("-Ldependency={}", built().display()))
+            .arg(format!("--extern=actors={}", actors.display()))
+            .arg("mistake.rs")
+            .current_dir(scratch)
+            .output()
+            .expect("the compiler starts");
+        let errors = String::from_utf8_lossy(&compiled.stderr);
+        let is_one = errors.starts_with("mistake.rs:2:") && errors.contains("due to 1 previous");
+        assert!(is_one && errors.contains(expected), "{signature}: {errors}");
+    }
 }

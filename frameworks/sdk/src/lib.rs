@@ -142,6 +142,8 @@ mod master_client;
 mod master_connection;
 mod member;
 mod needed_uploads;
+#[doc(hidden)]
+pub mod no_cluster;
 mod order;
 pub mod placement;
 mod pool;

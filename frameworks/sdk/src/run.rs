@@ -29,7 +29,7 @@ const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// have to elect a leader.
 const SUBSCRIBE_TIMEOUT_OF_LIST: Duration = Duration::from_secs(20);
 /// Environment variables with the address of the master. The first one that is set counts.
-const MASTER_VARIABLES: [&str; 2] = ["TEPUI_MASTER", "MESOS_MASTER"];
+pub(crate) const MASTER_VARIABLES: [&str; 2] = ["TEPUI_MASTER", "MESOS_MASTER"];
 
 /// Runs a framework on this thread until it ends.
 ///

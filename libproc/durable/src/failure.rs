@@ -9,6 +9,7 @@ use entities::{EntityError, NotStarted};
 use hyper::StatusCode;
 use hyper::header::{self, HeaderValue};
 use libproc::AskError;
+use libproc::text::Chain;
 use serde::{Deserialize, Serialize};
 
 /// The result of a call, of a method that can fail, and of `main`.
@@ -156,6 +157,18 @@ impl std::error::Error for Failure {}
 impl From<std::io::Error> for Failure {
     fn from(error: std::io::Error) -> Failure {
         Failure::internal(error.to_string())
+    }
+}
+
+impl From<AskError> for Failure {
+    fn from(error: AskError) -> Failure {
+        Failure::internal(Chain(&error).to_string())
+    }
+}
+
+impl From<EntityError> for Failure {
+    fn from(error: EntityError) -> Failure {
+        Failure::internal(Chain(&error).to_string())
     }
 }
 

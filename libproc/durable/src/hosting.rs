@@ -5,7 +5,9 @@ pub use crate::client::client_of;
 pub use crate::entity_kinds::EntityKinds;
 pub use crate::error::{Error, Result};
 pub use crate::inspector::inspect_store;
-pub use crate::local::{STORE_VARIABLE, run_on_database};
+pub use crate::local::{
+    OwnEntities, STORE_VARIABLE, host_beside_main, private_node, run_on_database,
+};
 pub use crate::member::{Access, Instance, JOIN, KEY_VARIABLE, Protection, Settings};
 pub use crate::peers::{Credentials, Peers};
 pub use crate::resident::run as run_host;

@@ -1,6 +1,7 @@
 //! Runs a program without masters: one process with its data in a file, or several with their data in PostgreSQL.
 
 mod admin;
+mod beside_main;
 mod options;
 mod waiting;
 
@@ -27,6 +28,7 @@ use crate::resident::{Check, Resident};
 use crate::tokens::Tokens;
 use options::{Action, Options, Place};
 
+pub use beside_main::{OwnEntities, host_beside_main};
 pub use options::STORE_VARIABLE;
 
 /// Runs a program that has a `main` of its own as a host with the database in [`STORE_VARIABLE`], until it receives
@@ -44,8 +46,11 @@ pub fn run_on_database(app: App) -> Result {
     run(app, std::env::args_os().skip(1).filter(is_own))
 }
 
+fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.trim().is_empty())
+}
+
 pub(crate) fn run(app: App, arguments: impl Iterator<Item = OsString>) -> Result {
-    let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.trim().is_empty());
     let options = Options::parse(&app.name, arguments, variable).map_err(Error::new)?;
     app.kinds.check()?;
     log::install();
@@ -67,7 +72,10 @@ pub(crate) fn run(app: App, arguments: impl Iterator<Item = OsString>) -> Result
 }
 
 /// Starts a node that no other process can use: the HTTP port is the only way in.
-pub(crate) async fn private_node(builder: NodeBuilder) -> Result<Node> {
+///
+/// # Errors
+/// If it cannot listen on the loopback address.
+pub async fn private_node(builder: NodeBuilder) -> Result<Node> {
     let mut secret = [0; 32];
     getrandom::fill(&mut secret).map_err(|error| Error::new(error.to_string()))?;
     let builder =
@@ -113,15 +121,19 @@ async fn serve(app: App, options: &Options) -> Result {
         }
         place => {
             let (node, store) = open(&app, builder, place).await?;
-            let check = if options.force { Check::Skipped } else { Check::Alone };
-            let (store, tokens) =
-                (store.memory(options.memory), Tokens::Fixed(options.token.clone()));
-            (Resident::new(app, node, store, tokens, check), place.to_string())
+            (alone(app, node, store, options), place.to_string())
         }
     };
     let ready = format!("{name} serves {url}, with its data in {place}\nits page is {url}{PAGE}");
     let names = OwnNames { port: port.address()?.port(), allowed: options.host_names.clone() };
     host.reached_as(names).serve(workers, port, stop, || println!("{ready}")).await
+}
+
+/// Returns the only host of a store.
+fn alone(app: App, node: Node, store: Store, options: &Options) -> Resident {
+    let check = if options.force { Check::Skipped } else { Check::Alone };
+    let (store, tokens) = (store.memory(options.memory), Tokens::Fixed(options.token.clone()));
+    Resident::new(app, node, store, tokens, check)
 }
 
 /// Returns the SHA-256 of this executable.

@@ -165,6 +165,10 @@ impl Resident {
         Resident { served, client, routes, check, database: None, credentials: None, peers: None }
     }
 
+    pub(crate) fn client(&self) -> Client {
+        self.client.clone()
+    }
+
     /// Makes this one of several hosts that have only a database in common.
     pub(crate) fn without_masters(
         mut self,

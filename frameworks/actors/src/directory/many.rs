@@ -1,6 +1,8 @@
 //! Sends one message to many actors. The first attempt crosses the network once per host. Further ones are made for
 //! each actor alone, while the others work, because they may wait for it.
 
+use std::sync::{Mutex, PoisonError};
+
 use futures_util::TryStreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use libproc::{Accepts, AskError, Pid, Wire};
@@ -22,7 +24,8 @@ impl Directory {
     {
         let pids = self.first_addresses(pids, Lookup::Cached).await?;
         let (sent, answers) = (Instant::now(), self.node.ask_many(&pids, &message));
-        let message = &message;
+        // The lock makes this future `Send` for a message that is not `Sync`.
+        let message = &Mutex::new(message);
         let mut asks = Vec::with_capacity(pids.len());
         for (pid, answer) in pids.iter().zip(answers) {
             asks.push(async move {
@@ -32,9 +35,9 @@ impl Directory {
                         self.successor(pid.upid().clone(), sent).await?;
                     }
                     Err(error) if has_ended(&error, &mut 0) => pause(&mut { AGAIN }).await,
-                    Err(error) => return Err(self.failed(pid.upid(), message, error)),
+                    Err(error) => return Err(self.failed(pid.upid(), &copy(message), error)),
                 }
-                self.ask(pid, message.clone()).await
+                self.ask(pid, copy(message)).await
             });
         }
         all_or_first_error(asks).await
@@ -87,6 +90,10 @@ impl Directory {
         let upids = all_or_first_error(lookups).await?;
         Ok(upids.into_iter().map(Pid::assume).collect())
     }
+}
+
+fn copy<M: Clone>(message: &Mutex<M>) -> M {
+    message.lock().unwrap_or_else(PoisonError::into_inner).clone()
 }
 
 /// Awaits all futures at the same time, and returns their results in order. Unlike `try_join_all`, returns an error at

@@ -166,7 +166,10 @@ impl Fleet {
         let team = is_team.then(|| first..first + args.len() as u64);
         self.check(need, constraints, team.as_ref())?;
         if !args.is_empty() {
-            let class = self.class((kind, need, constraints), team);
+            let class = match self.uniform_need.clone() {
+                Some(need) => self.class((kind, &need, &[]), team),
+                None => self.class((kind, need, constraints), team),
+            };
             for args in args {
                 self.take_in(class, args, now);
             }
@@ -284,6 +287,10 @@ impl Fleet {
                     actor.state = State::Runs(host);
                     (actor.since, actor.has_run) = (now, true);
                     self.outputs.push(Output::Runs(number, host));
+                    // A busy host may have received the first request to stop it before that to start it.
+                    if actor.unwanted && self.families.is_child(number) {
+                        self.outputs.push(Output::Stop(host, number));
+                    }
                 }
                 Some(why) => self.end(number, Some(why), now),
             }
@@ -320,11 +327,15 @@ impl Fleet {
     /// Stops an actor permanently, and its whole team if that has not started. Returns false if it does
     /// not exist.
     pub fn stop(&mut self, number: ActorNumber, now: Duration) -> (bool, Vec<Output>) {
+        (self.begin_stop(number, now), self.done())
+    }
+
+    pub(super) fn begin_stop(&mut self, number: ActorNumber, now: Duration) -> bool {
         if self.stop_team_of(number, now) {
-            return (true, self.done());
+            return true;
         }
         let Some(actor) = self.actors.get_mut(&number) else {
-            return (false, Vec::new());
+            return false;
         };
         actor.unwanted = true;
         match actor.state {
@@ -337,7 +348,7 @@ impl Fleet {
                 Some(_) | None => {}
             },
         }
-        (true, self.done())
+        true
     }
 
     /// Handles the end of an actor on a host. Schedules a restart if it failed, but not too often.
@@ -441,8 +452,9 @@ impl Fleet {
         }
     }
 
-    /// Frees the resources that an actor uses on its host.
+    /// Frees the resources that an actor uses on its host, and stops its children.
     pub(super) fn vacate(&mut self, number: ActorNumber, now: Duration) {
+        self.stop_children(number, now);
         let Some(actor) = self.actors.get(&number) else {
             return;
         };
@@ -461,6 +473,7 @@ impl Fleet {
         if let Some(class) = self.classes.get_mut(&actor.class) {
             class.waiting.remove(&number);
         }
+        self.families.forget(number);
         self.leave_class(actor.class, 1);
         self.outputs.push(Output::Gone(number, end));
     }

@@ -2,8 +2,10 @@
 //! an argument, and returns the actions to take.
 
 mod actor;
+mod family;
 mod filling;
 mod host;
+mod in_process;
 mod launching;
 mod losing;
 mod possible;
@@ -25,6 +27,7 @@ use sdk::retry::Retries;
 use types::{Offer, Resources, TaskRequest};
 
 pub use actor::{ActorNumber, End, Loss, NoSuchActor};
+pub(crate) use family::Parent;
 pub use host::HostNumber;
 pub use possible::Impossible;
 pub use view::{ActorView, HostView, ProgramView};
@@ -116,6 +119,9 @@ pub struct Fleet {
     next_host: HostNumber,
     actors: BTreeMap<ActorNumber, Actor>,
     next_actor: ActorNumber,
+    families: family::Families,
+    /// Replaces the resources and constraints of all actors. `None`: the program runs on a cluster.
+    uniform_need: Option<Resources>,
     classes: BTreeMap<ClassNumber, Class>,
     keys: BTreeMap<Key, ClassNumber>,
     next_class: ClassNumber,

@@ -13,7 +13,7 @@ use super::teams::{Site, distribute};
 use super::{ACTORS_MAX, ActorNumber, Fleet, Output};
 
 /// The reason why no known agent could run an actor.
-#[derive(Debug, Clone, PartialEq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, serde::Serialize, serde::Deserialize, thiserror::Error)]
 #[non_exhaustive]
 pub enum Impossible {
     /// The actor needs no resources, so an unlimited number would fit on a host.

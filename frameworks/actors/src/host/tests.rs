@@ -6,7 +6,9 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
 use super::*;
 use crate::fleet::End;
+use crate::overseer::Addresses;
 use crate::protocol::Location;
+use crate::protocol::{SpawnChildren, StopActor};
 
 const SILENCE: Duration = Duration::from_secs(1);
 /// Time for which user code blocks its thread.
@@ -62,6 +64,18 @@ impl Handler<Excuse> for Accepting {
     fn handle(&mut self, _: Excuse, _: &mut Context<Self>) {}
 }
 
+impl Handler<SpawnChildren> for Accepting {
+    type Result = Result<Addresses, SpawnError>;
+    fn handle(&mut self, _: SpawnChildren, _: &mut Context<Self>) -> Self::Result {
+        Err(SpawnError::NoParent)
+    }
+}
+
+impl Handler<StopActor> for Accepting {
+    type Result = ();
+    fn handle(&mut self, _: StopActor, _: &mut Context<Self>) {}
+}
+
 impl Handler<Find> for Accepting {
     type Result = Result<Location, Option<End>>;
     fn handle(&mut self, _: Find, _: &mut Context<Self>) -> Self::Result {
@@ -88,6 +102,7 @@ async fn blocking_constructor_and_handler_keep_the_connection() {
         number,
         kind: Slow::KIND.to_owned(),
         args: rmp_serde::to_vec(&is_valid).unwrap(),
+        restarts: 0,
     };
     let actors = vec![recipe(0, true), recipe(1, false)];
     program.ask(&host, Start { actors }).await.unwrap();

@@ -64,7 +64,7 @@ impl Overseer {
         ctx: &mut Context<Self>,
         what: impl FnOnce(&mut Scheduler, &mut Calls) + Send + 'static,
     ) {
-        let scheduler = self.scheduler.clone();
+        let Some(scheduler) = self.scheduler.clone() else { return };
         let asked = async move { scheduler.ask(what).await };
         // An error means that the scheduler, and so the program, has ended.
         ctx.defer(asked, |_, _, _| {});
@@ -74,7 +74,7 @@ impl Overseer {
         let task = |(number, total): &(HostNumber, Resources)| {
             let need = offer.resources.find(total, &offer.role)?;
             let ip = ip_of(&offer)?;
-            let task = self.launcher.task(*number, &need, ip, ctx.upid());
+            let task = self.launcher.as_ref()?.task(*number, &need, ip, ctx.upid());
             task.inspect_err(
                 |error| tracing::error!(%error, "cannot create credentials for a host"),
             )
@@ -105,7 +105,13 @@ impl Overseer {
                 bytes = 0;
             }
             bytes += args.len();
-            batch.push(Recipe { number: *number, kind: kind.to_string(), args: args.to_vec() });
+            let restarts = self.fleet.restarts(*number).unwrap_or_default();
+            batch.push(Recipe {
+                number: *number,
+                kind: kind.to_string(),
+                args: args.to_vec(),
+                restarts,
+            });
         }
         self.send(host, batch, ctx);
     }

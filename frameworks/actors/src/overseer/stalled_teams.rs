@@ -16,12 +16,13 @@ const EXPLAIN: Duration = Duration::from_secs(5);
 impl Overseer {
     /// Ends the teams whose requests the master calls impossible, from now on.
     pub(super) fn check_teams(&mut self, ctx: &mut Context<Self>) {
+        let Some(scheduler) = self.scheduler.clone() else { return };
         let stalled = self.fleet.stalled_teams(self.now());
         if stalled.is_empty() {
             ctx.after(LOOK, Self::check_teams);
             return;
         }
-        let explained = explain(self.scheduler.clone());
+        let explained = explain(scheduler);
         ctx.defer(explained, move |overseer, explained, ctx| {
             for Explanation { name, summary, impossible, .. } in explained.unwrap_or_default() {
                 if impossible && stalled.contains(&name) {

@@ -7,12 +7,14 @@ use std::sync::Arc;
 
 use libproc::{Context, Upid};
 use sdk::placement::Constraint;
+use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
 use tokio::sync::oneshot;
 use types::Resources;
 
 use super::{Args, LOOK, Overseer};
 use crate::error::SpawnError;
-use crate::fleet::{ActorNumber, End, Fleet, Shortage};
+use crate::fleet::{ActorNumber, End, Fleet, Parent, Shortage};
 use crate::losses::Listener;
 use crate::protocol::{Location, id_of, number_of};
 
@@ -22,19 +24,32 @@ pub(crate) type Spawned = oneshot::Sender<Result<Addresses, SpawnError>>;
 pub(crate) type Found = oneshot::Sender<Result<Location, SpawnError>>;
 
 /// Actors of one kind that a program starts.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Spawn {
-    pub(crate) kind: Arc<str>,
+    pub(crate) kind: String,
     pub(crate) need: Resources,
     pub(crate) constraints: Vec<Constraint>,
-    pub(crate) args: Vec<Args>,
+    pub(crate) args: Vec<ByteBuf>,
     /// True if they start together or not at all.
     pub(crate) is_team: bool,
+    /// `None`: they belong to `main`.
+    pub(crate) parent: Option<Parent>,
 }
 
 /// Addresses of actors with consecutive numbers.
+#[derive(Serialize, Deserialize)]
 pub(crate) struct Addresses {
     pub(crate) first: ActorNumber,
     pub(crate) addresses: Vec<SocketAddr>,
+}
+
+impl Addresses {
+    pub(crate) fn upids(self, kind: &str) -> impl Iterator<Item = Upid> {
+        (self.first..).zip(self.addresses).map(move |(number, address)| {
+            Upid::new(id_of(kind, number), address)
+                .expect("the kind was validated before the spawn")
+        })
+    }
 }
 
 /// Pending requests.
@@ -137,20 +152,27 @@ impl Waiting {
 impl Overseer {
     /// Spawns actors of one kind. If one cannot be started, the others are stopped.
     pub(crate) fn spawn(&mut self, spawn: Spawn, spawned: Spawned, ctx: &mut Context<Self>) {
+        if spawn.parent.is_some_and(|parent| !self.fleet.is_alive(parent)) {
+            return drop(spawned.send(Err(SpawnError::NoParent)));
+        }
         let (count, now) = (spawn.args.len(), self.now());
         let add = match spawn.is_team {
             true => Fleet::spawn_team,
             false => Fleet::spawn,
         };
-        let (kind, need, constraints) = (&spawn.kind, &spawn.need, &spawn.constraints);
-        let (first, outputs) = match add(&mut self.fleet, kind, need, constraints, spawn.args, now)
-        {
+        let args = spawn.args.into_iter().map(|args| Args::from(args.into_vec())).collect();
+        let (kind, need, constraints) =
+            (&Arc::<str>::from(spawn.kind), &spawn.need, &spawn.constraints);
+        let (first, outputs) = match add(&mut self.fleet, kind, need, constraints, args, now) {
             Ok(taken) => taken,
             Err(impossible) => return drop(spawned.send(Err(impossible.into()))),
         };
         if count == 0 {
             let addresses = Vec::new();
             return drop(spawned.send(Ok(Addresses { first, addresses })));
+        }
+        if let Some(parent) = spawn.parent {
+            self.fleet.adopt(parent, first..first + count as u64);
         }
         let batch =
             Batch { addresses: vec![None; count], left: count, is_team: spawn.is_team, spawned };

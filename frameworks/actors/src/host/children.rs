@@ -1,0 +1,49 @@
+//! Passes the requests of this host's actors, to spawn and stop others, to the program.
+
+use libproc::prelude::*;
+
+use super::{Host, TELL_AGAIN};
+use crate::error::SpawnError;
+use crate::overseer::{Spawn, Spawned};
+use crate::protocol::{Overseeing, SpawnChildren, StopActor};
+
+impl Host {
+    /// Sends the addresses of new actors to `spawned`, once they are running.
+    pub(crate) fn spawn_children(&self, spawn: Spawn, spawned: Spawned, ctx: &mut Context<Self>) {
+        let kind = spawn.kind.clone();
+        self.request(SpawnChildren { spawn }, ctx, move |host, answer, ctx| {
+            let answer = match answer {
+                Ok(answer) => answer,
+                Err(AskError::TooLarge) => Err(SpawnError::BadArgs(
+                    "those of all members exceed one message: send the data in a call".to_owned(),
+                )),
+                Err(error) => Err(SpawnError::Answer(error)),
+            };
+            // A parent that has stopped waiting does not get the addresses, and so cannot stop its children.
+            if let Err(Ok(addresses)) = spawned.send(answer) {
+                addresses.upids(&kind).for_each(|upid| host.stop_at(upid, ctx));
+            }
+        });
+    }
+
+    /// Stops an actor on any host.
+    pub(crate) fn stop_at(&self, upid: Upid, ctx: &mut Context<Self>) {
+        self.request(StopActor { upid }, ctx, |_, _, _| {});
+    }
+
+    /// Sends a request that the program handles at most once. It is repeated only if it was not accepted: a lost
+    /// connection ends this host, and with it the children of its actors.
+    fn request<M: Wire + Clone, F>(&self, message: M, ctx: &mut Context<Self>, then: F)
+    where
+        Overseeing: Accepts<M>,
+        F: FnOnce(&mut Host, Result<M::Result, AskError>, &mut Context<Self>) + Send + 'static,
+    {
+        let asked = ctx.node().ask(&self.overseer, message.clone());
+        ctx.defer(asked, move |host, answer, ctx| match answer {
+            Err(AskError::Busy) => {
+                ctx.after(TELL_AGAIN, move |host, ctx| host.request::<M, F>(message, ctx, then));
+            }
+            answer => then(host, answer, ctx),
+        });
+    }
+}

@@ -1,0 +1,65 @@
+//! Runs a program without a cluster. Its overseer and one host share a node, so actors fail and restart as on a cluster.
+
+#[cfg(test)]
+mod tests;
+
+use std::ffi::OsString;
+
+use durable::hosting::{OwnEntities, host_beside_main, private_node};
+use libproc::Node;
+use tokio::sync::oneshot;
+
+use super::Program;
+use crate::builds::BuildCheck;
+use crate::cluster::Cluster;
+use crate::error::Result;
+use crate::fleet::{Fleet, Limits};
+use crate::host::Host;
+use crate::kinds::Kinds;
+use crate::overseer::Overseer;
+use crate::protocol::OVERSEER;
+
+impl Program {
+    /// Runs actors and entities in this process until `main` returns. `arguments` are those of the command line.
+    pub(super) async fn run_in_process(
+        self,
+        arguments: Vec<OsString>,
+        main: impl AsyncFnOnce(Cluster) -> Result,
+    ) -> Result {
+        let Program { app, mut kinds, limits, .. } = self;
+        let workers = std::thread::available_parallelism().map_or(1, usize::from);
+        let builder = Node::builder().workers(1 + workers).reserve_worker();
+        let notice = format!(
+            "{} runs in this process, and ignores resources: set TEPUI_MASTER to use a cluster",
+            app.name()
+        );
+        if kinds.entities.is_empty() {
+            let node = private_node(builder).await?;
+            eprintln!("{notice}");
+            let result = main(begin(&node, kinds, limits, workers).await?).await;
+            node.shutdown().await;
+            return result;
+        }
+        let app = app.with_kinds(kinds.entities.clone());
+        let main = async move |own: OwnEntities| {
+            let OwnEntities { node, client, http, place } = own;
+            eprintln!("{notice}. It serves http://{http}, with its data in {place}");
+            kinds.client = client.into();
+            main(begin(&node, kinds, limits, workers).await?).await
+        };
+        Box::pin(host_beside_main(app, (builder, workers), arguments, main)).await
+    }
+}
+
+/// Starts the overseer and the host on a node that has `workers` threads besides its reserved one.
+async fn begin(node: &Node, kinds: Kinds, limits: Limits, workers: usize) -> Result<Cluster> {
+    kinds.offer(node);
+    let ((fleet, host), (ready, overseer)) = (Fleet::in_process(limits), oneshot::channel());
+    let process = Overseer::new(fleet, None, BuildCheck::default(), None, ready);
+    let pid = node.spawn_pinned(OVERSEER, 0, || process)?;
+    let overseer = overseer.await?;
+    // This host loses its overseer only when the node shuts down, which also ends its actors.
+    let quit = Box::new(|_: &str| {});
+    Host::new(host, pid, None, quit).spawn(node, kinds.clone(), workers)?;
+    Ok(Cluster::new(node.clone(), overseer, kinds))
+}
