@@ -1,4 +1,4 @@
-//! The program with which the README of this crate begins: accounts as entities, and a team that adds them up.
+//! The second program in the README of this crate: accounts as entities, and a team that adds them up.
 #![cfg_attr(any(), rustfmt::skip)] // the same text as there
 #![allow(missing_docs, unreachable_pub, reason = "as a user writes it")]
 

@@ -155,6 +155,9 @@ fn readme_prints_the_example_that_is_tested() {
     let example = include_str!("../../../actors/examples/bank.rs");
     let program = &example[example.find("use actors::prelude").unwrap()..];
     assert_eq!(manual::block("../frameworks/actors/README.md", "struct Account"), program);
+    let example = include_str!("../../../actors/examples/train.rs");
+    let program = &example[example.find("use actors::app").unwrap()..];
+    assert_eq!(manual::block("../frameworks/actors/README.md", "struct Trainer"), program);
 }
 
 #[test]
@@ -179,7 +182,7 @@ fn bank_keeps_every_cent_through_an_upgrade_a_lost_machine_and_a_restore() {
     shell.eventually("tepui services list", |_| true);
 
     // The last line of the block is the upgrade.
-    let printed = ["cargo new", "tepui actors deploy"]
+    let printed = ["cargo new bank", "tepui actors deploy"]
         .map(|part| manual::block("../frameworks/actors/README.md", part))
         .concat();
     let (first, upgrade) = printed.trim_end().rsplit_once('\n').unwrap();
