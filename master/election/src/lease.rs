@@ -6,12 +6,14 @@
 //! never be made twice have to be protected by the versions of the shared state, not by this
 //! election.
 
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, FutureExt as _};
-use libproc::Node;
+use libproc::{AskError, Node};
 use serde::{Deserialize, Serialize};
-use state::{Entry, State, Variable};
+use state::remote::RejectReason;
+use state::{Entry, State, StorageError, Variable};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 use types::MasterInfo;
@@ -25,6 +27,8 @@ const SILENCE: Duration = Duration::from_secs(10);
 const HELD: Duration = Duration::from_millis(7_500);
 /// Interval between renewals, and between checks by the other candidates.
 const BEAT: Duration = Duration::from_secs(1);
+/// Number of consecutive refusals after which a candidate gives up.
+const REFUSALS_MAX: u32 = 3;
 /// Name of the variable.
 const LEADER: &str = "leader";
 
@@ -63,21 +67,27 @@ pub fn is_lease(entry: &Entry) -> bool {
 #[derive(Debug, Clone)]
 pub struct LeaseContest {
     state: State,
+    /// Set when a candidacy has ended because access to the state is denied. Joining then fails.
+    refusal: Arc<OnceLock<ElectionError>>,
 }
 
 impl LeaseContest {
     /// Creates an election. All candidates must use the same state.
     #[must_use]
     pub fn new(state: State) -> LeaseContest {
-        LeaseContest { state }
+        LeaseContest { state, refusal: Arc::default() }
     }
 
     /// Waits until the variable does not exist or is no longer renewed, and takes it over. Returns
-    /// the variable, and the time from which its validity counts.
-    async fn take(&self, leader: &MasterInfo) -> (Variable<Lease>, Instant) {
+    /// the variable, and the time from which its validity counts. Fails if access to the state is denied.
+    async fn take(&self, leader: &MasterInfo) -> Result<(Variable<Lease>, Instant), state::Error> {
+        let mut refusals = 0;
         let mut seen: Option<(Variable<Lease>, Instant)> = None;
         loop {
-            match self.state.fetch::<Lease>(LEADER).await {
+            let fetched = self.state.fetch::<Lease>(LEADER).await;
+            refusals = if fetched.as_ref().is_err_and(is_refusal) { refusals + 1 } else { 0 };
+            match fetched {
+                Err(error) if refusals >= REFUSALS_MAX => return Err(error),
                 Ok(found) => {
                     let since = match &seen {
                         Some((before, since)) if *before == found => *since,
@@ -92,7 +102,7 @@ impl LeaseContest {
                             Lease { leader: leader.clone(), renewals: 0, is_volatile: true };
                         let begun = Instant::now();
                         match self.state.store(found.clone().mutate(lease)).await {
-                            Ok(Some(taken)) => return (taken, begun),
+                            Ok(Some(taken)) => return Ok((taken, begun)),
                             Ok(None) => {}
                             Err(error) => log_failure(&error),
                         }
@@ -174,10 +184,17 @@ impl LeaseContest {
             }
         };
         tokio::pin!(withdrawn);
-        let (mut held, since) = tokio::select! {
+        let taken = tokio::select! {
             biased;
             () = &mut withdrawn => return,
             taken = self.take(&info) => taken,
+        };
+        let (mut held, since) = match taken {
+            Ok(taken) => taken,
+            Err(refusal) => {
+                self.refusal.get_or_init(|| ElectionError(Arc::new(refusal)));
+                return;
+            }
         };
         tell.send_replace(Standing::Leading);
         tokio::select! {
@@ -193,6 +210,15 @@ impl LeaseContest {
     }
 }
 
+/// Returns whether the holder of the state rejects the credentials or the user of this program.
+fn is_refusal(error: &state::Error) -> bool {
+    let state::Error::Storage(StorageError::Failed { source, .. }) = error else {
+        return false;
+    };
+    matches!(source.downcast_ref::<RejectReason>(), Some(RejectReason::Denied))
+        || matches!(source.downcast_ref::<AskError>(), Some(AskError::Denied(_)))
+}
+
 fn log_failure(error: &state::Error) {
     let error = error as &dyn std::error::Error;
     tracing::warn!(error, "cannot access the shared state of the schedulers, retrying");
@@ -204,12 +230,15 @@ impl Contest for LeaseContest {
         _node: &Node,
         info: &MasterInfo,
     ) -> BoxFuture<'static, Result<Candidacy, ElectionError>> {
+        if let Some(refusal) = self.refusal.get() {
+            return std::future::ready(Err(refusal.clone())).boxed();
+        }
         let (tell, standing) = watch::channel(Standing::Waiting);
         let (withdraw, over) = watch::channel(false);
         let standing_task = self.clone().stand(info.clone(), tell, over);
         let mut ended = standing.clone();
         async move {
-            drop(tokio::task::spawn_local(standing_task));
+            drop(tokio::spawn(standing_task));
             let resign = async move {
                 withdraw.send_replace(true);
                 // The task may have ended before.
@@ -223,7 +252,7 @@ impl Contest for LeaseContest {
     fn detector(&self, _node: &Node) -> Detector {
         let (found, leader) = watch::channel(None);
         let state = self.state.clone();
-        drop(tokio::task::spawn_local(async move {
+        drop(tokio::spawn(async move {
             while !found.is_closed() {
                 match state.fetch::<Lease>(LEADER).await {
                     Ok(lease) => {
@@ -326,6 +355,29 @@ mod tests {
         }
     }
 
+    /// A storage that answers all requests with an error.
+    struct Failing(RejectReason);
+
+    impl Failing {
+        fn fail<T: Send + 'static>(&self) -> BoxFuture<'static, Result<T, StorageError>> {
+            std::future::ready(Err(StorageError::failed("use the state", self.0.clone()))).boxed()
+        }
+    }
+
+    impl Storage for Failing {
+        fn get(&self, _: &str) -> BoxFuture<'static, Result<Option<Entry>, StorageError>> {
+            self.fail()
+        }
+
+        fn names(&self) -> BoxFuture<'static, Result<Vec<String>, StorageError>> {
+            self.fail()
+        }
+
+        fn commit(&self, _: Vec<Change>) -> BoxFuture<'static, Result<bool, StorageError>> {
+            self.fail()
+        }
+    }
+
     fn info(id: &str) -> MasterInfo {
         MasterInfo {
             id: id.to_owned(),
@@ -375,11 +427,38 @@ mod tests {
     }
 
     #[test]
+    fn refusal_ends_the_candidacy_and_an_outage_does_not() {
+        run(async |node, _| {
+            let outage = RejectReason::Again("no leader".to_owned());
+            for (reason, ends) in [(RejectReason::Denied, true), (outage, false)] {
+                let contest = LeaseContest::new(State::new(Failing(reason)));
+                let mut candidacy = contest.join(&node, &info("a")).await.unwrap();
+                let decided = tokio::time::timeout(3 * SILENCE, candidacy.decided()).await;
+                assert_eq!(decided.ok(), ends.then_some(Standing::Lost));
+                assert_eq!(contest.join(&node, &info("a")).await.is_err(), ends);
+            }
+        });
+    }
+
+    #[test]
+    fn election_needs_no_local_set() {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        runtime.block_on(async {
+            let node = Node::bind("127.0.0.1:0").await.unwrap();
+            let contest = LeaseContest::new(State::new(MemoryStorage::default()));
+            let mut candidacy = contest.join(&node, &info("a")).await.unwrap();
+            assert_eq!(candidacy.decided().await, Standing::Leading);
+            assert_eq!(contest.detector(&node).found().await.info.unwrap().id, "a");
+            assert_eq!(Detector::of_list(Vec::new(), &node).leader(), None);
+        });
+    }
+
+    #[test]
     fn version_never_returns_after_a_renewal() {
         run(async |_, _| {
             let masters = Masters::new();
             let contest = LeaseContest::new(State::new(masters.clone()));
-            let (mut held, _) = contest.take(&info("leader")).await;
+            let (mut held, _) = contest.take(&info("leader")).await.unwrap();
             let read = async || contest.state.fetch::<ReleasedLease>(LEADER).await.unwrap();
             let mut outdated = Vec::new();
             for round in 0..20 {
@@ -403,7 +482,7 @@ mod tests {
         run(async |_, _| {
             let masters = Masters::new();
             let contest = LeaseContest::new(State::new(masters.clone()));
-            let (mut held, _) = contest.take(&info("suspended")).await;
+            let (mut held, _) = contest.take(&info("suspended")).await.unwrap();
             assert!(contest.renew(&mut held).await.unwrap());
             let mut taken = contest.state.fetch::<ReleasedLease>(LEADER).await.unwrap();
             for renewals in 0..5 {

@@ -53,14 +53,15 @@ impl Search {
 
     /// Asks all masters at the same time, so that a silent one does not delay the others.
     async fn find_leader(&self) -> Option<Leader> {
-        let found = first(self.masters.iter().map(|master| self.leader_at(master)));
+        let found = first(self.masters.iter().map(|master| self.leader_at(master)).collect());
         tokio::time::timeout(ANSWER, found).await.ok()?
     }
 
     /// Asks all addresses of a name. It can have several, of one master or of different ones.
     async fn leader_at(&self, master: &HostPort) -> Option<Leader> {
         let addresses = master.look_up_all().await.ok()?.into_iter();
-        first(addresses.map(|address| self.ask_until_it_leads(address))).await
+        let asked = addresses.map(|address| self.ask_until_it_leads(address)).collect();
+        first(asked).await
     }
 
     /// Returns the master at an address as soon as it claims to be the leader.
@@ -84,7 +85,12 @@ impl Search {
 }
 
 /// Returns the first leader that a future finds, without waiting for the others.
-async fn first(asked: impl Iterator<Item: Future<Output = Option<Leader>>>) -> Option<Leader> {
-    let asked: FuturesUnordered<_> = asked.collect();
-    asked.filter_map(std::future::ready).next().await
+async fn first(
+    mut asked: FuturesUnordered<impl Future<Output = Option<Leader>>>,
+) -> Option<Leader> {
+    loop {
+        if let Some(leader) = asked.next().await? {
+            return Some(leader);
+        }
+    }
 }

@@ -100,14 +100,12 @@ impl Detector {
         zookeeper::detector(Arc::new(ensemble), url.path())
     }
 
-    /// Returns a detector that asks the listed masters for their leader. Must be called where local
-    /// tasks can be spawned, such as in the owner of a node.
+    /// Returns a detector that asks the listed masters for their leader. Must be called in a tokio runtime.
     pub fn of_list(masters: Vec<HostPort>, node: &Node) -> Detector {
         let (found, leader) = watch::channel(None);
         let detector = Detector::told(leader);
         let search = list::Search::new(masters, node.clone(), detector.missed.clone(), found);
-        // Sending requests must happen on this thread.
-        drop(tokio::task::spawn_local(search.run()));
+        drop(tokio::spawn(search.run()));
         detector
     }
 
