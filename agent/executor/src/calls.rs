@@ -78,7 +78,8 @@ impl<E: Executor> Calls<'_, E> {
     /// Runs `work` for a task on another thread, where it may block, and reports the start and the end
     /// of the task. The framework receives the returned bytes as `data` of the last update.
     ///
-    /// If `work` returns an error or panics, the task fails, and the executor continues.
+    /// If `work` returns an error or panics, the task fails, and the executor continues. Long work should return when
+    /// [`is_killed`](crate::is_killed) is true: see [`kill`](Calls::kill).
     ///
     /// ```
     /// # use executor::prelude::*;
@@ -101,18 +102,22 @@ impl<E: Executor> Calls<'_, E> {
         let task_id = task.task_id.clone();
         self.running(&task_id);
         let simulated = self.session.simulated_work();
+        let work = move || catch_unwind(AssertUnwindSafe(|| work(task)));
+        let work = self.session.threads.add(task_id.clone(), work);
         let done = async move {
-            let work = move || catch_unwind(AssertUnwindSafe(|| work(task)));
             let done = libproc::blocking(work).await;
             if let Some(time) = simulated {
                 tokio::time::sleep(time).await;
             }
             done
         };
-        self.defer(done, move |_, done, calls| match done {
-            Ok(Ok(data)) => calls.finished_with(&task_id, data),
-            Ok(Err(why)) => calls.failed(&task_id, why),
-            Err(panic) => calls.failed(&task_id, describe(panic)),
+        self.defer(done, move |_, done, calls| {
+            calls.session.threads.remove(&task_id);
+            match done {
+                Ok(Ok(data)) => calls.finished_with(&task_id, data),
+                Ok(Err(why)) => calls.failed(&task_id, why),
+                Err(panic) => calls.failed(&task_id, describe(panic)),
+            }
         });
     }
 

@@ -57,6 +57,7 @@ mod start;
 mod task_command;
 mod task_process;
 pub mod testing;
+mod threads;
 mod unacknowledged;
 mod usage;
 
@@ -74,6 +75,7 @@ pub use run::{ExecutorError, run, run_async};
 pub use start::{BuiltinTasks, Start, run_builtin};
 pub use task_command::{TaskCommand, TaskOutput};
 pub use task_process::{Ended, TaskProcess};
+pub use threads::is_killed;
 pub use usage::{usage_of_process, usage_with_cgroup, usage_with_other};
 
 /// Former name of [`BuiltinTasks`].

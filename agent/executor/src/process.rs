@@ -21,6 +21,7 @@ use self::contact::Contact;
 use self::observer::Observer;
 use self::tasks::Tasks;
 use crate::programs::Programs;
+use crate::threads::Threads;
 use crate::unacknowledged::Unacknowledged;
 use crate::{Calls, Executor, Registration};
 
@@ -45,7 +46,7 @@ pub struct Identity {
 /// Runs an [`Executor`] as an actor.
 pub struct ExecutorProcess<E: Executor> {
     executor: E,
-    session: AgentSession,
+    pub(crate) session: AgentSession,
     /// Task that is launched during the registration, without waiting for the agent.
     first: Option<TaskInfo>,
     /// Maximum duration of a shutdown, unless the kill policy of a task allows more.
@@ -74,6 +75,7 @@ pub(crate) struct AgentSession {
     patience: Option<Timer>,
     pub(crate) tasks: Tasks,
     pub(crate) programs: Programs,
+    pub(crate) threads: Threads,
     /// Set in simulations.
     pub(crate) observer: Option<Observer>,
 }
@@ -112,6 +114,7 @@ impl<E: Executor> ExecutorProcess<E> {
             patience: None,
             tasks: Tasks::default(),
             programs: Programs::default(),
+            threads: Threads::default(),
             observer: None,
         };
         ExecutorProcess { executor, session, first: None, grace, asked: None }

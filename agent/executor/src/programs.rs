@@ -94,10 +94,12 @@ impl<E: Executor> Calls<'_, E> {
     }
 
     /// Ends the [program](Calls::run_program) of a task within the time of `policy`, or 3 seconds.
-    /// Reports other tasks as killed at once, and drops the results of their work.
+    /// Reports other tasks as killed at once, and drops the results of their work. If [work](Calls::run) continues
+    /// beyond that time, the executor exits as soon as it has no other tasks.
     pub fn kill(&mut self, task_id: &TaskId, policy: Option<KillPolicy>) {
         if !self.session.programs.kill(task_id, policy) {
             self.killed(task_id);
+            self.kill_work(task_id, policy.map_or(KILL_GRACE, |policy| policy.grace_period));
         }
     }
 }

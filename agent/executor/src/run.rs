@@ -3,6 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use libproc::security::Delegation;
@@ -53,6 +54,7 @@ pub fn run<E: Executor>(executor: E) -> Result<(), ExecutorError> {
 /// # Errors
 /// As for [`run`].
 pub async fn run_async<E: Executor>(executor: E) -> Result<(), ExecutorError> {
+    default_log::install_fallback();
     let agent = read::<libproc::Pid<api::agent::Agenting>>(environment::AGENT)?;
     let identity = Identity {
         framework_id: read(environment::FRAMEWORK_ID)?,
@@ -66,10 +68,13 @@ pub async fn run_async<E: Executor>(executor: E) -> Result<(), ExecutorError> {
     let node = node.map_err(ExecutorError::Node)?;
     let process = ExecutorProcess::new(executor, identity, agent, grace)
         .recovering(recovery.map(Duration::from_millis));
+    let must_exit = process.session.threads.must_exit.clone();
     let exited = node.exit_of(node.spawn(EXECUTOR, process).upid()).await;
     node.shutdown().await; // delivers pending messages first
     match exited {
         ExitReason::Panicked(why) => Err(ExecutorError::Panicked(why)),
+        // The runtime would wait for the work of killed tasks.
+        _ if must_exit.load(Ordering::Relaxed) => std::process::exit(0),
         _ => Ok(()),
     }
 }
