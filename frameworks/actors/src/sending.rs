@@ -3,31 +3,21 @@
 //! A run uploads `/proc/self/exe`, so a later `cargo build` cannot mix versions. If that is not possible, its hosts
 //! start from the same path on their agents.
 
-use std::path::Path;
 use std::time::Duration;
 
-use api::master::AgentSummary;
-use libproc::AskError;
-use sdk::executable::Executable;
-use sdk::uploads::{Content, UploadError, Uploads};
-use sdk::{MasterClient, Remote, Task};
-use tokio::time::{sleep, timeout};
-use types::{Constraint, FrameworkInfo, Platform, Role, UploadDigest, Uri};
+use sdk::executable::{NotSent, SentProgram};
+use sdk::{Remote, Task};
+use tokio::time::sleep;
+use types::{Constraint, FrameworkInfo, UploadDigest, Uri};
 
 use crate::builds::{Build, BuildCheck};
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::overseer::tell;
 use crate::protocol::HOST;
 use crate::scheduler::Scheduler;
 
-/// The executable of this process, even if its file was replaced or deleted.
-const OWN: &str = "/proc/self/exe";
-/// Time after which the user is told what the program waits for.
-const SLOW: Duration = Duration::from_secs(2);
 /// Time limit for the list of agents, during which the masters may elect a leader.
 const LISTING: Duration = Duration::from_secs(60);
-/// Pause before a master that has not answered is asked again.
-const AGAIN: Duration = Duration::from_millis(200);
 /// Interval at which a program that uses HTTP requests the list of agents.
 const SURVEY: Duration = Duration::from_secs(5);
 
@@ -76,7 +66,14 @@ impl Source {
         }
         if let Origin::SamePath(_) = self.origin {
             let role = info.roles.first().cloned().unwrap_or_default();
-            self.origin = upload(master, &role, &file_name(self.path())).await?;
+            self.origin = match SentProgram::send(master, &role, self.path(), LISTING, tell).await {
+                Ok(SentProgram { digest, name, constraints, .. }) => {
+                    Origin::Sent { digest, name, constraints }
+                }
+                Err(NotSent::Unsupported(reason)) => Origin::SamePath(Some(reason)),
+                Err(NotSent::Unfit(unfit)) => return Err(unfit.into()),
+                Err(error) => return Err(error.into()),
+            };
         }
         let path = match self.origin {
             Origin::Sent { .. } => return Ok(BuildCheck::default()),
@@ -141,80 +138,6 @@ impl Source {
     }
 }
 
-/// Returns the name of the executable in the sandbox, which `ps` shows.
-fn file_name(path: &str) -> String {
-    let name = path.rsplit('/').next().unwrap_or(path);
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
-    let is_valid = name.starts_with(|c: char| c.is_ascii_alphanumeric())
-        && name.chars().all(is_plain)
-        && ![sdk::STDOUT, sdk::STDERR].contains(&name);
-    if is_valid { name } else { HOST }.to_owned()
-}
-
-/// Uploads this executable, or finds the reason why hosts have to start from its path.
-async fn upload(master: &MasterClient, role: &Role, name: &str) -> Result<Origin> {
-    let not_sent = |reason: String| Ok(Origin::SamePath(Some(reason)));
-    let executable = match Executable::open(Path::new(OWN)) {
-        Ok(executable) => executable,
-        Err(error) => return not_sent(format!("{OWN}: {error}")),
-    };
-    if executable.uses_origin {
-        return not_sent("it loads libraries from its own directory ($ORIGIN)".to_owned());
-    }
-    let Some(agents) = agents(master).await? else {
-        return not_sent("the master does not list its agents".to_owned());
-    };
-    let is_earlier = |agent: &AgentSummary| Platform::in_attributes(&agent.attributes).is_none();
-    let warning = match executable.check(name, &agents) {
-        Ok(warning) => warning,
-        // Earlier agents may be able to run it.
-        Err(_) if agents.iter().any(is_earlier) => {
-            return not_sent(
-                "the masters or the agents have an earlier version: upgrade them".into(),
-            );
-        }
-        Err(unfit) => return Err(unfit.into()),
-    };
-    let content = match libproc::blocking(|| Content::of_file(Path::new(OWN))).await {
-        Ok(content) => content.named(name),
-        Err(error) => return not_sent(format!("{OWN}: {error}")),
-    };
-    let uploads = Uploads::new(master);
-    let mut sending = Box::pin(uploads.send(role, &content));
-    let sent = match timeout(SLOW, &mut sending).await {
-        Ok(sent) => sent,
-        Err(_) => {
-            let megabytes = content.size() >> 20;
-            tell(&format!("sending {name} ({megabytes} MB) to the cluster"));
-            sending.await
-        }
-    };
-    match sent {
-        Ok(()) => warning.iter().for_each(|unfit| tell(&unfit.to_string())),
-        Err(error @ UploadError::NoAnswer(_)) => return Err(error.into()),
-        Err(error) => return not_sent(error.to_string()),
-    }
-    let mut constraints = executable.constraints();
-    constraints.push(Constraint::supports_uploads());
-    Ok(Origin::Sent { digest: content.digest(), name: name.to_owned(), constraints })
-}
-
-/// Returns the agents. `None`: the master does not support the request, like that of Apache Mesos.
-async fn agents(master: &MasterClient) -> Result<Option<Vec<AgentSummary>>> {
-    let listed = timeout(LISTING, async {
-        loop {
-            match master.agents().await {
-                Ok(agents) => return Some(agents),
-                Err(AskError::NotAccepted | AskError::Undecodable) => return None,
-                // If the master is missing or refuses the program, the scheduler ends with the reason.
-                Err(_) => sleep(AGAIN).await,
-            }
-        }
-    });
-    let silent = "the master does not answer: check the cluster with `tepui status`";
-    listed.await.map_err(|_| Error::new(silent))
-}
-
 /// Passes the agents to a scheduler that uses HTTP, whose API has no call for them. Ends with the scheduler.
 async fn watch_agents(scheduler: Remote<Scheduler>) {
     loop {
@@ -224,18 +147,5 @@ async fn watch_agents(scheduler: Remote<Scheduler>) {
             return;
         }
         sleep(SURVEY).await;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn unusual_names_are_replaced_in_the_sandbox() {
-        assert_eq!(file_name("/src/target/debug/my_app-2"), "my_app-2");
-        for path in ["/bin/app (deleted)", "/bin/stdout", "/bin/..", "/bin/größe", ""] {
-            assert_eq!(file_name(path), HOST, "{path}");
-        }
     }
 }

@@ -25,6 +25,7 @@ use state::Encoded;
 use types::{AgentId, ExecutorId, FrameworkId, KillPolicy, Offer, OfferId, Role, TaskId};
 
 use crate::error::ExitCode;
+use crate::executable::SentProgram;
 use crate::executors::Executors;
 use crate::sandbox::{NoSandbox, Sandbox};
 
@@ -43,6 +44,10 @@ pub struct Calls {
     /// Offers that were used or declined in this turn, and the position of the call.
     used: HashMap<OfferId, usize>,
     pub(crate) executors: Executors,
+    /// The executable of this program. `None`: it was not uploaded.
+    pub(crate) program: Option<SentProgram>,
+    /// The user as whom tasks run by default.
+    pub(crate) owner: String,
     /// Prefix for the ids of tasks without one.
     prefix: String,
     launched: u64,
@@ -104,6 +109,8 @@ impl Calls {
             list: Vec::new(),
             used: HashMap::new(),
             executors: Executors::default(),
+            program: None,
+            owner: String::new(),
             prefix,
             launched: 0,
             now_ms: 0,
@@ -138,12 +145,25 @@ impl Calls {
 
     /// Returns a client with the present rules, for something in the role of the framework. `None`: the framework does
     /// not exist for it. `in_all_roles`: the framework also serves clients who only see one of its other roles.
-    pub(crate) fn admit(&self, client: Requester, in_all_roles: bool) -> Option<Requester> {
-        client.set_rules(&self.rules);
+    /// `checks_users`: the rules also apply to clients without an access token.
+    pub(crate) fn admit(
+        &self,
+        client: Requester,
+        in_all_roles: bool,
+        checks_users: bool,
+    ) -> Option<Requester> {
+        let applies = checks_users || client.has_token();
+        client.set_rules(&if applies { self.rules.clone() } else { Arc::default() });
         let mut others = self.other_roles.iter().filter(|_| in_all_roles);
         let is_visible = client::sees(&client, self.role.as_ref())
             || others.any(|role| client::sees(&client, Some(role)));
         is_visible.then(|| client.in_role(self.role.clone()))
+    }
+
+    /// Returns whether a client may change a framework that does not check users. Any change can start tasks as the
+    /// user of the framework, so a client with a token needs a grant for that.
+    pub(crate) fn allows_unchecked_change(&self, client: &Requester) -> bool {
+        !client.has_token() || client.check(Some(&self.owner)).is_ok()
     }
 
     pub(crate) fn set_explaining_master(&mut self, master: Option<Pid<Mastering>>) {

@@ -115,6 +115,18 @@ pub enum Error {
          be written. The log messages say which"
     )]
     Superseded,
+    /// The framework has an access token, and its state is on the masters.
+    #[error(
+        "a scheduler with an access token cannot store its state on the masters: use a state file \
+         (`KeptIn::File`), or ask an operator to start it with the credentials of the cluster"
+    )]
+    StateNeedsNode,
+    /// The masters deny access to the state, for this reason.
+    #[error(
+        "the masters refuse to store the state of this scheduler: {0}. It needs the credentials of the cluster, and on \
+         the machine of a master, root or the master's user. Otherwise use a state file (`KeptIn::File`)"
+    )]
+    StateRefused(String),
     /// The election cannot be reached.
     #[error("could not take part in the election")]
     Election(#[source] election::ElectionError),

@@ -1,12 +1,16 @@
 //! Programs of members: users who have an access token in place of the secret or a certificate of the cluster.
 
 use std::env;
+use std::ffi::OsString;
+use std::sync::Arc;
 use std::time::Duration;
 
-use api::access::AccessSummary;
+use api::access::{AccessSummary, Mode};
 use api::master::GetAccess;
+use api::uploads::Hasher;
 use election::{Detector, Masters};
-use libproc::security::{Authorities, Authority, Identity, Keys, Names, from_now};
+use libproc::http::{Admission, Guard, Respond as _, Response, StatusCode, credentials, header};
+use libproc::security::{Authorities, Authority, Caller, Identity, Keys, Names, from_now};
 use libproc::{AskError, Security, SecurityError};
 use rand::RngCore as _;
 use tokio::time::timeout;
@@ -28,7 +32,8 @@ const ATTEMPT: Duration = Duration::from_secs(5);
 const LIFE: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 impl Options {
-    /// Applies `TEPUI_ROLE` and `TEPUI_TOKEN_FILE`, as the commands of `tepui` do.
+    /// Applies `TEPUI_ROLE` and `TEPUI_TOKEN_FILE`, as the commands of `tepui` do. [`run`](crate::run()) and the other
+    /// entry points call this if the program needs its token.
     ///
     /// A framework in the role `*` gets the role in `TEPUI_ROLE`. The token is used unless a secret or a certificate is
     /// set. The framework then uses the HTTP API, and the master chooses the user of its tasks. If the grants of the
@@ -47,12 +52,10 @@ impl Options {
             info = info.role(role.map_err(|why| Error::Failed(format!("invalid {ROLE}: {why}")))?);
             has_role = true;
         }
-        let files = SecurityFiles::from_env();
-        let is_node = self.security.is_some() || files.admit_a_node();
-        let Some(file) = set(TOKEN_FILE).filter(|_| !is_node) else {
+        let Some(file) = self.token_file() else {
             return Ok((self, info));
         };
-        let security = files.load_for_token()?;
+        let security = SecurityFiles::from_env().load_for_token()?;
         let reached = Box::pin(async {
             let master = connection(&self.master, &security).await?;
             let master = master.token_file(file.as_ref())?;
@@ -77,6 +80,60 @@ impl Options {
         self.with_token = Some(master);
         Ok((self, info))
     }
+
+    /// Calls [`for_user`](Options::for_user) if the program has only a token, and the masters require credentials.
+    pub(crate) async fn with_needed_token(
+        self,
+        info: FrameworkInfo,
+    ) -> Result<(Options, FrameworkInfo)> {
+        if self.token_file().is_none() || Box::pin(is_open(&self.master)).await {
+            return Ok((self, info));
+        }
+        Box::pin(self.for_user(info)).await
+    }
+
+    /// Returns the file with the access token. `None`: there is no token, or the program has other credentials.
+    fn token_file(&self) -> Option<OsString> {
+        let is_node = self.security.is_some() || SecurityFiles::from_env().admit_a_node();
+        env::var_os(TOKEN_FILE).filter(|file| !file.is_empty() && !is_node)
+    }
+}
+
+/// Returns whether the masters accept this program without credentials. Its token may then be for another cluster.
+async fn is_open(masters: &str) -> bool {
+    if SecurityFiles::from_env().authorities.is_some() {
+        return false;
+    }
+    let Ok(Ok(master)) = timeout(ATTEMPT, connection(masters, &Security::none())).await else {
+        return false;
+    };
+    match master.ask("", GetAccess {}, ATTEMPT).await.map_err(AskError::from) {
+        Ok(access) => access.mode != Mode::Enforce || access.client.is_some_and(|it| it.everything),
+        Err(error) => error == AskError::NotAccepted, // Apache Mesos has no access tokens
+    }
+}
+
+/// Returns the guard for the API of a member's scheduler. It admits the token that the scheduler itself uses, whose
+/// holder can already do everything that the scheduler can.
+pub(crate) fn guard(master: HttpMaster, is_tls: bool) -> Guard {
+    // Comparing digests reveals nothing about the token through timing.
+    let digest = |header: &str| {
+        let (_, token) = header.split_once(' ').filter(|it| it.0.eq_ignore_ascii_case("bearer"))?;
+        Some(Hasher::digest_of(token.trim().as_bytes()))
+    };
+    Arc::new(move |request, _| {
+        let own = master.authorization_header().and_then(|header| digest(&header));
+        if own.is_some() && credentials(&request.headers).any(|shown| digest(shown) == own) {
+            request.extensions.remove::<Caller>(); // a request without a caller has the rights of this program
+            return Admission::Shown;
+        }
+        let text = "Access denied: send `Authorization: Bearer TOKEN`, with the access token of this scheduler.\n";
+        let mut refusal = Response::error(StatusCode::UNAUTHORIZED, text);
+        refusal
+            .headers_mut()
+            .insert(header::WWW_AUTHENTICATE, header::HeaderValue::from_static("Bearer"));
+        if is_tls { Admission::RefusedOpenly(refusal) } else { Admission::OpenOr(refusal) }
+    })
 }
 
 /// Returns the reason why no master has answered.
@@ -146,4 +203,28 @@ fn like(cluster: &Security) -> std::result::Result<Security, SecurityError> {
     let identity = Identity::from_pem(issued.certificate_pem.as_bytes(), issued.key_pem.as_bytes());
     let authorities = Authorities::from_pem(authority.certificate_pem().as_bytes());
     Security::tls(identity?, authorities?)
+}
+
+#[cfg(test)]
+mod tests {
+    use libproc::http::Target;
+
+    use super::*;
+
+    #[test]
+    fn scheduler_of_a_member_admits_only_its_own_token() {
+        let master = HttpMaster::new("127.0.0.1:1").unwrap();
+        let guard = guard(master.authorization(Some("Bearer a.b.c".to_owned())), false);
+        for (shown, is_admitted) in [
+            ("Bearer a.b.c", true),
+            ("bearer a.b.c", true),
+            ("Bearer a.b", false),
+            ("Basic a.b.c", false),
+            ("", false),
+        ] {
+            let request = hyper::Request::get("/").header(header::AUTHORIZATION, shown);
+            let admission = guard(&mut request.body(()).unwrap().into_parts().0, Target::Process);
+            assert_eq!(matches!(admission, Admission::Shown), is_admitted, "{shown}");
+        }
+    }
 }

@@ -1,24 +1,27 @@
 //! Steps before a program's framework can subscribe.
 
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::ops::ControlFlow;
 use std::pin::Pin;
 use std::str::FromStr as _;
 use std::time::Duration;
 
-use api::master::Mastering;
+use api::master::{GetMaster, Mastering};
 use election::{Candidacy, Detector, Masters};
-use libproc::{Node, Pid, Security, Upid, source_ip};
+use libproc::security::HttpAccess;
+use libproc::{AskError, Node, Pid, Security, Upid, source_ip};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use types::{DEFAULT_FAILOVER_TIMEOUT, FrameworkInfo};
 
 use crate::address::MasterAddress;
 use crate::error::{Error, ExitCode, Result};
+use crate::executable::KeptProgram;
 use crate::framework::Interrupt;
 use crate::http::HttpMaster;
 use crate::keeping::{self, KeptIn, Newcomer};
 use crate::leading;
+use crate::master_client::MasterClient;
 use crate::master_connection::Master;
 use crate::run::{Options, submitter};
 use crate::security::SecurityFiles;
@@ -28,6 +31,8 @@ use crate::start::Starting;
 /// How long tasks continue without a framework that nobody can replace. The framework itself may be disconnected for
 /// some time.
 const WITHOUT_SUCCESSOR: Duration = Duration::from_secs(60 * 60);
+/// Time limit for finding out whether a master rejects the credentials.
+const DIAGNOSIS: Duration = Duration::from_secs(1);
 
 /// Everything that a framework needs to subscribe.
 pub(crate) struct Prepared {
@@ -37,6 +42,7 @@ pub(crate) struct Prepared {
     pub(crate) starting: Starting,
     pub(crate) interrupts: Interrupts,
     pub(crate) candidacy: Option<Candidacy>,
+    pub(crate) program: Option<KeptProgram>,
 }
 
 type Preparing = Pin<Box<dyn Future<Output = Result<ControlFlow<ExitCode, Prepared>>> + Send>>;
@@ -55,11 +61,12 @@ async fn prepare_unboxed(
     if let Some(request) = options.request {
         return Ok(ControlFlow::Break(request.answer(&info.name)?));
     }
+    default_log::install_fallback();
     let mut interrupts = Interrupts::listen()?;
     let reached = tokio::select! {
         biased;
         interrupt = interrupts.next() => return Ok(ControlFlow::Break(interrupt.exit_code())),
-        reached = reach(info, options) => reached?,
+        reached = Box::pin(reach(info, options)) => reached?,
     };
     Ok(ControlFlow::Continue(Prepared {
         node: reached.node,
@@ -68,6 +75,7 @@ async fn prepare_unboxed(
         starting: reached.starting,
         interrupts,
         candidacy: reached.candidacy,
+        program: reached.program,
     }))
 }
 
@@ -78,10 +86,15 @@ struct Reached {
     info: FrameworkInfo,
     starting: Starting,
     candidacy: Option<Candidacy>,
+    program: Option<KeptProgram>,
 }
 
 /// Finds the master, and waits until this scheduler leads. Can take any time: both need a majority of the masters.
 async fn reach(info: FrameworkInfo, options: Options) -> Result<Reached> {
+    let (options, info) = options.with_needed_token(info).await?;
+    if options.with_token.is_some() && matches!(options.kept_in, KeptIn::Masters { .. }) {
+        return Err(Error::StateNeedsNode);
+    }
     let masters = Masters::from_str(&options.master);
     let elected = masters.ok().filter(|masters| !masters.is_fixed());
     let (id, address) = match &elected {
@@ -115,8 +128,9 @@ async fn reach(info: FrameworkInfo, options: Options) -> Result<Reached> {
             let mut detector = Detector::of(masters, &node).await?;
             let within = options.patience().unwrap_or(Duration::MAX);
             let found = tokio::time::timeout(within, detector.found()).await;
-            let master = options.master.clone();
-            let leader = found.map_err(|_| Error::NoMaster { master })?;
+            let Ok(leader) = found else {
+                return Err(why_no_leader(&options.master, &node).await);
+            };
             if http {
                 let address = leader.pid.upid().address().to_string();
                 let master = HttpMaster::secured(&address, &security)?;
@@ -131,6 +145,12 @@ async fn reach(info: FrameworkInfo, options: Options) -> Result<Reached> {
             let upid = Upid::new(id, address).map_err(invalid)?;
             Pid::<Mastering>::assume(upid).into()
         }
+    };
+    let program = if options.sends_program {
+        let (client, role) = (MasterClient::new(&node, master.clone()), info.roles.first());
+        Box::pin(KeptProgram::send(client, role.cloned().unwrap_or_default(), &options)).await?
+    } else {
+        None
     };
     let place = options.kept_in.of(&options.master, &info.name);
     let state = match &place {
@@ -147,7 +167,16 @@ async fn reach(info: FrameworkInfo, options: Options) -> Result<Reached> {
                 Some(_) => Standby::open(&node, &place).await,
                 None => None,
             };
-            let lead = leading::lead(&*contest, &node, &info);
+            let lead = async {
+                leading::lead(&*contest, &node, &info).await.map_err(|error| {
+                    match (error, &place) {
+                        (Error::Election(refusal), KeptIn::Masters { .. }) => {
+                            Error::StateRefused(libproc::text::Chain(&*refusal.0).to_string())
+                        }
+                        (error, _) => error,
+                    }
+                })
+            };
             // The masters of Mesos do not support the question for frameworks.
             let is_checked = options.earlier_states.is_some() && !options.http;
             match state.as_ref().filter(|_| is_checked) {
@@ -179,7 +208,22 @@ async fn reach(info: FrameworkInfo, options: Options) -> Result<Reached> {
             return Err(forgotten.into());
         }
     }
-    Ok(Reached { node, master, info, starting, candidacy })
+    Ok(Reached { node, master, info, starting, candidacy, program })
+}
+
+/// Returns the error for masters among which no leader was found. They may reject the credentials of this program.
+async fn why_no_leader(masters: &str, node: &Node) -> Error {
+    let places: Vec<_> = masters.split(',').map_while(|it| MasterAddress::parse(it).ok()).collect();
+    for place in places {
+        let asked = tokio::time::timeout(DIAGNOSIS, async {
+            let upid = Upid::new(api::MASTER, place.look_up().await.ok()?).ok()?;
+            node.ask(&Pid::<Mastering>::assume(upid), GetMaster {}).await.err()
+        });
+        if let Ok(Some(AskError::Denied(reason))) = asked.await {
+            return Error::Denied { master: place.to_string(), reason };
+        }
+    }
+    Error::NoMaster { master: masters.to_owned() }
 }
 
 /// Waits until this scheduler leads. Fails as soon as the state turns out to be that of another scheduler.
@@ -225,6 +269,7 @@ async fn look_up_one(masters: &Masters) -> Result<SocketAddr> {
 
 /// Starts a node at an address that the master can reach.
 async fn bind(options: &Options, master: SocketAddr, security: Security) -> Result<Node> {
+    let mut builder = Node::builder().workers(1).local_users();
     let address = match &options.bind {
         Some(address) => address.clone(),
         None => {
@@ -237,12 +282,37 @@ async fn bind(options: &Options, master: SocketAddr, security: Security) -> Resu
                 (None, _) => source_ip(master)?,
             };
             let port = options.port.or(options.served_on).unwrap_or_default();
-            SocketAddr::new(ip, port).to_string()
+            let mut address = SocketAddr::new(ip, port);
+            let is_default = options.ip.is_none() && options.served_on.is_some();
+            if is_default && !ip.is_loopback() && is_port_of_task(port, &security) {
+                // Health checks connect to loopback.
+                builder = builder.advertise(address);
+                address.set_ip(match ip {
+                    IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+                    IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+                });
+            }
+            address.to_string()
         }
     };
-    let builder = Node::builder().workers(1).security(security).local_users();
-    let bound = builder.bind(&address).await;
-    bound.map_err(|source| Error::Bind { address, source })
+    let token = options.with_token.clone().filter(|_| options.served_on.is_some());
+    let guard = token.map(|master| crate::member::guard(master, security.is_tls()));
+    // With TLS, the default would reject clients without a certificate before the guard sees their token.
+    let security =
+        if guard.is_some() { security.http(HttpAccess::PagesOnLoopback) } else { security };
+    let bound = builder.security(security).bind(&address).await;
+    let node = bound.map_err(|source| Error::Bind { address, source })?;
+    if let Some(guard) = guard {
+        node.daemon().guard_http(guard);
+    }
+    Ok(node)
+}
+
+/// Returns whether this program runs as a task, and may serve a port on all addresses: the port is the task's own, or
+/// clients need credentials.
+fn is_port_of_task(port: u16, security: &Security) -> bool {
+    let is_own = std::env::var("PORT0").is_ok_and(|own| own.parse() == Ok(port));
+    std::env::var_os("MESOS_SANDBOX").is_some() && port != 0 && (is_own || !security.is_none())
 }
 
 /// Signals that end a program.

@@ -2,6 +2,7 @@
 
 mod demanding;
 mod messages;
+mod replaced_executors;
 mod volumes;
 
 use std::time::Duration;
@@ -19,12 +20,15 @@ use types::{FrameworkId, FrameworkInfo};
 use crate::calls::Calls;
 use crate::demand::{Demand, Waits};
 use crate::error::{Error, Result};
+use crate::executable::SentProgram;
 use crate::framework::{Event, Framework};
 use crate::keeping::{Effect, Keeping};
+use crate::master_client::MasterClient;
 use crate::master_connection::{Master, MasterConnection};
 use crate::post_mortem::Agents;
 use crate::publishing::Publishing;
 use crate::requests::Requests;
+use crate::sandbox::AgentRoute;
 use crate::session::{Ending, Input, MasterSession, Output, Wake};
 use crate::uploads::needing::Needing;
 
@@ -48,6 +52,10 @@ pub struct SchedulerProcess<F: ?Sized> {
     clock: SteadyClock,
     pub(crate) session: MasterSession,
     pub(crate) line: MasterConnection,
+    client: MasterClient,
+    _route: Option<AgentRoute>,
+    /// True during a check of replaced executors, and the pause after it.
+    is_checking_executors: bool,
     pub(crate) publishing: Publishing,
     /// Uploads that the master keeps for the framework.
     pub(crate) needing: Needing,
@@ -83,6 +91,9 @@ struct Door<F: ?Sized> {
 /// Connections of a [`SchedulerProcess`].
 pub(crate) struct Wiring<F: ?Sized> {
     pub(crate) master: Master,
+    pub(crate) client: MasterClient,
+    pub(crate) route: Option<AgentRoute>,
+    pub(crate) program: Option<SentProgram>,
     pub(crate) state: Option<State>,
     pub(crate) visits: mpsc::Receiver<Visit<F>>,
     pub(crate) end: oneshot::Sender<Result>,
@@ -100,6 +111,8 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
         let visits = wiring.visits;
         let mut calls = Calls::with_prefix(prefix);
         calls.set_roles(&info.roles);
+        calls.owner = api::authority::owner_of(&info).to_owned();
+        calls.program = wiring.program;
         SchedulerProcess {
             framework,
             calls,
@@ -118,6 +131,9 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
             state: wiring.state,
             detector: MasterConnection::detector_of(&wiring.master),
             line: MasterConnection::new(wiring.master),
+            client: wiring.client,
+            _route: wiring.route,
+            is_checking_executors: false,
             door: Some(Door { visits, closed }),
             _open: open,
             end: Some(wiring.end),
@@ -196,6 +212,7 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
             let info = self.session.info();
             self.calls.executors.updated(status, info);
         }
+        self.calls.executors.observe(&event);
         log(&event, &self.line);
         self.keep_id(&event);
         match &event {
@@ -280,6 +297,7 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
         self.publish(ctx);
         self.keep_uploads(ctx);
         self.send_claims(ctx);
+        self.end_replaced_executors(ctx);
         if std::mem::take(&mut self.calls.lists_agents) {
             self.survey(ctx);
         }

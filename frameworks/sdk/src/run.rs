@@ -14,6 +14,7 @@ use types::FrameworkInfo;
 use crate::address::MasterAddress;
 use crate::arguments::{Arguments, Request};
 use crate::error::{Error, ExitCode, Result};
+use crate::executable::KeptProgram;
 use crate::framework::Framework;
 use crate::http::HttpMaster;
 use crate::keeping::KeptIn;
@@ -37,6 +38,9 @@ pub(crate) const MASTER_VARIABLES: [&str; 2] = ["TEPUI_MASTER", "MESOS_MASTER"];
 /// machine. With `--http`, the framework uses the HTTP API: see [`Options`]. Ctrl-C and SIGTERM ask the framework to
 /// stop ([`Framework::on_interrupted`]): its tasks end, unless it has a [state](Options::kept_in) with which the next
 /// start takes them over. With `--end-tasks` they end in any case. A second signal ends the program at once.
+///
+/// Credentials come from the environment: the [secret or a certificate](crate::SecurityFiles::from_env) of the cluster,
+/// or an [access token](Options::for_user). Warnings go to standard error, unless the program sets up its own log.
 ///
 /// # Errors
 /// There is no master, it rejects the framework, or the framework [fails](crate::Calls::fail).
@@ -112,6 +116,7 @@ struct Running {
     candidacy: Option<Candidacy>,
     /// True if a signal ends the tasks, too.
     end_tasks: bool,
+    _program: Option<KeptProgram>,
 }
 
 /// The future is boxed, so that it is compiled here, and not again in each program.
@@ -124,18 +129,20 @@ fn begin(
 ) -> Boxed<ControlFlow<ExitCode, Running>> {
     let end_tasks = options.end_tasks;
     Box::pin(async move {
-        let Prepared { node, master, info, starting, interrupts, candidacy } =
+        let Prepared { node, master, info, starting, interrupts, candidacy, program } =
             match prepare(info, options).await? {
                 ControlFlow::Continue(prepared) => prepared,
                 ControlFlow::Break(code) => return Ok(ControlFlow::Break(code)),
             };
-        match start_any(&node, master, framework, info, starting) {
+        let sent = program.as_ref().map(|program| program.sent.clone());
+        match start_any(&node, master, framework, info, starting, sent) {
             Ok(handle) => Ok(ControlFlow::Continue(Running {
                 node,
                 handle,
                 interrupts,
                 candidacy,
                 end_tasks,
+                _program: program,
             })),
             Err(error) => {
                 leave(node, candidacy).await;
@@ -199,6 +206,7 @@ pub struct Options {
     pub(crate) with_token: Option<HttpMaster>,
     pub(crate) kept_in: KeptIn,
     pub(crate) end_tasks: bool,
+    pub(crate) sends_program: bool,
     /// `None`: an earlier state is not searched for.
     pub(crate) earlier_states: Option<Vec<KeptIn>>,
     /// A request in the arguments that is answered without starting the framework. `None`: the framework starts.
@@ -222,6 +230,7 @@ impl Default for Options {
             with_token: None,
             kept_in: KeptIn::Memory,
             end_tasks: false,
+            sends_program: false,
             earlier_states: None,
             request: None,
         }
@@ -342,6 +351,15 @@ impl Options {
     #[must_use]
     pub fn end_tasks(mut self, end_tasks: bool) -> Options {
         self.end_tasks = end_tasks;
+        self
+    }
+
+    /// Uploads this executable before the framework starts. Executors and tasks whose `argv` begins with
+    /// [`current_exe`](std::env::current_exe) then run a copy in their sandbox. Agents that cannot run the upload, and
+    /// those of Apache Mesos, still need the program at that path.
+    #[must_use]
+    pub fn send_program(mut self) -> Options {
+        self.sends_program = true;
         self
     }
 

@@ -1,10 +1,15 @@
 //! Reads files in the sandbox of a task.
 
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use api::agent::{Agenting, Chunk, FileEntry, FileError, ListFiles, READ_MAX, ReadFile};
-use libproc::{AskError, Node, Pid, Upid};
+use libproc::{Accepts, AskError, Node, Pid, Upid, Wire};
 use types::{FrameworkId, Offer, TaskId};
+
+use crate::http::HttpMaster;
+use crate::master_connection::Master;
 
 /// File with the standard output of a task.
 pub const STDOUT: &str = "stdout";
@@ -12,6 +17,35 @@ pub const STDOUT: &str = "stdout";
 pub const STDERR: &str = "stderr";
 /// Time limit for the agent to answer.
 const ANSWER: Duration = Duration::from_secs(10);
+
+/// Addresses of the nodes that have an [`AgentRoute`]. Programs create a [`Sandbox`] from a node alone.
+static ROUTES: Mutex<Vec<(SocketAddr, Weak<HttpMaster>)>> = Mutex::new(Vec::new());
+
+/// Makes a node read sandboxes through the master until this is dropped. Agents do not accept access tokens.
+pub(crate) struct AgentRoute(Arc<HttpMaster>);
+
+impl AgentRoute {
+    /// Opens the route for a framework. `None`: it has no access token.
+    pub(crate) fn open(node: &Node, master: &Master) -> Option<AgentRoute> {
+        let route = match master {
+            Master::Http(master) if master.has_token_file() => AgentRoute(Arc::new(master.clone())),
+            _ => return None,
+        };
+        let mut routes = ROUTES.lock().unwrap_or_else(PoisonError::into_inner);
+        routes.retain(|(_, master)| master.strong_count() > 0);
+        routes.push((node.address(), Arc::downgrade(&route.0)));
+        Some(route)
+    }
+
+    fn of(node: &Node) -> Option<AgentRoute> {
+        let routes = ROUTES.lock().unwrap_or_else(PoisonError::into_inner);
+        routes
+            .iter()
+            .filter(|it| it.0 == node.address())
+            .find_map(|it| it.1.upgrade())
+            .map(AgentRoute)
+    }
+}
 
 /// The sandbox of a task. It can be read after the end of the task, until the agent removes it.
 #[derive(Clone)]
@@ -107,9 +141,7 @@ impl Sandbox {
             offset,
             length: length.min(READ_MAX),
         };
-        let answer = tokio::time::timeout(ANSWER, self.node.ask(&self.agent, message)).await;
-        let answer = answer.unwrap_or(Err(AskError::Timeout));
-        Ok(answer.map_err(|error| self.unreachable(error))??)
+        Ok(self.ask(message).await??)
     }
 
     /// Reads the next part of a growing file.
@@ -155,13 +187,25 @@ impl Sandbox {
             task_id: self.task_id.clone(),
             path: path.to_owned(),
         };
-        let answer = tokio::time::timeout(ANSWER, self.node.ask(&self.agent, message)).await;
-        let answer = answer.unwrap_or(Err(AskError::Timeout));
-        Ok(answer.map_err(|error| self.unreachable(error))??)
+        Ok(self.ask(message).await??)
     }
 
-    fn unreachable(&self, source: AskError) -> SandboxError {
-        let agent = self.agent.upid().address().to_string();
-        SandboxError::Ask { agent, source }
+    async fn ask<M: Wire>(&self, message: M) -> Result<M::Result, SandboxError>
+    where
+        Agenting: Accepts<M>,
+    {
+        let agent = self.agent.upid().address();
+        let answer = match AgentRoute::of(&self.node) {
+            Some(AgentRoute(master)) => master
+                .ask(&format!("/agents/{agent}"), message, ANSWER)
+                .await
+                .map_err(AskError::from),
+            None => {
+                let answer =
+                    tokio::time::timeout(ANSWER, self.node.ask(&self.agent, message)).await;
+                answer.unwrap_or(Err(AskError::Timeout))
+            }
+        };
+        answer.map_err(|source| SandboxError::Ask { agent: agent.to_string(), source })
     }
 }

@@ -17,10 +17,12 @@ use types::FrameworkInfo;
 use crate::calls::Calls;
 use crate::erased::{self, AnyResult, Erased};
 use crate::error::{Error, Result};
+use crate::executable::SentProgram;
 use crate::framework::{Framework, Interrupt};
 use crate::master_client::MasterClient;
 use crate::master_connection::Master;
 use crate::process::{SchedulerProcess, Visit, Wiring};
+use crate::sandbox::AgentRoute;
 
 /// Maximum number of visits that wait for a framework.
 const VISITS_MAX: usize = 1_024;
@@ -80,7 +82,7 @@ pub fn start_with<F: Framework>(
     info: FrameworkInfo,
     starting: Starting,
 ) -> std::result::Result<Handle<F>, Error> {
-    let started = start_any(node, master.into(), Box::new(framework), info, starting)?;
+    let started = start_any(node, master.into(), Box::new(framework), info, starting, None)?;
     Ok(Handle {
         pid: started.pid,
         ended: started.ended,
@@ -95,6 +97,7 @@ pub(crate) fn start_any(
     framework: Box<dyn AnyFramework>,
     info: FrameworkInfo,
     starting: Starting,
+    program: Option<SentProgram>,
 ) -> std::result::Result<Handle<dyn AnyFramework>, Error> {
     let address = || Some(node.address().ip().to_string());
     let info = FrameworkInfo { hostname: info.hostname.or_else(address), ..info };
@@ -107,7 +110,16 @@ pub(crate) fn start_any(
     let (end, ended) = oneshot::channel();
     let state = starting.state.clone();
     let client = MasterClient::new(node, master.clone());
-    let wiring = Wiring { master, state: starting.state, visits, end };
+    let route = AgentRoute::open(node, &master);
+    let wiring = Wiring {
+        master,
+        client: client.clone(),
+        route,
+        program,
+        state: starting.state,
+        visits,
+        end,
+    };
     let process = SchedulerProcess::new(framework, info, starting.within, id.clone(), wiring);
     let pid = node.try_spawn(&id, process)?;
     Ok(Handle {

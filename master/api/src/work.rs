@@ -12,6 +12,11 @@ use crate::services::PublishedSummary;
 
 /// Label of a framework with the id of the process that serves its API, such as `services`.
 pub const SERVER_LABEL: &str = "tepui.desk";
+/// Label of schedulers that also serve their pages below [`FORWARDED_PAGES`].
+pub const FORWARDED_PAGES_LABEL: &str = "tepui.forwarded-pages";
+/// Prefix of the paths that the master forwards to a scheduler's API. It keeps clients from the other processes of the
+/// scheduler's node, which would take them for the master.
+pub const FORWARDED_PAGES: &str = "/tepui-forwarded";
 /// Label of the schedulers that `tepui schedulers` runs. In their cluster, each role with a grant to run tasks gets its
 /// own.
 pub const SUPERVISED_LABEL: &str = "tepui.supervised";

@@ -128,7 +128,7 @@ impl Calls {
     ///
     /// If its executor differs from the one that is running on the agent under the same id, it gets an id of its own.
     pub fn describe(&mut self, mut task: Task, offer: &Offer) -> TaskInfo {
-        task.name_executor(&self.executors, offer);
+        task.adapt_to(offer, self);
         let (launched, prefix) = (&mut self.launched, &self.prefix);
         let next = || {
             *launched += 1;

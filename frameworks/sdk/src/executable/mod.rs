@@ -1,6 +1,8 @@
 //! Finds out which agents can run an executable, before it is sent to them.
 
 mod elf;
+mod kept;
+mod sending;
 
 use std::fmt;
 use std::fs::File;
@@ -10,6 +12,10 @@ use std::path::Path;
 use api::master::{AgentState, AgentSummary};
 pub use types::Glibc;
 use types::{ARCH, Constraint, GLIBC, Platform};
+
+pub(crate) use self::kept::KeptProgram;
+#[doc(hidden)]
+pub use self::sending::{NotSent, SentProgram};
 
 /// Oldest glibc on which agents run. Constraints compare versions as numbers, by which 2.4 would be newer than this
 /// one.

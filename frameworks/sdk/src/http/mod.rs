@@ -111,6 +111,10 @@ impl HttpMaster {
         Endpoint::of_schedulers(at, self.credentials.clone())
     }
 
+    pub(crate) fn has_token_file(&self) -> bool {
+        self.credentials.token_file.is_some()
+    }
+
     pub(crate) fn detector(&self) -> Option<&Detector> {
         self.detector.as_ref()
     }

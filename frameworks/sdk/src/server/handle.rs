@@ -39,12 +39,14 @@ pub struct Gone {
     disk: Option<ErrorKind>,
     /// True if the client may not see the framework.
     is_hidden: bool,
+    /// True if the client may only read.
+    pub(super) is_forbidden: bool,
 }
 
 impl Gone {
     /// The answer of a framework that is shutting down.
     pub(super) fn ending<F: Served>() -> Gone {
-        Gone { what: F::WHAT, disk: None, is_hidden: false }
+        Gone { what: F::WHAT, disk: None, is_hidden: false, is_forbidden: false }
     }
 
     /// True if the framework does not exist for the client.
@@ -70,6 +72,12 @@ impl fmt::Display for Gone {
             return write!(
                 f,
                 "you may not see this {what}: ask an operator for a grant in its role, or for all roles if that is *"
+            );
+        }
+        if self.is_forbidden {
+            return write!(
+                f,
+                "you may not change this {what}: ask an operator for a grant to run tasks as its user"
             );
         }
         let (problem, step) = match self.disk {
@@ -102,7 +110,7 @@ impl From<Gone> for String {
 impl From<Gone> for CodedError {
     fn from(gone: Gone) -> CodedError {
         let code = match gone.disk {
-            _ if gone.is_hidden => CodedError::FORBIDDEN,
+            _ if gone.is_hidden || gone.is_forbidden => CodedError::FORBIDDEN,
             Some(_) => CodedError::REFUSED,
             None => CodedError::ENDING,
         };
@@ -126,6 +134,8 @@ pub struct FrameworkHandle<F: Served> {
     pub(super) requester: Requester,
     /// The request, for the audit log.
     pub(super) request: Action,
+    /// True for GET requests, and for messages that only read.
+    pub(super) reads: bool,
 }
 
 impl<F: Served> Clone for FrameworkHandle<F> {
@@ -136,6 +146,7 @@ impl<F: Served> Clone for FrameworkHandle<F> {
             server: self.server.clone(),
             requester: self.requester.clone(),
             request: self.request.clone(),
+            reads: self.reads,
         }
     }
 }
@@ -154,8 +165,13 @@ impl<F: Served> FrameworkHandle<F> {
 
     async fn ask_erased(&self, what: Erased<F>) -> Result<AnyResult, Gone> {
         let (requester, request) = (self.requester.clone(), self.request.clone());
+        let reads = self.reads;
         let asked = self.framework.ask(move |framework: &mut F, calls: &mut Calls| {
-            let requester = calls.admit(requester, F::SERVES_ALL_ROLES)?;
+            let admitted = calls.admit(requester, F::SERVES_ALL_ROLES, F::CHECKS_USERS);
+            let requester = admitted.ok_or(Gone { is_hidden: true, ..Gone::ending::<F>() })?;
+            if !F::CHECKS_USERS && !reads && !calls.allows_unchecked_change(&requester) {
+                return Err(Gone { is_forbidden: true, ..Gone::ending::<F>() });
+            }
             let before = calls.speak_for(requester);
             let calls_before = calls.so_far().len();
             let answer = what(framework, calls);
@@ -178,11 +194,9 @@ impl<F: Served> FrameworkHandle<F> {
                 refused,
                 has_effect,
             };
-            Some((answer, audited))
+            Ok((answer, audited))
         });
-        let hidden = Gone { is_hidden: true, ..Gone::ending::<F>() };
-        let answered = asked.await.ok_or(Gone::ending::<F>())?;
-        let (answer, audited) = answered.ok_or(hidden)?;
+        let (answer, audited) = asked.await.ok_or(Gone::ending::<F>())??;
         // Everything is stored now.
         let changes = audited.record(F::ID);
         if !changes.is_empty() {

@@ -15,6 +15,7 @@ mod asked;
 mod audited;
 mod coded;
 mod form;
+mod forwarding;
 mod handle;
 mod identity;
 mod owner;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use api::audit::{Action, IDENTITY};
 use api::authority::{CLIENT, Grants, Requester, Right};
+use api::work::FORWARDED_PAGES;
 use libproc::http::{Method, Request, Response, handle_message_from};
 use libproc::prelude::*;
 use libproc::security::Caller;
@@ -67,12 +68,14 @@ impl<F: Served> ApiServer<F> {
     {
         let requester = Requester::of_message(ctx, &self.grants);
         let request = Action::change(snake_case(message), F::ID);
-        self.later_for((requester, request), ctx, work)
+        let reads = F::RIGHTS.iter().any(|(name, right)| *name == message && *right == Right::Read);
+        self.later_for((requester, request), reads, ctx, work)
     }
 
     fn later_for<T, W>(
         &self,
         (requester, request): (Requester, Action),
+        reads: bool,
         ctx: &mut Context<Self>,
         work: impl FnOnce(FrameworkHandle<F>) -> W,
     ) -> Later<T>
@@ -86,6 +89,7 @@ impl<F: Served> ApiServer<F> {
             server: ctx.local(),
             requester,
             request,
+            reads,
         };
         let (answer, later) = Later::new();
         ctx.defer(work(handle), |_, result, _| answer.send(result));
@@ -113,11 +117,17 @@ impl<F: Served> ApiServer<F> {
         later
     }
 
-    fn page(&mut self, request: Request, ctx: &mut Context<Self>) -> Later<Response> {
+    fn page(&mut self, mut request: Request, ctx: &mut Context<Self>) -> Later<Response> {
+        let target = request.uri().path_and_query().map_or("", |target| target.as_str());
+        let page = target.strip_prefix(FORWARDED_PAGES).filter(|page| page.starts_with('/'));
+        if let Some(uri) = page.and_then(|page| page.parse().ok()) {
+            *request.uri_mut() = uri;
+        }
+        let reads = matches!(*request.method(), Method::GET | Method::HEAD);
         let requester = Requester::of_request(request.extensions(), &self.grants);
         let method = request.method().as_str().to_lowercase();
         let action = Action::change(method, request.uri().path());
-        self.later_for((requester, action), ctx, |mut handle| async move {
+        self.later_for((requester, action), reads, ctx, |mut handle| async move {
             handle.requester = represented(handle.requester, &handle.framework, &request).await;
             let asked = Asked::from(request);
             let room = match asked.method {

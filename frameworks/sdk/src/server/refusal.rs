@@ -72,6 +72,8 @@ impl From<Gone> for Refusal {
     fn from(gone: Gone) -> Refusal {
         let status = if gone.is_hidden() {
             StatusCode::NOT_FOUND
+        } else if gone.is_forbidden {
+            StatusCode::FORBIDDEN
         } else if gone.is_disk() {
             StatusCode::INSUFFICIENT_STORAGE
         } else {

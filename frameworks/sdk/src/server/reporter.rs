@@ -26,7 +26,7 @@ impl<F: Framework> Handler<GetWork> for Reporter<F> {
         let (framework, caller) = (self.0.clone(), ctx.caller().cloned());
         let report = move |framework: &mut F, calls: &mut Calls| {
             let sender = Requester::new(caller.as_ref(), None, &Default::default());
-            calls.admit(sender.trusting(caller.as_ref(), calls.master_user()), false)?;
+            calls.admit(sender.trusting(caller.as_ref(), calls.master_user()), false, true)?;
             Some(framework.work_status(calls).into())
         };
         let (answer, later) = Later::new();

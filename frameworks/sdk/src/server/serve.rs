@@ -46,10 +46,10 @@ pub async fn serve<F: Served>(
         open_on(node, listens_on.unwrap_or(node.address().ip()), framework.clone());
         opened(node, framework);
     };
-    let mut labels = info.labels.with(LABEL, F::ID);
+    let labels = info.labels.with(LABEL, F::ID).with(api::work::FORWARDED_PAGES_LABEL, "yes");
+    let mut labels = labels.with(APPLIES_RULES, "yes").with(APPLIES_GRANT_CHANGES, "yes");
     if F::CHECKS_USERS {
         labels = labels.with(CHECKS_CLIENTS, "yes");
-        labels = labels.with(APPLIES_RULES, "yes").with(APPLIES_GRANT_CHANGES, "yes");
     }
     if F::KEEPS_UPLOADS {
         labels = labels.with(KEEPS_UPLOADS, "yes");

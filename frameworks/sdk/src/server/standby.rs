@@ -1,9 +1,10 @@
 //! A standby: redirects HTTP clients to the scheduler that leads.
 
 use election::{Detector, redirection};
-use libproc::http::{Request, Response};
+use libproc::http::{Answer, Request, Response};
 use libproc::prelude::*;
 
+use super::forwarding::Forwarding;
 use crate::keeping::KeptIn;
 
 /// Id of its process.
@@ -27,10 +28,20 @@ impl Standby {
         Some(Open(node.clone(), pid.upid().clone()))
     }
 
-    fn redirect(&mut self, request: Request, ctx: &mut Context<Self>) -> Response {
+    fn redirect(&mut self, request: Request, ctx: &mut Context<Self>) -> Answer {
         let target = request.uri().path_and_query();
         let target = target.map_or("", |target| target.as_str());
-        redirection(&self.0, ctx.upid().address(), target)
+        let redirect = redirection(&self.0, ctx.upid().address(), target);
+        let leader = self.0.leader().filter(|_| redirect.status().is_redirection());
+        let leader = leader.map(|leader| leader.pid.upid().address());
+        let Some(forwarding) = leader.and_then(|leader| Forwarding::of(request, leader)) else {
+            return redirect.into();
+        };
+        let (answer, later) = Later::<Response>::new();
+        ctx.defer(forwarding.run(ctx.node().security().clone()), |_, response, _| {
+            answer.send(response.unwrap_or(redirect));
+        });
+        later.into()
     }
 }
 

@@ -8,7 +8,7 @@ use types::{AgentId, CommandInfo, ExecutorInfo, KillPolicy};
 use types::{Offer, Opaque, PRIORITY_LABEL, REQUEST_LABEL, Resources, TaskId, TaskInfo};
 
 use super::Task;
-use crate::executors::Executors;
+use crate::calls::Calls;
 use crate::published_port::network;
 
 /// Maximum length of a name that is taken from the command, in characters.
@@ -18,10 +18,15 @@ const NAME_MAX: usize = 40;
 const IMAGE_GRACE: Duration = Duration::from_secs(10);
 
 impl Task {
-    /// Gives the executor an id of its own, if another one with its id is running on the agent of the offer.
-    pub(crate) fn name_executor(&mut self, executors: &Executors, offer: &Offer) {
+    /// Makes the task use the upload of this program, and gives its executor an id of its own if another one with its
+    /// id is running on the agent of the offer.
+    pub(crate) fn adapt_to(&mut self, offer: &Offer, calls: &Calls) {
+        if let Some(program) = &calls.program {
+            let of_executor = self.executor.as_mut().and_then(|it| it.command.as_mut());
+            program.substitute(of_executor.unwrap_or(&mut self.command), offer);
+        }
         if let Some(executor) = &mut self.executor {
-            executors.name(executor, offer);
+            calls.executors.name(executor, offer);
         }
     }
 

@@ -54,7 +54,7 @@ fn take_room(
     if let Some(hold) = task.prefers_others(rest, waited) {
         return Err(Miss::Prefers(hold));
     }
-    task.name_executor(&calls.executors, rest);
+    task.adapt_to(rest, calls);
     let task = task.take_from(rest);
     Ok((index, task.map_err(|need| Miss::Needs(Some(need)))?))
 }

@@ -58,7 +58,9 @@ pub(crate) fn run(args: Args) -> Result<ExitCode> {
         Example::Balloon(args) => args.inflate.is_some(),
         _ => actors::is_host(),
     };
-    let security = match is_in_task {
+    // The SDK reads the token itself.
+    let has_token = std::env::var_os(client::TOKEN_FILE).is_some_and(|file| !file.is_empty());
+    let security = match is_in_task || has_token && !args.security.files().admit_a_node() {
         true => None,
         false => Some(args.security.load()?),
     };
@@ -67,7 +69,7 @@ pub(crate) fn run(args: Args) -> Result<ExitCode> {
         let tepui = executable().to_string_lossy().into_owned();
         vec![tepui, "example".to_owned(), name.to_owned()]
     };
-    let result = match args.example {
+    match args.example {
         Example::Balloon(mut args) => {
             args.security = security;
             args.program = program("balloon");
@@ -108,6 +110,5 @@ pub(crate) fn run(args: Args) -> Result<ExitCode> {
             args.program = program("wordcount");
             examples::wordcount::main(args)
         }
-    };
-    result.map_err(|error| args.security.without_token("tepui example", error))
+    }
 }

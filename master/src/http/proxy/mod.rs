@@ -13,6 +13,7 @@ use api::agent::RenewSessions;
 use api::authentication::Realm;
 use api::authority::{AGENT, APPLIES_RULES, CHECKS_CLIENTS, Right};
 use api::error_code::NOT_CONNECTED;
+use api::work::{FORWARDED_PAGES, FORWARDED_PAGES_LABEL, SERVER_LABEL};
 use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Incoming};
 use libproc::Wire as _;
@@ -21,7 +22,7 @@ use libproc::prelude::{Context, Later};
 use mesos_api::target::{parameter, parts};
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 use tokio::time::timeout;
-use types::{AgentId, FrameworkId};
+use types::{AgentId, FrameworkId, Labels};
 
 use super::api_error::{ApiError, ApiResult, only};
 use super::gate::check_page;
@@ -54,6 +55,8 @@ const OF_NODES: [&str; 2] = ["metrics", "processes"];
 /// First components of the paths that schedulers serve.
 const OF_SCHEDULERS: [&str; 9] =
     ["help", "job", "jobs", MESSAGES, "metrics", "processes", "status", "v1", "v2"];
+/// The schedulers of tepui, to which only these paths are forwarded.
+const BUILT_IN: [&str; 3] = ["cron", "jobs", "services"];
 /// First component of the path for messages of clients that are not nodes.
 const MESSAGES: &str = "messages";
 /// Pages of the queue of jobs with files of tasks: `job/ID/file`, `dir` and `download`.
@@ -142,7 +145,12 @@ pub(super) fn endpoints(api: &mut Endpoints<'_>) {
         );
         operation
             .needs("framework", "Id of the framework")
-            .needs("path", &format!("Path that begins with one of `{paths}`"))
+            .needs(
+                "path",
+                &format!(
+                    "A page of your own scheduler, or a path that begins with one of `{paths}`"
+                ),
+            )
             .returns("*/*")
             .error(404, UNKNOWN)
             .error(502, SILENT);
@@ -292,14 +300,6 @@ impl MasterProcess {
             if reads { Realm::MasterReadOnly } else { Realm::MasterReadWrite },
         )?;
         let (id, page) = below(request, "/schedulers/")?;
-        let first = page.split('/').next().unwrap_or_default();
-        if !OF_SCHEDULERS.contains(&first) {
-            let text = format!(
-                "The master forwards only requests below {} to schedulers.\n",
-                OF_SCHEDULERS.join(", ")
-            );
-            return Err(ApiError::new(StatusCode::NOT_FOUND, text));
-        }
         let id = FrameworkId::new(id).map_err(|error| ApiError::bad(format!("{error}\n")))?;
         let framework = self.cluster.framework(&id);
         let client = self.client(request);
@@ -315,6 +315,7 @@ impl MasterProcess {
                 "The scheduler uses the HTTP API, so its address is unknown. Open its own page.\n";
             ApiError::new(StatusCode::NOT_FOUND, text)
         })?;
+        let path = path_at_scheduler(&page, &framework.info.labels)?;
         let has = |label| framework.info.labels.get(label).is_some();
         let checks_clients = has(CHECKS_CLIENTS);
         if checks_clients && !has(APPLIES_RULES) && client.is_ruled() {
@@ -329,7 +330,7 @@ impl MasterProcess {
         Ok(ProxyRequest {
             upstream: self.upstream(request, node, ctx)?,
             whom: "scheduler",
-            request: upstream_request(request, &format!("/{page}{query}"))?,
+            request: upstream_request(request, &format!("{path}{query}"))?,
         })
     }
 
@@ -356,6 +357,20 @@ impl MasterProcess {
 
 fn unknown_agent() -> ApiError {
     ApiError::new(StatusCode::NOT_FOUND, "Unknown agent.\n").with_code(NOT_CONNECTED)
+}
+
+/// Returns the path at which a scheduler with these labels serves a page.
+fn path_at_scheduler(page: &str, labels: &Labels) -> Result<String, ApiError> {
+    if OF_SCHEDULERS.contains(&page.split('/').next().unwrap_or_default()) {
+        return Ok(format!("/{page}"));
+    }
+    let is_built_in = labels.get(SERVER_LABEL).is_some_and(|id| BUILT_IN.contains(&id));
+    if labels.get(FORWARDED_PAGES_LABEL).is_some() && !is_built_in {
+        return Ok(format!("{FORWARDED_PAGES}/{page}"));
+    }
+    let paths = OF_SCHEDULERS.join(", ");
+    let text = format!("The master forwards only requests below {paths} to this scheduler.\n");
+    Err(ApiError::new(StatusCode::NOT_FOUND, text))
 }
 
 /// Returns whether a page of a scheduler contains files of a task.
@@ -458,7 +473,22 @@ fn pass(mut body: Incoming, turn: SemaphorePermit<'static>) -> Body {
 
 #[cfg(test)]
 mod tests {
-    use super::with_slashes;
+    use super::*;
+
+    #[test]
+    fn other_pages_reach_only_the_api_of_a_custom_scheduler() {
+        let earlier = |id: &str| Labels::new().with(SERVER_LABEL, id);
+        let current = |id: &str| earlier(id).with(FORWARDED_PAGES_LABEL, "yes");
+        for (page, labels, expected) in [
+            ("", current("farm"), Some("/tepui-forwarded/")),
+            ("system/stats", current("farm"), Some("/tepui-forwarded/system/stats")),
+            ("jobs/1", earlier("farm"), Some("/jobs/1")),
+            ("left", earlier("farm"), None),
+            ("left", current("cron"), None),
+        ] {
+            assert_eq!(path_at_scheduler(page, &labels).ok().as_deref(), expected, "{page}");
+        }
+    }
 
     #[test]
     fn only_paths_that_are_encoded_as_a_whole_are_decoded() {
