@@ -190,7 +190,7 @@ impl Supervisor {
     }
 
     /// Maximum number of restarts `within` a period (default: 10 per minute). Beyond it, the
-    /// supervisor gives up.
+    /// supervisor gives up. Children that ran together on another node, and are lost or stopped, count as one restart.
     ///
     /// Each child that is lost with its node counts, so set the limit above the number of children on one node.
     /// Children that are restarted together with another one do not count. With the default backoff, a single failing

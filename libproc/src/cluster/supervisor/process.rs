@@ -444,6 +444,10 @@ impl Handler<Exited> for Supervisor {
             let outputs = self.tree.stop_child(index);
             self.apply(outputs, ctx);
         }
+        // A node that shuts down stops its processes first.
+        if upid.address() != ctx.node().address() && (lost || reason == ExitReason::Stopped) {
+            self.tree.lost_with(index, upid.address());
+        }
         self.kept(index).last_exit = Some(reason);
         let chance = (Instant::now(), self.chance.random());
         let outputs = self.tree.exited(index, fault, &why, chance);

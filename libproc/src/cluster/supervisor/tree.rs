@@ -2,6 +2,7 @@
 //! processes or a clock.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -77,6 +78,8 @@ pub(crate) struct Child {
     pub(crate) restarts: u64,
     /// False while the children behind it must wait for its first start, whatever the strategy.
     was_started: bool,
+    /// The node whose end may have ended the last instance. `None`: the instance is running, or has ended by itself.
+    lost_with: Option<SocketAddr>,
 }
 
 impl Child {
@@ -92,8 +95,8 @@ pub(crate) struct Tree {
     /// events for a removed child are ignored.
     pub(crate) children: BTreeMap<usize, Child>,
     next: usize,
-    /// Times of the last restarts, at most as many as the limit allows.
-    restarts: VecDeque<Instant>,
+    /// Times of the last restarts, at most as many as the limit allows, each with the lost node that caused it.
+    restarts: VecDeque<(Instant, Option<SocketAddr>)>,
     ending: Option<Option<String>>,
     outputs: Vec<Output>,
 }
@@ -137,6 +140,7 @@ impl Tree {
             failures: 0,
             restarts: 0,
             was_started: late,
+            lost_with: None,
         };
         self.children.insert(number, child);
         number
@@ -161,6 +165,7 @@ impl Tree {
     pub(crate) fn started(&mut self, index: usize, now: Instant) -> Vec<Output> {
         let child = self.child(index);
         (child.phase, child.was_started) = (Phase::Running(now), true);
+        child.lost_with = None;
         self.advance()
     }
 
@@ -187,6 +192,11 @@ impl Tree {
         self.child(index).was_started |= fault == Fault::Node;
         self.over(index, fault, why, (now, chance));
         self.advance()
+    }
+
+    /// Attributes the next exit of a child to the end of its node. All children that ran there count as one restart.
+    pub(crate) fn lost_with(&mut self, index: usize, node: SocketAddr) {
+        self.child(index).lost_with = Some(node);
     }
 
     /// Handles the exit of a child.
@@ -229,8 +239,12 @@ impl Tree {
         let wait = child.backoff.wait(child.failures, chance);
         child.failures = child.failures.saturating_add(1);
         let ran = matches!(child.phase, Phase::Running(_));
+        let loss = match child.phase {
+            Phase::Running(since) => child.lost_with.map(|node| (node, since)),
+            _ => None,
+        };
         child.phase = Phase::Waiting;
-        if (ran || fault == Fault::Own) && !self.may_restart(now) {
+        if (ran || fault == Fault::Own) && !self.may_restart(now, loss) {
             let Limit { restarts, within } = self.limit;
             let why = format!("more than {restarts} restarts in {within:?}, the last: {why}");
             return self.end(Some(why));
@@ -242,14 +256,20 @@ impl Tree {
         }
     }
 
-    /// Counts a restart. Returns false if the limit is exceeded.
-    fn may_restart(&mut self, now: Instant) -> bool {
+    /// Counts a restart. Returns false if the limit is exceeded. `loss`: the lost node, and since when the child ran
+    /// there.
+    fn may_restart(&mut self, now: Instant, loss: Option<(SocketAddr, Instant)>) -> bool {
+        if let Some((node, since)) = loss
+            && self.restarts.iter().any(|(at, lost)| *lost == Some(node) && *at > since)
+        {
+            return true;
+        }
         let within = self.limit.within;
-        let old = |at: &Instant| now.duration_since(*at) > within;
+        let old = |(at, _): &(Instant, Option<SocketAddr>)| now.duration_since(*at) > within;
         while self.restarts.front().is_some_and(old) {
             self.restarts.pop_front();
         }
-        self.restarts.push_back(now);
+        self.restarts.push_back((now, loss.map(|(node, _)| node)));
         self.restarts.len() <= self.limit.restarts as usize
     }
 

@@ -216,3 +216,21 @@ fn child_added_at_run_time_starts_immediately_and_can_be_removed() {
     assert_eq!(tree.waited(second), [], "nobody is there to be started");
     assert_ne!(tree.add_late(Restart::Permanent, Backoff::new()), second);
 }
+
+#[test]
+fn each_loss_of_a_node_counts_as_one_restart() {
+    let (mut now, node) = (Instant::now(), std::net::SocketAddr::from(([10, 0, 0, 2], 1)));
+    let mut tree = running(Strategy::One, &[Restart::Permanent; 12], now);
+    for _ in 0..3 {
+        now += WAIT;
+        for index in 0..12 {
+            tree.lost_with(index, node);
+            assert!(matches!(exited(&mut tree, index, Fault::Own, now)[..], [Wait(..)]));
+            assert_eq!(tree.waited(index), [Start(index)]);
+            tree.started(index, now);
+        }
+    }
+    tree.lost_with(0, node);
+    exited(&mut tree, 0, Fault::Own, now + WAIT);
+    assert!(tree.is_ending(), "the fourth loss exceeds the limit");
+}
