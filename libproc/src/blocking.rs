@@ -40,6 +40,10 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
 
 /// Runs `work` on a thread for blocking work. Not generic, so that the runtime's code for tasks is compiled once.
 async fn on_other_thread(work: Box<dyn FnOnce() -> AnyValue + Send>) -> AnyValue {
+    let work = move || {
+        crate::hooks::prepare_thread();
+        work()
+    };
     match tokio::task::spawn_blocking(work).await {
         Ok(value) => value,
         Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
