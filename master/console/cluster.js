@@ -12,7 +12,7 @@ import { byName, isolated, plain } from './words.js';
  *   state: string, statuses: Status[], resources: Amounts, ports: string, healthy?: boolean, since: number, user: string, labels: string,
  *   run?: string}} Task `run`: its job and index, such as `1_3`.
  * @typedef {{id: string, name: string, user: string, roles: string[], principal?: string, webui?: string, hostname?: string,
- *   active: boolean, connected: boolean, since: number, ended: number | null, apiId: string}} Framework
+ *   active: boolean, connected: boolean, since: number, ended: number | null, apiId: string, isRun?: boolean}} Framework
  * @typedef {{id: string, hostname: string, address: string, total: Amounts, reserved: Amounts, used: Amounts, tasks: number, since: number, attributes: string[],
  *   deactivated: boolean, version: string, ports: string}} Agent `used` and `tasks`: as the master has counted them last.
  * @typedef {{machines: number, resources: Amounts, roles: Record<string, Amounts>, frameworks: Record<string, {whole: boolean, states: Record<string, number>, used: Amounts}>}} Totals
@@ -162,6 +162,7 @@ function readFramework(raw) {
     roles: info.roles?.length ? info.roles : [info.role ?? '*'], webui: info.webui_url, hostname: info.hostname,
     active: raw.active, connected: raw.connected, since: ms(raw.registered_time),
     ended: raw.unregistered_time ? ms(raw.unregistered_time) : null,
+    isRun: info.labels?.labels?.some((one) => one.key === 'tepui.actors.relay'),
     apiId: info.labels?.labels?.find((one) => one.key === 'tepui.desk')?.value ?? '',
   };
 }

@@ -10,6 +10,7 @@ import { KIND_OF, itemPath } from './problems.js';
 import { healthLook, programOf, programPath } from './programs.js';
 import { projectOf } from './reach.js';
 import { isOperator, mayTearDown } from './rights.js';
+import { leaveRun, spawnedActors } from './run.js';
 import { allItems, schedule } from './schedulers.js';
 import { hasFailed, isLive, isThere, isUnhealthy, why } from './states.js';
 import { OVER } from './usage.js';
@@ -125,6 +126,7 @@ function programList(programs, items) {
 
 /** @param {string[]} _ @param {() => void} redraw @param {URLSearchParams} query */
 export function work(_, redraw, query) {
+  leaveRun();
   const { byFramework } = tally();
   const { items, complete } = allItems(redraw);
   const text = (query.get('text') ?? '').toLowerCase();
@@ -200,11 +202,15 @@ const CHOICES = [
   ['ended', 'ended', (task) => !isLive(task)],
 ];
 
+export const leave = leaveRun;
+
 /** Shows one framework. @param {string[]} ids @param {() => void} redraw @param {URLSearchParams} query */
 export function framework([id], redraw, query) {
   const framework = frameworks.get(id);
   if (!framework) return h('p', {}, 'The master does not know this framework. It keeps only the last ones that ended. ', h('a', { href: path('work') }, 'View all work'));
   document.title = framework.name;
+  const isRun = framework.isRun && framework.connected && !framework.ended;
+  if (!isRun) leaveRun();
   const { found } = requestTasks('framework', id, query.get('text') ?? '');
   const { tasks, used } = tally().byFramework.get(id) ?? { tasks: [], used: {} };
   const mine = KIND_OF[framework.apiId] ? allItems(redraw).items.filter((item) => item.framework === id) : [];
@@ -223,12 +229,13 @@ export function framework([id], redraw, query) {
   return [
     h('p.path', {}, h('a', { href: path('work') }, 'Work'), ' /'),
     heading(bdi(framework.name), framework.connected || framework.ended ? null : h('span.pill.warn', {}, 'disconnected'), h('span.push'),
-      framework.connected && isOperator() ? h('a.button', { href: path('actors', 'scheduler', id) }, 'Actors') : null,
+      framework.connected && !isRun && isOperator() ? h('a.button', { href: path('actors', 'scheduler', id) }, 'Actors') : null,
       framework.ended || !mayTearDown(id) ? null : h('button.ends', { onclick: () => end(framework, liveTasks(id)) }, 'Tear down…')),
     h('p.quiet', {}, about(framework), ` · ${amounts(used)}`, page(framework) && (!framework.apiId || isOperator()) ? [' · ', page(framework)] : '', ' · ', h('code.id', {}, id)),
     lists(mine),
     mine.length ? null : requestsOf(id).map(({ name }) => reasonsOf(id, name)),
-    mine.length ? h('h2', {}, 'Tasks') : null,
+    isRun ? spawnedActors(id, redraw) : null,
+    mine.length || isRun ? h('h2', {}, 'Tasks') : null,
     stateBar(tasks.filter(isLive), countsOf(id)),
     groups.length > 1 && groups.length <= 40
       ? h('ul.groups', {}, groups.map(([name, group]) => h('li', { 'data-key': name },

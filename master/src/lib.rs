@@ -84,6 +84,7 @@ mod role_rules;
 mod role_usage;
 mod roles;
 mod routing;
+mod runs;
 mod secrets;
 mod self_check;
 mod snapshot;

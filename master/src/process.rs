@@ -133,6 +133,7 @@ pub(crate) struct MasterProcess {
     pub(crate) volumes: VolumeReports,
     /// Transfers of uploads, and the files of all masters.
     pub(crate) uploading: Uploading,
+    pub(crate) relays: crate::runs::Relays,
     /// Limits the snapshots that clients download at once.
     pub(crate) snapshot_downloads: http::SnapshotDownloads,
     /// Agents that are refused because of their release.
@@ -208,6 +209,7 @@ impl MasterProcess {
             task_names: BTreeSet::new(),
             routing: Routing::default(),
             volumes: VolumeReports::default(),
+            relays: crate::runs::Relays::default(),
             uploading: Uploading::new(Files::open(None), Masters::Listed(1), None),
             snapshot_downloads: http::SnapshotDownloads::default(),
             sessions: 0,

@@ -42,6 +42,7 @@ pub mod plan;
 pub mod problems;
 pub mod programs;
 pub mod role_rules;
+pub mod runs;
 pub mod scheduler;
 pub mod secrets;
 pub mod services;

@@ -22,6 +22,7 @@ use crate::plan::TaskPlan;
 use crate::problems::ProblemList;
 use crate::programs::{OpenedProgram, ProgramRefusal};
 use crate::role_rules::{RoleRules, RulesByRole, TaskTerms};
+use crate::runs::{RunQuery, RunRefusal, RunRequest};
 use crate::scheduler::Scheduling;
 use crate::secrets::Sealed;
 use crate::services::{HeldRoutes, PortReport, ServiceInfo, ServiceSummary, TakenPorts};
@@ -351,6 +352,17 @@ protocol! {
         /// possible.
         message SetTimeLimit { task_id: TaskId, framework_id: Option<FrameworkId>, limit: Duration }
             -> Result<(), String>;
+
+        // Runs of spawned actors: see [`runs`](crate::runs).
+
+        /// Returns a part of the state of a run, as JSON.
+        message ReadRun { framework_id: FrameworkId, query: RunQuery } -> Result<String, RunRefusal>;
+        /// Sets the minimum number of hosts of a run.
+        message ScaleRun { framework_id: FrameworkId, least: u32 } -> Result<(), RunRefusal>;
+        /// Delivers the answer of a run to the request with this number, and waits for the next request. `None`: none
+        /// has arrived within [`HELD`](crate::runs::HELD).
+        message ServeRun { framework_id: FrameworkId, answer: Option<(u64, String)> }
+            -> Result<Option<(u64, RunRequest)>, RunRefusal>;
     }
 }
 

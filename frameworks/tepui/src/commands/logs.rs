@@ -1,6 +1,7 @@
 //! `tepui logs`: prints the output of tasks.
 
 mod lines;
+mod run;
 mod several;
 mod timed;
 
@@ -42,7 +43,7 @@ Examples:
   tepui logs --file=result.csv job-1f3a6c
 ")]
 pub(crate) struct Args {
-    /// Task id, or its beginning
+    /// Task id, or its beginning. The name of a run of actors selects all of its hosts
     #[arg(value_name = "TASK")]
     task: String,
     /// Print the output of all tasks with this name, or whose id begins with it
@@ -158,13 +159,25 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
     super::alone(async {
         let client = Client::new(&args.master).await?;
         let framework = args.framework.as_deref();
+        let named = |one: &TaskSummary| {
+            one.task.name == args.task || one.task.task_id.as_str().starts_with(&args.task)
+        };
+        let tasks = find_all(&client, framework, true).await?;
+        if !tasks.iter().any(|one| named(one) || is_called(&one.task, &args.task))
+            && let Some(run) = run::find(&client, &args.task, &tasks).await?
+        {
+            return Box::pin(of_all(
+                &client,
+                Some(run.as_str()),
+                &args.task,
+                |_| true,
+                &args.reading,
+            ))
+            .await;
+        }
         if args.all {
-            let named = |one: &TaskSummary| {
-                one.task.name == args.task || one.task.task_id.as_str().starts_with(&args.task)
-            };
             return of_all(&client, framework, &args.task, named, &args.reading).await;
         }
-        let tasks = find_all(&client, framework, true).await?;
         let found = meant(&args.task, &tasks)?;
         print(Follower::new(&client, found), &args.reading, emit).await?;
         Ok(ExitCode::SUCCESS)

@@ -13,7 +13,7 @@ use crate::{flags, output};
 /// Shortest and longest refresh interval.
 const INTERVALS: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(60)];
 
-/// Shows the activity of a deployed program or of a node, by process. A node is a master, an agent, or any program
+/// Shows the activity of a program with actors or of a node, by process. A node is a master, an agent, or any program
 /// that uses libproc.
 ///
 /// On a terminal the table is updated; otherwise it is printed once. Rates are averages over the
@@ -27,7 +27,7 @@ Examples:
   tepui top --json --limit=5 10.0.0.1:5051 | jq .node.letters_per_s
 ")]
 pub(crate) struct Args {
-    /// Deployed program, as NAME or ROLE/NAME, or the address of a node [default: the master]
+    /// Deployed program as NAME or ROLE/NAME, name or framework id of a run, or the address of a node [default: the master]
     #[arg(value_name = "PROGRAM|HOST:PORT")]
     address: Option<String>,
     /// Column to sort the processes by

@@ -46,6 +46,15 @@ pub(crate) struct Process {
     pub(crate) age_s: u64,
 }
 
+impl Process {
+    /// Removes control characters, which terminals would interpret.
+    pub(super) fn remove_controls(&mut self) {
+        for text in [&mut self.id, &mut self.kind, &mut self.state] {
+            text.retain(|c| !c.is_control());
+        }
+    }
+}
+
 impl Wanted {
     /// Fetches the current state of a node, whose pages are below `root`.
     ///
@@ -63,18 +72,13 @@ impl Wanted {
         let page = node.page(&path).await?;
         let mut processes: Vec<Process> = serde_json::from_slice(&page)
             .with_context(|| format!("the server at {} is not a tepui node", node.name()))?;
-        for process in &mut processes {
-            for text in [&mut process.id, &mut process.kind, &mut process.state] {
-                // Terminals would interpret them.
-                text.retain(|c| !c.is_control());
-            }
-        }
+        processes.iter_mut().for_each(Process::remove_controls);
         Ok(NodeState { name: node.name().to_owned(), at, numbers, processes })
     }
 }
 
 /// Percent-encodes a text for a query.
-fn escaped(text: &str) -> String {
+pub(super) fn escaped(text: &str) -> String {
     let byte = |byte: u8| match byte {
         b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => {
             char::from(byte).to_string()

@@ -2,6 +2,7 @@
 
 mod feed;
 mod live;
+mod run;
 mod screen;
 mod source;
 mod view;

@@ -1,4 +1,4 @@
-//! What `tepui top` reads: one node, or all hosts of a deployed program as if they were one.
+//! What `tepui top` reads: one node, or all hosts of a program as if they were one.
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use api::problems::ProgramSummary;
@@ -6,12 +6,18 @@ use client::{ErrorKind, NodePages};
 use serde::Deserialize;
 
 use super::feed::{NodeState, Wanted};
+use super::run::Run;
 use crate::client::{Client, MasterFlag};
 
 pub(crate) struct Source {
     pages: NodePages,
     /// `None`: the pages are those of one node.
-    program: Option<Hosts>,
+    program: Option<Program>,
+}
+
+enum Program {
+    Deployed(Hosts),
+    Run(Box<Run>),
 }
 
 /// Hosts of a program, whose pages the master forwards.
@@ -58,18 +64,23 @@ impl Source {
         }
         let Ok((programs, mut pages)) = programs(master).await else { return Err(error.into()) };
         match select(&programs, name)? {
-            Some(program) => Ok(Source { pages, program: Some(Hosts::of(program, None)) }),
+            Some(program) => {
+                Ok(Source { pages, program: Some(Program::Deployed(Hosts::of(program, None))) })
+            }
             None if name.contains(':') => {
                 for hosts in programs.iter().map(|it| Hosts::of(it, Some(name))) {
                     if hosts.describe(&mut pages).await.is_ok_and(|it| !it.hosts.is_empty()) {
-                        return Ok(Source { pages, program: Some(hosts) });
+                        return Ok(Source { pages, program: Some(Program::Deployed(hosts)) });
                     }
                 }
                 Err(error.into())
             }
-            None => Err(anyhow!(
-                "{error:#}. No deployed program has this name either: see `tepui actors list`"
-            )),
+            None => match Box::pin(Run::find(master, name)).await? {
+                Some(run) => Ok(Source { pages, program: Some(Program::Run(Box::new(run))) }),
+                None => Err(anyhow!(
+                    "{error:#}. No deployed program has this name either, and no run: see `tepui actors list`"
+                )),
+            },
         }
     }
 
@@ -78,7 +89,11 @@ impl Source {
     /// # Errors
     /// Fails if the node does not answer, or no host of the program.
     pub(crate) async fn fetch(&mut self, wanted: &Wanted) -> Result<NodeState> {
-        let Some(hosts) = &self.program else { return wanted.fetch(&mut self.pages, "").await };
+        let hosts = match &self.program {
+            None => return wanted.fetch(&mut self.pages, "").await,
+            Some(Program::Run(run)) => return Box::pin(run.fetch(wanted)).await,
+            Some(Program::Deployed(hosts)) => hosts,
+        };
         let Described { name, summary, hosts: all } = hosts.describe(&mut self.pages).await?;
         let (mut states, mut failure) = (Vec::new(), None);
         for Host { address } in &all {
@@ -134,7 +149,7 @@ fn select<'a>(programs: &'a [ProgramSummary], name: &str) -> Result<Option<&'a P
 }
 
 /// Adds up the states of hosts, each with its address. `None`: there is none.
-fn combined(states: Vec<(&str, NodeState)>) -> Option<NodeState> {
+pub(super) fn combined(states: Vec<(&str, NodeState)>) -> Option<NodeState> {
     let at = states.last()?.1.at;
     let mut sum =
         NodeState { name: String::new(), at, numbers: Default::default(), processes: Vec::new() };

@@ -48,6 +48,8 @@ const MESSAGES: &[(&str, For, &str)] = &[
     ("master", Anyone, "GetVolumes Claim LendSecret"),
     ("master", Node, "FetchLentSecret"),
     ("master", Owner, "ChangeVolume"),
+    ("master", Anyone, "ReadRun"),
+    ("master", Owner, "ScaleRun ServeRun"),
     ("master", Anyone, "GetUploads FindUploads SendUpload"),
     ("master", Operator, "RemoveUpload LocateUpload ReportUploads"),
     ("master", Node, "SetUploads FetchUpload"),
@@ -104,7 +106,7 @@ const OPEN_ROUTES: &[(&str, &str)] = &[
         "api/v1/scheduler metrics metrics/targets masters maintenance/status state state-summary slaves frameworks tasks roles \
          flags version metrics/snapshot health redirect files/debug explain problems openapi console/events console/facts console/ended console/changes console/course \
          console/overview console/tasks console/machines console/masters console/survey console/rights messages \
-         programs /",
+         console/run programs /",
     ),
     (
         "agent",

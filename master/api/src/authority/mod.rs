@@ -78,6 +78,8 @@ rights! {
             IssueToken;
         Read: GetRoleRules, CheckRoleRules, GetRoleUsage;
         Write: SetRoleRules, SetTimeLimit;
+        Read: ReadRun;
+        Write: ScaleRun, ServeRun;
     }
 }
 

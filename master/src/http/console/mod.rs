@@ -8,6 +8,7 @@ mod found;
 mod masters;
 mod mute;
 mod overview;
+mod run;
 mod texts;
 pub(crate) mod usage_history;
 
@@ -71,6 +72,13 @@ pub(super) fn endpoints(api: &mut Endpoints<'_>) {
         .json(DATA);
     api.get("/console/survey", masters::survey, "The state of all masters, as in `/problems`")
         .json(DATA);
+    api.get("/console/run", run::serve, "The hosts of a run of spawned actors")
+        .needs("framework", "Id of its framework")
+        .text("from", "Return its actors instead, beginning with this number")
+        .json(DATA)
+        .error(400, "A parameter is missing or invalid")
+        .error(404, "The roles of the client have no such run")
+        .error(502, "The run does not answer");
     api.get("/console/rights", super::rights::serve, "What the client may do").json(DATA);
     api.get(
         "/console/terminal",

@@ -40,6 +40,7 @@ files! {
     "/console/search.js" = "search.js": "text/javascript; charset=utf-8",
     "/console/main.js" = "main.js": "text/javascript; charset=utf-8",
     "/console/work.js" = "work.js": "text/javascript; charset=utf-8",
+    "/console/run.js" = "run.js": "text/javascript; charset=utf-8",
     "/console/item.js" = "item.js": "text/javascript; charset=utf-8",
     "/console/task.js" = "task.js": "text/javascript; charset=utf-8",
     "/console/usage.js" = "usage.js": "text/javascript; charset=utf-8",

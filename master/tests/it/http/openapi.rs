@@ -68,6 +68,8 @@ const REQUESTS: &[(&str, u16)] = &[
     ("GET /console/masters", 200),
     ("GET /console/survey", 200),
     ("GET /console/rights", 200),
+    ("GET /console/run?framework=other", 404),
+    ("GET /console/run", 400),
     ("GET /console/terminal", 426),
     ("POST /console/kill?framework=other&task=t", 404),
     ("POST /console/mute?alert=a&name=a&minutes=1", 200),

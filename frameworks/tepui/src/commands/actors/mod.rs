@@ -15,7 +15,7 @@ mod remove;
 mod replica;
 mod rollout;
 mod room;
-mod runs;
+pub(crate) mod runs;
 mod show;
 mod token;
 mod waiting;

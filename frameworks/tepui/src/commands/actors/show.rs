@@ -1,7 +1,7 @@
 //! `tepui actors list`, `show` and `scale`, for running and for deployed programs.
 
 use actors::deployment;
-use actors::protocol::{LIST_MAX, ListActors, SetHosts};
+use actors::protocol::LIST_MAX;
 use anyhow::{Context as _, Result, anyhow, bail};
 use api::master::FrameworkState;
 use entities::{Condition, FailedPost, Level, Store, Work};
@@ -195,13 +195,13 @@ pub(super) async fn show(args: &ShowArgs) -> Result<()> {
         Named::Deployed(found) => *found,
         Named::Running(found) => {
             let ((master, program), from, most) = (*found, args.from, args.most);
-            let denied = match program.ask(&master, ListActors { from, most }).await {
+            let denied = match program.actors(&master, from, most).await {
                 Ok(actors) if args.json => return output::json(&actors),
                 Ok(actors) => return output::line(&runs::actors_listed(&actors)),
                 Err(error) if matches!(error.downcast_ref(), Some(AskError::Denied(_))) => error,
                 Err(error) => return Err(error),
             };
-            // A program that was started with an access token has a key of its own.
+            // A program of an earlier version that was started with an access token has a key of its own.
             match find(&args.hosts.services, &args.program, true).await {
                 Ok(Named::Deployed(found)) => *found,
                 Ok(Named::Running(_)) | Err(_) => return Err(denied),
@@ -374,7 +374,7 @@ pub(super) async fn scale(args: &ScaleArgs) -> Result<()> {
         Named::Deployed(found) => *found,
         Named::Running(found) => {
             let (master, program) = *found;
-            return program.ask(&master, SetHosts { least: args.hosts }).await;
+            return program.scale(&master, args.hosts).await;
         }
     };
     let name = &apps.name;

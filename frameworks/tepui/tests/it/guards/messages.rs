@@ -82,6 +82,8 @@ fn changes(tried: &Tried) -> BTreeMap<&'static str, Vec<u8>> {
         }),
         encoded(&RemoveSecret { name: "a".to_owned() }),
         encoded(&ReencryptSecrets {}),
+        encoded(&api::master::ScaleRun { framework_id: framework_id.clone(), least: 1 }),
+        encoded(&api::master::ServeRun { framework_id: framework_id.clone(), answer: None }),
         encoded(&api::master::RemoveUpload {
             role: types::Role::any(),
             digest: types::UploadDigest::new([0; 32]),
