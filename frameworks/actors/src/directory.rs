@@ -2,6 +2,7 @@
 
 mod calls;
 mod many;
+mod panics;
 mod spawning;
 
 use std::future::{Future, ready};
@@ -43,6 +44,8 @@ pub struct Directory {
     parent: Option<Parent>,
     /// `None`: the handle belongs neither to `main` nor to a spawned actor, and cannot spawn.
     kinds: Option<Arc<Kinds>>,
+    /// True if a panic is reported as [`SpawnError::Panicked`].
+    explains_panics: bool,
 }
 
 /// The local process that resolves the addresses of actors.
@@ -81,6 +84,7 @@ impl Directory {
             source: source.unwrap_or(Source::Missing),
             parent: None,
             kinds: None,
+            explains_panics: false,
         }
     }
 
@@ -206,7 +210,10 @@ impl Directory {
                     Err(error) if has_ended(&error, &mut dropped[index]) => {
                         open.push((index, self.address(to)));
                     }
-                    Err(error) => return Err(self.failed(&to, &questions[index].1, error)),
+                    Err(error) => {
+                        let error = self.failed(&to, &questions[index].1, error);
+                        return Err(self.explained(error, &to, sent).await);
+                    }
                 }
             }
             if open.is_empty() {

@@ -3,6 +3,7 @@
 pub use durable::hosting::{Error, Result};
 
 use crate::fleet::{End, Impossible};
+use crate::panics::Panic;
 
 /// The reason why actors were not started, or have ended.
 #[derive(Debug, Clone, PartialEq, serde::Serialize, serde::Deserialize, thiserror::Error)]
@@ -45,6 +46,10 @@ pub enum SpawnError {
         "this handle cannot spawn: use that of `main`, or `cx.cluster()` of a running spawned actor"
     )]
     NoParent,
+    /// A method that was called with `at` or `all` has panicked. `ask` and `tell` report a panic as an
+    /// [`Answer`](SpawnError::Answer).
+    #[error("{0}")]
+    Panicked(Panic),
 }
 
 /// Describes how an actor ended.

@@ -1,20 +1,23 @@
 //! A host runs actors of a program as long as it is connected to it.
 
 mod children;
+mod inspection;
 #[cfg(test)]
 mod tests;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
 
 use libproc::Local;
 use libproc::prelude::*;
+use tokio::time::Instant;
 
 use crate::builds::Build;
 use crate::error::SpawnError;
 use crate::fleet::{ActorNumber, HostNumber};
 use crate::kinds::Kinds;
 use crate::overseer::Found;
+use crate::panics::Panic;
 use crate::protocol::{Excuse, Find, HOST, Hosting, Join, Leave, Overseeing};
 use crate::protocol::{Move, Recipe, Redirect, Report, Start, Stop};
 use crate::worker::Worker;
@@ -40,6 +43,8 @@ pub(crate) struct Host {
     /// Ended actors that have not been reported yet.
     ended: Vec<(ActorNumber, ExitReason)>,
     is_telling: bool,
+    /// The latest panics of actors, for their callers.
+    panics: VecDeque<(Panic, Instant)>,
 }
 
 impl Host {
@@ -60,6 +65,7 @@ impl Host {
             started: Vec::new(),
             ended: Vec::new(),
             is_telling: false,
+            panics: VecDeque::new(),
         }
     }
 
@@ -78,6 +84,8 @@ impl Host {
         host.run(|host, ctx| {
             host.workers = workers.into_iter().map(|worker| (worker, 0)).collect();
             host.join(ctx);
+            let forwarding = host.forwarder(ctx).run();
+            ctx.defer(forwarding, |_, (), _| {});
         });
         Ok(())
     }

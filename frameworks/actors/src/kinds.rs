@@ -10,6 +10,8 @@ use durable::Client;
 use durable::hosting::{EntityKinds, Error, Result, client_of};
 use libproc::{Node, SpawnOnError, Spawnable, Upid};
 
+use crate::panics::Panic;
+
 /// The kinds of a program.
 #[derive(Clone, Default)]
 pub(crate) struct Kinds {
@@ -74,7 +76,7 @@ fn spawn<A: Spawnable>(node: &Node, id: &str, args: &[u8], thread: usize) -> Res
     let actor = catch_unwind(AssertUnwindSafe(|| A::__construct(args))).map_err(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);
         let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
-        SpawnOnError::Crashed(text.unwrap_or("no message").to_owned())
+        SpawnOnError::Crashed(Panic::of(id, text.unwrap_or("no message")).located_text())
     })?;
     let actor = actor.map_err(Error::new)?;
     Ok(node.spawn_pinned(id, thread, || actor).map_err(SpawnOnError::from)?.upid().clone())

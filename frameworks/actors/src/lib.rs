@@ -60,10 +60,13 @@ mod losses;
 #[doc(hidden)]
 pub mod member;
 mod operator_service;
+mod output;
 mod overseer;
+mod panics;
 mod program;
 #[doc(hidden)]
 pub mod protocol;
+mod relay;
 mod remote;
 mod scheduler;
 mod sending;
@@ -77,6 +80,7 @@ pub use directory::Directory;
 pub use error::{Error, Result, SpawnError};
 pub use fleet::{Limits, Loss};
 pub use losses::Losses;
+pub use panics::Panic;
 pub use program::{AppExt, Program, is_host};
 pub use remote::Remote;
 pub use team::Team;

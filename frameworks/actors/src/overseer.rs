@@ -4,6 +4,7 @@
 mod actions;
 mod children;
 mod moves;
+mod reporting;
 mod stalled_teams;
 mod waiting;
 
@@ -29,6 +30,7 @@ use crate::protocol::{Excuse, Find, Hosting, Join, Leave, Location, Overseeing, 
 use crate::scheduler::Scheduler;
 use waiting::Waiting;
 
+pub(crate) use reporting::flush_output;
 pub(crate) use waiting::{Addresses, Found, Spawn, Spawned, tell};
 
 /// Interval at which the fleet checks for due actions.

@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::process::exit;
 use std::time::Duration;
 
+use api::runs::RELAY_LABEL;
 use durable::App;
 use durable::hosting::{STORE_VARIABLE, run_host, run_on_database};
 use entities::Entity;
@@ -29,11 +30,13 @@ use crate::joining::Wanted;
 use crate::kinds::Kinds;
 use crate::member::{Access, Protection, Settings};
 use crate::operator_service::OperatorService;
-use crate::overseer::Overseer;
+use crate::output::{capture, terminal};
+use crate::overseer::{Overseer, flush_output};
 use crate::protocol::{ACTORS, HOST, LABEL, OVERSEER};
 use crate::scheduler::{Scheduler, task_of};
 use crate::sending::Source;
 use crate::trust::{HostCredentials, Trust};
+use crate::{panics, relay};
 
 /// Environment variable with the [`HostConfig`] of a host, or the [`Settings`] of a deployed one. Only set on hosts.
 const VARIABLE: &str = Settings::VARIABLE;
@@ -291,6 +294,8 @@ impl Program {
             let host = host.spawn(move || self.host(&config))?;
             return libproc::blocking(|| host.join()).await.unwrap_or_else(|_| exit(PANICKED));
         }
+        self.set_up_log();
+        terminal::open(&self.info.name)?;
         let (begin, begun) = oneshot::channel();
         let (finish, finished) = oneshot::channel::<Result>();
         let (end, ended) = oneshot::channel();
@@ -302,7 +307,10 @@ impl Program {
                 drop(begin.send(cluster));
                 finished.await.unwrap_or(Ok(()))
             };
-            drop(end.send(libproc::run(async { Ok(self.supervise(relay).await) })));
+            default_log::install_fallback();
+            let result = libproc::run(async { Ok(self.supervise(relay).await) });
+            terminal::flush(false);
+            drop(end.send(result));
         })?;
         let work = async {
             if let Ok(cluster) = begun.await {
@@ -317,6 +325,15 @@ impl Program {
         }
     }
 
+    fn set_up_log(&self) {
+        panics::record_places();
+        match self.needs_cluster {
+            // Such a program may install a subscriber in `main`, or in an actor.
+            true => default_log::install_fallback(),
+            false => default_log::install(),
+        }
+    }
+
     /// Runs the scheduler and the overseer until `main` returns.
     async fn supervise(mut self, main: impl AsyncFnOnce(Cluster) -> Result) -> Result {
         if !self.needs_cluster && self.options.is_none() && finds_no_cluster().await {
@@ -325,6 +342,7 @@ impl Program {
         let options = self.options.clone().unwrap_or_else(Options::from_env);
         let (options, info) = options.for_user(self.info.clone()).await?;
         self.info = info;
+        self.info.labels = self.info.labels.with(RELAY_LABEL, "1");
         let masters = options.master_address().to_owned();
         let (met, meeting) = oneshot::channel();
         let beside = |node: &Node, scheduler| drop(met.send((node.clone(), scheduler)));
@@ -338,9 +356,16 @@ impl Program {
         let work = async {
             let node = self.begin(&beside, scheduler.clone(), true, &masters).await;
             let (cluster, overseer) = node?;
-            beside.spawn(ACTORS, OperatorService(overseer));
+            beside.spawn(ACTORS, OperatorService(overseer.clone()));
             let node = cluster.node.clone();
+            let serving = tokio::task::spawn_local(relay::serve(
+                scheduler.clone(),
+                node.clone(),
+                overseer.clone(),
+            ));
             let result = main(cluster).await;
+            flush_output(&node, &overseer).await;
+            serving.abort();
             node.shutdown().await;
             result
         };
@@ -348,7 +373,10 @@ impl Program {
             biased;
             ended = &mut scheduling => return match ended {
                 Ok(code) if code.is_success() => Ok(()),
-                Ok(code) => exit(code.0.into()), // it was interrupted: exit with the same code
+                Ok(code) => {
+                    terminal::flush(true);
+                    exit(code.0.into()) // it was interrupted: exit with the same code
+                }
                 Err(error) => Err(error.into()),
             },
             result = work => result,
@@ -456,9 +484,12 @@ impl Program {
     /// Runs actors until the program ends this host or loses contact with it.
     fn host(self, config: &str) -> Result {
         let silence = self.silence;
+        self.set_up_log();
+        capture::start()?;
         let ran = libproc::run(async {
             // No actor may continue after this point, so the process exits without cleanup.
             let quit: Quit = Box::new(|why: &str| {
+                capture::stop();
                 eprintln!("stopping this host: {why}");
                 exit(0)
             });
@@ -467,11 +498,13 @@ impl Program {
                 Ok(node) => {
                     libproc::stop_signal().await;
                     drain_host(&node, silence).await;
+                    capture::stop();
                     exit(0)
                 }
                 Err(error) => Ok(Err(error)),
             }
         });
+        capture::stop();
         ran?
     }
 

@@ -9,7 +9,9 @@ use serde::{Deserialize, Serialize};
 use crate::builds::Build;
 use crate::error::SpawnError;
 use crate::fleet::{ActorNumber, ActorView, End, HostNumber, ProgramView};
+use crate::output::Batch;
 use crate::overseer::{Addresses, Spawn};
+use crate::panics::Panic;
 
 /// Id of the process that answers operators, on the scheduler's node.
 pub const ACTORS: &str = "actors";
@@ -50,6 +52,8 @@ protocol! {
         message Find { upid: Upid } -> Result<Location, Option<End>>;
         /// Reports that a request has made an actor panic, which does not count as its failure.
         message Excuse { upid: Upid };
+        /// Delivers output of a host for the terminal.
+        message Print { host: HostNumber, batch: Batch } -> ();
         /// Starts children of an actor, and returns their addresses once they are running.
         message SpawnChildren { spawn: Spawn } -> Result<Addresses, SpawnError>;
         /// Stops an actor permanently.
@@ -68,6 +72,13 @@ protocol! {
         message Stop { actor: ActorNumber };
         /// Ends a host that was unreachable, in case it can be reached again.
         message Leave {} -> ();
+        /// Returns when the overseer has received the output that was written so far.
+        message FlushOutput {} -> ();
+        /// Returns the last panic of the actor with this id, and its age.
+        message LastPanic { actor: String } -> Option<(Panic, Duration)>;
+        /// Returns the metrics of the host, and its `/processes` with this query, as JSON. `None`: the query is
+        /// invalid.
+        message GetActivity { query: String } -> Option<String>;
     }
 }
 

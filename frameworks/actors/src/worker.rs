@@ -13,6 +13,8 @@ use crate::context;
 use crate::fleet::{ActorNumber, Parent};
 use crate::host::Host;
 use crate::kinds::Kinds;
+use crate::output::turns;
+use crate::panics::Panic;
 use crate::protocol::{Recipe, id_of};
 
 protocol! {
@@ -53,7 +55,8 @@ impl Worker {
         let mut results = Vec::with_capacity(actors.len());
         for Recipe { number, kind, args, restarts } in actors {
             let id = id_of(&kind, number);
-            match self.kinds.spawn(ctx.node(), &kind, &id, &args, self.thread) {
+            match turns::track(&id, || self.kinds.spawn(ctx.node(), &kind, &id, &args, self.thread))
+            {
                 Ok(upid) => {
                     // The first turn of the actor follows on this thread, so its exit cannot be missed.
                     ctx.link(&upid);
@@ -88,7 +91,13 @@ impl Handler<Exited> for Worker {
     fn handle(&mut self, Exited { upid, reason }: Exited, _: &mut Context<Self>) {
         if let Some(number) = self.actors.remove(&upid) {
             context::forget(&upid);
-            self.addresses.remove(&number);
+            if let Some(spawned) = self.addresses.remove(&number) {
+                turns::forget(&spawned);
+            }
+            if let ExitReason::Panicked(text) = &reason {
+                let panic = Panic::of(upid.id(), text);
+                return self.host.run(move |host, ctx| host.actor_panicked(number, panic, ctx));
+            }
             self.host.run(move |host, ctx| host.actor_ended(number, reason, ctx));
         }
     }

@@ -44,7 +44,7 @@ impl Sends for Directory {
         to: &[Pid<P>],
         message: M,
     ) -> impl Future<Output = Result<M::Result, SpawnError>> + Send + 'static + use<P, M> {
-        let (this, to) = (self.clone(), to[0].clone());
+        let (this, to) = (self.explaining(), to[0].clone());
         Box::pin(async move { Directory::ask(&this, &to, message).await })
     }
 
@@ -54,7 +54,7 @@ impl Sends for Directory {
         message: M,
         within: Duration,
     ) -> Boxed<Result<M::Result, SpawnError>> {
-        let (this, to) = (self.clone(), to[0].clone());
+        let (this, to) = (self.explaining(), to[0].clone());
         Box::pin(async move { Directory::ask_within(&this, &to, message, within).await })
     }
 }
@@ -77,7 +77,7 @@ impl<Q: 'static> Sends for Team<Q> {
         message: M,
     ) -> impl Future<Output = Result<Vec<M::Result>, SpawnError>> + Send + 'static + use<Q, P, M>
     {
-        let (directory, to) = (self.directory.clone(), to.to_vec());
+        let (directory, to) = (self.directory.explaining(), to.to_vec());
         Box::pin(async move { directory.ask_many(&to, message).await })
     }
 

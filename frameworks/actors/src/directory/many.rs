@@ -35,7 +35,10 @@ impl Directory {
                         self.successor(pid.upid().clone(), sent).await?;
                     }
                     Err(error) if has_ended(&error, &mut 0) => pause(&mut { AGAIN }).await,
-                    Err(error) => return Err(self.failed(pid.upid(), &copy(message), error)),
+                    Err(error) => {
+                        let error = self.failed(pid.upid(), &copy(message), error);
+                        return Err(self.explained(error, pid.upid(), sent).await);
+                    }
                 }
                 self.ask(pid, copy(message)).await
             });

@@ -106,6 +106,11 @@ impl Fleet {
         }
     }
 
+    /// Returns the name of the machine of a host that has not ended.
+    pub(crate) fn hostname(&self, host: HostNumber) -> Option<&str> {
+        Some(&self.hosts.get(&host)?.place.hostname)
+    }
+
     /// Returns the reasons why actors are waiting, by kind.
     fn reasons(&self) -> BTreeMap<String, String> {
         let waiting = self.classes.values().filter(|c| !c.waiting.is_empty());

@@ -59,6 +59,11 @@ impl Handler<Report> for Accepting {
     }
 }
 
+impl Handler<crate::protocol::Print> for Accepting {
+    type Result = ();
+    fn handle(&mut self, _: crate::protocol::Print, _: &mut Context<Self>) {}
+}
+
 impl Handler<Excuse> for Accepting {
     type Result = ();
     fn handle(&mut self, _: Excuse, _: &mut Context<Self>) {}

@@ -16,6 +16,7 @@ use super::{Args, LOOK, Overseer};
 use crate::error::SpawnError;
 use crate::fleet::{ActorNumber, End, Fleet, Parent, Shortage};
 use crate::losses::Listener;
+use crate::output::terminal;
 use crate::protocol::{Location, id_of, number_of};
 
 /// Receives the addresses of spawned actors, in the order of their arguments.
@@ -253,6 +254,9 @@ impl Overseer {
 
 /// Prints a message for the user: to the log if the program has one, otherwise to standard error.
 pub(crate) fn tell(text: &str) {
+    if terminal::is_open() && !default_log::is_replaced() {
+        return terminal::notify(text);
+    }
     match tracing::dispatcher::has_been_set() {
         true => tracing::warn!("{text}"),
         false => eprintln!("{text}"),
