@@ -27,7 +27,7 @@ Examples:
   tepui top --json --limit=5 10.0.0.1:5051 | jq .node.letters_per_s
 ")]
 pub(crate) struct Args {
-    /// Deployed program as NAME or ROLE/NAME, name or framework id of a run, or the address of a node [default: the master]
+    /// Deployed program as NAME or ROLE/NAME, name of a run, or the address of a node [default: the master]
     #[arg(value_name = "PROGRAM|HOST:PORT")]
     address: Option<String>,
     /// Column to sort the processes by
