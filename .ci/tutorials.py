@@ -9,9 +9,13 @@ Uses the last commit, and the ports 5050 to 5060 and 8000 of loopback. Reads the
   A command with the comment `# keeps running` runs until the line `^C`, or until the end of the page.
 - `rust`: replaces src/main.rs, or is appended to it if it is a test.
 - `diff`: changes src/main.rs.
+
+Where this system allows it, three machines replace `tepui up`, and the reader has only the access token of a member.
 """
+import json
 import os
 import re
+import shlex
 import shutil
 import signal
 import subprocess
@@ -23,6 +27,8 @@ from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
+from machines import MASTER, TERMINAL, Cluster, eventually, new_cluster
+
 ROOT = Path(__file__).resolve().parents[1]
 BLOCK = re.compile(r"^```(\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 # Maximum time for a command, in seconds. The first one that compiles takes minutes on a busy machine.
@@ -32,9 +38,10 @@ PLACEHOLDERS = {"PID": r"^agent-3 +\S+ +(\d+)", "AGENT": r"^(\S+-S\d+) .* discon
 # Replaces `cargo run` and `cargo test` for the scheduler. Linking the SDK that the workspace has built saves minutes.
 PREBUILT_CARGO = """#!/bin/sh
 compile() {{
-    rustc --edition=2024 -Dwarnings --extern=sdk='{sdk}' -L dependency='{sdk.parent}' -o program src/main.rs "$@"
+    rustc --edition=2024 -Dwarnings {crates} -o program src/main.rs "$@"
 }}
 case "$*" in
+    build) compile -Cstrip=symbols ;;
     run) compile && exec ./program ;;
     test) compile --test && exec ./program ;;
     *) exec '{cargo}' "$@" ;;
@@ -94,11 +101,21 @@ def without_figures(text: str) -> str:
     return re.sub(r"(?<![\w.-])\d[\d.,]*( ?([num]?s|[kKMG]?i?B|[kKMG])(/s)?\b|/s)?", "…", text)
 
 
+def without_places(text: str) -> str:
+    """Replaces the addresses and roles in which a cluster of a team differs from `tepui up`.
+
+    >>> without_places("http://127.0.0.1:5050/programs/*/bank"), without_places("10.0.0.3 /programs/shop/")
+    ('http://…/programs/…/bank', '… /programs/…/')
+    """
+    return re.sub(r"\b(127|10)\.0\.0\.\d+(:\d+)?|(?<=/programs/)[^/]+", "…", text)
+
+
 class Reader:
     """The terminals and the editor of a reader."""
 
-    def __init__(self, work: Path) -> None:
+    def __init__(self, work: Path, cluster: Cluster | None) -> None:
         self.work = self.directory = work
+        self.cluster, self.is_on_cluster = cluster, False
         self.running: list[subprocess.Popen[bytes]] = []
         self.transcript = self.program = self.test = ""
 
@@ -107,7 +124,8 @@ class Reader:
         for language, block in BLOCK.findall((ROOT / "docs" / page).read_text()):
             if language == "console":
                 for command, expected in steps(block):
-                    self.type(adapt(command), expected, loosen)
+                    if typed := self.as_member(adapt(command)):
+                        self.type(typed, expected, without_places if self.is_on_cluster else loosen)
                 continue
             if language == "diff":
                 self.program = patched(self.program, block)
@@ -118,6 +136,21 @@ class Reader:
             else:
                 sys.exit(f"{page} has a block of `{language}`: use console, rust or diff")
             (self.directory / "src/main.rs").write_text(self.program + self.test)
+
+    def as_member(self, command: str) -> str | None:
+        """Returns a command for the three machines, if there are any. None: it would start another cluster."""
+        if not self.cluster:
+            return command
+        if command.startswith("tepui up -- "):
+            return command.replace("tepui up --", self.cluster.member)
+        if command.startswith("tepui up"):
+            self.is_on_cluster = True
+            return None
+        if not self.is_on_cluster:
+            return command
+        user = self.cluster.operator if command.startswith("tepui admin") else self.cluster.member
+        command = command.replace("localhost", MASTER).replace("$(family PID)", str(self.cluster.machines[2].shell.pid))
+        return re.sub(r"\b(tepui|curl) ", rf"{user} \g<0>", command)
 
     def type(self, command: str, expected: list[str], loosen: Callable[[str], str] = str) -> None:
         """Runs a command, and exits unless it prints the expected lines."""
@@ -163,10 +196,10 @@ class Reader:
 
 
 @contextmanager
-def new_reader() -> Iterator[Reader]:
+def new_reader(cluster: Cluster | None = None) -> Iterator[Reader]:
     """Provides a reader in an empty directory, and ends its commands afterwards."""
     with tempfile.TemporaryDirectory() as work:
-        reader = Reader(Path(work))
+        reader = Reader(Path(work), cluster)
         try:
             yield reader
         finally:
@@ -178,6 +211,65 @@ def prepend_path(directory: Path) -> None:
     os.environ["PATH"] = f"{directory}:{os.environ['PATH']}"
 
 
+def prebuilt_crates(built: Path, work: Path) -> str:
+    """Returns the options of rustc for the latest build of the SDK, and for the builds of the crates that it uses."""
+    search = f"-Ldependency={built}/deps"
+    newest = [f"--extern={name}={max(built.glob(f'deps/lib{name}-*.rlib'), key=os.path.getmtime)}"
+              for name in ["sdk", "executor"]]
+    linked = subprocess.check_output(
+        ["rustc", "--edition=2024", "--print=link-args", "-Clinker=true", *newest, search, "-"],
+        input="use {executor as _, sdk as _}; fn main() {}", text=True, cwd=work,
+    )
+    used = re.findall(r'"([^"]*/lib(libproc|serde|serde_json)-\w+\.rlib)"', linked)
+    return shlex.join([search, *newest, *(f"--extern={name}={path}" for path, name in used)])
+
+
+def follow_scheduler(reader: Reader, built: Path) -> None:
+    path, cargo = os.environ["PATH"], reader.work / "cargo"
+    cargo.write_text(PREBUILT_CARGO.format(crates=prebuilt_crates(built, reader.work), cargo=shutil.which("cargo")))
+    cargo.chmod(0o755)
+    prepend_path(reader.work)
+    reader.follow("TUTORIAL-SCHEDULER.md")
+    if reader.cluster:
+        run_complete_scheduler(reader, reader.cluster)
+    os.environ["PATH"] = path
+
+
+def run_complete_scheduler(reader: Reader, cluster: Cluster) -> None:
+    """Runs the scheduler of FRAMEWORKS.md as a member and as an operator, and reads its page as the member."""
+    page = (ROOT / "docs/FRAMEWORKS.md").read_text()
+    (reader.directory / "src/main.rs").write_text(page.split("```rust,ignore\n")[1].split("```")[0])
+    reader.type("cargo build", [])
+    start, counts = "./program --end-tasks 'to be' be # keeps running", '{"be":2,"to":1}'
+    curl = f"{cluster.member} curl -s -w '\\n%{{http_code}}' --oauth2-bearer"
+
+    reader.type(f"{cluster.member} {start}", ["total has succeeded"])
+    reader.type(f"{curl} $(cat {cluster.token}) {TERMINAL}:9200", [counts, "200"])
+    reader.type(f"{curl} $({cluster.operator} tepui admin token other) {TERMINAL}:9200", ["401"])
+    reader.interrupt()
+
+    (reader.directory / "words.state").unlink()
+    reader.type(f"{cluster.operator} {start}", ["total has succeeded"])
+    listed = json.loads(eventually(f"{cluster.operator} tepui frameworks --json"))
+    framework = next(it["id"] for it in listed if (it["name"], it["state"]) == ("words", "active"))
+    url = f"{MASTER}:5050/schedulers/{framework}/"
+    reader.type(f"{curl} $(cat {cluster.token}) {url}", [counts, "200"])
+    # The tasks of this scheduler run as root, which the grant does not allow.
+    reader.type(f"{cluster.operator} tepui admin access grant other --may=manage --as=nobody", [])
+    reader.type(f"{curl} $({cluster.operator} tepui admin token other) -X POST {url}", ["…may not change…", "403"])
+
+
+def follow_actors(reader: Reader) -> None:
+    # As in a terminal.
+    (reader.work / ".curlrc").write_text("no-progress-meter\n")
+    os.environ["CURL_HOME"] = str(reader.work)
+    reader.follow("TUTORIAL-ACTORS.md")
+    reader.type("cargo fmt --check", [])
+    for page in ["README.md", "libproc/durable/README.md"]:
+        if reader.program not in (ROOT / page).read_text():
+            sys.exit(f"the bank of {page} differs from the final one of the tutorial: change both")
+
+
 def main() -> None:
     if len(sys.argv) != 2:
         sys.exit(__doc__)
@@ -187,22 +279,11 @@ def main() -> None:
     for name in ["RUSTC_WORKSPACE_WRAPPER", "CLIPPY_ARGS", "CARGO_TARGET_DIR"]:
         os.environ.pop(name, None)
 
-    with new_reader() as reader:
-        # As in a terminal.
-        (reader.work / ".curlrc").write_text("no-progress-meter\n")
-        os.environ["CURL_HOME"] = str(reader.work)
-        reader.follow("TUTORIAL-ACTORS.md")
-        reader.type("cargo fmt --check", [])
-        for page in ["README.md", "libproc/durable/README.md"]:
-            if reader.program not in (ROOT / page).read_text():
-                sys.exit(f"the bank of {page} differs from the final one of the tutorial: change both")
-
-    with new_reader() as reader:
-        sdk = max(built.glob("deps/libsdk-*.rlib"), key=os.path.getmtime)
-        (reader.work / "cargo").write_text(PREBUILT_CARGO.format(sdk=sdk, cargo=shutil.which("cargo")))
-        (reader.work / "cargo").chmod(0o755)
-        prepend_path(reader.work)
-        reader.follow("TUTORIAL-SCHEDULER.md")
+    with new_cluster(built / "tepui") as cluster:
+        with new_reader(cluster) as reader:
+            follow_scheduler(reader, built)
+        with new_reader(cluster) as reader:
+            follow_actors(reader)
 
     with new_reader() as reader:
         # An unoptimized build would take minutes for the full number of messages.
