@@ -198,17 +198,15 @@ impl Post {
 
 /// Returns the name of the post with this `number` in this `epoch` of its sender.
 pub(crate) fn name_of(from: &str, (kind, key): (&str, &str), epoch: u64, number: u64) -> String {
-    let mut name = posts_to(kind, key);
-    name.reserve_exact(3 * 17);
+    let mut numbers = [[b'/'; 17]; 3];
     // Like `{:016x}`, which takes several times as long.
-    for part in [fnv1a(from), epoch, number] {
-        for shift in (0..16).rev() {
-            name.push(b"0123456789abcdef"[(part >> (4 * shift)) as usize % 16].into());
+    for (digits, part) in numbers.iter_mut().zip([fnv1a(from), epoch, number]) {
+        for (place, digit) in digits[1..].iter_mut().enumerate() {
+            *digit = b"0123456789abcdef"[(part >> (60 - 4 * place)) as usize % 16];
         }
-        name.push('/');
     }
-    name.pop();
-    name
+    let numbers = str::from_utf8(numbers.as_flattened()).expect("the digits are ASCII");
+    [WORK, kind, "/", key, "/mail", numbers].concat()
 }
 
 impl StoredPost {

@@ -33,9 +33,7 @@ impl io::Write for Encoder {
 
 impl Encoder {
     fn new(capacity: usize) -> Encoder {
-        let mut encoder = Encoder { buffer: Vec::new(), length: 0 };
-        encoder.grow(capacity);
-        encoder
+        Encoder { buffer: vec![0; capacity], length: 0 }
     }
 
     fn finish(mut self) -> Vec<u8> {
@@ -73,6 +71,7 @@ impl Encoder {
 
     /// Writes the length of a map or a list, with MessagePack's marker `short` below 16 elements, and otherwise
     /// `long` (16 bits) or the next one (32 bits).
+    #[inline(always)] // most lengths are constants
     fn length(&mut self, length: usize, short: u8, long: u8) {
         match length {
             0..16 => self.marked(short | length as u8, []),
@@ -96,10 +95,14 @@ impl Encoder {
         self
     }
 
+    #[inline]
     fn number(&mut self, number: u64) {
+        if number < 0x80 { self.marked(number as u8, []) } else { self.wide_number(number) }
+    }
+
+    fn wide_number(&mut self, number: u64) {
         match number {
-            0..0x80 => self.marked(number as u8, []),
-            0x80..0x100 => self.marked(0xcc, [number as u8]),
+            0..0x100 => self.marked(0xcc, [number as u8]),
             0x100..0x1_0000 => self.marked(0xcd, (number as u16).to_be_bytes()),
             0x1_0000..0x1_0000_0000 => self.marked(0xce, (number as u32).to_be_bytes()),
             _ => self.marked(0xcf, number.to_be_bytes()),
@@ -212,7 +215,10 @@ impl Record {
         to.field(b"schema").bytes(schema);
         to.field(b"archives").number((*archives).into());
         to.field(b"archived").number(*archived);
-        to.field(b"reminders").value(timers);
+        match timers.is_empty() {
+            true => to.field(b"reminders").fields(0),
+            false => to.field(b"reminders").value(timers),
+        }
         if !replies.is_empty() {
             to.field(b"replies").list(replies.len());
             replies.iter().for_each(|replied| to.reply(replied));

@@ -98,7 +98,7 @@ impl Inbox {
 
     /// Returns true if the sender of the post with this name is blocked.
     fn is_blocked(&self, name: &str) -> bool {
-        self.blocked.contains_key(post::sender_of(name))
+        !self.blocked.is_empty() && self.blocked.contains_key(post::sender_of(name))
     }
 
     /// Unblocks the senders whose post an operator has discarded. A page begins with the first post of a sender.
@@ -328,8 +328,8 @@ impl<A: Entity> Shell<A> {
                 }
                 continue;
             }
-            let (inbox, sender) = (&self.inner.inbox, post::sender_of(&entry.name));
-            if inbox.blocked.contains_key(sender) || inbox.open.knows(&entry.name) {
+            let inbox = &self.inner.inbox;
+            if inbox.is_blocked(&entry.name) || inbox.open.knows(&entry.name) {
                 continue;
             }
             if let Err(error) = self.handle_post(&entry, ctx) {
@@ -337,7 +337,10 @@ impl<A: Entity> Shell<A> {
                     upid = %ctx.upid(), letter = entry.name, error,
                     "a post waits, with the later ones of its sender: upgrade this node"
                 );
-                self.inner.inbox.blocked.insert(sender.to_owned(), entry.name.clone());
+                self.inner
+                    .inbox
+                    .blocked
+                    .insert(post::sender_of(&entry.name).to_owned(), entry.name.clone());
                 if let Some(change) =
                     StoredPost::of(&entry).and_then(|stored| stored.refused(&error))
                 {

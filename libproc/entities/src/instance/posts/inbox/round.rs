@@ -109,6 +109,7 @@ pub(super) enum Action {
 pub(super) struct Unexpected;
 
 impl Round {
+    #[inline]
     pub(super) fn advance(&mut self, event: Event) -> Result<Option<Action>, Unexpected> {
         let Round::Active(stage, plan) = self else {
             let plan = match event {
