@@ -13,8 +13,8 @@ use allocator::{
 };
 use anyhow::{Result, bail};
 use types::{
-    AgentId, AgentInfo, Constraint, Filters, FrameworkId, Quota, ResourceLimits, ResourceName,
-    ResourceQuantities, Resources, Role, TaskId, TaskRequest,
+    AgentId, AgentInfo, AgentProperties, Constraint, Filters, FrameworkId, Quota, ResourceLimits,
+    ResourceName, ResourceQuantities, Resources, Role, Siblings, TaskId, TaskRequest,
 };
 
 use self::group::{Group, Submission};
@@ -31,8 +31,8 @@ const TASKS_MAX: u64 = 10_000_000;
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct Frameworks {
-    /// Frameworks that send no requests. They launch the tasks that fit into an offer, and decline the rest for two
-    /// minutes. A record with 0 tasks connects such a framework.
+    /// Frameworks that send no requests. They launch the tasks that fit into an offer and whose constraints allow its
+    /// agent, and decline the rest for two minutes. A record with 0 tasks connects such a framework.
     pub without_requests: BTreeSet<String>,
     /// Frameworks whose tasks are instances of services.
     pub of_services: BTreeSet<String>,
@@ -69,7 +69,7 @@ struct Simulation {
     pending: usize,
     wakes_ms: Option<u64>,
     quotas: BTreeMap<Role, Quota>,
-    agents: BTreeMap<AgentId, Resources>,
+    agents: BTreeMap<AgentId, AgentInfo>,
     frameworks: BTreeMap<FrameworkId, Vec<Group>>,
     running: BTreeMap<u64, Running>,
     outcome: Outcome,
@@ -224,8 +224,8 @@ impl Simulation {
             self.repeat(number); // the agent is replaced, or gone
         }
         self.allocator.remove_agent(&id);
-        if let Some(resources) = self.agents.remove(&id) {
-            self.capacity.remove(&resources);
+        if let Some(info) = self.agents.remove(&id) {
+            self.capacity.remove(&info.resources);
         }
         if let Some(resources) = &record.resources {
             let resources: Resources = resources.parse()?;
@@ -238,7 +238,7 @@ impl Simulation {
                 ..AgentEntry::new(id.clone(), resources.clone())
             });
             self.capacity.add(&resources);
-            self.agents.insert(id, resources);
+            self.agents.insert(id, info);
         }
         Ok(())
     }
@@ -377,6 +377,7 @@ impl Simulation {
             }
             None => {
                 let groups = self.frameworks.get(&offer.framework).into_iter().flatten();
+                let groups = groups.filter(|it| self.allows(&it.request, &offer.agent));
                 for name in groups.map(|it| it.request.name.clone()).collect::<Vec<_>>() {
                     while self.start(&offer, &name, &mut left) {
                         launched += 1;
@@ -391,6 +392,15 @@ impl Simulation {
             _ => Command::UseOffer { rest, launched, filters },
         };
         self.allocator.apply(answer, self.now_ms);
+    }
+
+    /// Returns whether the constraints on agents allow some tasks on an agent.
+    fn allows(&self, tasks: &TaskRequest, id: &AgentId) -> bool {
+        let AgentInfo { hostname, attributes, .. } = &self.agents[id];
+        let mut rules = tasks.constraints.iter().filter(|it| it.is_of_agent());
+        rules.all(|it| {
+            it.fits_agent(AgentProperties { id, hostname, attributes }, &Siblings::default())
+        })
     }
 
     /// Starts a task of a group with what is `left` of an offer. Returns false if none waits or fits.

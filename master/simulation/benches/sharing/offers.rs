@@ -1,4 +1,4 @@
-//! Shares of frameworks that only wait for offers, beside each kind of requests.
+//! Shares of frameworks that only wait for offers, beside each kind of requests and beside each other.
 
 use std::io::{self, Write as _};
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::Result;
 use simulation::{Frameworks, simulate_period};
 
-use crate::workloads::{Beside, Generator, SERVICES, WAITING, WEIGHTS, Waiting, role};
+use crate::workloads::{Beside, FEW_AGENTS, Generator, SERVICES, WAITING, WEIGHTS, Waiting, role};
 use crate::{SEEDS, SHARE_POINTS, minutes};
 
 pub(crate) const NAME: &str = "offers";
@@ -15,7 +15,7 @@ const USE_PERCENT: f64 = 85.0;
 /// Maximum wait of an instance of a service, in minutes.
 const SERVICE_MINUTES: f64 = 180.0;
 
-/// Returns the use of the cluster, the framework's part of what it and the queue have used, and the longest wait of a
+/// Returns the use of the cluster, the framework's part of what it and its rival have used, and the longest wait of a
 /// service.
 fn measure(seed: u32, waiting: Waiting, beside: Beside) -> Result<[f64; 3]> {
     let workload = Generator::new(seed, true).offers(waiting, beside);
@@ -32,17 +32,28 @@ fn measure(seed: u32, waiting: Waiting, beside: Beside) -> Result<[f64; 3]> {
     Ok([outcome.used_percent, share, wait])
 }
 
-/// Prints a row for each kind of framework beside each kind of requests. Returns whether all meet their targets.
+/// Prints a row for each kind of framework beside each kind of work. Returns whether all meet their targets.
 pub(crate) fn report() -> Result<bool> {
     let mut are_met = true;
-    for waiting in [Waiting::Small, Waiting::Large, Waiting::Endless, Waiting::Idle] {
-        for beside in [Beside::Arrays, Beside::Large, Beside::Gangs, Beside::Services] {
+    for waiting in
+        [Waiting::Small, Waiting::Large, Waiting::Endless, Waiting::Idle, Waiting::Pinned]
+    {
+        for beside in
+            [Beside::Arrays, Beside::Large, Beside::Gangs, Beside::Services, Beside::Framework]
+        {
+            // The other workloads are made for a larger cluster.
+            if waiting == Waiting::Pinned && !matches!(beside, Beside::Arrays | Beside::Framework) {
+                continue;
+            }
             let runs: Vec<_> =
                 SEEDS.map(|it| measure(it, waiting, beside)).collect::<Result<_>>()?;
             let mean = |at: usize| runs.iter().map(|it| it[at]).sum::<f64>() / runs.len() as f64;
             let (used, share, wait) = (mean(0), mean(1), mean(2));
-            let weight = if waiting == Waiting::Idle { 0 } else { WEIGHTS[1] };
-            let due = 100.0 * f64::from(weight) / f64::from(WEIGHTS[0] + weight);
+            let due = match waiting {
+                Waiting::Idle => 0.0,
+                Waiting::Pinned => 100.0 / f64::from(FEW_AGENTS),
+                _ => 100.0 * f64::from(WEIGHTS[1]) / f64::from(WEIGHTS[0] + WEIGHTS[1]),
+            };
             let is_met = used >= USE_PERCENT
                 && (share - due).abs() <= SHARE_POINTS
                 && wait <= SERVICE_MINUTES;
@@ -57,7 +68,7 @@ pub(crate) fn report() -> Result<bool> {
             }
             writeln!(
                 io::stdout(),
-                "{NAME:14}{name:24}{row}{}",
+                "{NAME:14}{name:26}{row}{}",
                 if is_met { "" } else { ": MISSED" }
             )?;
         }

@@ -9,6 +9,8 @@ use crate::random::Random;
 
 const HOUR: f64 = 3_600.0;
 const AGENTS: u32 = 32;
+/// Number of agents beside a framework that accepts only one. Among more, no share could miss its target.
+pub(crate) const FEW_AGENTS: u32 = 4;
 const CPUS: u32 = 8;
 /// Time in which jobs are submitted.
 const PERIOD: f64 = 48.0 * HOUR;
@@ -37,6 +39,8 @@ pub(crate) enum Waiting {
     Small,
     Large,
     Endless,
+    /// Tasks of half an agent, for which it only accepts the last of [`FEW_AGENTS`].
+    Pinned,
     /// It declines all offers.
     Idle,
 }
@@ -49,6 +53,8 @@ pub(crate) enum Beside {
     Gangs,
     /// Arrays, and in the last group services that grow to its share during the first hours.
     Services,
+    /// Small tasks of another framework without requests.
+    Framework,
 }
 
 /// Name of the framework without requests.
@@ -63,6 +69,7 @@ pub(crate) fn role(group: usize) -> Role {
 /// Creates jobs from a seed.
 pub(crate) struct Generator {
     random: Random,
+    agents: u32,
     has_limits: bool,
     jobs: Vec<TasksRecord>,
     /// CPU time of the jobs that count for the load.
@@ -71,7 +78,13 @@ pub(crate) struct Generator {
 
 impl Generator {
     pub(crate) fn new(seed: u32, has_limits: bool) -> Generator {
-        Generator { random: Random::new(seed), has_limits, jobs: Vec::new(), work: 0.0 }
+        Generator {
+            random: Random::new(seed),
+            agents: AGENTS,
+            has_limits,
+            jobs: Vec::new(),
+            work: 0.0,
+        }
     }
 
     /// The last group keeps the cluster full of small jobs. The others need less than their shares.
@@ -112,10 +125,12 @@ impl Generator {
         self.finish([0; 3])
     }
 
-    /// The first group has endless work in a queue, and the second in a framework without requests. That framework
-    /// fills the cluster first, unless its tasks never end.
+    /// The first group has endless work, and so has a framework without requests in the second. That framework fills
+    /// the cluster before a queue, unless its tasks never end or need one agent.
     pub(crate) fn offers(mut self, waiting: Waiting, beside: Beside) -> Workload {
-        let at = if waiting == Waiting::Endless { 1_200.0 } else { 0.0 };
+        let is_late =
+            matches!(waiting, Waiting::Endless | Waiting::Pinned) || beside == Beside::Framework;
+        let at = if is_late { 1_200.0 } else { 0.0 };
         let task = |tasks, cpus: u32, at| {
             TasksRecord::new(at, tasks, format!("cpus:{cpus}"), 2.0 * PERIOD)
         };
@@ -123,17 +138,30 @@ impl Generator {
             Waiting::Small => self.fill(at, 1, Shape::Small),
             Waiting::Large => self.fill(at, 1, Shape::Large),
             Waiting::Endless => self.jobs.push(task(AGENTS * CPUS, 1, at)),
+            Waiting::Pinned => {
+                self.agents = FEW_AGENTS;
+                let only = format!("hostname:IS:n{FEW_AGENTS}");
+                let constraints = vec![only.parse().expect("the constraint is valid")];
+                self.jobs.push(TasksRecord {
+                    constraints,
+                    runs: HOUR,
+                    ..task(1_000, CPUS / 2, at)
+                });
+            }
             Waiting::Idle => self.jobs.push(task(0, 1, at)),
         }
         for job in &mut self.jobs {
             (job.framework, job.role, job.time_limit) = (WAITING.to_owned(), role(1), None);
         }
         let shape = match beside {
-            Beside::Arrays | Beside::Services => Shape::Small,
+            Beside::Arrays | Beside::Services | Beside::Framework => Shape::Small,
             Beside::Large => Shape::Large,
             Beside::Gangs => Shape::Gang,
         };
         self.fill(600.0, 0, shape);
+        for job in self.jobs.iter_mut().filter(|_| beside == Beside::Framework) {
+            (job.framework, job.time_limit) = (WAITING.to_owned(), None);
+        }
         for number in (0..10).filter(|_| beside == Beside::Services) {
             let instance = task(1, 4, 900.0 * f64::from(number + 1));
             self.jobs.push(TasksRecord {
@@ -215,7 +243,10 @@ impl Generator {
             })
         });
         let jobs = self.jobs.into_iter().map(Record::Tasks);
-        Workload { records: agents(AGENTS, CPUS).chain(roles).chain(jobs).collect(), until: PERIOD }
+        Workload {
+            records: agents(self.agents, CPUS).chain(roles).chain(jobs).collect(),
+            until: PERIOD,
+        }
     }
 }
 
