@@ -97,6 +97,19 @@ impl OfferFilters {
         ends.copied().max().unwrap_or(0)
     }
 
+    /// Returns the agent and the amounts of each filter of a client.
+    pub(crate) fn of_client(&self, client: ClientIndex) -> Vec<(AgentIndex, Amounts)> {
+        let mut all = Vec::new();
+        for agent in self.by_client.get(&client).into_iter().flatten() {
+            for filter in self.of(*agent, client.node) {
+                if filter.until_ms.contains_key(&client.framework) {
+                    all.push((*agent, Amounts::of(&filter.refused)));
+                }
+            }
+        }
+        all
+    }
+
     /// Removes expired filters. Returns their agents.
     pub(crate) fn expire(&mut self, now_ms: u64) -> BTreeSet<AgentIndex> {
         let mut agents = BTreeSet::new();

@@ -59,8 +59,8 @@ impl Allocator {
     }
 
     /// Runs a round. Requests get room in the order of the line, which includes frameworks without requests while
-    /// others wait. These frameworks then get the rest of the agents that have changed since the last round, in random
-    /// order.
+    /// others compete. These frameworks then get the rest of the agents that have changed since the last round, in
+    /// random order.
     ///
     /// The free resources of an agent go to the role with the lowest dominant share, and within it to the
     /// framework with the lowest share. The framework gets everything that its capabilities and the
@@ -160,7 +160,7 @@ impl Allocator {
     /// started elsewhere.
     fn release_withheld(&mut self) {
         let (agents, due_ms) = &mut self.line.withheld;
-        if self.now_ms >= *due_ms || agents.is_empty() || !self.line.is_mixed {
+        if self.now_ms >= *due_ms || agents.is_empty() || !self.line.has_implied {
             std::mem::take(agents).into_iter().for_each(|agent| self.agents.add_candidate(agent));
             *due_ms = self.now_ms + WITHHELD_MS;
         }

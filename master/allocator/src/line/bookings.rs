@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use types::{Priority, ResourceQuantities, Role, TaskRequest};
 
+use super::demand::Reach;
 use super::room::{Claim, Rank};
 use super::seats::Seat;
 use super::walk::{Found, SEARCHED, Terms};
@@ -310,6 +311,9 @@ impl Walk<'_> {
 
     /// Returns when a booking ends if its tasks have not started, so that others get a turn.
     fn lapse_ms(&self, booking: &Booking) -> u64 {
+        if booking.implied == Some(Implied::Probe(Reach::Remaining)) {
+            return booking.since_ms.saturating_add(self.all.line.probes.longest_wait_ms());
+        }
         let hold_ms = booking.ask.map_or(0, |ask| self.hold_ms(ask));
         match booking.at_ms {
             UNKNOWN => booking.since_ms.saturating_add(hold_ms),

@@ -3,10 +3,15 @@
 //! A framework that has launched tasks is assumed to have more of the same size, until it declines room for one. Then
 //! it is either idle or needs more room. A *probe* finds out which: it books larger and larger parts of an agent, and
 //! offers them. That keeps resources idle, so a probe is followed by a pause of several times its duration.
+//!
+//! The framework may also accept only [some agents](super::affinity). So probes *sweep* the cluster: each leaves out
+//! the agents of those before it, until none remains.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use super::Amounts;
+use super::affinity::Affinity;
+use crate::agents::AgentIndex;
 
 /// Number of recent launches whose largest task is the size of a framework.
 const SIZES: usize = 4;
@@ -18,6 +23,10 @@ const PAUSE_MS: u64 = 5_000;
 const DOUBLINGS: u32 = 2;
 /// First pause between probes that stop tasks, in milliseconds.
 const SPARED_MS: u64 = 60_000;
+/// Minimum time that a probe waits for the remaining agents of a sweep, in milliseconds.
+const WAIT_MS: u64 = 60_000;
+/// Number of agents above which probes follow each other sooner, because one agent is a small part of the cluster.
+const FEW_AGENTS: u64 = 4;
 /// Maximum number of tasks that a framework is assumed to have waiting.
 const TASKS_MAX: u32 = 100_000;
 
@@ -28,6 +37,26 @@ pub(crate) enum Estimate {
     Tasks(Amounts, u32),
     /// These amounts on one agent, to find out whether the framework uses them.
     Probe(Amounts),
+}
+
+/// The room that a probe may take.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reach {
+    /// Any agent, on which it may stop tasks.
+    Preempting,
+    /// Any agent.
+    Any,
+    /// The agents that the present sweep has not probed yet.
+    Remaining,
+}
+
+/// Room that a framework has declined.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Refusal {
+    pub(super) agent: AgentIndex,
+    pub(super) offer: Amounts,
+    /// The most that the framework could get of the agent.
+    pub(super) whole: Amounts,
 }
 
 /// Demand of a framework in one role. Amounts only include cpus, memory and GPUs.
@@ -52,6 +81,11 @@ pub(crate) struct Demand {
     last_probe: Option<(u64, u64)>,
     /// Number of probes in a row that have found no larger size.
     fruitless: u32,
+    /// Agents on which the framework has declined the largest possible room in the present sweep.
+    probed: BTreeSet<AgentIndex>,
+    /// True if a sweep has ended since it subscribed or revived offers.
+    has_swept: bool,
+    pub(super) affinity: Affinity,
     /// When a task of the framework last ended or it last had none, in milliseconds. `None`: no task has ended yet.
     pub(super) ended_ms: Option<u64>,
 }
@@ -66,12 +100,14 @@ struct Launch {
 }
 
 /// A search for the smallest part of an agent that the framework accepts.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 struct Probe {
     /// Amounts of the agent that the fractions refer to.
     agent: Amounts,
     /// Largest fraction that was declined.
     declined: f64,
+    /// The agent on which that was declined. `None`: nothing was.
+    declined_on: Option<AgentIndex>,
     /// Smallest fraction that cannot be booked. `None`: all could so far.
     too_large: Option<f64>,
 }
@@ -110,10 +146,17 @@ impl ProbeClock {
         self.since_ms = is_booked.then_some(now_ms);
     }
 
-    /// Returns whether a probe may book. However many frameworks are idle, an agent is booked for at most half of the
-    /// time.
-    pub(super) fn allows(&self, now_ms: u64) -> bool {
-        now_ms >= self.last.0.saturating_add(self.last.1)
+    /// Returns whether a probe may book. However many frameworks are idle, an agent of a small cluster is booked for at
+    /// most half of the time.
+    pub(super) fn allows(&self, agents: usize, now_ms: u64) -> bool {
+        let pause_ms = self.last.1 * FEW_AGENTS / FEW_AGENTS.max(agents as u64);
+        now_ms >= self.last.0.saturating_add(pause_ms)
+    }
+
+    /// Returns for how long a probe waits for the remaining agents of a sweep, in milliseconds. Their tasks may run for
+    /// much longer than those of the others.
+    pub(super) fn longest_wait_ms(&self) -> u64 {
+        WAIT_MS.max(2 * self.last.1)
     }
 
     /// Ends a probe. Returns its duration, or that of the last one if it had no booking.
@@ -145,12 +188,31 @@ impl Demand {
     /// Returns whether a probe may stop tasks: the framework has neither launched a task nor declined a whole probe
     /// since it subscribed or revived offers. Some revive them without having tasks, so each such probe in vain doubles
     /// a pause.
-    pub(super) fn may_probe_stop(&self, now_ms: u64) -> bool {
+    fn may_probe_stop(&self, now_ms: u64) -> bool {
         self.fruitless == 0 && !self.has_launched && now_ms >= self.spares.0
+    }
+
+    /// Returns the room that a probe may take. Probes that stop tasks do not sweep, or an idle framework would destroy
+    /// work on every agent.
+    pub(super) fn reach(&self, now_ms: u64) -> Reach {
+        if self.may_probe_stop(now_ms) {
+            Reach::Preempting
+        } else if self.probed.is_empty() {
+            Reach::Any
+        } else {
+            Reach::Remaining
+        }
+    }
+
+    /// Returns whether a probe may book an agent.
+    pub(super) fn may_probe(&self, agent: AgentIndex, now_ms: u64) -> bool {
+        self.may_probe_stop(now_ms) || !self.probed.contains(&agent)
     }
 
     fn is_paused(&self, now_ms: u64) -> bool {
         self.last_probe.is_some_and(|(ended_ms, took_ms)| {
+            // A framework that has asked for offers probably has tasks, so only the shared clock slows its first sweep.
+            let took_ms = if self.has_launched || self.has_swept { took_ms } else { 0 };
             now_ms < ended_ms + PAUSE_MS.max(took_ms << self.fruitless.min(DOUBLINGS))
         })
     }
@@ -181,33 +243,55 @@ impl Demand {
             self.sizes.push_back(size);
             self.sizes.drain(..self.sizes.len().saturating_sub(SIZES));
         }
+        self.probed.clear();
         (self.has_launched, self.spares) = (true, (0, 0));
         (self.launched, self.has_declined) = (TASKS_MAX.min(self.launched + tasks), false);
     }
 
-    /// Records that the framework has declined an offer of an agent with the amounts `agent`. An offer without room for
-    /// a task reveals nothing.
+    /// Records that the framework has declined an offer. One without room for a task reveals nothing. `task_ms`: the
+    /// time within which its tasks end.
     pub(super) fn note_declined(
         &mut self,
-        [offer, agent]: [Amounts; 2],
+        Refusal { agent, offer, whole }: Refusal,
         default: Amounts,
+        task_ms: u64,
         now_ms: u64,
     ) {
         if !offer.contains(&self.size().unwrap_or(default)) {
             return;
         }
-        (self.launched, self.has_declined) = (0, true);
-        if !self.is_paused(now_ms) {
-            let probe = self.probe.get_or_insert(Probe { agent, declined: 0.0, too_large: None });
-            probe.declined = probe.declined.max(offer.scarcest_of(&probe.agent));
+        self.launched = 0;
+        if !self.has_declined && self.affinity.note_declined(agent, task_ms, now_ms) {
+            return;
+        }
+        self.has_declined = true;
+        if !self.is_paused(now_ms) && self.may_probe(agent, now_ms) {
+            let probe = self.probe.get_or_insert(Probe { agent: whole, ..Probe::default() });
+            let fraction = offer.scarcest_of(&probe.agent);
+            if fraction >= probe.declined {
+                (probe.declined, probe.declined_on) = (fraction, Some(agent));
+            }
             // Ended tasks may have made more room than seemed possible.
             probe.too_large.take_if(|it| *it <= probe.declined);
         }
+        if offer.contains(&whole) {
+            self.probed.insert(agent);
+        }
+    }
+
+    /// Begins to probe if the agents that the framework has used do not show whether it has further tasks.
+    /// `is_hopeless`: no room can be booked for its tasks.
+    pub(super) fn review_trial(&mut self, is_hopeless: bool, now_ms: u64) {
+        self.has_declined |= self.affinity.end_trial(is_hopeless, now_ms);
     }
 
     /// Records that the amounts of the present probe cannot be booked.
     pub(super) fn note_too_large(&mut self) {
-        let nothing = Probe { agent: Amounts::default(), declined: 0.0, too_large: Some(0.0) };
+        if self.probe.is_none() && !self.probed.is_empty() {
+            self.has_swept = true;
+            return self.probed.clear();
+        }
+        let nothing = Probe { too_large: Some(0.0), ..Probe::default() };
         let smaller = |it: Probe| Probe { too_large: Some(it.next()), ..it };
         self.probe = Some(self.probe.map_or(nothing, smaller));
     }
@@ -223,6 +307,9 @@ impl Demand {
         if self.may_probe_stop(now_ms) {
             self.spares = (now_ms + (SPARED_MS << self.spares.1.min(8)), self.spares.1 + 1);
         }
+        if let Some(agent) = self.probe.and_then(|it| it.declined_on) {
+            self.probed.insert(agent);
+        }
         (self.probe, self.last_probe) = (None, Some((now_ms, clock.stop(now_ms))));
         self.fruitless = self.fruitless.saturating_add(1);
     }
@@ -231,15 +318,25 @@ impl Demand {
     /// continues.
     pub(crate) fn revive(&mut self) {
         (self.has_declined, self.fruitless, self.has_launched) = (self.probe.is_some(), 0, false);
+        self.has_swept = false;
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::agents::{Agent, AgentEntry};
+    use crate::slab::Slab;
 
     fn cpus(cpus: f64) -> Amounts {
         Amounts::of(&types::Resources::new().cpus(cpus))
+    }
+
+    /// Declines a part of the only agent, which has 8 cpus.
+    fn decline(demand: &mut Demand, offer: Amounts, now_ms: u64) {
+        let entry = AgentEntry::new("a".parse().unwrap(), types::Resources::new());
+        let agent = Slab::default().insert(Agent::new(&entry));
+        demand.note_declined(Refusal { agent, offer, whole: cpus(8.0) }, cpus(1.0), 0, now_ms);
     }
 
     fn launch(demand: &mut Demand, offer: f64, tasks: &[f64], rest: f64) {
@@ -258,11 +355,11 @@ mod tests {
         while let Some(Estimate::Tasks(need, _) | Estimate::Probe(need)) =
             demand.estimate(cpus(1.0), now_ms)
         {
-            if cpus(bookable).contains(&need) {
+            if cpus(bookable).contains(&need) && demand.reach(now_ms) != Reach::Remaining {
                 clock.note_round(true, now_ms);
                 now_ms += 1_000;
                 clock.note_round(false, now_ms);
-                demand.note_declined([need, cpus(8.0)], cpus(1.0), now_ms);
+                decline(demand, need, now_ms);
                 offered.push(need);
             } else {
                 demand.note_too_large();
@@ -285,7 +382,7 @@ mod tests {
     fn declined_offer_without_room_for_a_task_changes_nothing() {
         let mut demand = Demand::default();
         launch(&mut demand, 4.0, &[4.0], 0.0);
-        demand.note_declined([cpus(3.0), cpus(8.0)], cpus(1.0), 0);
+        decline(&mut demand, cpus(3.0), 0);
         assert_eq!(demand.estimate(cpus(1.0), 0), Some(Estimate::Tasks(cpus(4.0), 2)));
     }
 
@@ -301,7 +398,7 @@ mod tests {
     #[test]
     fn pause_grows_to_four_times_the_duration_of_a_probe() {
         let (mut demand, mut now_ms) = (Demand::default(), 0);
-        for pause_ms in [8_000, 16_000, 16_000] {
+        for pause_ms in [PAUSE_MS, 16_000, 16_000] {
             now_ms = decline_all(&mut demand, 8.0, now_ms).1 + pause_ms;
             assert_eq!(demand.estimate(cpus(1.0), now_ms - 1), None);
             assert_eq!(demand.estimate(cpus(1.0), now_ms), Some(Estimate::Probe(cpus(1.0))));
@@ -311,7 +408,7 @@ mod tests {
     #[test]
     fn tasks_that_needed_a_larger_offer_count_together() {
         let mut demand = Demand::default();
-        demand.note_declined([cpus(2.0), cpus(8.0)], cpus(1.0), 0);
+        decline(&mut demand, cpus(2.0), 0);
         launch(&mut demand, 4.0, &[1.0, 1.0, 1.0], 1.0);
         assert_eq!(demand.size(), Some(cpus(3.0)));
     }

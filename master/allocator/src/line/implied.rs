@@ -1,19 +1,19 @@
 //! Implied requests: the place in line of frameworks that send no requests.
 //!
-//! While a request of another framework waits, each role of such a framework has two: one for its
+//! While frameworks compete for room, each role of such a framework has two: one for its
 //! [estimated demand](super::demand), which books like any request, and one that only takes its turn for room that is
 //! free. Both are offered all of an agent that delays no booking, because the estimate may be too small.
 
 use types::{ResourceName, ResourceQuantities, Role, Scalar, TaskRequest};
 
 use super::bookings::Vain;
-use super::demand::{Demand, Estimate};
+use super::demand::{Demand, Estimate, Reach, Refusal};
 use super::ledger::{limits, stricter};
 use super::room::Claim;
 use super::seats::Seat;
 use super::{Amounts, Changes, Task, Walk};
 use crate::agents::AgentIndex;
-use crate::frameworks::FrameworkIndex;
+use crate::frameworks::{Framework, FrameworkIndex};
 use crate::quotas::cut;
 use crate::requests::Request;
 use crate::roles::ClientIndex;
@@ -33,8 +33,8 @@ const FILLING_MS: i64 = 2_000;
 pub(crate) enum Implied {
     /// Tasks like those that the framework has launched.
     Tasks,
-    /// A probe. True if it may stop tasks.
-    Probe(bool),
+    /// A probe.
+    Probe(Reach),
     /// Any free room. It is never booked.
     Turn,
 }
@@ -42,7 +42,7 @@ pub(crate) enum Implied {
 impl Implied {
     /// Returns whether tasks may be stopped for such a request, apart from those that have borrowed its room.
     pub(super) fn may_preempt(self) -> bool {
-        matches!(self, Self::Tasks | Self::Probe(true))
+        matches!(self, Self::Tasks | Self::Probe(Reach::Preempting))
     }
 }
 
@@ -54,10 +54,24 @@ pub(crate) struct Decliners {
     frameworks: Vec<FrameworkIndex>,
 }
 
+impl Decliners {
+    /// Forgets the refusals after a task has ended. The time for asking continues, or it would never be over on an
+    /// agent with many short tasks. `None`: it is over, and begins again with the next refusal.
+    pub(super) fn with_more_room(self, now_ms: u64) -> Option<Self> {
+        (now_ms < self.since_ms + ASKING_MS).then_some(Self { frameworks: Vec::new(), ..self })
+    }
+}
+
 impl Allocator {
     /// Returns the size that is assumed for a framework until it launches a task.
     fn default_size(&self) -> Amounts {
         Amounts::USUAL_TASK.least(&Amounts::of_quantities(self.totals.quantities()))
+    }
+
+    /// Returns the least free room for which a client gets a turn.
+    fn turn_size(&self, client: ClientIndex) -> Amounts {
+        let default = self.default_size();
+        self.roles.demand(client).and_then(Demand::size).map_or(default, |it| it.least(&default))
     }
 
     /// Returns the demand of a client. `None`: its framework sends requests.
@@ -83,23 +97,18 @@ impl Allocator {
         let Some((index, client)) = self.find(&rest.framework, &rest.agent, &rest.role) else {
             return;
         };
-        let (owner, default) = (self.frameworks.get(client.framework), self.default_size());
-        if owner.requests.is_some() {
+        if self.frameworks.get(client.framework).requests.is_some() {
             return;
         }
-        let (demand, now_ms) = (self.roles.demand_mut(client), self.now_ms);
-        let limit = self.quotas.limits_of(&rest.role);
-        let rest = Amounts::of(&rest.resources).computing(true);
-        self.line.is_due |= self.line.is_mixed;
+        let (amounts, now_ms) = (Amounts::of(&rest.resources), self.now_ms);
+        self.line.is_due |= self.line.has_implied;
         if is_used {
-            return demand.note_used(rest, &mut self.line.probes, now_ms);
+            let demand = self.roles.demand_mut(client);
+            demand.affinity.note_used(index);
+            return demand.note_used(amounts.computing(true), &mut self.line.probes, now_ms);
         }
-        let wants_gpus = owner.takes.gpus && demand.size().is_none_or(|it| it.has_gpus());
-        let total = self.agents.get(index).total_amounts.computing(wants_gpus);
-        // Probes are parts of these amounts. The limit of one resource must not keep them small in all.
-        let total = limit.map_or(total, |limit| total.within(limit));
-        demand.note_declined([rest, total], default, now_ms);
-        if self.line.is_mixed {
+        self.note_refusal(client, &rest.role, index, amounts);
+        if self.line.has_implied && amounts.contains(&self.turn_size(client)) {
             let first = || Decliners { since_ms: now_ms, frameworks: Vec::new() };
             let all =
                 &mut self.agents.get_mut(index).decliners.get_or_insert_with(first).frameworks;
@@ -107,16 +116,54 @@ impl Allocator {
         }
     }
 
-    /// Updates the implied requests before a round.
-    pub(crate) fn imply_requests(&mut self) {
+    /// Records that a client has no use for some amounts of an agent.
+    fn note_refusal(
+        &mut self,
+        client: ClientIndex,
+        role: &Role,
+        agent: AgentIndex,
+        offer: Amounts,
+    ) {
+        let (default, task_ms) = (self.default_size(), self.patience_ms(client));
+        let (owner, demand) =
+            (self.frameworks.get(client.framework), self.roles.demand_mut(client));
+        let wants_gpus = owner.takes.gpus && demand.size().is_none_or(|it| it.has_gpus());
+        let whole = self.agents.get(agent).total_amounts.computing(wants_gpus);
+        // Probes are parts of these amounts. The limit of one resource must not keep them small in all.
+        let whole = self.quotas.limits_of(role).map_or(whole, |limit| whole.within(limit));
+        let refusal = Refusal { agent, offer: offer.computing(true), whole };
+        demand.note_declined(refusal, default, task_ms, self.now_ms);
+    }
+
+    /// Returns whether frameworks without requests compete for room, with requests or with each other.
+    fn has_competition(&self) -> bool {
         let connected = || self.frameworks.indexed().filter(|(_, it)| it.active);
         let lists = || connected().filter_map(|(_, it)| it.requests.as_ref());
         // Preemptible tasks also have to give way if their scheduler has nothing waiting.
         let scavenges = !self.line.scavengers.is_empty() && self.line.stoppable > 0;
         let has_lent =
             lists().next().is_some() && (scavenges || !self.quotas.sums().low.is_empty());
-        self.line.is_mixed = has_lent || lists().flatten().any(|it| it.left() > 0);
-        let silent = connected().filter(|(_, it)| self.line.is_mixed && it.requests.is_none());
+        if has_lent || lists().flatten().any(|it| it.left() > 0) {
+            return true;
+        }
+        // Unless some tasks are expected to end, nothing can be booked, and free room is offered by share anyway.
+        let has_ends = |(index, owner): (_, &Framework)| {
+            let ends = |it| self.patience_ms(it) > 0 || owner.runs_batch && !self.has_nothing(it);
+            let mut nodes = owner.client_roles.iter().filter_map(|role| self.roles.find(role));
+            nodes.any(|node| ends(ClientIndex { framework: index, node }))
+        };
+        let mut silent =
+            connected().filter(|(_, it)| it.roles.iter().any(|role| it.is_silent(role)));
+        silent.nth(1).is_some() && connected().any(has_ends)
+    }
+
+    /// Updates the implied requests before a round.
+    pub(crate) fn imply_requests(&mut self) {
+        self.line.has_implied = self.has_competition();
+        if !self.line.has_implied {
+            return;
+        }
+        let silent = self.frameworks.indexed().filter(|(_, it)| it.active && it.requests.is_none());
         // A scheduler that has reconnected is about to send its requests again.
         let silent = silent.filter(|(_, it)| !it.runs_batch && !it.runs_services);
         for index in silent.map(|(index, _)| index).collect::<Vec<_>>() {
@@ -137,23 +184,17 @@ impl Allocator {
         let least = owner.min_allocatable.get(&role).unwrap_or(&self.options.min_allocatable);
         let least = least.first().cloned().unwrap_or_default();
         let (default, now_ms) = (self.default_size(), self.now_ms);
+        self.note_failures(client, &role, before);
         let has_nothing = self.has_nothing(client);
         let demand = self.roles.demand_mut(client);
         // While it has no tasks, none is overdue.
         demand.ended_ms = demand.ended_ms.map(|it| if has_nothing { now_ms } else { it });
-        let has_failed = |it: &Request| {
-            let is_probe = matches!(it.implied, Some(Implied::Probe(_)));
-            is_probe && it.tasks.role == role && it.memo.is_hopeless()
-        };
-        if before.extract_if(.., |it| has_failed(it)).count() > 0 {
-            demand.note_too_large();
-        }
         demand.settle(&mut self.line.probes, now_ms);
         let estimate = demand.estimate(default, now_ms).map(|estimate| match estimate {
             Estimate::Tasks(size, count) => (Implied::Tasks, size, count),
-            Estimate::Probe(size) => (Implied::Probe(demand.may_probe_stop(now_ms)), size, 1),
+            Estimate::Probe(size) => (Implied::Probe(demand.reach(now_ms)), size, 1),
         });
-        let turn = (Implied::Turn, demand.size().unwrap_or(default).least(&default), 1);
+        let turn = (Implied::Turn, self.turn_size(client), 1);
         let requests = estimate.into_iter().chain([turn]).filter_map(|(kind, size, count)| {
             let mut need = size.quantities();
             least.iter().for_each(|(name, least)| need.add(name, least - need.get(name)));
@@ -167,6 +208,31 @@ impl Allocator {
             Some(request)
         });
         requests.collect()
+    }
+
+    /// Learns from the implied requests of the last round that got no room, and removes such a probe.
+    fn note_failures(&mut self, client: ClientIndex, role: &Role, before: &mut Vec<Request>) {
+        let (default, now_ms) = (self.default_size(), self.now_ms);
+        let failed = before.iter().position(|it| {
+            let is_late =
+                it.implied == Some(Implied::Probe(Reach::Remaining)) && it.memo.lapses > 0;
+            (is_late || it.memo.is_hopeless()) && it.tasks.role == *role
+        });
+        let probe = failed.filter(|it| before[*it].is_tentative());
+        self.roles.demand_mut(client).review_trial(failed != probe, now_ms);
+        let Some(probe) = probe else { return };
+        before.remove(probe);
+        // Filters may hide the room. They are refusals that still hold, so the probe continues above them.
+        let estimate = self.roles.demand_mut(client).estimate(default, now_ms);
+        if matches!(estimate, Some(Estimate::Probe(_))) {
+            for (agent, refused) in self.filters.of_client(client) {
+                self.note_refusal(client, role, agent, refused);
+            }
+            let demand = self.roles.demand_mut(client);
+            if demand.estimate(default, now_ms) == estimate {
+                demand.note_too_large();
+            }
+        }
     }
 
     fn new_implied(
@@ -185,6 +251,17 @@ impl Allocator {
 }
 
 impl Walk<'_> {
+    /// Returns false if a request is an estimate that leaves out an agent, because the framework has declined it.
+    pub(super) fn is_estimated_for(&self, ask: usize, agent: AgentIndex) -> bool {
+        let (demand, now_ms) =
+            (|| self.all.roles.demand(self.changes.asks[ask].client), self.all.now_ms);
+        match self.request(ask).implied {
+            None | Some(Implied::Turn) => true,
+            Some(Implied::Tasks) => demand().is_none_or(|it| it.affinity.allows(agent, now_ms)),
+            Some(Implied::Probe(_)) => demand().is_none_or(|it| it.may_probe(agent, now_ms)),
+        }
+    }
+
     /// Returns whether an implied request has to leave free room to others, because the framework may be idle, and the
     /// room has been declined already. Many idle frameworks could otherwise pass it among themselves for ever.
     pub(super) fn was_passed_around(&self, claim: &Claim<'_>, on: AgentIndex) -> bool {
@@ -205,7 +282,7 @@ impl Walk<'_> {
             Some(Implied::Turn) => false,
             Some(Implied::Probe(_)) => {
                 let is_alone = self.bookings().all(|(_, it)| !it.is_probe());
-                is_alone && self.all.line.probes.allows(self.all.now_ms)
+                is_alone && self.all.line.probes.allows(self.all.agents.len(), self.all.now_ms)
             }
         }
     }

@@ -32,7 +32,7 @@ impl Allocator {
     }
 
     /// Returns the age up to which the tasks of a client without requests are expected to end, in milliseconds.
-    fn patience_ms(&self, client: ClientIndex) -> u64 {
+    pub(super) fn patience_ms(&self, client: ClientIndex) -> u64 {
         2 * self.roles.node(client.node).longest_task_ms
     }
 }

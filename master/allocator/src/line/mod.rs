@@ -6,6 +6,7 @@
 //! A [`Walk`] applies the rule, and changes nothing but its own [`Changes`]. A round carries out its steps.
 //! Explanations and plans read them, and a remedy is a change with which another walk starts the tasks.
 
+mod affinity;
 mod amounts;
 mod bookings;
 mod demand;
@@ -68,7 +69,7 @@ pub(crate) struct Line {
     /// Number of agents that searches may still read, and when that is renewed, in milliseconds.
     pub(crate) budget: (usize, u64),
     /// True if frameworks without requests were in the line in the last round.
-    pub(crate) is_mixed: bool,
+    pub(crate) has_implied: bool,
     pub(crate) probes: ProbeClock,
     /// Agents whose rest was kept from frameworks with lasting tasks, and when they are considered again, in
     /// milliseconds.

@@ -308,9 +308,7 @@ impl Allocator {
             return;
         }
         self.line.remembered_ms = now_ms;
-        if self.frameworks.indexed().any(|(_, it)| it.requests.is_some()) {
-            self.roles.remember(kept(elapsed_ms, half_life_ms), &self.totals);
-        }
+        self.roles.remember(kept(elapsed_ms, half_life_ms), &self.totals);
     }
 }
 

@@ -124,8 +124,7 @@ impl Allocator {
     }
 
     /// Returns the tasks that the line assumes for a framework without requests, and their outlook, for each role in
-    /// which it competes for room. Empty: no request of another framework waits, or the framework seems idle. Nothing
-    /// is changed.
+    /// which it competes for room. Empty: no other framework competes, or this one seems idle. Nothing is changed.
     pub fn implied_outlooks(
         &mut self,
         id: &FrameworkId,
@@ -133,7 +132,7 @@ impl Allocator {
     ) -> Vec<(TaskRequest, Outlook)> {
         let clock_ms = std::mem::replace(&mut self.now_ms, now_ms);
         self.prepare_line();
-        let framework = self.frameworks.find(id).filter(|_| self.line.is_mixed);
+        let framework = self.frameworks.find(id).filter(|_| self.line.has_implied);
         let outlooks = framework.into_iter().flat_map(|framework| {
             let all = self.frameworks.get(framework).in_line().iter().enumerate();
             let estimated = all.filter(|(_, it)| it.implied.is_some_and(|it| it != Implied::Turn));

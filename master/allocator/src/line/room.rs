@@ -145,7 +145,8 @@ impl<'a> Walk<'a> {
     }
 
     pub(super) fn suits(&self, ask: usize, index: AgentIndex) -> bool {
-        self.refusals(ask, index, |_| ControlFlow::Break(())).is_continue()
+        self.is_estimated_for(ask, index)
+            && self.refusals(ask, index, |_| ControlFlow::Break(())).is_continue()
     }
 
     /// Returns the free resources of an agent.

@@ -209,7 +209,8 @@ impl Allocator {
             let task = self.remove_entry(index, place);
             self.advance(now_ms);
             self.note_duration(client, task.detail.started_ms);
-            self.agents.get_mut(index).decliners = None;
+            let decliners = &mut self.agents.get_mut(index).decliners;
+            *decliners = decliners.take().and_then(|it| it.with_more_room(now_ms));
             // With strict alternation, periodic tasks could always end before a grant to likely frameworks. A framework
             // that was idle once would never be offered their room.
             if self.frameworks.get(client.framework).requests.is_none() {

@@ -224,7 +224,7 @@ impl Changes {
             let mut last: Option<(&Role, Option<_>)> = None;
             let requests = owner.in_line().iter().enumerate();
             for (place, request) in
-                requests.filter(|it| it.1.implied.is_none() || all.line.is_mixed)
+                requests.filter(|it| it.1.implied.is_none() || all.line.has_implied)
             {
                 let role = &request.tasks.role;
                 let find = || (role, all.roles.find(role).filter(|_| owner.is_willing(role)));

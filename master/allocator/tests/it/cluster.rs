@@ -23,6 +23,8 @@ pub(crate) struct Job {
     pub(crate) submitted_ms: u64,
     /// Grace period in seconds, within which stopped tasks end at different times. `None`: they end at once.
     pub(crate) grace: Option<u64>,
+    /// The agents whose offers a framework without requests accepts for it. Empty: all.
+    pub(crate) only: Vec<AgentId>,
 }
 
 #[derive(Debug, Clone)]
@@ -53,7 +55,7 @@ pub(crate) struct Cluster {
 /// Returns a job with one task.
 pub(crate) fn job(name: &str, of_role: &str, cpus: u64, runs: u64) -> Job {
     let tasks = TaskRequest { role: role(of_role), ..request(name, &format!("cpus:{cpus}"), 1) };
-    Job { tasks, runs, submitted_ms: 0, grace: None }
+    Job { tasks, runs, submitted_ms: 0, grace: None, only: Vec::new() }
 }
 
 impl Job {
@@ -72,6 +74,10 @@ impl Job {
 
     pub(crate) fn limit(self, seconds: u64) -> Self {
         self.with(|it| it.time_limit = Some(Duration::from_secs(seconds)))
+    }
+
+    pub(crate) fn only(self, agents: &[&str]) -> Self {
+        Self { only: agents.iter().copied().map(agent).collect(), ..self }
     }
 
     pub(crate) fn low(self) -> Self {
@@ -215,7 +221,8 @@ impl Cluster {
 
     /// Answers an offer to a framework without requests.
     fn answer(&mut self, mut offer: Allocation) {
-        let place = self.waiting.iter().position(|it| it.tasks.role == offer.role);
+        let accepts = |it: &Job| it.only.is_empty() || it.only.contains(&offer.agent);
+        let place = self.waiting.iter().position(|it| it.tasks.role == offer.role && accepts(it));
         let mut launched = 0;
         if let Some(place) = place {
             let TaskRequest { need, count, .. } = self.waiting[place].tasks.clone();

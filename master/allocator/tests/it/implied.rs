@@ -1,4 +1,4 @@
-//! Frameworks that send no requests, beside queues that do.
+//! Frameworks that send no requests, beside each other and beside queues that do.
 
 use allocator::Weight;
 use rand::rngs::StdRng;
@@ -79,6 +79,80 @@ fn framework_with_large_tasks_gets_its_share_beside_small_jobs() {
         assert!(cluster.start_of("large").is_some(), "{cpus} {with_limits}");
         let [silent, queue] = cluster.mean_use(["silent", "queue"], 14_400);
         assert!(silent > 10.0 && queue > 10.0, "{cpus} {with_limits}: {silent} {queue}");
+    }
+}
+
+/// Returns three agents that are full of small tasks of a minute. Only the role `queue` sends requests.
+fn busy_with(role: &str) -> Cluster {
+    let mut cluster = if role == "queue" { Cluster::new(&[8, 8, 8]) } else { cluster() };
+    fill(&mut cluster, role, role == "queue");
+    cluster
+}
+
+#[test]
+fn frameworks_with_small_and_large_tasks_get_equal_shares() {
+    for cpus in [3, 6, 8] {
+        let mut cluster = busy_with("silent");
+        cluster.connect_silent("large").submit(job("large", "large", cpus, 70).array(100_000));
+        assert!(cluster.run(130).start_of("large").is_some(), "{cpus}");
+        let [small, large] = cluster.mean_use(["silent", "large"], 3_600);
+        assert!(small > 9.5 && large > 9.5, "{cpus}: {small} {large}");
+    }
+}
+
+#[test]
+fn framework_gets_the_only_agent_that_it_accepts() {
+    for other in ["queue", "silent"] {
+        for (cpus, only) in [(1, "n1"), (4, "n0"), (4, "n1"), (4, "n2"), (8, "n2")] {
+            let mut cluster = busy_with(other);
+            let tasks = job("pinned", "pinned", cpus, 70).array(100_000).only(&[only]);
+            cluster.connect_silent("pinned").submit(tasks).run(400);
+            let [pinned, rest] = cluster.mean_use(["pinned", other], 1_200);
+            assert!(pinned > 7.0 && rest > 14.5, "{other} {cpus} {only}: {pinned} {rest}");
+        }
+    }
+}
+
+#[test]
+fn framework_gets_agents_that_it_has_declined_for_earlier_tasks() {
+    for later in [&["n0"][..], &["n0", "n1"], &[]] {
+        let mut cluster = busy_with("queue");
+        cluster.connect_silent("pinned");
+        cluster.submit(job("first", "pinned", 4, 70).array(100_000).only(&["n2"])).run(600);
+        cluster.waiting.retain(|it| it.tasks.name != "first");
+        cluster.submit(job("later", "pinned", 4, 70).array(100_000).only(later)).run(1_200);
+        let [pinned] = cluster.mean_use(["pinned"], 1_200);
+        assert!(pinned > if later.len() == 1 { 7.0 } else { 10.0 }, "{later:?}: {pinned}");
+    }
+}
+
+#[test]
+fn empty_agents_that_a_framework_declines_do_not_end_its_probes() {
+    let mut cluster = cluster();
+    for number in 0..8 {
+        cluster.submit(job(&format!("j{number}"), "silent", 1, 61).only(&["n1"])).run(7);
+    }
+    cluster.submit(job("small", "silent", 1, 61).array(100_000).only(&["n1"])).run(100);
+    cluster.connect_silent("large").submit(job("large", "large", 6, 10).only(&["n1"]));
+    assert!(cluster.run(200).start_of("large").is_some());
+}
+
+#[test]
+fn probes_do_not_keep_an_agent_idle_until_its_long_task_ends() {
+    let mut cluster = Cluster::new(&[8, 8, 8]);
+    cluster.submit(job("long", "queue", 1, 86_400).limit(86_400));
+    fill(&mut cluster, "queue", false);
+    let [queue] = cluster.connect_silent("idle").mean_use(["queue"], 3_600);
+    assert!(queue > 0.9 * 24.0, "{queue}");
+}
+
+#[test]
+fn idle_frameworks_cost_a_busy_one_little() {
+    for frameworks in [1, 10] {
+        let mut cluster = busy_with("silent");
+        (0..frameworks).for_each(|it| _ = cluster.connect_silent(&format!("idle{it}")));
+        let [busy] = cluster.mean_use(["silent"], 3_600);
+        assert!(busy > 0.88 * 24.0, "{frameworks}: {busy}");
     }
 }
 

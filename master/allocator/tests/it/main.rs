@@ -22,5 +22,4 @@ mod properties;
 mod quotas;
 mod requests;
 mod sequences;
-mod silence;
 mod victims;
