@@ -37,6 +37,11 @@ impl Affinity {
         }
     }
 
+    /// Returns whether the framework seems to accept only some agents.
+    pub(super) fn is_selective(&self) -> bool {
+        !self.avoided.is_empty()
+    }
+
     /// Records a launch.
     pub(super) fn note_used(&mut self, agent: AgentIndex) {
         if let Some(doubted) = self.doubted.take() {

@@ -196,6 +196,7 @@ impl Walk<'_> {
             }
             self.note_released(&booking);
         }
+        self.serve_selective();
         for own in 0..self.changes.bookings.len() {
             self.start_booked(own);
             self.review(own);

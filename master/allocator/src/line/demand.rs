@@ -85,6 +85,8 @@ pub(crate) struct Demand {
     probed: BTreeSet<AgentIndex>,
     /// True if a sweep has ended since it subscribed or revived offers.
     has_swept: bool,
+    /// True if it has ever launched a task or declined a whole sweep.
+    is_known: bool,
     pub(super) affinity: Affinity,
     /// When a task of the framework last ended or it last had none, in milliseconds. `None`: no task has ended yet.
     pub(super) ended_ms: Option<u64>,
@@ -209,9 +211,15 @@ impl Demand {
         self.may_probe_stop(now_ms) || !self.probed.contains(&agent)
     }
 
+    /// Returns whether the first sweep of a new framework is under way. It happens once, so it does not wait for the
+    /// shared clock.
+    pub(super) fn is_in_first_sweep(&self) -> bool {
+        !self.is_known && !self.probed.is_empty()
+    }
+
     fn is_paused(&self, now_ms: u64) -> bool {
         self.last_probe.is_some_and(|(ended_ms, took_ms)| {
-            // A framework that has asked for offers probably has tasks, so only the shared clock slows its first sweep.
+            // A framework that has asked for offers probably has tasks, so its next sweep has short pauses.
             let took_ms = if self.has_launched || self.has_swept { took_ms } else { 0 };
             now_ms < ended_ms + PAUSE_MS.max(took_ms << self.fruitless.min(DOUBLINGS))
         })
@@ -244,7 +252,7 @@ impl Demand {
             self.sizes.drain(..self.sizes.len().saturating_sub(SIZES));
         }
         self.probed.clear();
-        (self.has_launched, self.spares) = (true, (0, 0));
+        (self.has_launched, self.is_known, self.spares) = (true, true, (0, 0));
         (self.launched, self.has_declined) = (TASKS_MAX.min(self.launched + tasks), false);
     }
 
@@ -288,7 +296,7 @@ impl Demand {
     /// Records that the amounts of the present probe cannot be booked.
     pub(super) fn note_too_large(&mut self) {
         if self.probe.is_none() && !self.probed.is_empty() {
-            self.has_swept = true;
+            (self.has_swept, self.is_known) = (true, true);
             return self.probed.clear();
         }
         let nothing = Probe { too_large: Some(0.0), ..Probe::default() };

@@ -1,10 +1,10 @@
 //! Implied requests: the place in line of frameworks that send no requests.
 //!
-//! While frameworks compete for room, each role of such a framework has two: one for its
+//! While frameworks compete for room, each role of such a framework has two kinds: one for its
 //! [estimated demand](super::demand), which books like any request, and one that only takes its turn for room that is
 //! free. Both are offered all of an agent that delays no booking, because the estimate may be too small.
 
-use types::{ResourceName, ResourceQuantities, Role, Scalar, TaskRequest};
+use types::{Priority, ResourceName, ResourceQuantities, Role, Scalar, TaskRequest};
 
 use super::bookings::Vain;
 use super::demand::{Demand, Estimate, Reach, Refusal};
@@ -194,8 +194,12 @@ impl Allocator {
             Estimate::Tasks(size, count) => (Implied::Tasks, size, count),
             Estimate::Probe(size) => (Implied::Probe(demand.reach(now_ms)), size, 1),
         });
-        let turn = (Implied::Turn, self.turn_size(client), 1);
-        let requests = estimate.into_iter().chain([turn]).filter_map(|(kind, size, count)| {
+        // A filter for a small offer must not hide the room for a whole task on one of the few agents that suit it.
+        let whole =
+            demand.size().filter(|it| demand.affinity.is_selective() && !default.contains(it));
+        let turns = whole.into_iter().chain([self.turn_size(client)]);
+        let turns = turns.map(|size| (Implied::Turn, size, 1));
+        let requests = estimate.into_iter().chain(turns).filter_map(|(kind, size, count)| {
             let mut need = size.quantities();
             least.iter().for_each(|(name, least)| need.add(name, least - need.get(name)));
             let is_same =
@@ -272,6 +276,30 @@ impl Walk<'_> {
                 || decliners.frameworks.contains(&self.changes.asks[claim.ask].client.framework))
     }
 
+    /// Offers free room to a framework that accepts only some agents, if it has the lowest standing. Tasks that are
+    /// booked elsewhere would otherwise take the room of its ended tasks, which it can replace nowhere else.
+    pub(super) fn serve_selective(&mut self) {
+        for ask in 0..self.changes.asks.len() {
+            let asks = &self.changes.asks;
+            if self.request(ask).implied != Some(Implied::Turn) || asks[ask].left == 0 {
+                continue;
+            }
+            let demand = self.all.roles.demand(asks[ask].client);
+            let size = demand.filter(|it| it.affinity.is_selective()).and_then(Demand::size);
+            let is_ahead = |other: usize| {
+                let has_rank = asks[other].priority == Priority::High || self.is_guaranteed(other);
+                self.is_rival(other)
+                    && self
+                        .lead(asks[other].client, 0.0, ask)
+                        .is_some_and(|it| has_rank || it <= 0.0)
+            };
+            if size.is_some_and(|it| asks[ask].need.contains(&it)) && !(0..asks.len()).any(is_ahead)
+            {
+                self.start(ask, None);
+            }
+        }
+    }
+
     /// Returns whether a request may book now. An implied one only books against others that are behind it, and only
     /// one probe does at a time.
     pub(super) fn may_book(&self, ask: usize) -> bool {
@@ -282,7 +310,9 @@ impl Walk<'_> {
             Some(Implied::Turn) => false,
             Some(Implied::Probe(_)) => {
                 let is_alone = self.bookings().all(|(_, it)| !it.is_probe());
-                is_alone && self.all.line.probes.allows(self.all.agents.len(), self.all.now_ms)
+                let demand = self.all.roles.demand(self.changes.asks[ask].client);
+                let is_due = self.all.line.probes.allows(self.all.agents.len(), self.all.now_ms);
+                is_alone && (is_due || demand.is_some_and(Demand::is_in_first_sweep))
             }
         }
     }

@@ -73,7 +73,7 @@ impl Walk<'_> {
 
     /// Returns whether a request competes for room: its framework is known to have tasks, and nothing but room keeps
     /// them waiting.
-    fn is_rival(&self, ask: usize) -> bool {
+    pub(super) fn is_rival(&self, ask: usize) -> bool {
         let request = self.request(ask);
         !request.is_tentative()
             && !self.changes.asks[ask].memo.is_hopeless()
