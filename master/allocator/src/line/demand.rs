@@ -405,8 +405,8 @@ mod tests {
 
     #[test]
     fn pause_grows_to_four_times_the_duration_of_a_probe() {
-        let (mut demand, mut now_ms) = (Demand::default(), 0);
-        for pause_ms in [PAUSE_MS, 16_000, 16_000] {
+        let (mut demand, mut now_ms) = (Demand { has_swept: true, ..Demand::default() }, 0);
+        for pause_ms in [8_000, 16_000, 16_000] {
             now_ms = decline_all(&mut demand, 8.0, now_ms).1 + pause_ms;
             assert_eq!(demand.estimate(cpus(1.0), now_ms - 1), None);
             assert_eq!(demand.estimate(cpus(1.0), now_ms), Some(Estimate::Probe(cpus(1.0))));
