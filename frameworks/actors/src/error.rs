@@ -28,7 +28,7 @@ pub enum SpawnError {
     #[error("the program has no actor `{0}`")]
     NoSuchActor(String),
     /// The actor does not support the message, or did not answer.
-    #[error("the actor did not answer")]
+    #[error("the actor {outcome}", outcome = outcome(.0))]
     Answer(#[source] libproc::AskError),
     /// The program is shutting down.
     #[error("the program is shutting down")]
@@ -50,6 +50,16 @@ pub enum SpawnError {
     /// [`Answer`](SpawnError::Answer).
     #[error("{0}")]
     Panicked(Panic),
+}
+
+/// Describes what an actor did in place of an answer.
+fn outcome(error: &libproc::AskError) -> &'static str {
+    match error {
+        libproc::AskError::Panicked => "has panicked",
+        libproc::AskError::Timeout => "did not answer in time",
+        libproc::AskError::TooLarge => "did not answer, because the call or its reply is too large",
+        _ => "did not answer",
+    }
 }
 
 /// Describes how an actor ended.

@@ -19,7 +19,7 @@ use sdk::programs::{KEY_VARIABLE, ProgramKey};
 use sdk::{Options, Task};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
-use types::{FrameworkInfo, Resources, Role, TaskInfo};
+use types::{FrameworkCapability, FrameworkInfo, Resources, Role, TaskInfo};
 
 use crate::builds::{Build, BuildCheck};
 use crate::cluster::Cluster;
@@ -206,6 +206,13 @@ impl Program {
         self
     }
 
+    /// Lets actors also run on agents whose GPUs are declared with flags, which masters keep free of other work.
+    #[must_use]
+    pub fn use_gpus(mut self) -> Program {
+        self.info.capabilities.insert(FrameworkCapability::GpuResources);
+        self
+    }
+
     /// Sets the minimum number of hosts, which are started on as many different agents as possible
     /// before the first actor is placed (default: 0).
     #[must_use]
@@ -301,7 +308,7 @@ impl Program {
         let (end, ended) = oneshot::channel();
         // The connections to hosts and master have threads of their own, because `main` may block this one.
         let thread = std::thread::Builder::new().name("actors".to_owned());
-        thread.stack_size(STACK).spawn(move || {
+        let thread = thread.stack_size(STACK).spawn(move || {
             // A channel is closed if the caller has dropped this future, which ends the program.
             let relay = async move |cluster: Cluster| {
                 drop(begin.send(cluster));
@@ -312,6 +319,7 @@ impl Program {
             terminal::flush(false);
             drop(end.send(result));
         })?;
+        let _joined = JoinOnPanic(Some(thread));
         let work = async {
             if let Ok(cluster) = begun.await {
                 drop(finish.send(main(cluster).await));
@@ -364,6 +372,10 @@ impl Program {
                 overseer.clone(),
             ));
             let result = main(cluster).await;
+            if !self.needs_cluster {
+                // As in one process, `stopped` runs for each actor.
+                let _ = tokio::time::timeout(STOP, stop_actors(&overseer)).await;
+            }
             flush_output(&node, &overseer).await;
             serving.abort();
             node.shutdown().await;
@@ -575,6 +587,25 @@ impl Program {
     }
 }
 
+/// Stops all actors, and waits until they have ended.
+async fn stop_actors(overseer: &libproc::Local<Overseer>) {
+    overseer.run(Overseer::stop_all);
+    while overseer.with(|overseer, _| overseer.fleet().has_actors()).await == Ok(true) {
+        tokio::time::sleep(STOP / 100).await;
+    }
+}
+
+/// Waits for the thread of a run if `main` panics, so that the last output of its actors is printed.
+struct JoinOnPanic(Option<std::thread::JoinHandle<()>>);
+
+impl Drop for JoinOnPanic {
+    fn drop(&mut self) {
+        if let Some(thread) = self.0.take().filter(|_| std::thread::panicking()) {
+            drop(thread.join());
+        }
+    }
+}
+
 /// Lets the actors of a host answer their requests. The program starts no more actors there, and restarts these
 /// elsewhere.
 async fn drain_host(node: &Node, silence: Duration) {
@@ -625,7 +656,13 @@ impl Launcher {
         let config = serde_json::to_string(&config).expect("config can be serialized");
         let task = self.trust.grant(Task::new(need).id(task_of(number)));
         let name = format!("host {number}");
-        let task = task.env("RUST_MIN_STACK", STACK.to_string());
+        let mut task = task.env("RUST_MIN_STACK", STACK.to_string());
+        for variable in ["RUST_LOG", "RUST_BACKTRACE"] {
+            // The tasks of a simulation must not depend on the environment.
+            if let Some(value) = env::var(variable).ok().filter(|_| terminal::is_open()) {
+                task = task.env(variable, value);
+            }
+        }
         Ok(self.source.apply(task).name(name).env(VARIABLE, config))
     }
 }

@@ -59,7 +59,7 @@ impl<A: Spawnable> Remote<A> {
         self.set("disk", parse_bytes(size.as_ref()), |needs, bytes| needs.disk_mib = mib(bytes))
     }
 
-    /// Sets the number of GPUs (default: none).
+    /// Sets the number of GPUs (default: none). Some agents also require [`use_gpus`](crate::Program::use_gpus).
     pub fn gpus(mut self, gpus: u64) -> Remote<A> {
         self.needs.gpus = gpus;
         self

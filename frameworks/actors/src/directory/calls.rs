@@ -36,6 +36,7 @@ impl Sends for Directory {
     }
 
     fn tell<P: Accepts<M> + 'static, M: Wire + Clone>(&self, to: &[Pid<P>], message: M) {
+        warn_if_too_large(&message);
         self.node.tell(&to[0], message);
     }
 
@@ -68,6 +69,7 @@ impl<Q: 'static> Sends for Team<Q> {
     }
 
     fn tell<P: Accepts<M> + 'static, M: Wire + Clone>(&self, to: &[Pid<P>], message: M) {
+        warn_if_too_large(&message);
         self.directory.node.tell_many(to, &message);
     }
 
@@ -91,6 +93,14 @@ impl<Q: 'static> Sends for Team<Q> {
         Box::pin(async move {
             timeout(within, asked).await.unwrap_or(Err(SpawnError::Answer(AskError::Timeout)))
         })
+    }
+}
+
+/// Reports a message that cannot cross the network, because `tell` returns no error.
+fn warn_if_too_large<M: Wire>(message: &M) {
+    if !libproc::fits_in_a_message(message, 0) {
+        let name = M::NAME;
+        tracing::warn!("{name} exceeds 16 MiB, and cannot reach another host: send smaller parts");
     }
 }
 

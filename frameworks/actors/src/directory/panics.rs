@@ -31,7 +31,13 @@ impl Directory {
             return Box::pin(ready(error));
         }
         let found = timeout(DETAILS, panic_since(self.node.clone(), actor.clone(), sent));
-        Box::pin(async move { found.await.ok().flatten().map_or(error, SpawnError::Panicked) })
+        let restarted = timeout(DETAILS, self.successor(actor.clone(), sent));
+        Box::pin(async move {
+            let panic = found.await.ok().flatten();
+            // Until the restart, the caller's next `tell` would be lost.
+            let _ = restarted.await;
+            panic.map_or(error, SpawnError::Panicked)
+        })
     }
 }
 

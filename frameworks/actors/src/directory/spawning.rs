@@ -87,7 +87,8 @@ impl Directory {
         actors: Vec<Remote<A>>,
         is_team: bool,
     ) -> Result<Spawn, SpawnError> {
-        if !self.kinds.as_ref().ok_or(SpawnError::NoParent)?.has_type::<A>() {
+        let kinds = self.kinds.as_ref().ok_or(SpawnError::NoParent)?;
+        if !kinds.has_type::<A>() {
             return Err(SpawnError::UnknownKind(A::KIND.to_owned()));
         }
         Ok(Spawn { parent: self.parent, ..Remote::request(actors, is_team)? })

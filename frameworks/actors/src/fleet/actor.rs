@@ -330,6 +330,17 @@ impl Fleet {
         (self.begin_stop(number, now), self.done())
     }
 
+    pub(crate) fn stop_all(&mut self, now: Duration) -> Vec<Output> {
+        for number in Vec::from_iter(self.actors.keys().copied()) {
+            self.begin_stop(number, now);
+        }
+        self.done()
+    }
+
+    pub(crate) fn has_actors(&self) -> bool {
+        !self.actors.is_empty()
+    }
+
     pub(super) fn begin_stop(&mut self, number: ActorNumber, now: Duration) -> bool {
         if self.stop_team_of(number, now) {
             return true;

@@ -50,9 +50,11 @@ impl Fleet {
         self.families.children.entry(parent.actor).or_default().extend(children);
     }
 
-    /// Stops the children of an actor that no longer runs. Their own children follow when they have ended.
+    /// Stops all descendants of an actor that no longer runs.
     pub(super) fn stop_children(&mut self, parent: ActorNumber, now: Duration) {
-        for child in self.families.children.remove(&parent).unwrap_or_default() {
+        let mut left = self.families.children.remove(&parent).unwrap_or_default();
+        while let Some(child) = left.pop_first() {
+            left.extend(self.families.children.remove(&child).unwrap_or_default());
             self.begin_stop(child, now);
         }
     }
@@ -67,14 +69,15 @@ mod tests {
     use crate::fleet::{End, Limits, Output};
 
     #[test]
-    fn restart_stops_starting_and_waiting_children_and_refuses_late_ones() {
+    fn restart_stops_starting_and_waiting_descendants_and_refuses_late_ones() {
         let (mut fleet, parent) = (fleet(Limits::default()), Parent { actor: 0, restarts: 0 });
         let (kind, args) = (Arc::from("worker"), vec![Arc::from([]); 3]);
         fleet.spawn(&kind, &cpus(0.5), &[], args, SECOND).unwrap();
         fleet.offers(vec![offer("a", 1.0)], SECOND);
         fleet.joined(0, SECOND);
         assert!(fleet.is_alive(parent));
-        fleet.adopt(parent, 1..3);
+        fleet.adopt(parent, 1..2);
+        fleet.adopt(Parent { actor: 1, restarts: 0 }, 2..3);
         let outputs = fleet.ended(0, vec![(0, Some("panicked".to_owned()))], SECOND);
         assert_eq!(outputs, [Output::Stop(0, 1), Output::Gone(2, End::Stopped)]);
         assert!(!fleet.is_alive(parent));

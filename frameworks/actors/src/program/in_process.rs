@@ -1,4 +1,4 @@
-//! Runs a program without a cluster. Its overseer and one host share a node, so actors fail and restart as on a cluster.
+//! Runs a program without a cluster. Its overseer and one host share a node, so actors restart as on a cluster.
 
 #[cfg(test)]
 mod tests;

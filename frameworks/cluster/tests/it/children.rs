@@ -19,7 +19,7 @@ impl Branch {
         Branch
     }
 
-    /// Spawns two children, and so on down to `depth`. Returns all descendants.
+    /// Spawns two children, and so on down to `depth`. Returns all descendants, after at least `depth` seconds.
     async fn grow(
         &mut self,
         cx: &AsyncContext<Self>,
@@ -31,6 +31,7 @@ impl Branch {
         for below in team.all().grow(depth.saturating_sub(1)).await? {
             descendants.extend(below?);
         }
+        sleep(depth * SECOND).await;
         Ok(descendants)
     }
 
@@ -104,9 +105,7 @@ fn no_child_outlives_its_parent() {
             let mut agents = cluster.shape().agent_hosts().into_iter();
             let agent = agents.find(|it| libproc::sim::turmoil::lookup(it.as_str()) == ip).unwrap();
             let crash = async {
-                while actors.stats().await.unwrap().running["branch"] == 7 {
-                    sleep(SECOND / 1000).await;
-                }
+                sleep(2 * SECOND).await;
                 cluster.crash(&agent).await;
             };
             let (third, ()) = tokio::join!(grow(), crash);

@@ -1,5 +1,7 @@
 //! Programs without a cluster.
 
+#![allow(unreachable_pub, reason = "as a user writes it")]
+
 use crate::app::*;
 use crate::{Limits, Result as MainResult};
 
@@ -10,7 +12,7 @@ struct Ledger {
 
 #[entity]
 impl Ledger {
-    pub(crate) fn record(&mut self, amount: u32) -> u32 {
+    pub fn record(&mut self, amount: u32) -> u32 {
         self.total += amount;
         self.total
     }
@@ -55,7 +57,8 @@ fn team_ignores_its_needs_and_member_restarts_after_a_panic() {
         let team = cluster.spawn_team([8, 12].map(counter)).await?;
         assert_eq!(team.all().divide(2).await?, [4, 6]);
         cluster.at(&team.pids()[0]).divide(0).await.unwrap_err();
-        assert_eq!(team.all().divide(1).await?, [8, 6]);
+        team.all().divide(2).tell();
+        assert_eq!(team.all().divide(1).await?, [4, 3]);
         let empty = cluster.spawn_team([].map(counter)).await?;
         assert!(empty.all().divide(0).await?.is_empty());
         Ok(())
