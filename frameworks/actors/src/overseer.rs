@@ -56,6 +56,8 @@ pub(crate) struct Overseer {
     hosts: BTreeMap<HostNumber, Pid<Hosting>>,
     lives: BTreeMap<HostNumber, Life>,
     numbers: BTreeMap<Upid, HostNumber>,
+    /// The machines of hosts that were found dead before their agent has reported why.
+    unexplained: BTreeMap<HostNumber, String>,
     waiting: Waiting,
     moves: moves::Moves,
     losses: LossNotifier,
@@ -84,6 +86,7 @@ impl Overseer {
             hosts: BTreeMap::new(),
             lives: BTreeMap::new(),
             numbers: BTreeMap::new(),
+            unexplained: BTreeMap::new(),
             waiting: Waiting::default(),
             moves: moves::Moves::default(),
             losses: LossNotifier::default(),
@@ -140,6 +143,7 @@ impl Overseer {
     /// Handles the end of a host's task, which ends all of its actors.
     pub(crate) fn host_ended(&mut self, host: HostNumber, why: &str, ctx: &mut Context<Self>) {
         self.step(ctx, |fleet, now| ((), fleet.lost(host, why, now)));
+        self.report_late_reason(host, why);
         self.lives.remove(&host);
         if let Some(pid) = self.hosts.remove(&host) {
             ctx.unlink(pid.upid());
@@ -155,6 +159,7 @@ impl Overseer {
 /// Unreachable hosts.
 impl Overseer {
     fn host_silent(&mut self, host: HostNumber, ctx: &mut Context<Self>) {
+        self.report_silence(host);
         self.step(ctx, |fleet, now| ((), fleet.silent(host, now)));
         self.try_host(host, ctx);
     }
@@ -167,7 +172,9 @@ impl Overseer {
         ctx.tell(pid, Leave {});
         ctx.defer(life.is_over(ASKED), move |overseer, is_over, ctx| {
             if is_over {
+                let machine = overseer.fleet.hostname_if_used(host).map(str::to_owned);
                 overseer.host_ended(host, "its address refuses connections", ctx);
+                overseer.unexplained.extend(machine.map(|machine| (host, machine)));
             } else {
                 overseer.try_host(host, ctx);
             }

@@ -7,7 +7,7 @@ use std::sync::Once;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::output::turns;
+use crate::output::{terminal, turns};
 
 /// Maximum number of panics that a host remembers.
 pub(crate) const KEPT: usize = 1_024;
@@ -61,7 +61,19 @@ fn shortened(text: &str) -> String {
     text.chars().take(TEXT_MAX).collect()
 }
 
-/// Records the places of panics from now on. The previous panic hook still runs.
+/// Returns true for the lines of the default log in which libproc repeats what the panic hook has printed.
+pub(crate) fn is_repetition(line: &[u8]) -> bool {
+    let line = String::from_utf8_lossy(line);
+    let mut after_time = line.split_whitespace().skip(1);
+    let level_and_target = after_time.next().zip(after_time.next());
+    matches!(
+        level_and_target,
+        Some(("ERROR", "libproc::node::ending:") | ("WARN", "libproc::panicked:"))
+    )
+}
+
+/// Records the places of panics from now on. The previous panic hook still runs, unless it would make an actor wait for
+/// the terminal.
 pub(crate) fn record_places() {
     static INSTALLED: Once = Once::new();
     INSTALLED.call_once(|| {
@@ -72,13 +84,16 @@ pub(crate) fn record_places() {
                 text: shortened(info.payload_as_str().unwrap_or_default()),
                 location: info.location().map(ToString::to_string),
             };
+            if !panic.actor.is_empty() && terminal::is_behind() {
+                terminal::notify(&panic.to_string());
+            } else {
+                previous(info);
+            }
             let mut recorded = RECORDED.lock();
             if recorded.len() == KEPT {
                 recorded.pop_front();
             }
             recorded.push_back(panic);
-            drop(recorded);
-            previous(info);
         }));
     });
 }

@@ -111,6 +111,11 @@ impl Fleet {
         Some(&self.hosts.get(&host)?.place.hostname)
     }
 
+    /// Like [`hostname`](Fleet::hostname), for a host that has actors.
+    pub(crate) fn hostname_if_used(&self, host: HostNumber) -> Option<&str> {
+        self.hostname(host).filter(|_| !self.hosts[&host].actors.is_empty())
+    }
+
     /// Returns the reasons why actors are waiting, by kind.
     fn reasons(&self) -> BTreeMap<String, String> {
         let waiting = self.classes.values().filter(|c| !c.waiting.is_empty());

@@ -12,6 +12,7 @@ use nix::unistd::{dup2_stderr, dup2_stdout};
 use parking_lot::Mutex;
 
 use super::{crashes, forwarding, turns};
+use crate::panics::is_repetition;
 
 /// Bytes of one read, which is the capacity of a pipe. Longer lines are split.
 const READ: usize = 64 << 10;
@@ -144,5 +145,7 @@ fn log(text: &[u8]) {
     let actor = turns::current();
     let prefix = actor.as_ref().map(|actor| format!("[{actor}] ")).unwrap_or_default();
     let _ = (&errors.original).write_all(&[prefix.as_bytes(), text].concat()); // a full disk must not end the host
-    forwarding::push(&actor.unwrap_or_default(), text);
+    if !is_repetition(text) {
+        forwarding::push(&actor.unwrap_or_default(), text);
+    }
 }

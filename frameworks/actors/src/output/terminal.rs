@@ -9,6 +9,7 @@ use parking_lot::{Condvar, Mutex};
 
 use super::backlog::{Backlog, Batch, Chunk};
 use super::turns;
+use crate::panics::is_repetition;
 
 /// Maximum bytes of output that wait for the terminal.
 const LINES_MAX: usize = 32 << 20;
@@ -18,7 +19,9 @@ const NOTICES_MAX: usize = 1 << 20;
 const PORTION: usize = 32 << 10;
 /// Time that the terminal has at the end of a run, before all but the last lines are dropped.
 const CATCH_UP: Duration = Duration::from_secs(3);
-/// Further time for the last lines, after which the run ends without them.
+/// Time after which a terminal that is still printing counts as slow.
+const BEHIND: Duration = Duration::from_millis(50);
+/// Time after [`CATCH_UP`] for the last lines, after which the run ends without them.
 const LAST_LINES: Duration = Duration::from_secs(60);
 
 struct Queue {
@@ -31,6 +34,10 @@ struct Queue {
 }
 
 impl Queue {
+    fn is_busy(&self) -> bool {
+        self.is_printing || !self.is_empty()
+    }
+
     fn is_empty(&self) -> bool {
         self.lines.is_empty() && self.notices.is_empty()
     }
@@ -86,9 +93,14 @@ pub(crate) fn is_open() -> bool {
     QUEUE.lock().run.is_some()
 }
 
+/// Returns true if the terminal does not take the queued lines within [`BEHIND`].
+pub(crate) fn is_behind() -> bool {
+    CHANGED.wait_while_for(&mut QUEUE.lock(), |queue| queue.is_busy(), BEHIND).timed_out()
+}
+
 /// Blocks until the queued lines are printed. A slow terminal only gets the last ones.
 pub(crate) fn flush(is_interrupted: bool) {
-    let is_busy = |queue: &mut Queue| queue.is_printing || !queue.is_empty();
+    let is_busy = |queue: &mut Queue| queue.is_busy();
     let (all, last) =
         if is_interrupted { (Duration::ZERO, CATCH_UP) } else { (CATCH_UP, LAST_LINES) };
     let mut queue = QUEUE.lock();
@@ -99,6 +111,9 @@ pub(crate) fn flush(is_interrupted: bool) {
 
 /// Receives the default log of this process. The threads that serve hosts must not wait for the terminal.
 fn log(text: &[u8]) {
+    if is_repetition(text) {
+        return;
+    }
     if IS_MAIN.get() {
         return write(text);
     }

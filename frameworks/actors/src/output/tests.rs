@@ -69,6 +69,7 @@ fn lines_and_panics_name_their_actor() {
             "{end}: {text}"
         );
     }
+    assert_eq!(text.matches("process panicked").count(), 1, "only the task has it: {text}");
     assert!(text.lines().any(|it| it == "complained 0"), "the task keeps its output: {text}");
     assert!(text.contains(&format!("speaker-1 panicked at {}:", file!())), "{text}");
 }

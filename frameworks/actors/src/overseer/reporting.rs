@@ -18,6 +18,19 @@ const FLUSH: Duration = Duration::from_secs(3);
 const NAMED_MAX: usize = 12;
 
 impl Overseer {
+    pub(super) fn report_silence(&self, host: HostNumber) {
+        if let Some(machine) = self.fleet.hostname_if_used(host) {
+            terminal::notify(&format!("lost contact with {} on {machine}", task_of(host)));
+        }
+    }
+
+    /// Prints why a host has ended, if the loss of its actors was reported without that reason.
+    pub(super) fn report_late_reason(&mut self, host: HostNumber, why: &str) {
+        if let Some(machine) = self.unexplained.remove(&host) {
+            terminal::notify(&format!("{} on {machine} was lost: {why}", task_of(host)));
+        }
+    }
+
     /// Returns the hosts that are connected.
     pub(crate) fn connected_hosts(&self) -> Vec<(HostNumber, Pid<Hosting>)> {
         let hosts = self.hosts.iter().filter(|(_, pid)| self.numbers.contains_key(pid.upid()));
