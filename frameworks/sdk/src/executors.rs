@@ -52,6 +52,12 @@ impl Executors {
         replaced.remove(&key(&executor.executor_id));
     }
 
+    /// Returns the program of the executor with which this scheduler has launched a task.
+    pub(crate) fn program_of(&self, task_id: &TaskId) -> Option<&str> {
+        let executor = self.started.get(self.tasks.get(task_id)?)?.as_ref()?;
+        Some(&executor.command.as_ref()?.value)
+    }
+
     pub(crate) fn has_replaced(&self) -> bool {
         !self.replaced.borrow().is_empty()
     }

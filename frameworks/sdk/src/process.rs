@@ -211,6 +211,7 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
         if let Event::Update(status) = &mut event {
             let info = self.session.info();
             self.calls.executors.updated(status, info);
+            crate::executable::suggest_upload(status, &self.calls);
         }
         self.calls.executors.observe(&event);
         log(&event, &self.line);

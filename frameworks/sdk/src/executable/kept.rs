@@ -1,15 +1,16 @@
 //! Keeps the executable of a scheduler on the masters while it runs.
 
+use std::sync::Once;
 use std::time::Duration;
 
 use libproc::AskError;
 use tokio::task::AbortHandle;
-use types::Role;
+use types::{Role, Source, TaskState, TaskStatus};
 
 use super::{NotSent, SentProgram};
 use crate::error::{Error, Result};
 use crate::uploads::Uploads;
-use crate::{MasterClient, Options};
+use crate::{Calls, MasterClient, Options};
 
 /// Interval at which the upload is renewed. The masters keep it for at least an hour each time.
 const RENEWAL: Duration = Duration::from_secs(10 * 60);
@@ -61,6 +62,21 @@ impl KeptProgram {
 impl Drop for KeptProgram {
     fn drop(&mut self) {
         self.renewal.abort();
+    }
+}
+
+/// Warns once if an executor has failed that is this executable, which was not uploaded.
+pub(crate) fn suggest_upload(status: &TaskStatus, calls: &Calls) {
+    static WARNING: Once = Once::new();
+    if (status.state, status.source) == (TaskState::Failed, Source::Agent)
+        && let Some(path) = calls.executors.program_of(&status.task_id)
+        && std::env::current_exe().is_ok_and(|own| own.as_os_str() == path)
+    {
+        WARNING.call_once(|| {
+            tracing::warn!(
+                "an executor has failed: if its agent lacks {path}, use `Options::send_program`"
+            );
+        });
     }
 }
 

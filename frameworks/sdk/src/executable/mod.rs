@@ -13,7 +13,7 @@ use api::master::{AgentState, AgentSummary};
 pub use types::Glibc;
 use types::{ARCH, Constraint, GLIBC, Platform};
 
-pub(crate) use self::kept::KeptProgram;
+pub(crate) use self::kept::{KeptProgram, suggest_upload};
 #[doc(hidden)]
 pub use self::sending::{NotSent, SentProgram};
 

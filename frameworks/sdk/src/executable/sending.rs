@@ -1,12 +1,16 @@
 //! Uploads the executable of this process, for executors and for hosts of actors.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use api::master::AgentSummary;
+use api::master::{AgentState, AgentSummary};
 use libproc::AskError;
 use tokio::time::{sleep, timeout};
-use types::{CommandInfo, Constraint, Offer, Platform, Role, Siblings, UploadDigest, Uri};
+use types::{
+    AgentId, AgentProperties, CommandInfo, Constraint, Offer, Platform, Role, Siblings,
+    UploadDigest, Uri,
+};
 
 use super::{Executable, Unfit};
 use crate::MasterClient;
@@ -32,6 +36,8 @@ pub struct SentProgram {
     pub name: String,
     /// Constraints for the agents that can run it.
     pub constraints: Vec<Constraint>,
+    /// Agents that did not meet the constraints at the time of the upload.
+    unfit: BTreeSet<AgentId>,
     /// Path on this machine.
     path: String,
     pub(super) content: Content,
@@ -95,14 +101,31 @@ impl SentProgram {
         let mut constraints = executable.constraints();
         constraints.push(Constraint::supports_uploads());
         let (name, path) = (name.to_owned(), path.trim_end_matches(DELETED).to_owned());
-        Ok(SentProgram { digest: content.digest(), name, constraints, path, content })
+        let is_unfit = |it: &&AgentSummary| {
+            let agent = AgentProperties {
+                id: &it.agent_id,
+                hostname: &it.hostname,
+                attributes: &it.attributes,
+            };
+            it.state != AgentState::Unreachable && !meets(agent, &constraints)
+        };
+        let unfit = agents.iter().filter(is_unfit).map(|it| it.agent_id.clone()).collect();
+        Ok(SentProgram { digest: content.digest(), name, constraints, unfit, path, content })
+    }
+
+    fn runs_on(&self, offer: &Offer) -> bool {
+        if Platform::in_attributes(&offer.attributes).is_some() {
+            return meets(offer.into(), &self.constraints);
+        }
+        // Over HTTP, only offers for requests name the platform.
+        !self.unfit.contains(&offer.agent_id)
+            && meets(offer.into(), &[Constraint::supports_uploads()])
     }
 
     /// Replaces the path of this executable in a command by the upload, if the agent of the offer can run that.
     pub(crate) fn substitute(&self, command: &mut CommandInfo, offer: &Offer) {
         let is_own = |path: &str| path.trim_end_matches(DELETED) == self.path;
-        let fits = |constraint: &Constraint| constraint.fits(offer, &Siblings::default());
-        if command.shell || !is_own(&command.value) || !self.constraints.iter().all(fits) {
+        if command.shell || !is_own(&command.value) || !self.runs_on(offer) {
             return;
         }
         command.value = format!("./{}", self.name);
@@ -118,6 +141,10 @@ impl SentProgram {
             output_file: None,
         });
     }
+}
+
+fn meets(agent: AgentProperties<'_>, constraints: &[Constraint]) -> bool {
+    constraints.iter().all(|constraint| constraint.fits_agent(agent, &Siblings::default()))
 }
 
 /// Returns the name of the executable in the sandbox, which `ps` shows.
@@ -183,8 +210,14 @@ mod tests {
     fn only_this_program_is_replaced_by_its_upload() {
         let content = Content::of_bytes("app", "code");
         let (name, path) = ("app".to_owned(), "/src/app".to_owned());
-        let mut sent =
-            SentProgram { digest: content.digest(), name, constraints: Vec::new(), path, content };
+        let mut sent = SentProgram {
+            digest: content.digest(),
+            name,
+            constraints: Executable::open(Path::new(OWN)).unwrap().constraints(),
+            unfit: BTreeSet::new(),
+            path,
+            content,
+        };
         let launched = |sent: &SentProgram, path: &str| {
             let mut command = CommandInfo::argv([path, "executor"]);
             sent.substitute(&mut command, &crate::testing::offer("a", types::Resources::new()));
@@ -194,7 +227,7 @@ mod tests {
             assert_eq!(launched(&sent, path), ("./app executor".to_owned(), 1));
         }
         assert_eq!(launched(&sent, "/bin/app"), ("/bin/app executor".to_owned(), 0));
-        sent.constraints.push("hostname:IS:other".parse().unwrap());
+        sent.unfit.insert(AgentId::new("a").unwrap());
         assert_eq!(launched(&sent, "/src/app"), ("/src/app executor".to_owned(), 0));
     }
 }
