@@ -23,7 +23,7 @@ PATIENCE = 180
 
 def are_possible() -> bool:
     """Returns whether this system allows namespaces and virtual networks."""
-    probe = [*UNSHARE, "sh", "-ec", "ip link add a type bridge; ip link add b type veth; mount -t tmpfs none /run"]
+    probe = [*UNSHARE, "sh", "-ec", "ip link add type bridge; ip link add type veth; mount -t tmpfs none /run"]
     has_tools = os.geteuid() == 0 and all(map(shutil.which, ["unshare", "nsenter", "ip"]))
     return has_tools and subprocess.run(probe, capture_output=True, check=False).returncode == 0
 

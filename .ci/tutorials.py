@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -B
 """Follows the tutorials of docs/ as a reader does, and fails if a command does not print the output of its page.
 
     .ci/tutorials.py TEPUI     TEPUI is `tepui` in the target directory of the workspace
@@ -150,6 +150,7 @@ class Reader:
             return command
         user = self.cluster.operator if command.startswith("tepui admin") else self.cluster.member
         command = command.replace("localhost", MASTER).replace("$(family PID)", str(self.cluster.machines[2].shell.pid))
+        command = command.replace("curl ", 'curl -H "$(tepui actors token bank)" ')
         return re.sub(r"\b(tepui|curl) ", rf"{user} \g<0>", command)
 
     def type(self, command: str, expected: list[str], loosen: Callable[[str], str] = str) -> None:
