@@ -191,18 +191,18 @@ fn supervisor_gives_up_only_beyond_its_limit() {
 }
 
 #[test]
-fn each_child_of_a_lost_node_counts_as_a_restart() {
+fn lost_node_counts_as_one_restart() {
     simulate(1, async |world| {
         let (a, b) = (world.start("a").await, world.start("b").await);
         b.offer::<Worker>();
         let mut supervisors = Vec::new();
-        for children in [3, 4] {
-            let mut supervisor = Supervisor::one_for_one().limit(3, 60 * SECOND);
-            for child in 0..children {
-                let (id, at) = (format!("{children}-{child}"), Placement::node(b.address()));
+        for limit in [1, 0] {
+            let mut supervisor = Supervisor::one_for_one().limit(limit, 60 * SECOND);
+            for child in 0..4 {
+                let (id, at) = (format!("{limit}-{child}"), Placement::node(b.address()));
                 supervisor = supervisor.child(ChildSpec::placed::<Worker>(&id, at, &()).unwrap());
             }
-            let supervisor = a.spawn(&format!("supervisor-{children}"), supervisor);
+            let supervisor = a.spawn(&format!("supervisor-{limit}"), supervisor);
             a.ask(&supervisor, AwaitChildren {}).await.unwrap();
             supervisors.push(supervisor);
         }
