@@ -302,7 +302,11 @@ impl HttpConnection {
                 tokio::spawn(make_calls(*caller, waiting, on.teller.clone()));
                 None
             }
-            News::Heard(input) => Some(*input),
+            News::Heard(input) => {
+                // The session may subscribe again at once, and would take the end of this stream for that of the next.
+                self.subscription.take_if(|_| matches!(*input, Input::Rejected(_)));
+                Some(*input)
+            }
             News::Ended(End::Refused(reason)) => {
                 self.subscription = None;
                 Some(Input::Rejected(api::scheduler::Rejected::from_reason(reason)))
@@ -373,5 +377,21 @@ async fn make_calls(
         if let Some(made) = posting.made {
             let _ = made.send(()); // the framework may have ended
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn rejection_ends_its_stream_and_allows_the_next_subscription() {
+        let mut connection = HttpConnection::new(HttpMaster::new("127.0.0.1:1").unwrap());
+        let subscribe = ToMaster::Subscribe(Box::new(types::FrameworkInfo::new("a")), Vec::new());
+        let first = connection.tell(&subscribe).unwrap();
+        let rejected = Input::Rejected(api::scheduler::Rejected::from_reason("removed"));
+        connection.heard(News::Heard(Box::new(rejected)));
+        assert!(!connection.is_current(&first));
+        assert!(connection.tell(&subscribe).is_some());
     }
 }
