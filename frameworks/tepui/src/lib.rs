@@ -43,6 +43,7 @@ mod published;
 mod reference;
 mod rights;
 mod run;
+mod runs;
 #[cfg(test)]
 mod same_task;
 mod schedulers;

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::feed::{NodeState, Process, Wanted, escaped};
 use super::source::combined;
 use crate::client::{Client, MasterFlag};
-use crate::commands::actors::runs::Program;
+use crate::runs::Program;
 
 pub(super) struct Run {
     client: Client,

@@ -42,8 +42,9 @@ fn actors_of_a_killed_agent_are_restarted_with_their_state() {
     assert_eq!(scaled.code, Some(0), "{}", scaled.stderr);
     assert_eq!(listed()[0]["least_hosts"], 1);
     let top = cluster.run(&["top", "primes", "--interval=100ms", "--prefix=sieve-299"]);
-    assert_contains!(top.stdout, "sieve-299@host-");
-    assert_contains!(cluster.run(&["logs", "primes"]).stdout, "==> host-2 <==");
+    assert_contains!(String::from_utf8_lossy(&top.stdout), "sieve-299@host-");
+    let logs = cluster.run(&["logs", "primes"]);
+    assert_contains!(String::from_utf8_lossy(&logs.stdout), "==> host-2 <==");
     let unknown = cluster.run(&["actors", "scale", "nobody", "1"]);
     assert_contains!(unknown.stderr, "tepui actors list");
 

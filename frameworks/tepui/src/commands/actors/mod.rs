@@ -15,7 +15,6 @@ mod remove;
 mod replica;
 mod rollout;
 mod room;
-pub(crate) mod runs;
 mod show;
 mod token;
 mod waiting;

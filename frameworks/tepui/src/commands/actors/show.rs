@@ -16,10 +16,10 @@ use super::gateway::{self, EntityName, HostsFlags};
 use super::listed::{self, Listed};
 use super::replica::state_of;
 use super::room::Part;
-use super::runs::{self, Program};
 use super::{database, level, waiting};
 use crate::client::Client;
 use crate::commands::services::ServicesFlag;
+use crate::runs::{self, Program};
 use crate::schedulers::SchedulerFlag as _;
 use crate::{format, output, table};
 

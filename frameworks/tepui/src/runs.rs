@@ -27,7 +27,7 @@ pub(crate) struct Program {
 
 /// A program with its description of itself, as JSON.
 #[derive(Serialize)]
-pub(super) struct Shown {
+pub(crate) struct Shown {
     framework_id: String,
     name: String,
     #[serde(flatten)]
@@ -93,7 +93,7 @@ impl Program {
     }
 
     /// Returns up to `most` actors, starting with number `from`.
-    pub(super) async fn actors(
+    pub(crate) async fn actors(
         &self,
         client: &Client,
         from: u64,
@@ -106,7 +106,7 @@ impl Program {
     }
 
     /// Sets the minimum number of hosts.
-    pub(super) async fn scale(&self, client: &Client, least: u32) -> Result<()> {
+    pub(crate) async fn scale(&self, client: &Client, least: u32) -> Result<()> {
         if self.is_relayed {
             match client
                 .ask_within(ScaleRun { framework_id: self.id.clone(), least }, TIMEOUT)
@@ -145,7 +145,7 @@ fn is_hidden(error: &anyhow::Error) -> bool {
 }
 
 /// Asks all programs for their hosts.
-pub(super) async fn all(client: &Client) -> Result<Vec<Shown>> {
+pub(crate) async fn all(client: &Client) -> Result<Vec<Shown>> {
     let mut shown = Vec::new();
     let programs = Program::all(client).await?;
     let views = join_all(programs.iter().map(|program| program.view(client))).await;
@@ -159,7 +159,7 @@ pub(super) async fn all(client: &Client) -> Result<Vec<Shown>> {
     Ok(shown)
 }
 
-pub(super) fn listed(programs: &[Shown]) -> String {
+pub(crate) fn listed(programs: &[Shown]) -> String {
     let headings = ["PROGRAM", "HOST", "STATE", "AGENT", "MACHINE", "ACTORS", "CPUS", "MEM MB"];
     let mut table = table::new(&headings);
     for Shown { name, program, .. } in programs {
@@ -209,7 +209,7 @@ fn state(host: &HostView) -> comfy_table::Cell {
     table::state(host.state.as_str(), color)
 }
 
-pub(super) fn actors_listed(actors: &[ActorView]) -> String {
+pub(crate) fn actors_listed(actors: &[ActorView]) -> String {
     let mut table = table::new(&["ACTOR", "STATE", "HOST", "RESTARTS", "WAITS FOR"]);
     for actor in actors {
         let host = actor.host.map(|host| host.to_string());
