@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use types::{AgentId, ExecutorId, ExecutorInfo, Offer, Source, TaskId, TaskInfo, TaskState};
-use types::{FrameworkCapability, FrameworkInfo, Reason, TaskStatus};
+use types::{CommandInfo, FrameworkCapability, FrameworkInfo, Reason, TaskStatus};
 
 use crate::framework::Event;
 
@@ -52,10 +52,10 @@ impl Executors {
         replaced.remove(&key(&executor.executor_id));
     }
 
-    /// Returns the program of the executor with which this scheduler has launched a task.
-    pub(crate) fn program_of(&self, task_id: &TaskId) -> Option<&str> {
+    /// Returns the command of the executor with which this scheduler has launched a task.
+    pub(crate) fn command_of(&self, task_id: &TaskId) -> Option<&CommandInfo> {
         let executor = self.started.get(self.tasks.get(task_id)?)?.as_ref()?;
-        Some(&executor.command.as_ref()?.value)
+        executor.command.as_ref()
     }
 
     pub(crate) fn has_replaced(&self) -> bool {
@@ -157,7 +157,7 @@ fn is_version_of(running: &ExecutorId, id: &ExecutorId) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use types::{CommandInfo, Resources};
+    use types::Resources;
 
     use super::*;
     use crate::calls::Calls;

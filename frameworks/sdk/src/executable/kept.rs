@@ -69,8 +69,9 @@ impl Drop for KeptProgram {
 pub(crate) fn suggest_upload(status: &TaskStatus, calls: &Calls) {
     static WARNING: Once = Once::new();
     if (status.state, status.source) == (TaskState::Failed, Source::Agent)
-        && let Some(path) = calls.executors.program_of(&status.task_id)
-        && std::env::current_exe().is_ok_and(|own| own.as_os_str() == path)
+        && let Some(command) = calls.executors.command_of(&status.task_id)
+        && let Ok(path) = std::env::current_exe().map(|own| own.display().to_string())
+        && command.arguments.iter().chain([&command.value]).any(|text| text.contains(&path))
     {
         WARNING.call_once(|| {
             tracing::warn!(

@@ -124,13 +124,17 @@ impl SentProgram {
 
     /// Replaces the path of this executable in a command by the upload, if the agent of the offer can run that.
     pub(crate) fn substitute(&self, command: &mut CommandInfo, offer: &Offer) {
-        let is_own = |path: &str| path.trim_end_matches(DELETED) == self.path;
-        if command.shell || !is_own(&command.value) || !self.runs_on(offer) {
+        if !self.runs_on(offer) {
             return;
         }
-        command.value = format!("./{}", self.name);
-        if let Some(first) = command.arguments.first_mut().filter(|first| is_own(first)) {
-            first.clone_from(&command.value);
+        let (copy, mut is_used) = (format!("./{}", self.name), false);
+        for text in std::iter::once(&mut command.value).chain(&mut command.arguments) {
+            if let Some(replaced) = replace_path(text, &self.path, &copy) {
+                (*text, is_used) = (replaced, true);
+            }
+        }
+        if !is_used {
+            return;
         }
         let value = self.content.uri();
         command.uris.push(Uri {
@@ -141,6 +145,20 @@ impl SentProgram {
             output_file: None,
         });
     }
+}
+
+/// Replaces a path in a text, except inside longer paths. `None`: it does not occur.
+fn replace_path(text: &str, path: &str, new: &str) -> Option<String> {
+    let continues = |c: char| !c.is_whitespace() && !"\"'`;&|()<>=".contains(c);
+    let (mut replaced, mut copied) = (String::new(), 0);
+    for (at, _) in text.match_indices(path) {
+        let rest = text[at + path.len()..].trim_start_matches(DELETED);
+        if !text[..at].ends_with(continues) && !rest.starts_with(continues) {
+            replaced.extend([&text[copied..at], new]);
+            copied = text.len() - rest.len();
+        }
+    }
+    (copied > 0).then(|| replaced + &text[copied..])
 }
 
 fn meets(agent: AgentProperties<'_>, constraints: &[Constraint]) -> bool {
@@ -227,6 +245,16 @@ mod tests {
             assert_eq!(launched(&sent, path), ("./app executor".to_owned(), 1));
         }
         assert_eq!(launched(&sent, "/bin/app"), ("/bin/app executor".to_owned(), 0));
+        for (line, expected, uploads) in [
+            ("A=1 exec '/src/app' a;/src/app (deleted) b", "A=1 exec './app' a;./app b", 1),
+            ("/src/app2 /old/src/app /src/app.toml", "/src/app2 /old/src/app /src/app.toml", 0),
+        ] {
+            for mut command in [CommandInfo::shell(line), CommandInfo::argv(["sh", "-c", line])] {
+                sent.substitute(&mut command, &crate::testing::offer("a", types::Resources::new()));
+                let text = command.arguments.last().unwrap_or(&command.value);
+                assert_eq!((text.as_str(), command.uris.len()), (expected, uploads));
+            }
+        }
         sent.unfit.insert(AgentId::new("a").unwrap());
         assert_eq!(launched(&sent, "/src/app"), ("/src/app executor".to_owned(), 0));
     }
