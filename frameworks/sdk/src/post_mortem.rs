@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use api::agent::Agenting;
 use libproc::prelude::*;
-use types::{AgentId, FrameworkId, Offer, Reason, TaskState, TaskStatus};
+use types::{AgentId, FrameworkId, Offer, Reason, Source, TaskState, TaskStatus};
 
 use crate::framework::Framework;
 use crate::process::SchedulerProcess;
@@ -45,10 +45,19 @@ impl FailedTask {
         }
     }
 
-    /// Returns the last line of its standard error that is not empty, up to 200 characters.
+    /// Returns the last line of its standard error that is not empty, up to 200 characters. `None` also if a custom
+    /// executor has reported the reason: all its tasks write to the same file.
     pub fn last_line(&self) -> Option<String> {
-        last_line(self.stderr.as_deref()?)
+        last_line(self.stderr.as_deref().filter(|_| !is_from_shared_executor(&self.update))?)
     }
+}
+
+/// Returns whether an executor for several tasks has explained the end of one that has no process of its own.
+fn is_from_shared_executor(update: &TaskStatus) -> bool {
+    update.source == Source::Executor
+        && update.executor_id.as_ref().is_some_and(|id| id.as_str() != update.task_id.as_str())
+        && update.message.as_ref().is_some_and(|it| !it.is_empty() && !it.starts_with(PLAIN_END))
+        && (update.exit_code, update.signal, update.reason) == (None, None, None)
 }
 
 /// Returns the last line of an output that is not empty, up to 200 characters. If the output ends with the panic of a
@@ -221,7 +230,7 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
 
 #[cfg(test)]
 mod tests {
-    use types::{Source, TaskId};
+    use types::{ExecutorId, TaskId};
 
     use super::*;
 
@@ -230,6 +239,23 @@ mod tests {
         let link = "\x1b]8;;file:///a\x1b\\a.rs\x1b]8;;\x07";
         let output = format!("\x1b[1;31merror\x1b(B\x1b[m in {link}\n\x1b[0m\n");
         assert_eq!(last_line(&output).as_deref(), Some("error in a.rs"));
+    }
+
+    #[test]
+    fn shared_output_explains_only_the_end_of_the_executor() {
+        for (executor, source, expected) in [
+            ("shared", Source::Executor, "failed"),
+            ("shared", Source::Agent, "failed: line"),
+            ("t", Source::Executor, "failed: line"),
+        ] {
+            let update = TaskStatus {
+                executor_id: ExecutorId::new(executor).ok(),
+                message: Some("failed".to_owned()),
+                ..TaskStatus::new(TaskId::new("t").unwrap(), TaskState::Failed, source, 0)
+            };
+            let failed = FailedTask { update, stderr: Some("line".to_owned()) };
+            assert_eq!(failed.explanation(), expected);
+        }
     }
 
     #[test]
