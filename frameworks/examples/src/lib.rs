@@ -63,9 +63,13 @@ fn again(mut program: Vec<String>, flag: String) -> anyhow::Result<Vec<String>> 
     Ok(program)
 }
 
-/// Reserves plain resources for a role.
-fn reserved(role: &sdk::types::Role, plain: &sdk::types::Resources) -> sdk::types::Resources {
-    let reservation = sdk::types::Reservation::dynamic(role.clone(), None);
+/// Reserves plain resources for a role, in the name of a principal.
+fn reserved(
+    role: &sdk::types::Role,
+    principal: Option<String>,
+    plain: &sdk::types::Resources,
+) -> sdk::types::Resources {
+    let reservation = sdk::types::Reservation::dynamic(role.clone(), principal);
     let reserved = plain.push_reservation(&reservation);
     reserved.expect("plain resources can be reserved for a role")
 }

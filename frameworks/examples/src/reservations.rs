@@ -84,7 +84,7 @@ impl Reservations {
         Reservations {
             count,
             command,
-            reserved: crate::reserved(&role, &plain),
+            reserved: crate::reserved(&role, None, &plain),
             role,
             agents: BTreeMap::new(),
             lost: BTreeSet::new(),
@@ -178,6 +178,11 @@ impl Framework for Reservations {
         let free = self.reserved.pop_reservation();
         let why = (more > 0).then(|| format!("{more} more agents with {free} free are needed"));
         why.into_iter().collect()
+    }
+
+    fn on_subscribed(&mut self, _: Subscribed, calls: &mut Calls) {
+        self.reserved =
+            crate::reserved(&self.role, calls.principal(), &self.reserved.pop_reservation());
     }
 
     fn on_offers(&mut self, offers: Vec<Offer>, calls: &mut Calls) {

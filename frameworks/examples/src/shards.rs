@@ -71,7 +71,7 @@ struct Shards {
     shards: Vec<Shard>,
     tasks: u32,
     role: Role,
-    /// Resources of a task, besides the volume.
+    /// Unreserved resources of a task, besides the volume.
     need: Resources,
     /// Number of attempts to delete a volume, for unique ids.
     deletions: u32,
@@ -79,20 +79,19 @@ struct Shards {
 
 impl Shards {
     fn new(count: u32, tasks: u32, role: Role) -> Shards {
-        let plain = Resources::new().cpus(0.1).mem_mib(32);
         Shards {
             shards: (0..count).map(|_| Shard::default()).collect(),
             tasks,
-            need: crate::reserved(&role, &plain),
+            need: Resources::new().cpus(0.1).mem_mib(32),
             role,
             deletions: 0,
         }
     }
 
     /// Returns the volume of a shard. The id of a lost one is not used again.
-    fn volume(&self, index: usize) -> Resources {
+    fn volume(&self, index: usize, calls: &Calls) -> Resources {
         let id = format!("shard-{index}-{}", self.shards[index].lost);
-        let reservation = Reservation::dynamic(self.role.clone(), None);
+        let reservation = Reservation::dynamic(self.role.clone(), calls.principal());
         let volume = Resource::persistent_volume(id, VOLUME_MIB, "data", reservation);
         let volume = volume.expect("a valid volume");
         Resources::try_from(vec![volume]).expect("valid resources")
@@ -101,8 +100,10 @@ impl Shards {
     /// Starts the next step of a shard, if the rest of an offer has the resources for it.
     fn use_offer(&mut self, index: usize, offer: &Offer, calls: &mut Calls) {
         let left = calls.left_of(offer).resources;
-        let disk = crate::reserved(&self.role, &Resources::new().disk_mib(VOLUME_MIB));
-        let (volumes, space) = (self.volume(index), &self.need + &disk);
+        let reserved = |plain: &Resources| crate::reserved(&self.role, calls.principal(), plain);
+        let space = reserved(&(&self.need + &Resources::new().disk_mib(VOLUME_MIB)));
+        let volumes = self.volume(index, calls);
+        let need = reserved(&self.need) + &volumes;
         let shard = &self.shards[index];
         let is_elsewhere = shard.home.as_ref().is_some_and(|home| *home != offer.agent_id);
         let is_busy = shard.running.is_some() || shard.deletion.is_some();
@@ -110,7 +111,7 @@ impl Shards {
             return;
         }
         if shard.finished == self.tasks {
-            if left.contains(&(&self.need + &volumes)) {
+            if left.contains(&need) {
                 self.delete(index, (volumes, space), offer, calls);
             }
             return;
@@ -125,7 +126,6 @@ impl Shards {
             ];
             calls.operate(&[offer], operations, Filters::default());
         }
-        let need = &self.need + &volumes;
         if !calls.left_of(offer).resources.contains(&need) {
             return;
         }

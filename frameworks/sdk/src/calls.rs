@@ -48,6 +48,8 @@ pub struct Calls {
     pub(crate) program: Option<SentProgram>,
     /// The user as whom tasks run by default.
     pub(crate) owner: String,
+    /// Principal of the framework. `None`: it has none.
+    pub(crate) principal: Option<String>,
     /// Prefix for the ids of tasks without one.
     prefix: String,
     launched: u64,
@@ -111,6 +113,7 @@ impl Calls {
             executors: Executors::default(),
             program: None,
             owner: String::new(),
+            principal: None,
             prefix,
             launched: 0,
             now_ms: 0,
@@ -195,6 +198,12 @@ impl Calls {
     /// Returns the id that the master gave the framework. `None`: no master is connected.
     pub fn framework_id(&self) -> Option<FrameworkId> {
         self.framework_id.clone()
+    }
+
+    /// Returns the principal of the framework, which its reservations and volumes must name. With an access token, that
+    /// is the name of the member. `None`: it has no principal.
+    pub fn principal(&self) -> Option<String> {
+        self.principal.clone()
     }
 
     pub(crate) fn set_resumable(&mut self, resumable: bool) {

@@ -112,6 +112,7 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
         let mut calls = Calls::with_prefix(prefix);
         calls.set_roles(&info.roles);
         calls.owner = api::authority::owner_of(&info).to_owned();
+        calls.principal.clone_from(&info.principal);
         calls.program = wiring.program;
         SchedulerProcess {
             framework,
@@ -161,6 +162,7 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
                         this.visit(|framework, calls| framework.on_timer(token, calls), ctx);
                     });
                 }
+                Output::Warn(_) => self.send(output, ctx),
                 Output::Link | Output::Tell(_) | Output::End(..) => {
                     self.carry_out(Effect::Output(output), ctx);
                 }
@@ -168,7 +170,7 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
         }
     }
 
-    /// Executes an output that the master notices.
+    /// Executes an output that the master or the user notices.
     pub(crate) fn send(&mut self, output: Output, ctx: &mut Context<Self>) {
         match output {
             Output::Link => self.line.link(ctx),
@@ -178,6 +180,7 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
                 }
             }
             Output::End(teardown, ending) => self.farewell(teardown, ending, ctx),
+            Output::Warn(text) => tracing::warn!("{text}"),
             Output::Show(_) | Output::Wake(..) | Output::Again(_) | Output::Timer(..) => {}
         }
     }
@@ -215,6 +218,9 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
         }
         self.calls.executors.observe(&event);
         log(&event, &self.line);
+        if let Some(warning) = self.session.warning(&event) {
+            self.send(warning, ctx);
+        }
         self.keep_id(&event);
         match &event {
             Event::Subscribed(subscribed) => {

@@ -43,7 +43,8 @@ pub(crate) const MASTER_VARIABLES: [&str; 2] = ["TEPUI_MASTER", "MESOS_MASTER"];
 /// or an [access token](Options::for_user). Warnings go to standard error, unless the program sets up its own log.
 ///
 /// # Errors
-/// There is no master, it rejects the framework, or the framework [fails](crate::Calls::fail).
+/// There is no master, it rejects the framework, or the framework [fails](crate::Calls::fail). Also fails 12 seconds
+/// after the refusal of requests or of an operation without an id, unless a task has run or a retry has succeeded.
 pub fn run<F: Framework>(framework: F, info: FrameworkInfo) -> Result {
     run_with(framework, info, Options::from_env())
 }
@@ -66,7 +67,7 @@ pub async fn run_async<F: Framework>(
     info: FrameworkInfo,
     options: Options,
 ) -> Result {
-    run_beside(framework, info, options, |_, _| {}).await
+    run_beside(framework, info, Options { is_standalone: true, ..options }, |_, _| {}).await
 }
 
 /// [`run_async`] for a framework with an API. `beside` is called when the framework has started, or when this
@@ -127,7 +128,7 @@ fn begin(
     info: FrameworkInfo,
     options: Options,
 ) -> Boxed<ControlFlow<ExitCode, Running>> {
-    let end_tasks = options.end_tasks;
+    let Options { end_tasks, is_standalone, .. } = options;
     Box::pin(async move {
         let Prepared { node, master, info, starting, interrupts, candidacy, program } =
             match prepare(info, options).await? {
@@ -135,7 +136,7 @@ fn begin(
                 ControlFlow::Break(code) => return Ok(ControlFlow::Break(code)),
             };
         let sent = program.as_ref().map(|program| program.sent.clone());
-        match start_any(&node, master, framework, info, starting, sent) {
+        match start_any(&node, master, framework, info, starting, sent, is_standalone) {
             Ok(handle) => Ok(ControlFlow::Continue(Running {
                 node,
                 handle,
@@ -207,6 +208,8 @@ pub struct Options {
     pub(crate) kept_in: KeptIn,
     pub(crate) end_tasks: bool,
     pub(crate) sends_program: bool,
+    /// True if nothing runs beside the framework.
+    pub(crate) is_standalone: bool,
     /// `None`: an earlier state is not searched for.
     pub(crate) earlier_states: Option<Vec<KeptIn>>,
     /// A request in the arguments that is answered without starting the framework. `None`: the framework starts.
@@ -231,6 +234,7 @@ impl Default for Options {
             kept_in: KeptIn::Memory,
             end_tasks: false,
             sends_program: false,
+            is_standalone: false,
             earlier_states: None,
             request: None,
         }
@@ -354,9 +358,9 @@ impl Options {
         self
     }
 
-    /// Uploads this executable before the framework starts. Executors and tasks whose `argv` begins with
-    /// [`current_exe`](std::env::current_exe) then run a copy in their sandbox. Agents that cannot run the upload, and
-    /// those of Apache Mesos, still need the program at that path.
+    /// Uploads this executable before the framework starts. Wherever the shell command or the `argv` of an executor or
+    /// task contains the path [`current_exe`](std::env::current_exe), it becomes `./NAME`, a copy in the sandbox.
+    /// Agents that cannot run the upload, and those of Apache Mesos, still need the program at that path.
     #[must_use]
     pub fn send_program(mut self) -> Options {
         self.sends_program = true;

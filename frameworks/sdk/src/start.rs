@@ -82,7 +82,7 @@ pub fn start_with<F: Framework>(
     info: FrameworkInfo,
     starting: Starting,
 ) -> std::result::Result<Handle<F>, Error> {
-    let started = start_any(node, master.into(), Box::new(framework), info, starting, None)?;
+    let started = start_any(node, master.into(), Box::new(framework), info, starting, None, false)?;
     Ok(Handle {
         pid: started.pid,
         ended: started.ended,
@@ -98,6 +98,7 @@ pub(crate) fn start_any(
     info: FrameworkInfo,
     starting: Starting,
     program: Option<SentProgram>,
+    is_standalone: bool,
 ) -> std::result::Result<Handle<dyn AnyFramework>, Error> {
     let address = || Some(node.address().ip().to_string());
     let info = FrameworkInfo { hostname: info.hostname.or_else(address), ..info };
@@ -120,7 +121,8 @@ pub(crate) fn start_any(
         visits,
         end,
     };
-    let process = SchedulerProcess::new(framework, info, starting.within, id.clone(), wiring);
+    let mut process = SchedulerProcess::new(framework, info, starting.within, id.clone(), wiring);
+    process.session.is_standalone = is_standalone;
     let pid = node.try_spawn(&id, process)?;
     Ok(Handle {
         exit: Box::pin(node.exit_of(pid.upid())),

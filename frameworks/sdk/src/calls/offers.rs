@@ -58,7 +58,7 @@ impl Calls {
 
     /// Uses offers of one agent and role for operations: launches tasks, reserves resources, and creates volumes. They
     /// are applied in order, so a task can use what an operation before it has made. Without operations, the offers are
-    /// declined.
+    /// declined. A refusal is logged, and can [end the program](crate::run()).
     pub fn operate(&mut self, offers: &[&Offer], operations: Vec<Operation>, filters: Filters) {
         let operations = operations.into_iter().map(|operation| (operation, None));
         self.operate_with_ids(offers, operations.collect(), filters);

@@ -12,7 +12,6 @@ use types::{ResourceLimits, TaskRequest};
 use super::SchedulerProcess;
 use crate::demand::DemandAction;
 use crate::framework::Framework;
-use crate::keeping::Effect;
 use crate::requests::{Requests, When, demand_of, lines, merge_requests};
 use crate::session::Input;
 
@@ -67,8 +66,8 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
                 };
                 let news = requests.read(now_ms, list);
                 let next = requests.look(now_ms);
-                if let Some(message) = news.and_then(|list| self.session.request(list)) {
-                    self.carry_out(Effect::Output(message), ctx);
+                if let Some(list) = news {
+                    self.step(Input::Requested(list), ctx);
                 }
                 self.read_requests(next, ctx);
             }

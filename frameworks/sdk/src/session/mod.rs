@@ -12,6 +12,7 @@ mod calls;
 mod duplicates;
 mod operations;
 mod recent;
+mod refusals;
 mod tasks;
 #[cfg(test)]
 mod tests;
@@ -27,10 +28,11 @@ use api::scheduler::{Failure, FromExecutor, Rejected, Subscribed};
 use rand::Rng;
 use rand::rngs::StdRng;
 use types::{Filters, FrameworkId, FrameworkInfo, Offer, OfferId, OperationStatus, Role};
-use types::{TaskRequest, TaskStatus};
+use types::{OperationState, Source, TaskRequest, TaskState, TaskStatus};
 
 use self::calls::{decline, reconcile, reconcile_operations, tell_kill};
 use self::operations::Operations;
+use self::refusals::{Refusals, refused};
 use self::tasks::Tasks;
 use crate::calls::Call;
 use crate::error::ExitCode;
@@ -69,6 +71,8 @@ pub(crate) enum Input {
     Woken(Wake),
     /// The framework has made a call.
     Called(Call),
+    /// The requests of the framework are due.
+    Requested(Vec<TaskRequest>),
     /// A task could not be launched. The framework is told in a turn of its own.
     Dropped(TaskStatus),
     /// An operation could not be sent. The framework is told in a turn of its own.
@@ -90,6 +94,8 @@ pub(crate) enum Output {
     Again(Input),
     /// Call [`on_timer`](crate::Framework::on_timer) after a time.
     Timer(Duration, u64),
+    /// Log a warning.
+    Warn(String),
     /// Remove the framework from the master if it has an id, then end.
     End(Option<FrameworkId>, Ending),
 }
@@ -103,6 +109,8 @@ pub(crate) enum Wake {
     GiveUp,
     /// Check tasks without updates.
     Tick,
+    /// End if the framework has made no progress since the refusal with this number.
+    Refused(u64),
 }
 
 /// How a session ended.
@@ -173,6 +181,9 @@ pub(crate) struct MasterSession {
     subscribed_without: BTreeSet<Role>,
     tasks: Tasks,
     operations: Operations,
+    refusals: Refusals,
+    /// True if the framework is a whole program without clients, which a lasting refusal ends.
+    pub(crate) is_standalone: bool,
     /// True if all tasks have to be reconciled after the next subscription.
     ask_all: bool,
     /// True if the framework has a stored state. If the master has removed it, it subscribes with a
@@ -203,6 +214,8 @@ impl MasterSession {
             subscribed_without: BTreeSet::new(),
             tasks: Tasks::new(),
             operations: Operations::default(),
+            refusals: Refusals::new(),
+            is_standalone: false,
             ticking: false,
         }
     }
@@ -226,13 +239,21 @@ impl MasterSession {
         self.suppressed.extend(self.info.roles.iter().cloned());
     }
 
-    /// Returns the message with the requests of the framework. `None`: it is not subscribed.
-    pub(crate) fn request(&self, requests: Vec<TaskRequest>) -> Option<Output> {
-        let Phase::Subscribed(framework_id) = &self.phase else {
-            return None;
+    /// Returns a warning if an event reports a refusal. Frameworks inside other programs report these themselves.
+    pub(crate) fn warning(&mut self, event: &Event) -> Option<Output> {
+        let text = match event {
+            _ if !self.is_standalone && self.info.webui_url.is_none() => return None,
+            Event::Update(status) if status.state == TaskState::Error => {
+                refused("a task", status.message.as_deref()?)
+            }
+            Event::Operation(status)
+                if matches!(status.state, OperationState::Error | OperationState::Failed) =>
+            {
+                refused("an operation", status.message.as_deref()?)
+            }
+            _ => return None,
         };
-        let framework_id = framework_id.clone();
-        Some(Output::Tell(ToMaster::SetRequests(SetRequests { framework_id, requests })))
+        self.refusals.warn(text).pop()
     }
 
     /// Returns the registration of the framework.
@@ -254,6 +275,12 @@ impl MasterSession {
             (Phase::Ended, _) => return vec![],
             (Phase::Detached, Input::Start) => self.start(),
             (_, Input::Called(call)) => self.call(now_ms, call),
+            (Phase::Subscribed(id), Input::Requested(requests)) => {
+                let framework_id = id.clone();
+                vec![Output::Tell(ToMaster::SetRequests(SetRequests { framework_id, requests }))]
+            }
+            // The next subscription sends them.
+            (_, Input::Requested(_)) => vec![],
             (_, Input::Dropped(status)) => vec![Output::Show(Event::Update(status))],
             (_, Input::NotOperated(status)) => vec![Output::Show(Event::Operation(status))],
             (_, Input::Woken(wake)) => self.woken(wake),
@@ -278,9 +305,11 @@ impl MasterSession {
             (Phase::Subscribed(_), Input::Rescinded(offer_id)) => self.rescinded(offer_id),
             (Phase::Subscribed(id), Input::Updated(status)) => self.updated(id.clone(), status),
             (Phase::Subscribed(_), Input::Operated(status)) => {
-                let ended = self.operations.ended(&status);
-                let show = ended.then_some(Output::Show(Event::Operation(status)));
-                show.into_iter().collect()
+                if self.operations.ended(&status) {
+                    vec![Output::Show(Event::Operation(status))]
+                } else {
+                    self.refusals.operated(&status)
+                }
             }
             (Phase::Subscribed(_), Input::Failed(failure)) => {
                 vec![Output::Show(Event::Failure(failure))]
@@ -317,6 +346,13 @@ impl MasterSession {
                 vec![]
             }
         };
+        let mut refusals = Vec::new();
+        for output in &mut outputs {
+            if let Output::Tell(message) = output {
+                refusals.extend(self.refusals.sending(now_ms, message, &self.info.roles));
+            }
+        }
+        outputs.extend(refusals);
         if !self.ticking && (self.tasks.is_waiting() || self.operations.is_waiting()) {
             self.ticking = true;
             outputs.push(Output::Wake(TICK, Wake::Tick));
@@ -389,6 +425,14 @@ impl MasterSession {
                 Contact::Admitted => vec![],
             },
             (_, Wake::Tick) => self.tick(),
+            (_, Wake::Refused(number)) => match self.refusals.take_lasting(number) {
+                Some(text)
+                    if self.is_standalone && self.is_subscribed() && self.tasks.is_empty() =>
+                {
+                    self.end(None, Ending::Failed(text))
+                }
+                Some(_) | None => vec![],
+            },
             // An answer has arrived, or a later attempt has begun.
             (_, Wake::Subscribe(_)) => vec![],
         }
@@ -403,6 +447,7 @@ impl MasterSession {
         self.info.id = Some(framework_id.clone());
         self.phase = Phase::Subscribed(framework_id.clone());
         self.attempts = 0;
+        self.refusals.subscribed(subscribed.master.takes_requests);
         let mut outputs = vec![Output::Show(Event::Subscribed(subscribed))];
         if std::mem::take(&mut self.ask_all) {
             outputs.push(reconcile(&framework_id, &[]));
@@ -501,6 +546,9 @@ impl MasterSession {
                 update_id,
             }))
         });
+        if status.source != Source::Master {
+            self.refusals.progressed();
+        }
         let shown = self.tasks.updated(&status);
         let show = shown.then_some(Output::Show(Event::Update(status)));
         show.into_iter().chain(acknowledge).collect()
