@@ -80,7 +80,7 @@ pub(crate) enum Vain {
 }
 
 impl Booking {
-    fn amounts(&self) -> ResourceQuantities {
+    pub(super) fn amounts(&self) -> ResourceQuantities {
         ResourceQuantities::from(&self.tasks.need).times(self.count.into())
     }
 

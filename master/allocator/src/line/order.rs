@@ -176,24 +176,23 @@ impl Walk<'_> {
     /// Bookings do not count, nor do tasks that a remedy has ended.
     pub(super) fn stands_higher(&self, task: &super::Task, ask: usize) -> bool {
         let (client, all) = (self.changes.asks[ask].client, self.all);
-        let ended = |is_counted: &dyn Fn(&super::Task) -> bool| -> f64 {
-            let tasks = self.changes.ended.iter().filter(|it| is_counted(it));
-            tasks.map(|it| it.amounts.share_of(&self.changes.total)).sum()
+        let gained = |is_counted: &dyn Fn(ClientIndex, &Option<String>) -> bool| -> f64 {
+            let accounts = self.changes.gained.iter();
+            accounts.filter(|((of, name), _)| is_counted(*of, name)).map(|(_, share)| share).sum()
         };
         let (theirs, own) = match all.roles.rivals(task.client, client) {
             Some([theirs, own]) => {
                 let of = |side: &Standing, rival| {
                     let is_side = |[it, _]: [&Standing; 2]| std::ptr::eq(it, side);
-                    let share =
-                        ended(&|it| all.roles.rivals(it.client, rival).is_some_and(is_side));
-                    all.standing(side) - share * 1_000.0 / side.weight.thousandths() as f64
+                    let share = gained(&|it, _| all.roles.rivals(it, rival).is_some_and(is_side));
+                    all.standing(side) + share * 1_000.0 / side.weight.thousandths() as f64
                 };
                 (of(theirs, client), of(own, task.client))
             }
             None => {
                 let of = |name: &Option<String>| {
                     all.standing_of_account(client, name.as_deref())
-                        - ended(&|it| it.client == client && it.detail.account == *name)
+                        + gained(&|it, account| it == client && account == name)
                 };
                 (of(&task.detail.account), of(&self.request(ask).tasks.account))
             }

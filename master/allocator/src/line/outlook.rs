@@ -103,7 +103,7 @@ impl Allocator {
     /// Returns the outlook of requests, from one walk. A request that is not in the list of its framework is added for
     /// this walk, and so is an unknown framework. Nothing is changed.
     ///
-    /// The first `detailed` outlooks also have remedies, and bookings that are not made yet. That takes 10 to 30 walks
+    /// The first `detailed` outlooks also have remedies, and bookings that are not made yet. That takes 10 to 90 walks
     /// for each.
     pub fn outlooks(
         &mut self,

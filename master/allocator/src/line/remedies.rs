@@ -25,7 +25,7 @@ const SMALLEST_PERCENT: u64 = 10;
 const ADDED_MAX: u32 = 1_000;
 /// Maximum number of constraints that are left out on trial.
 const CONSTRAINTS_MAX: usize = 4;
-/// Maximum number of walks between the ends of tasks on trial. If there are more tasks, several end together.
+/// Maximum number of steps in which tasks end on trial. If there are more tasks, several end together.
 const STEPS_MAX: usize = 8;
 
 /// A change that gives a waiting task room, or all tasks of a gang.
@@ -107,9 +107,50 @@ impl Trial<'_> {
         read(&walk, asks[0])
     }
 
+    /// Tries one of several rounds, and returns the plan and the booked agents of the request. Adds its offers
+    /// to `taken`, and stores its bookings, which the caller has to restore. `is_due`: the pauses between searches have
+    /// passed.
+    fn round(
+        &mut self,
+        taken: &mut Vec<Offer>,
+        is_due: bool,
+        prepare: impl FnOnce(&mut Walk<'_>),
+    ) -> (Plan, Vec<AgentId>) {
+        let (mut changes, asks) = self.all.begin_with(&[self.subject]);
+        if is_due {
+            self.all.line.bookings.iter_mut().for_each(|it| it.checked_ms = 0);
+            for memo in changes.asks.iter_mut().map(|it| &mut it.memo) {
+                (memo.seen_ms, memo.stops_ms) = (0, 0);
+                memo.vain = memo.vain.map(|(vain, _)| (vain, 0));
+            }
+        }
+        let mut walk = Walk { all: self.all, changes: &mut changes };
+        prepare(&mut walk);
+        taken.iter().for_each(|offer| walk.repeat(offer));
+        walk.run(false);
+        let mut plan = walk.plan(asks[0]);
+        if !walk.has_room_after_stops(asks[0]) {
+            plan.later.clear();
+        }
+        let result = (plan, walk.forecast(asks[0]).unwrap_or_default().agents);
+        taken.append(&mut changes.offers);
+        self.all.line.bookings = changes.bookings.into_iter().flatten().collect();
+        result
+    }
+
     /// Returns an agent on which a task starts, and the number of tasks that are stopped. `None`: none starts.
-    fn starts(&self, prepare: impl FnOnce(&mut Walk<'_>)) -> Option<(AgentId, usize)> {
-        let plan = self.walk(false, prepare, |walk, ask| walk.plan(ask));
+    ///
+    /// A changed request waits before it stops tasks. Meanwhile, other requests can take or book the room.
+    fn starts(&mut self, prepare: impl Fn(&mut Walk<'_>)) -> Option<(AgentId, usize)> {
+        let (bookings, mut taken) = (self.all.line.bookings.clone(), Vec::new());
+        let (mut plan, _) = self.round(&mut taken, false, |walk| {
+            walk.changes.delays_stops = true;
+            prepare(walk);
+        });
+        if plan.is_empty() && self.all.line.stoppable > 0 {
+            (plan, _) = self.round(&mut taken, true, prepare);
+        }
+        self.all.line.bookings = bookings;
         let (agent, _) = plan.now.first().or(plan.later.first())?;
         Some((agent.clone(), plan.stops.iter().map(|stop| stop.tasks.len()).sum()))
     }
@@ -118,37 +159,33 @@ impl Trial<'_> {
     /// task has a booking, where it then starts without stopping them. Otherwise the result would depend on the moments
     /// of the ends.
     fn starts_after(&mut self, tasks: &[(AgentIndex, Task)]) -> bool {
-        self.starts_after_ends(tasks, true)
-            && (!self.all.has_bookings() || self.starts_after_ends(tasks, false))
+        let step = tasks.len().div_ceil(STEPS_MAX).max(1);
+        let counts = (1..tasks.len()).step_by(step).chain([tasks.len()]);
+        // Bookings can search again in the round that an end causes, or in one between two ends.
+        let at_ends: Vec<_> = counts.clone().map(|ended| (ended, true)).collect();
+        let mut between: Vec<_> = counts.flat_map(|it| [(it, false), (it, true)]).collect();
+        between.pop();
+        self.starts_in(tasks, &at_ends) && self.starts_in(tasks, &between)
     }
 
-    /// Tries one timing of the ends. Bookings that are due for a search may move to the room of a task. `is_due`: they
-    /// are due at the first end already, and not only at the later ones.
-    fn starts_after_ends(&mut self, tasks: &[(AgentIndex, Task)], is_due: bool) -> bool {
+    /// Tries one timing of the ends. `rounds`: the number of tasks that have ended before each round, and whether
+    /// bookings are due for a search then, in which they may move.
+    fn starts_in(&mut self, tasks: &[(AgentIndex, Task)], rounds: &[(usize, bool)]) -> bool {
         let (bookings, mut taken) = (self.all.line.bookings.clone(), Vec::new());
-        let (step, mut booked) = (tasks.len().div_ceil(STEPS_MAX).max(1), BTreeSet::new());
-        let mut counts = (1..tasks.len()).step_by(step).chain([tasks.len()]);
-        let starts = counts.find_map(|ended| {
-            if is_due || ended > 1 {
-                self.all.line.bookings.iter_mut().for_each(|it| it.checked_ms = 0);
-            }
-            let (mut changes, asks) = self.all.begin_with(&[self.subject]);
-            let mut walk = Walk { all: self.all, changes: &mut changes };
-            tasks[..ended].iter().for_each(|(on, task)| walk.end(*on, task));
-            walk.forget_siblings(&tasks[..ended]);
-            taken.iter().for_each(|offer| walk.repeat(offer));
-            walk.run(false);
-            let Plan { now, later, .. } = walk.plan(asks[0]);
-            let stops_others = !later.is_empty() && !taken.is_empty();
+        let mut booked = BTreeSet::new();
+        let starts = rounds.iter().find_map(|&(ended, is_due)| {
+            let taken_before = taken.len();
+            let (Plan { now, later, .. }, agents) = self.round(&mut taken, is_due, |walk| {
+                tasks[..ended].iter().for_each(|(on, task)| walk.end(*on, task));
+                walk.forget_siblings(&tasks[..ended]);
+            });
+            let stops_others = !later.is_empty() && taken_before > 0;
             let starts_on: BTreeSet<_> = now.into_iter().chain(later).map(|it| it.0).collect();
             if !starts_on.is_empty() {
                 return Some(booked.is_subset(&starts_on) && !stops_others);
             }
-            let agents = walk.forecast(asks[0]).unwrap_or_default().agents;
-            let is_lost = agents.is_empty() && !changes.offers.is_empty();
+            let is_lost = agents.is_empty() && taken.len() > taken_before;
             booked.extend(agents);
-            taken.append(&mut changes.offers);
-            self.all.line.bookings = changes.bookings.into_iter().flatten().collect();
             is_lost.then_some(false)
         });
         self.all.line.bookings = bookings;
@@ -156,7 +193,7 @@ impl Trial<'_> {
     }
 
     /// Calls `read` while the request is replaced by a changed one.
-    fn edited<T>(&mut self, edit: impl FnOnce(&mut TaskRequest), read: fn(&Self) -> T) -> T {
+    fn edited<T>(&mut self, edit: impl FnOnce(&mut TaskRequest), read: fn(&mut Self) -> T) -> T {
         let at = (self.subject.0.framework, self.subject.1);
         let mut entry = self.all.request(at).entry(&self.all.agents);
         edit(&mut entry.tasks);
@@ -179,15 +216,17 @@ impl Trial<'_> {
     }
 
     /// Returns the effect of a quota, or of the present ones if it is `None`.
-    fn effect(&self, quota: Option<(&Role, &Quota)>) -> Option<Effect> {
+    fn effect(&mut self, quota: Option<(&Role, &Quota)>) -> Option<Effect> {
         let set = |walk: &mut Walk<'_>| {
             let roles = &mut walk.changes.ledger.roles;
             quota.iter().for_each(|it| roles.entry(it.0.clone()).or_default().0 = it.1.clone());
         };
+        if self.starts(set).is_some() {
+            return Some(Effect::Starts);
+        }
         let is_excluded = !self.outlook.quotas.most.allow(&self.needed());
-        let books =
-            || is_excluded && self.walk(true, set, |walk, ask| walk.forecast(ask)).is_some();
-        self.starts(set).map(|_| Effect::Starts).or_else(|| books().then_some(Effect::Books))
+        let books = is_excluded && self.walk(true, set, |walk, ask| walk.forecast(ask)).is_some();
+        books.then_some(Effect::Books)
     }
 
     /// Returns the effect of setting a quota, which also makes all bookings search again.
@@ -283,7 +322,8 @@ impl Trial<'_> {
         let gpus = with_only(self.all, self.outlook, &[Obstacle::Gpus]);
         if !gpus.is_empty() {
             self.all.options.gpus_for_gpu_frameworks = false;
-            self.found.extend(self.starts(|walk| walk.reopen(&gpus)).map(|_| Remedy::UseGpus));
+            let starts = self.starts(|walk| walk.reopen(&gpus));
+            self.found.extend(starts.map(|_| Remedy::UseGpus));
             self.all.options.gpus_for_gpu_frameworks = true;
         }
         let inactive = with_only(self.all, self.outlook, &[Obstacle::Inactive]).into_iter();
@@ -350,6 +390,7 @@ impl Walk<'_> {
     fn end(&mut self, agent: AgentIndex, task: &Task) {
         self.changes.ledger.end(task);
         self.changes.ended.push(task.clone());
+        self.changes.gain(task, -1.0);
         let (amounts, free, tasks) = self.view_mut(agent);
         *amounts += task.amounts;
         *free += &task.detail.resources;
@@ -380,10 +421,22 @@ impl Walk<'_> {
     fn repeat(&mut self, Offer { ask, agent, tasks, record }: &Offer) {
         self.view_mut(*agent);
         self.changes.note_offer(*agent, record);
+        self.changes.gain(record, 1.0);
         let (asked, count) =
             (&mut self.changes.asks[*ask], tasks.as_ref().map_or(1, |it| it.count));
         asked.left = asked.left.saturating_sub(count);
         *asked.offered.entry(*agent).or_default() += count;
+    }
+
+    /// Returns whether a booking of a request has room when the stopped tasks have ended. A request with a higher rank
+    /// can take that room later in the same walk.
+    fn has_room_after_stops(&self, ask: usize) -> bool {
+        let has_room = |&(agent, seats): &(AgentIndex, u32)| {
+            let mut space = self.free(ask, agent);
+            self.tasks_on(agent).iter().filter(|it| it.is_stopping).for_each(|it| space.add(it));
+            self.count(ask, &space) >= seats
+        };
+        self.bookings().any(|(_, it)| it.ask == Some(ask) && it.seats.iter().all(has_room))
     }
 
     /// Returns whether the suitable agents have no room for a request even when only services run.

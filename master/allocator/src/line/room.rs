@@ -275,6 +275,11 @@ impl<'a> Walk<'a> {
             if !claim.rank.is_guaranteed || booking.top == *top {
                 unguaranteed = reduced(&unguaranteed, &booking.claims[1]);
             }
+            // A guarantee only protects against other roles. If its own role used it up, the stops would be in vain.
+            let is_reclaiming = booking.is_guaranteed && booking.is_stopping(self.all.now_ms);
+            if is_reclaiming && booking.top == *top && !claim.rank.is_guaranteed {
+                unguaranteed = reduced(&unguaranteed, &booking.amounts());
+            }
         }
         [limit, unguaranteed]
     }

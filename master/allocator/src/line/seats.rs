@@ -1,5 +1,6 @@
 //! Seats: chooses agents for tasks that start together, so that the constraints that compare them are met.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use types::constraint::Operator;
@@ -102,7 +103,21 @@ impl<'a> Walk<'a> {
     pub(super) fn booked_seats(&self, of: &Claim<'_>, openings: &[Seat]) -> Option<Chosen> {
         let booking = self.booking(of.own)?;
         let booked = openings.iter().map(|&(agent, room)| (agent, room.min(booking.on(agent))));
-        self.seat(of, &Vec::from_iter(booked), booking.count)
+        let booked = Vec::from_iter(booked);
+        // GROUP_BY only compares the groups that have tasks already, so the largest group has to come first.
+        let mut groups: BTreeMap<Vec<_>, Vec<usize>> = BTreeMap::new();
+        let rules = booking
+            .tasks
+            .constraints
+            .iter()
+            .filter(|it| matches!(it.operator(), Operator::GroupBy(_)));
+        for (place, (agent, _)) in booked.iter().enumerate().filter(|(_, seat)| seat.1 > 0) {
+            let values = rules.clone().map(|it| values_of(it, self.agent(*agent).properties()));
+            groups.entry(values.collect()).or_default().push(place);
+        }
+        let mut groups = Vec::from_iter(groups.into_values());
+        groups.sort_by_cached_key(|all| Reverse(all.iter().map(|it| booked[*it].1).sum::<u32>()));
+        self.fill(&self.placed(of.ask, of.own), &booked, &groups.concat(), booking.count)
     }
 
     /// Returns the resources for the tasks of a seat. Reservations come first, because the other seats may need the

@@ -263,7 +263,7 @@ impl<'a> Walk<'a> {
         }
         let seats = booking.filter(|_| !has_rank).map(|it| it.agents().collect());
         let due_ms = if is_ready { 0 } else { memo.stops_ms }.max(memo.seen_ms + PATIENCE_MS);
-        if now_ms < due_ms && !self.is_subject(ask) {
+        if now_ms < due_ms && (self.changes.delays_stops || !self.is_subject(ask)) {
             self.wake(due_ms);
             return false;
         }

@@ -69,10 +69,14 @@ pub(crate) struct Changes {
     pub(super) is_closed: bool,
     /// The request that is explained. It does not wait before it books agents or stops tasks.
     pub(super) subject: Option<usize>,
+    /// True if the subject waits before it stops tasks after all, as in a round.
+    pub(super) delays_stops: bool,
     /// Agents that a remedy has added. They suit the subject.
     pub(super) added: Vec<AgentIndex>,
     /// Tasks that a remedy has ended.
     pub(super) ended: Vec<Task>,
+    /// Shares that accounts have gained or lost in a walk that is not carried out. A round updates the roles.
+    pub(super) gained: BTreeMap<(ClientIndex, Option<String>), f64>,
     /// Agents that the walk has changed: free amounts, free resources, and tasks.
     views: BTreeMap<AgentIndex, (Amounts, Resources, Vec<Task>)>,
     /// Agents with free room, the fullest first: those that have changed since the last round, and all. `None`: not
@@ -253,6 +257,12 @@ impl Changes {
         places.filter_map(|it| self.bookings[*it].as_ref())
     }
 
+    /// Adds the share of a task to [`Changes::gained`], multiplied by a sign.
+    pub(super) fn gain(&mut self, task: &Task, sign: f64) {
+        let gained = self.gained.entry((task.client, task.detail.account.clone())).or_default();
+        *gained += sign * task.amounts.share_of(&self.total);
+    }
+
     /// Records an offer that is in the allocator already, or will not be added to it.
     pub(crate) fn note_offer(&mut self, agent: AgentIndex, record: &Task) {
         self.ledger.add(record);
@@ -332,7 +342,13 @@ impl<'a> Walk<'a> {
     /// Walks to the end. If `is_contested`, the walk ends when the subject has a booking or has had its last turn.
     pub(super) fn run(&mut self, is_contested: bool) {
         self.begin();
+        let mut counted = 0;
         while let Some(ask) = self.next(is_contested) {
+            while let Some(offer) = self.changes.offers.get(counted) {
+                let record = offer.record.clone();
+                self.changes.gain(&record, 1.0);
+                counted += 1;
+            }
             self.serve(ask, is_contested);
             let is_done = !self.has_turns(ask) || self.changes.asks[ask].booked > 0;
             if is_contested && self.is_subject(ask) && is_done {
@@ -596,7 +612,8 @@ impl<'a> Walk<'a> {
             });
             found.collect()
         };
-        let mut found = take(self.seat(claim, &openings, wanted)?);
+        let seats = self.seat(claim, &openings, wanted);
+        let mut found = take(seats.or_else(|| self.booked_seats(claim, &openings))?);
         let has_reservation = |(agent, _): &Seat| {
             !super::outlook::reserved_for(&self.request(ask).tasks.role, self.agent(*agent))
                 .is_empty()

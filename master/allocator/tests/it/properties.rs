@@ -450,6 +450,41 @@ fn higher_limit_helps_although_it_moves_a_booking() {
 }
 
 #[test]
+fn urgency_helps_although_bookings_move_before_the_stops() {
+    check_remedies(900_002_754);
+}
+
+#[test]
+fn waiting_helps_although_another_job_may_stop_tasks() {
+    check_remedies(900_003_749);
+}
+
+#[test]
+fn waiting_helps_although_an_offer_raises_a_share() {
+    check_remedies(900_004_003);
+}
+
+#[test]
+fn waiting_helps_although_a_booking_moves_between_two_ends() {
+    check_named_tasks(900_001_891);
+}
+
+#[test]
+fn waiting_helps_although_an_urgent_job_takes_the_room_of_stops() {
+    check_remedies(900_007_639);
+}
+
+#[test]
+fn own_role_leaves_its_guarantee_to_a_job_that_has_stopped_tasks() {
+    assert!(check_remedies(900_001_797).iter().any(|it| matches!(it, Remedy::Smaller(..))));
+}
+
+#[test]
+fn gang_with_uneven_groups_starts_where_it_has_stopped_tasks() {
+    assert!(check_remedies(900_004_888).contains(&Remedy::Urgent(1)));
+}
+
+#[test]
 fn each_remedy_starts_a_task() {
     let kinds = std::cell::RefCell::new(BTreeSet::new());
     for_seeds(200, |seed| {
@@ -460,32 +495,37 @@ fn each_remedy_starts_a_task() {
     assert!(kinds.borrow().len() >= 8 || std::env::var("TEPUI_SEED").is_ok(), "{kinds:?}");
 }
 
+/// Ends the tasks that a job is told to wait for, and returns their number.
+fn check_named_tasks(seed: u64) -> usize {
+    // A role at its limit, and arrays of other roles that would take each free cpu.
+    let mut random = Random::new(2 * seed);
+    let (cluster, rng) = (&mut random.cluster, &mut random.random);
+    let limit = rng.random_range(4..9);
+    cluster.quota("a", 0, rng.random_bool(0.7).then_some(limit));
+    let arrays = [("own", "a", limit as u32), ("other", "b", 60), ("third", "c", 9)];
+    for (name, of, count) in arrays.into_iter().take(rng.random_range(2..=3)) {
+        let small = job(name, of, rng.random_range(1..3), 2_000).array(count);
+        let limit = [Some(600), Some(1_800), None].choose(rng).unwrap();
+        cluster.submit(limit.iter().fold(small, |it, limit| it.limit(*limit))).run(10);
+    }
+    let mine = job("mine", "a", rng.random_range(2..5), 600);
+    cluster.submit(if rng.random_bool(0.2) { mine.gang(2) } else { mine }).run(2);
+    let Some(place) = cluster.waiting.iter().position(|it| it.tasks.name == "mine") else {
+        return 0;
+    };
+    let mut named = 0;
+    for remedy in cluster.explain("mine").remedies {
+        let Remedy::Wait(tasks) = &remedy else { continue };
+        named = tasks.len();
+        apply(cluster, place, &remedy);
+        assert!(cluster.run(2).start_of("mine").is_some(), "{remedy:?}\n{}", cluster.history());
+    }
+    named
+}
+
 #[test]
 fn job_starts_when_the_named_tasks_end_one_by_one() {
     let several = Cell::new(0);
-    for_seeds(300, |seed| {
-        // A role at its limit, and arrays of other roles that would take each free cpu.
-        let mut random = Random::new(2 * seed);
-        let (cluster, rng) = (&mut random.cluster, &mut random.random);
-        let limit = rng.random_range(4..9);
-        cluster.quota("a", 0, rng.random_bool(0.7).then_some(limit));
-        let arrays = [("own", "a", limit as u32), ("other", "b", 60), ("third", "c", 9)];
-        for (name, of, count) in arrays.into_iter().take(rng.random_range(2..=3)) {
-            let small = job(name, of, rng.random_range(1..3), 2_000).array(count);
-            let limit = [Some(600), Some(1_800), None].choose(rng).unwrap();
-            cluster.submit(limit.iter().fold(small, |it, limit| it.limit(*limit))).run(10);
-        }
-        let mine = job("mine", "a", rng.random_range(2..5), 600);
-        cluster.submit(if rng.random_bool(0.2) { mine.gang(2) } else { mine }).run(2);
-        let Some(place) = cluster.waiting.iter().position(|it| it.tasks.name == "mine") else {
-            return;
-        };
-        for remedy in cluster.explain("mine").remedies {
-            let Remedy::Wait(tasks) = &remedy else { continue };
-            several.set(several.get() + u32::from(tasks.len() > 1));
-            apply(cluster, place, &remedy);
-            assert!(cluster.run(2).start_of("mine").is_some(), "{remedy:?}\n{}", cluster.history());
-        }
-    });
+    for_seeds(300, |seed| several.set(several.get() + u32::from(check_named_tasks(seed) > 1)));
     assert!(several.get() >= 30 || std::env::var("TEPUI_SEED").is_ok(), "{several:?}");
 }
