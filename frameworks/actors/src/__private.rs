@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 
+pub use entities::__private::codec;
 use libproc::Spawnable;
 
 pub use crate::remote::Remote;

@@ -2,6 +2,7 @@
 
 mod children;
 mod inspection;
+mod receipts;
 #[cfg(test)]
 mod tests;
 
@@ -20,6 +21,7 @@ use crate::overseer::Found;
 use crate::panics::Panic;
 use crate::protocol::{Excuse, Find, HOST, Hosting, Join, Leave, Overseeing};
 use crate::protocol::{Move, Recipe, Redirect, Report, Start, Stop};
+use crate::tells::Ledger;
 use crate::worker::Worker;
 
 /// Delay before the program is notified again, if its queue was full.
@@ -45,6 +47,7 @@ pub(crate) struct Host {
     is_telling: bool,
     /// The latest panics of actors, for their callers.
     panics: VecDeque<(Panic, Instant)>,
+    tells: Ledger,
 }
 
 impl Host {
@@ -66,6 +69,7 @@ impl Host {
             ended: Vec::new(),
             is_telling: false,
             panics: VecDeque::new(),
+            tells: Ledger::default(),
         }
     }
 

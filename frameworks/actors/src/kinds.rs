@@ -71,8 +71,11 @@ impl Kinds {
 }
 
 fn spawn<A: Spawnable>(node: &Node, id: &str, args: &[u8], thread: usize) -> Result<Upid> {
-    let invalid = |_| SpawnOnError::BadArgs(A::KIND.to_owned());
-    let args: A::Args = libproc::decode(args).map_err(invalid)?;
+    let args: Option<A::Args> = match values::is_extended(args) {
+        true => values::decode(args).ok(),
+        false => libproc::decode(args).ok(),
+    };
+    let args = args.ok_or_else(|| SpawnOnError::BadArgs(A::KIND.to_owned()))?;
     let actor = catch_unwind(AssertUnwindSafe(|| A::__construct(args))).map_err(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);
         let text = text.or_else(|| panic.downcast_ref::<&str>().copied());

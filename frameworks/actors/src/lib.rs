@@ -56,6 +56,7 @@ pub mod fleet;
 mod host;
 mod joining;
 mod kinds;
+mod launcher;
 mod losses;
 #[doc(hidden)]
 pub mod member;
@@ -71,6 +72,7 @@ mod remote;
 mod scheduler;
 mod sending;
 mod team;
+mod tells;
 mod trust;
 mod worker;
 

@@ -5,7 +5,7 @@ pub use durable::hosting::{Access, Instance, Protection, Settings};
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::program::HostConfig;
+    use crate::launcher::HostConfig;
 
     #[test]
     fn host_of_a_run_rejects_the_settings_of_a_deployment() {

@@ -7,6 +7,7 @@
 mod backlog;
 pub(crate) mod capture;
 mod crashes;
+mod flushing;
 pub(crate) mod forwarding;
 pub(crate) mod terminal;
 #[cfg(test)]

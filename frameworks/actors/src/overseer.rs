@@ -3,7 +3,9 @@
 
 mod actions;
 mod children;
+mod ending;
 mod moves;
+mod pauses;
 mod reporting;
 mod stalled_teams;
 mod waiting;
@@ -24,13 +26,13 @@ use types::{Offer, TaskRequest};
 use crate::builds::{BuildCheck, Verdict};
 use crate::error::SpawnError;
 use crate::fleet::{End, Fleet, HostNumber, Output, Shortage};
+use crate::launcher::Launcher;
 use crate::losses::LossNotifier;
-use crate::program::Launcher;
 use crate::protocol::{Excuse, Find, Hosting, Join, Leave, Location, Overseeing, Report};
 use crate::scheduler::Scheduler;
+use crate::tells::Ledger;
 use waiting::Waiting;
 
-pub(crate) use reporting::flush_output;
 pub(crate) use waiting::{Addresses, Found, Spawn, Spawned, tell};
 
 /// Interval at which the fleet checks for due actions.
@@ -61,6 +63,10 @@ pub(crate) struct Overseer {
     waiting: Waiting,
     moves: moves::Moves,
     losses: LossNotifier,
+    tells: Ledger,
+    pauses: pauses::Pauses,
+    /// True once the run ends its hosts.
+    is_closed: bool,
     /// The shortages last reported.
     told: Vec<Shortage>,
     ready: Option<oneshot::Sender<Local<Overseer>>>,
@@ -90,6 +96,9 @@ impl Overseer {
             waiting: Waiting::default(),
             moves: moves::Moves::default(),
             losses: LossNotifier::default(),
+            tells: Ledger::default(),
+            pauses: pauses::Pauses::default(),
+            is_closed: false,
             told: Vec::new(),
             ready: Some(ready),
         }
@@ -122,6 +131,7 @@ impl Overseer {
     }
 
     fn tick(&mut self, ctx: &mut Context<Self>) {
+        self.pauses.observe(self.now(), self.fleet.certainty());
         for member in self.waiting.abandoned() {
             self.stop(member, ctx);
         }
@@ -142,6 +152,12 @@ impl Overseer {
 
     /// Handles the end of a host's task, which ends all of its actors.
     pub(crate) fn host_ended(&mut self, host: HostNumber, why: &str, ctx: &mut Context<Self>) {
+        let why = &match self.pauses.observe(self.now(), self.fleet.certainty()) {
+            Some(pause) => {
+                format!("this program was paused for {pause:.0?}, longer than `Program::silence`")
+            }
+            None => why.to_owned(),
+        };
         self.step(ctx, |fleet, now| ((), fleet.lost(host, why, now)));
         self.report_late_reason(host, why);
         self.lives.remove(&host);

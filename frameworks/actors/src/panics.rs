@@ -50,6 +50,7 @@ impl Panic {
 impl fmt::Display for Panic {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Panic { actor, text, location } = self;
+        let actor = if actor.is_empty() { "a thread" } else { actor };
         match location {
             Some(location) => write!(f, "{actor} panicked at {location}: {text}"),
             None => write!(f, "{actor} panicked: {text}"),
@@ -84,7 +85,7 @@ pub(crate) fn record_places() {
                 text: shortened(info.payload_as_str().unwrap_or_default()),
                 location: info.location().map(ToString::to_string),
             };
-            if !panic.actor.is_empty() && terminal::is_behind() {
+            if !terminal::is_main() && terminal::is_behind() {
                 terminal::notify(&panic.to_string());
             } else {
                 previous(info);

@@ -12,6 +12,7 @@ use crate::fleet::{ActorNumber, ActorView, End, HostNumber, ProgramView};
 use crate::output::Batch;
 use crate::overseer::{Addresses, Spawn};
 use crate::panics::Panic;
+use crate::tells::Progress;
 
 /// Id of the process that answers operators, on the scheduler's node.
 pub const ACTORS: &str = "actors";
@@ -54,6 +55,8 @@ protocol! {
         message Excuse { upid: Upid };
         /// Delivers output of a host for the terminal.
         message Print { host: HostNumber, batch: Batch } -> ();
+        /// Delivers a notice for the terminal, which a flood of output does not drop.
+        message Notice { text: String } -> ();
         /// Starts children of an actor, and returns their addresses once they are running.
         message SpawnChildren { spawn: Spawn } -> Result<Addresses, SpawnError>;
         /// Stops an actor permanently.
@@ -74,6 +77,10 @@ protocol! {
         message Leave {} -> ();
         /// Returns when the overseer has received the output that was written so far.
         message FlushOutput {} -> ();
+        /// Returns the state of the calls that the actors of the host have told.
+        message GetTells {} -> Progress;
+        /// Stops waiting for these calls, and returns the last notices about them.
+        message AbandonTells {} -> Vec<String>;
         /// Returns the last panic of the actor with this id, and its age.
         message LastPanic { actor: String } -> Option<(Panic, Duration)>;
         /// Returns the metrics of the host, and its `/processes` with this query, as JSON. `None`: the query is

@@ -41,7 +41,8 @@ impl Default for Needs {
 impl<A: Spawnable> Remote<A> {
     /// Describes an actor whose type implements [`Spawnable`] without `#[spawn]`.
     pub fn new(args: A::Args) -> Remote<A> {
-        Remote { args: encode(args), needs: Needs::default(), of: PhantomData }
+        let args = within_limit(values::encode(&args, values::Purpose::Stored));
+        Remote { args, needs: Needs::default(), of: PhantomData }
     }
 
     /// Sets the number of CPUs, in steps of 0.001 (default: 0.1).
@@ -113,8 +114,12 @@ fn mib(bytes: u64) -> u64 {
     bytes.div_ceil(1 << 20)
 }
 
+/// Encodes the arguments of [`Cluster::spawn`](crate::Cluster::spawn), which hosts of earlier releases can read.
 pub(crate) fn encode<T: serde::Serialize>(args: T) -> Result<ByteBuf, SpawnError> {
-    let bytes = rmp_serde::to_vec_named(&args);
+    within_limit(rmp_serde::to_vec_named(&args))
+}
+
+fn within_limit(bytes: Result<Vec<u8>, impl ToString>) -> Result<ByteBuf, SpawnError> {
     let bytes = bytes.map_err(|error| SpawnError::BadArgs(error.to_string()))?;
     if bytes.len() > ARGS_MAX {
         let why = format!("they have {} bytes, and the limit is {ARGS_MAX}", bytes.len());

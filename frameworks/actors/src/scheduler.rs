@@ -135,6 +135,13 @@ impl Framework for Scheduler {
         }
     }
 
+    fn on_interrupted(&mut self, interrupt: sdk::Interrupt, calls: &mut Calls) {
+        if let Some(overseer) = &self.overseer {
+            overseer.run(|overseer, _| overseer.close());
+        }
+        if calls.is_resumable() { calls.leave() } else { calls.stop_with(interrupt.exit_code()) }
+    }
+
     fn on_failed(&mut self, failed: FailedTask, _: &mut Calls) {
         let tail = failed.stderr.as_deref().unwrap_or_default().trim();
         let why = match tail.lines().next_back() {

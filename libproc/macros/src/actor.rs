@@ -19,6 +19,12 @@ pub(crate) fn expand(options: TokenStream, mut block: ItemImpl) -> TokenStream {
     let functions = block::read(&mut block, &["Context", "AsyncContext", "Routes"]);
     let mut messages = Messages::new(quote!(libproc), options.protocol.is_some());
     let spawn = spawn::expand(&functions, &block, &mut messages, &mut errors);
+    let codec = match (spawn.is_empty(), &options.protocol) {
+        (true, _) => quote!(libproc::__private::codec),
+        (false, None) => quote!(__actors::codec),
+        // Exported messages are declared outside the scope of that import.
+        (false, Some(_)) => quote!(::actors::__private::codec),
+    };
     let (hooks, mut methods): (Vec<_>, Vec<_>) = functions.into_iter().partition(is_hook);
     methods.retain(|method| method.receiver != Receiver::None || method.step.is_some());
     methods.iter_mut().for_each(|method| check(method, &block));
@@ -41,8 +47,7 @@ pub(crate) fn expand(options: TokenStream, mut block: ItemImpl) -> TokenStream {
     let (quiet, errors) = (messages::quiet(), errors.iter().map(Error::to_compile_error));
     let docs = format!("The messages of a `{name}`. Its address is a `Pid<{protocol}>`.");
     let declaration = quote! { #[doc = #docs] #quiet pub enum #protocol {} };
-    let (exported, hidden) =
-        messages.finish(&protocol, &declaration, &quote!(libproc::__private::codec));
+    let (exported, hidden) = messages.finish(&protocol, &declaration, &codec);
     let docs = format!("Sends messages to a `{name}`. Returned by `Node::at`.");
     quote! {
         #block

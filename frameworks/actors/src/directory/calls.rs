@@ -5,18 +5,34 @@ use std::time::Duration;
 use durable::Failure;
 use libproc::__private::{Sends, Target};
 use libproc::text::Chain;
-use libproc::{Accepts, AskError, Methods, Pid, Wire};
+use libproc::{Accepts, AskError, Methods, Pid, Upid, Wire};
 use tokio::time::timeout;
 
-use super::{Boxed, Directory};
+use super::{Boxed, Directory, Source};
 use crate::error::SpawnError;
 use crate::team::Team;
+use crate::tells::Receipts as _;
 
 impl Directory {
     /// Returns the methods of an actor, wherever it runs. Awaiting a call is like [`ask`](crate::Cluster::ask): it
-    /// waits for a restart, and is repeated if the actor is lost. [`tell`](libproc::Call::tell) does neither.
+    /// waits for a restart, and is repeated if the actor is lost. [`tell`](libproc::Call::tell) does neither: the
+    /// terminal reports a told call that was not completed.
     pub fn at<'a, P: Methods>(&'a self, pid: &'a Pid<P>) -> P::Client<'a, Directory> {
         P::client(Target::new(self, std::slice::from_ref(pid)))
+    }
+
+    /// Passes the receipt of a told call to the process that awaits it.
+    fn track(&self, to: &Upid, method: &'static str, receipt: Boxed<Result<(), AskError>>) {
+        let to = to.clone();
+        match &self.source {
+            Source::Program(overseer) => {
+                overseer.run(move |it, ctx| it.track(to, method, receipt, ctx))
+            }
+            Source::Host(host) => host.run(move |it, ctx| it.track(to, method, receipt, ctx)),
+            Source::Missing => {
+                tracing::warn!(%to, method, "a told call may be lost: this node has no running program")
+            }
+        }
     }
 }
 
@@ -36,8 +52,7 @@ impl Sends for Directory {
     }
 
     fn tell<P: Accepts<M> + 'static, M: Wire + Clone>(&self, to: &[Pid<P>], message: M) {
-        warn_if_too_large(&message);
-        self.node.tell(&to[0], message);
+        self.track(to[0].upid(), M::NAME, Box::pin(self.node.deliver(&to[0], message)));
     }
 
     fn ask<P: Accepts<M> + 'static, M: Wire + Clone>(
@@ -69,8 +84,9 @@ impl<Q: 'static> Sends for Team<Q> {
     }
 
     fn tell<P: Accepts<M> + 'static, M: Wire + Clone>(&self, to: &[Pid<P>], message: M) {
-        warn_if_too_large(&message);
-        self.directory.node.tell_many(to, &message);
+        for (pid, receipt) in to.iter().zip(self.directory.node.deliver_many(to, &message)) {
+            self.directory.track(pid.upid(), M::NAME, Box::pin(receipt));
+        }
     }
 
     fn ask<P: Accepts<M> + 'static, M: Wire + Clone>(
@@ -93,14 +109,6 @@ impl<Q: 'static> Sends for Team<Q> {
         Box::pin(async move {
             timeout(within, asked).await.unwrap_or(Err(SpawnError::Answer(AskError::Timeout)))
         })
-    }
-}
-
-/// Reports a message that cannot cross the network, because `tell` returns no error.
-fn warn_if_too_large<M: Wire>(message: &M) {
-    if !libproc::fits_in_a_message(message, 0) {
-        let name = M::NAME;
-        tracing::warn!("{name} exceeds 16 MiB, and cannot reach another host: send smaller parts");
     }
 }
 

@@ -15,6 +15,7 @@ use crate::overseer::Spawn;
 use crate::protocol::id_of;
 use crate::remote::Remote;
 use crate::team::Team;
+use crate::tells::Receipts as _;
 
 impl Directory {
     pub(crate) fn owned_by(self, parent: Option<Parent>, kinds: Option<Arc<Kinds>>) -> Directory {
@@ -55,7 +56,8 @@ impl Directory {
         })
     }
 
-    /// Stops an actor permanently, and then its children. Messages in its queue are dropped.
+    /// Stops an actor permanently, and then its children. It first has up to ten seconds for the calls that the
+    /// caller has sent with [`.tell()`](libproc::Call::tell). Other messages in its queue are dropped.
     ///
     /// # Panics
     /// If the node given to [`Cluster::of`](crate::Cluster::of) does not belong to a program.
@@ -63,8 +65,10 @@ impl Directory {
     pub fn stop<P>(&self, pid: &Pid<P>) {
         let upid = pid.upid().clone();
         match &self.source {
-            Source::Program(overseer) => overseer.run(move |it, ctx| it.stop_at(&upid, ctx)),
-            Source::Host(host) => host.run(move |host, ctx| host.stop_at(upid, ctx)),
+            Source::Program(overseer) => {
+                overseer.run(move |it, ctx| it.stop_after_tells(upid, ctx))
+            }
+            Source::Host(host) => host.run(move |host, ctx| host.stop_after_tells(upid, ctx)),
             // A spawned actor loses its host only when it is about to end.
             Source::Missing => assert!(self.parent.is_some(), "{}", SpawnError::NoProgram),
         }

@@ -337,8 +337,11 @@ impl Fleet {
         self.done()
     }
 
-    pub(crate) fn has_actors(&self) -> bool {
-        !self.actors.is_empty()
+    /// Returns the kind and number of each actor that has not ended.
+    pub(crate) fn remaining(&self) -> impl Iterator<Item = (&str, ActorNumber)> {
+        self.actors
+            .iter()
+            .filter_map(|(number, actor)| Some((self.classes.get(&actor.class)?.kind(), *number)))
     }
 
     pub(super) fn begin_stop(&mut self, number: ActorNumber, now: Duration) -> bool {

@@ -1,11 +1,12 @@
-//! Passes the requests of this host's actors, to spawn and stop others, to the program.
+//! Passes the requests of this host's actors, to spawn others, to the program.
 
 use libproc::prelude::*;
 
 use super::{Host, TELL_AGAIN};
 use crate::error::SpawnError;
 use crate::overseer::{Spawn, Spawned};
-use crate::protocol::{Overseeing, SpawnChildren, StopActor};
+use crate::protocol::{Overseeing, SpawnChildren};
+use crate::tells::Receipts as _;
 
 impl Host {
     /// Sends the addresses of new actors to `spawned`, once they are running.
@@ -21,19 +22,14 @@ impl Host {
             };
             // A parent that has stopped waiting does not get the addresses, and so cannot stop its children.
             if let Err(Ok(addresses)) = spawned.send(answer) {
-                addresses.upids(&kind).for_each(|upid| host.stop_at(upid, ctx));
+                addresses.upids(&kind).for_each(|upid| host.stop_now(upid, ctx));
             }
         });
     }
 
-    /// Stops an actor on any host.
-    pub(crate) fn stop_at(&self, upid: Upid, ctx: &mut Context<Self>) {
-        self.request(StopActor { upid }, ctx, |_, _, _| {});
-    }
-
     /// Sends a request that the program handles at most once. It is repeated only if it was not accepted: a lost
     /// connection ends this host, and with it the children of its actors.
-    fn request<M: Wire + Clone, F>(&self, message: M, ctx: &mut Context<Self>, then: F)
+    pub(super) fn request<M: Wire + Clone, F>(&self, message: M, ctx: &mut Context<Self>, then: F)
     where
         Overseeing: Accepts<M>,
         F: FnOnce(&mut Host, Result<M::Result, AskError>, &mut Context<Self>) + Send + 'static,

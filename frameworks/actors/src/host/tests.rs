@@ -64,6 +64,11 @@ impl Handler<crate::protocol::Print> for Accepting {
     fn handle(&mut self, _: crate::protocol::Print, _: &mut Context<Self>) {}
 }
 
+impl Handler<crate::protocol::Notice> for Accepting {
+    type Result = ();
+    fn handle(&mut self, _: crate::protocol::Notice, _: &mut Context<Self>) {}
+}
+
 impl Handler<Excuse> for Accepting {
     type Result = ();
     fn handle(&mut self, _: Excuse, _: &mut Context<Self>) {}

@@ -11,7 +11,7 @@ use nix::poll::{PollFd, PollFlags, poll};
 use nix::unistd::{dup2_stderr, dup2_stdout};
 use parking_lot::Mutex;
 
-use super::{crashes, forwarding, turns};
+use super::{crashes, flushing, forwarding, turns};
 use crate::panics::is_repetition;
 
 /// Bytes of one read, which is the capacity of a pipe. Longer lines are split.
@@ -86,6 +86,7 @@ pub(crate) fn start() -> io::Result<()> {
     dup2_stdout(&ends.0)?;
     dup2_stderr(&ends.1)?;
     default_log::redirect(log);
+    flushing::start()?;
     crashes::delay_exits()
 }
 

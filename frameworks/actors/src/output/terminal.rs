@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use std::io::{self, Write as _};
 use std::time::Duration;
 
+use libproc::Denied;
 use parking_lot::{Condvar, Mutex};
 
 use super::backlog::{Backlog, Batch, Chunk};
@@ -31,6 +32,8 @@ struct Queue {
     /// Separate from `lines`, so that a flood of output neither drops nor delays them.
     notices: Backlog,
     is_printing: bool,
+    /// True from a wait that has timed out until the queue is empty.
+    is_behind: bool,
 }
 
 impl Queue {
@@ -48,11 +51,12 @@ static QUEUE: Mutex<Queue> = Mutex::new(Queue {
     lines: Backlog::new(LINES_MAX),
     notices: Backlog::new(NOTICES_MAX),
     is_printing: false,
+    is_behind: false,
 });
 static CHANGED: Condvar = Condvar::new();
 
 thread_local! {
-    /// True on the thread of `main`, which writes its log itself, in order with its other output.
+    /// True on the thread of `main`, whose log should stay in order with its other output.
     static IS_MAIN: Cell<bool> = const { Cell::new(false) };
 }
 
@@ -93,9 +97,17 @@ pub(crate) fn is_open() -> bool {
     QUEUE.lock().run.is_some()
 }
 
-/// Returns true if the terminal does not take the queued lines within [`BEHIND`].
+/// Waits up to [`BEHIND`] for the queued lines, unless the terminal is already behind. Returns true if some remain.
 pub(crate) fn is_behind() -> bool {
-    CHANGED.wait_while_for(&mut QUEUE.lock(), |queue| queue.is_busy(), BEHIND).timed_out()
+    let mut queue = QUEUE.lock();
+    CHANGED.wait_while_for(&mut queue, |queue| queue.is_busy() && !queue.is_behind, BEHIND);
+    queue.is_behind = queue.is_busy();
+    queue.is_behind
+}
+
+/// Returns true on the thread of `main`.
+pub(crate) fn is_main() -> bool {
+    IS_MAIN.get()
 }
 
 /// Blocks until the queued lines are printed. A slow terminal only gets the last ones.
@@ -109,17 +121,20 @@ pub(crate) fn flush(is_interrupted: bool) {
     CHANGED.wait_while_for(&mut queue, is_busy, last);
 }
 
-/// Receives the default log of this process. The threads that serve hosts must not wait for the terminal.
+/// Receives the default log of this process. No thread waits for a slow terminal.
 fn log(text: &[u8]) {
     if is_repetition(text) {
         return;
     }
-    if IS_MAIN.get() {
-        return write(text);
-    }
     let (actor, text) = (turns::current(), String::from_utf8_lossy(text));
+    if text.contains(&Denied::SecretWanted.to_string()) {
+        return; // the run fails with advice that also suits members
+    }
     QUEUE.lock().lines.push(&actor.unwrap_or_default(), &text);
     CHANGED.notify_all();
+    if is_main() {
+        is_behind();
+    }
 }
 
 fn write(text: &[u8]) {
@@ -130,6 +145,7 @@ fn print_forever() {
     loop {
         let mut queue = QUEUE.lock();
         queue.is_printing = false;
+        queue.is_behind &= !queue.is_empty();
         CHANGED.notify_all();
         CHANGED.wait_while(&mut queue, |queue| queue.is_empty());
         queue.is_printing = true;

@@ -91,3 +91,19 @@ fn later_subscriber_replaces_the_default_log() {
     let expected = "actors::output::tests: before\n WARN after\nDEBUG round: detail\n";
     assert!(is_ok && text.ends_with(expected), "{text}");
 }
+
+#[test]
+fn blocked_terminal_does_not_block_the_log_of_main() {
+    let (is_ok, text) = in_child("blocked_terminal_does_not_block_the_log_of_main", || {
+        let blocked = std::io::stderr().lock();
+        let main = std::thread::spawn(|| {
+            default_log::install();
+            terminal::open("run").unwrap();
+            (0..100).for_each(|_| tracing::warn!("queued"));
+        });
+        main.join().unwrap();
+        drop(blocked);
+        terminal::flush(false);
+    });
+    assert!(is_ok && text.matches("queued").count() == 100, "{text}");
+}

@@ -13,7 +13,7 @@ use libproc::__private::{observe_pinned_turns, slot_of};
 use libproc::Upid;
 use parking_lot::Mutex;
 
-use super::capture;
+use super::{capture, flushing};
 
 /// Stands for the slot of a process between turns.
 const IDLE: u32 = u32::MAX;
@@ -61,6 +61,7 @@ fn with_own<R>(work: impl FnOnce(&Thread) -> R) -> R {
 /// Ends the current turn, and begins that of the process in `slot`.
 fn switch_to(slot: Option<u32>) {
     if BEGAN.take().is_some_and(|began| began.elapsed() >= WRITE) {
+        flushing::flush();
         capture::collect();
     }
     with_own(|own| own.current.store(slot.unwrap_or(IDLE), Ordering::Release));

@@ -21,7 +21,7 @@ const REFUSE: std::time::Duration = std::time::Duration::from_secs(1);
 impl Overseer {
     pub(super) fn execute(&mut self, outputs: Vec<Output>, ctx: &mut Context<Self>) {
         self.publish_moves(&outputs, ctx);
-        super::reporting::report_losses(&outputs);
+        self.report_losses(&outputs);
         for output in outputs {
             match output {
                 Output::Launch { offer, hosts } => self.launch(offer, hosts, ctx),

@@ -6,15 +6,7 @@ use tokio::sync::oneshot;
 use super::{Addresses, Overseer};
 use crate::error::SpawnError;
 use crate::protocol::{SpawnChildren, StopActor};
-
-impl Overseer {
-    /// Stops the actor with this current or former address.
-    pub(crate) fn stop_at(&mut self, upid: &Upid, ctx: &mut Context<Self>) {
-        if let Some(actor) = self.actor_at(upid) {
-            self.stop(actor, ctx);
-        }
-    }
-}
+use crate::tells::Receipts as _;
 
 impl Handler<SpawnChildren> for Overseer {
     type Result = Later<Result<Addresses, SpawnError>>;
@@ -31,6 +23,6 @@ impl Handler<SpawnChildren> for Overseer {
 impl Handler<StopActor> for Overseer {
     type Result = ();
     fn handle(&mut self, StopActor { upid }: StopActor, ctx: &mut Context<Self>) {
-        self.stop_at(&upid, ctx);
+        self.stop_now(upid, ctx);
     }
 }

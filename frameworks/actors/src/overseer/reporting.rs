@@ -1,33 +1,40 @@
 //! Passes the output of hosts and the losses of actors to the terminal.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use futures_util::future::join_all;
 use libproc::prelude::*;
 
 use super::Overseer;
-use crate::fleet::{HostNumber, Loss, Output};
+use crate::fleet::{ActorNumber, HostNumber, Loss, Output};
 use crate::output::terminal;
-use crate::protocol::{FlushOutput, Hosting, Print, id_of};
+use crate::protocol::{Hosting, Notice, Print, id_of};
 use crate::scheduler::task_of;
 
-/// Maximum time for which a run that ends waits for the last output of its hosts.
-const FLUSH: Duration = Duration::from_secs(3);
 /// Maximum number of actors that one notice names.
 const NAMED_MAX: usize = 12;
 
 impl Overseer {
+    /// Prints a notice about a loss, unless the end of the run has caused it.
+    fn report(&self, text: &str) {
+        if !self.is_closed {
+            terminal::notify(text);
+        }
+    }
+
+    pub(super) fn report_losses(&self, outputs: &[Output]) {
+        notices(outputs).iter().for_each(|notice| self.report(notice));
+    }
+
     pub(super) fn report_silence(&self, host: HostNumber) {
         if let Some(machine) = self.fleet.hostname_if_used(host) {
-            terminal::notify(&format!("lost contact with {} on {machine}", task_of(host)));
+            self.report(&format!("lost contact with {} on {machine}", task_of(host)));
         }
     }
 
     /// Prints why a host has ended, if the loss of its actors was reported without that reason.
     pub(super) fn report_late_reason(&mut self, host: HostNumber, why: &str) {
         if let Some(machine) = self.unexplained.remove(&host) {
-            terminal::notify(&format!("{} on {machine} was lost: {why}", task_of(host)));
+            self.report(&format!("{} on {machine} was lost: {why}", task_of(host)));
         }
     }
 
@@ -45,23 +52,21 @@ impl Handler<Print> for Overseer {
     }
 }
 
-/// Returns when the output that hosts have written so far is queued for the terminal.
-pub(crate) async fn flush_output(node: &Node, overseer: &Local<Overseer>) {
-    let hosts = overseer.with(|overseer, _| overseer.connected_hosts()).await.unwrap_or_default();
-    let answers =
-        join_all(hosts.iter().map(|(_, pid)| node.ask_within(pid, FlushOutput {}, FLUSH))).await;
-    for ((host, _), answer) in hosts.iter().zip(answers) {
-        if answer == Err(AskError::Timeout) {
-            let task = task_of(*host);
-            terminal::notify(&format!(
-                "{task} has not sent its last output in time: see `tepui logs`"
-            ));
-        }
+impl Handler<Notice> for Overseer {
+    type Result = ();
+    fn handle(&mut self, Notice { text }: Notice, _: &mut Context<Self>) {
+        terminal::notify(&text);
     }
 }
 
-pub(super) fn report_losses(outputs: &[Output]) {
-    notices(outputs).iter().for_each(|notice| terminal::notify(notice));
+/// Lists the ids of the first actors, and counts the others.
+pub(super) fn names<'a>(mut actors: impl Iterator<Item = (&'a str, ActorNumber)>) -> String {
+    let named = actors.by_ref().take(NAMED_MAX).map(|(kind, number)| id_of(kind, number));
+    let named = named.collect::<Vec<_>>().join(", ");
+    match actors.count() {
+        0 => named,
+        more => format!("{named} and {more} more"),
+    }
 }
 
 /// Describes lost actors. Those with the same reason, such as the loss of their host, share a notice.
@@ -73,11 +78,7 @@ fn notices(outputs: &[Output]) -> Vec<String> {
         }
     }
     let notice = |((why, is_final), losses): ((&str, bool), Vec<&Loss>)| {
-        let named = losses.iter().take(NAMED_MAX).map(|loss| id_of(&loss.kind, loss.actor));
-        let mut actors = named.collect::<Vec<_>>().join(", ");
-        if losses.len() > NAMED_MAX {
-            actors += &format!(" and {} more", losses.len() - NAMED_MAX);
-        }
+        let actors = names(losses.iter().map(|loss| (loss.kind.as_str(), loss.actor)));
         match is_final {
             true => format!("not restarting {actors} after too many failures, state lost: {why}"),
             false => format!("restarting {actors}, state lost: {why}"),

@@ -246,10 +246,6 @@ impl Overseer {
         self.step(ctx, |fleet, now| fleet.stop(number, now));
     }
 
-    pub(crate) fn stop_all(&mut self, ctx: &mut Context<Self>) {
-        self.step(ctx, |fleet, now| ((), fleet.stop_all(now)));
-    }
-
     /// Changes the minimum number of hosts.
     pub(crate) fn scale(&mut self, least: u32, ctx: &mut Context<Self>) {
         self.step(ctx, |fleet, now| ((), fleet.scale(least, now)));

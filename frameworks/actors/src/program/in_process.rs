@@ -27,6 +27,11 @@ impl Program {
         main: impl AsyncFnOnce(Cluster) -> Result,
     ) -> Result {
         let Program { app, mut kinds, limits, .. } = self;
+        let main = async move |cluster: Cluster| {
+            let result = main(cluster.clone()).await;
+            cluster.finish(true).await;
+            result
+        };
         let workers = std::thread::available_parallelism().map_or(1, usize::from);
         let builder = Node::builder().workers(1 + workers).reserve_worker();
         let notice = format!(

@@ -2,6 +2,9 @@
 
 #![allow(unreachable_pub, reason = "as a user writes it")]
 
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicU32, Ordering};
+
 use crate::app::*;
 use crate::{Limits, Result as MainResult};
 
@@ -39,6 +42,43 @@ impl Counter {
     }
 }
 
+/// Plain MessagePack changes or rejects these values.
+type Awkward = (Option<Option<u8>>, u128, Peer);
+
+#[derive(Debug, Clone, PartialEq, serde::Serialize, serde::Deserialize)]
+#[serde(tag = "type")]
+pub enum Peer {
+    At { ip: IpAddr },
+}
+
+fn awkward() -> Awkward {
+    (Some(None), u128::MAX, Peer::At { ip: [10, 0, 0, 1].into() })
+}
+
+static HOPS: AtomicU32 = AtomicU32::new(0);
+
+struct Relay(Awkward);
+
+#[actor(protocol = Relaying)]
+impl Relay {
+    #[spawn]
+    fn new(value: Awkward) -> Self {
+        Relay(value)
+    }
+
+    fn swap(&mut self, value: Awkward) -> Awkward {
+        std::mem::replace(&mut self.0, value)
+    }
+
+    async fn hop(&mut self, cx: &AsyncContext<Self>, mut route: Vec<Pid<Relaying>>) {
+        tokio::time::sleep(2 * crate::tells::CHECK).await;
+        HOPS.fetch_add(1, Ordering::SeqCst);
+        if let Some(next) = route.pop() {
+            cx.cluster().at(&next).hop(route).tell();
+        }
+    }
+}
+
 fn counter(start: u32) -> Remote<Counter> {
     Counter::remote(start.to_string())
 }
@@ -47,7 +87,7 @@ fn run(app: App, main: impl AsyncFnOnce(Cluster) -> MainResult) {
     let mut limits = Limits::default();
     limits.retries.most = 1;
     let arguments = ["--store=memory:", "--listen=127.0.0.1:0", "own"].map(Into::into).to_vec();
-    let program = app.actor::<Counter>().limits(limits);
+    let program = app.actor::<Counter>().actor::<Relay>().limits(limits);
     libproc::run_main(Box::pin(program.run_in_process(arguments, main))).unwrap();
 }
 
@@ -90,6 +130,34 @@ fn actor_reaches_its_child_and_the_entities_of_main() {
         cluster.client().get::<Ledger>("all").record(1).await?;
         let parent = cluster.spawn_actor(counter(8)).await?;
         assert_eq!(cluster.at(&parent).save().await??, 5);
+        Ok(())
+    });
+}
+
+#[test]
+fn stop_and_end_of_main_wait_for_told_calls() {
+    run(App::new("test"), async |cluster| {
+        let team = cluster.spawn_team(vec![Relay::remote(awkward()); 2]).await?;
+        for _ in 0..3 {
+            team.all().hop(vec![team.pids()[1].clone(); 2]).tell();
+        }
+        cluster.stop(&team.pids()[0]);
+        Ok(())
+    });
+    assert_eq!(HOPS.load(Ordering::SeqCst), 18);
+}
+
+#[test]
+fn arguments_replies_and_initial_state_arrive_unchanged() {
+    use libproc::Wire as _;
+    let (message, mut reply) = (Swap { value: awkward() }, Vec::new());
+    let mut request = Vec::new();
+    assert!(message.to_wire(&mut request) && Swap::answer_to_wire(&awkward(), &mut reply));
+    assert_eq!(Swap::from_wire(&request).unwrap(), message);
+    assert_eq!(Swap::answer_from_wire(&reply).unwrap(), awkward());
+    run(App::new("test"), async |cluster| {
+        let relay = cluster.spawn_actor(Relay::remote(awkward())).await?;
+        assert_eq!(cluster.at(&relay).swap(awkward()).await?, awkward());
         Ok(())
     });
 }

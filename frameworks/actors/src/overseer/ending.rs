@@ -1,0 +1,121 @@
+//! Ends a run, with or without a cluster: waits for told calls and for `fn stopped`, and reports what it cuts off.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use libproc::prelude::*;
+use tokio::time::{sleep, timeout};
+
+use super::Overseer;
+use super::reporting::names;
+use crate::cluster::Cluster;
+use crate::fleet::HostNumber;
+use crate::output::terminal;
+use crate::protocol::{AbandonTells, FlushOutput, GetTells, Hosting};
+use crate::scheduler::task_of;
+use crate::tells::{CHECK, GRACE, Ledger, Receipts};
+
+/// Maximum time for which a run that ends waits for an answer of a host.
+const ANSWER: Duration = Duration::from_secs(3);
+/// Maximum time for the receipts that are in transit when the actors have stopped.
+const LAST_RECEIPTS: Duration = Duration::from_secs(1);
+
+impl Receipts for Overseer {
+    fn ledger(&mut self) -> &mut Ledger {
+        &mut self.tells
+    }
+
+    fn notify(&self, text: String, _: &mut Context<Self>) {
+        terminal::notify(&text);
+    }
+
+    fn stop_now(&mut self, upid: Upid, ctx: &mut Context<Self>) {
+        if let Some(actor) = self.actor_at(&upid) {
+            self.stop(actor, ctx);
+        }
+    }
+}
+
+impl Overseer {
+    /// Reports the open calls of this node. Hosts are expected to end from now on.
+    pub(crate) fn close(&mut self) {
+        self.is_closed = true;
+        self.tells.abandon().iter().for_each(|text| terminal::notify(text));
+    }
+}
+
+impl Cluster {
+    /// Completes the work that `main` has left. Without `stops_actors`, they end with their hosts.
+    pub(crate) async fn finish(&self, stops_actors: bool) {
+        if timeout(GRACE, self.settle_tells()).await.is_err() {
+            terminal::notify(&format!(
+                "told calls are still open {GRACE:?} after the end of `main`: await calls that take longer"
+            ));
+        }
+        if stops_actors {
+            self.stop_actors().await;
+            let _ = timeout(LAST_RECEIPTS, self.settle_tells()).await; // the rest is reported below
+        }
+        let (notices, flushed) =
+            tokio::join!(self.ask_hosts(AbandonTells {}), self.ask_hosts(FlushOutput {}));
+        for text in notices.into_iter().flat_map(|(_, texts)| texts.unwrap_or_default()) {
+            terminal::notify(&text);
+        }
+        for (host, _) in flushed.iter().filter(|(_, answer)| *answer == Err(AskError::Timeout)) {
+            let task = task_of(*host);
+            terminal::notify(&format!(
+                "{task} has not sent its last output in time: see `tepui logs`"
+            ));
+        }
+        let _ = self.overseer.with(|it, _| it.close()).await; // only fails if `main` has shut down the node
+    }
+
+    /// Returns when no node has an open call. A call can cause another on a node that has already answered, so two
+    /// rounds must count the same calls.
+    async fn settle_tells(&self) {
+        let mut earlier = 0;
+        loop {
+            let mut all = Vec::from_iter(self.overseer.with(|it, _| it.tells.progress()).await);
+            all.extend(self.ask_hosts(GetTells {}).await.into_iter().filter_map(|(_, it)| it.ok()));
+            let sent: u64 = all.iter().map(|it| it.sent).sum();
+            if sent == earlier && all.iter().all(|it| it.is_settled) {
+                return;
+            }
+            earlier = sent;
+            sleep(CHECK).await;
+        }
+    }
+
+    /// Stops all actors, and names those that have not ended after [`GRACE`].
+    async fn stop_actors(&self) {
+        self.overseer.run(|it, ctx| it.step(ctx, |fleet, now| ((), fleet.stop_all(now))));
+        let ended = async {
+            while self.overseer.with(|it, _| it.fleet.remaining().next().is_some()).await
+                == Ok(true)
+            {
+                sleep(CHECK).await;
+            }
+        };
+        if timeout(GRACE, ended).await.is_err()
+            && let Ok(actors) = self.overseer.with(|it, _| names(it.fleet.remaining())).await
+            && !actors.is_empty()
+        {
+            terminal::notify(&format!(
+                "{actors} did not stop within {GRACE:?}, so `fn stopped` may not complete: await slow work in `main`"
+            ));
+        }
+    }
+
+    async fn ask_hosts<M: Wire + Clone>(
+        &self,
+        message: M,
+    ) -> Vec<(HostNumber, Result<M::Result, AskError>)>
+    where
+        Hosting: Accepts<M>,
+    {
+        let hosts = self.overseer.with(|it, _| it.connected_hosts()).await.unwrap_or_default();
+        let asks = hosts.iter().map(|(_, pid)| self.node.ask_within(pid, message.clone(), ANSWER));
+        let answers = join_all(asks).await;
+        hosts.into_iter().map(|(host, _)| host).zip(answers).collect()
+    }
+}

@@ -1,0 +1,127 @@
+//! Counts the told calls of a node that are unconfirmed or have failed. Pure.
+
+use std::collections::BTreeMap;
+
+use libproc::AskError;
+use serde::{Deserialize, Serialize};
+
+/// Summary of a [`Ledger`].
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct Progress {
+    /// Number of calls that were ever told.
+    pub(crate) sent: u64,
+    /// True if all of them have an outcome.
+    pub(crate) is_settled: bool,
+}
+
+#[derive(Default)]
+pub(crate) struct Ledger {
+    sent: u64,
+    /// The methods of the calls without an outcome, by actor and number.
+    open: BTreeMap<String, BTreeMap<u64, &'static str>>,
+    /// Numbers of failures that have not been reported, by method.
+    failed: BTreeMap<Cause, BTreeMap<&'static str, u64>>,
+}
+
+/// Failures with the same cause share a notice.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Cause {
+    actor: String,
+    why: String,
+    /// False if only the receipt may be missing.
+    is_certain: bool,
+}
+
+impl Ledger {
+    /// Records a call, and returns its number.
+    pub(super) fn open(&mut self, actor: &str, method: &'static str) -> u64 {
+        self.open.entry(actor.to_owned()).or_default().insert(self.sent, method);
+        self.sent += 1;
+        self.sent - 1
+    }
+
+    /// Records the outcome of a call. Returns true for the first failure since the last notices.
+    pub(super) fn close(
+        &mut self,
+        actor: &str,
+        number: u64,
+        outcome: Result<(), AskError>,
+    ) -> bool {
+        let Some(calls) = self.open.get_mut(actor) else { return false };
+        let method = calls.remove(&number);
+        if calls.is_empty() {
+            self.open.remove(actor);
+        }
+        let (Some(method), Err(error)) = (method, outcome) else { return false };
+        let why = match &error {
+            AskError::Lost | AskError::NoProcess => "it had stopped or failed".to_owned(),
+            AskError::Panicked => "it panicked".to_owned(),
+            AskError::Busy => "its queue was full; await some calls to slow down".to_owned(),
+            other => other.to_string(),
+        };
+        let is_first = self.failed.is_empty();
+        self.count(actor, method, why, error != AskError::Unreachable);
+        is_first
+    }
+
+    fn count(&mut self, actor: &str, method: &'static str, why: String, is_certain: bool) {
+        let cause = Cause { actor: actor.to_owned(), why, is_certain };
+        *self.failed.entry(cause).or_default().entry(method).or_default() += 1;
+    }
+
+    /// Returns true if a call to this actor with a lower number has no outcome.
+    pub(super) fn is_open_before(&self, actor: &str, number: u64) -> bool {
+        self.open.get(actor).is_some_and(|calls| calls.range(..number).next().is_some())
+    }
+
+    pub(crate) fn progress(&self) -> Progress {
+        Progress { sent: self.sent, is_settled: self.open.is_empty() }
+    }
+
+    /// Describes the failures since the last call.
+    pub(super) fn take_notices(&mut self) -> Vec<String> {
+        let mut notices = Vec::new();
+        for (Cause { actor, why, is_certain }, methods) in std::mem::take(&mut self.failed) {
+            let verb = if is_certain { "did not complete" } else { "may not have completed" };
+            let count: u64 = methods.values().sum();
+            let calls = if count == 1 { "call" } else { "calls" };
+            let methods = Vec::from_iter(methods.into_keys()).join(", ");
+            notices.push(format!("{actor} {verb} {count} told {calls} ({methods}): {why}"));
+        }
+        notices
+    }
+
+    /// Counts the calls without an outcome as failures, and returns the last notices of a run.
+    pub(crate) fn abandon(&mut self) -> Vec<String> {
+        for (actor, calls) in std::mem::take(&mut self.open) {
+            for method in calls.into_values() {
+                self.count(&actor, method, "the run has ended".to_owned(), false);
+            }
+        }
+        self.take_notices()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_call_is_confirmed_or_reported_once() {
+        let mut ledger = Ledger::default();
+        let [done, lost, refused, late] =
+            ["Add", "Add", "Save", "Add"].map(|method| ledger.open("a", method));
+        assert!(!ledger.close("a", done, Ok(())));
+        assert!(ledger.close("a", lost, Err(AskError::Lost)));
+        assert!(ledger.is_open_before("a", late) && !ledger.is_open_before("b", late));
+        assert!(!ledger.close("a", refused, Err(AskError::NoProcess)));
+        assert!(!ledger.is_open_before("a", late) && !ledger.progress().is_settled);
+        let expected = [
+            "a did not complete 2 told calls (Add, Save): it had stopped or failed",
+            "a may not have completed 1 told call (Add): the run has ended",
+        ];
+        assert_eq!(ledger.abandon(), expected);
+        assert!(!ledger.close("a", late, Err(AskError::Lost)));
+        assert!(ledger.abandon().is_empty() && ledger.progress().is_settled);
+    }
+}
