@@ -8,6 +8,15 @@ use libproc::text::Chain;
 /// Result of a framework: its exit code, or an error.
 pub type Result<T = ExitCode> = std::result::Result<T, Error>;
 
+/// Returns the advice for a user without credentials, who usually has a token and not the secret.
+fn token_advice(reason: libproc::Denied) -> &'static str {
+    if reason == libproc::Denied::SecretWanted {
+        " (TEPUI_SECRET_FILE), or with your access token (TEPUI_TOKEN_FILE)"
+    } else {
+        ""
+    }
+}
+
 /// Exit code of a framework.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ExitCode(pub u8);
@@ -74,7 +83,7 @@ pub enum Error {
         master: String,
     },
     /// Master and framework do not accept each other's credentials.
-    #[error("no connection to the master at {master}: {reason}")]
+    #[error("no connection to the master at {master}: {reason}{}", token_advice(*reason))]
     Denied {
         /// Address of the master.
         master: String,

@@ -5,7 +5,7 @@ use std::process::exit;
 use std::time::Duration;
 
 use api::runs::RELAY_LABEL;
-use libproc::{Denied, Node};
+use libproc::Node;
 use sdk::Options;
 use tokio::sync::oneshot;
 use types::Role;
@@ -44,7 +44,7 @@ impl Program {
         let mut scheduling = Box::pin(scheduling);
         let (beside, scheduler) = tokio::select! {
             biased;
-            ended = &mut scheduling => return ended.map(drop).map_err(with_advice),
+            ended = &mut scheduling => return ended.map(drop).map_err(Error::from),
             met = meeting => met?,
         };
         let work = async {
@@ -71,7 +71,7 @@ impl Program {
                     terminal::flush(true);
                     exit(code.0.into()) // it was interrupted: exit with the same code
                 }
-                Err(error) => Err(with_advice(error)),
+                Err(error) => Err(error.into()),
             },
             result = work => result,
         };
@@ -173,16 +173,5 @@ impl Program {
             return Err(error);
         }
         Ok((node, trust))
-    }
-}
-
-/// Converts an error of the scheduler. A user without credentials usually needs a token, and not the secret.
-fn with_advice(error: sdk::Error) -> Error {
-    match error {
-        sdk::Error::Denied { master, reason: Denied::SecretWanted } => Error::new(format!(
-            "the master at {master} requires credentials: set TEPUI_TOKEN_FILE to the file with your access token, \
-             or as an operator, TEPUI_SECRET_FILE"
-        )),
-        other => other.into(),
     }
 }
