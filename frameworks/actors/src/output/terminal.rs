@@ -5,7 +5,6 @@ use std::fmt::Write as _;
 use std::io::{self, Write as _};
 use std::time::Duration;
 
-use libproc::Denied;
 use parking_lot::{Condvar, Mutex};
 
 use super::backlog::{Backlog, Batch, Chunk};
@@ -127,9 +126,6 @@ fn log(text: &[u8]) {
         return;
     }
     let (actor, text) = (turns::current(), String::from_utf8_lossy(text));
-    if text.contains(&Denied::SecretWanted.to_string()) {
-        return; // the run fails with advice that also suits members
-    }
     QUEUE.lock().lines.push(&actor.unwrap_or_default(), &text);
     CHANGED.notify_all();
     if is_main() {
