@@ -30,6 +30,8 @@ pub(crate) enum Wanted {
         end: Vec<u8>,
         most: i64,
         with_values: bool,
+        /// Size of the values in bytes at which the range ends early. `None`: no limit.
+        bytes: Option<usize>,
     },
 }
 
@@ -42,7 +44,16 @@ impl Wanted {
             end: [prefix.as_bytes(), &[LAST_BYTE]].concat(),
             most: i64::try_from(most).unwrap_or(i64::MAX),
             with_values,
+            bytes: None,
         }
+    }
+
+    /// Ends a range with the value that brings it to this size in bytes.
+    pub(crate) fn within(mut self, limit: usize) -> Wanted {
+        if let Wanted::Range { bytes, .. } = &mut self {
+            *bytes = Some(limit);
+        }
+        self
     }
 }
 
@@ -67,6 +78,25 @@ pub(crate) fn entry_of(row: &Row, first: usize) -> Result<Entry, StorageError> {
         }),
         Err(_) => Err(StorageError::Damaged(name)),
     }
+}
+
+/// Adds the limits of [`Wanted::within`] to a query of `read_batch`. The server does not load the omitted values.
+fn bounded(sql: String, reads: &[Read]) -> String {
+    let condition = |(read, number): (&Read, usize)| match read.wanted {
+        Wanted::Range { bytes, .. } => {
+            Some(format!("(request <> {number} OR earlier < {})", bytes?))
+        }
+        Wanted::One(_) => None,
+    };
+    let conditions: Vec<String> = reads.iter().zip(1..).filter_map(condition).collect();
+    if conditions.is_empty() {
+        return sql;
+    }
+    format!(
+        "SELECT * FROM (SELECT *, sum(octet_length(found_value)) OVER (PARTITION BY request ORDER BY found_name \
+         ROWS UNBOUNDED PRECEDING) - octet_length(found_value) AS earlier FROM ({sql}) batch) sized WHERE {}",
+        conditions.join(" AND ")
+    )
 }
 
 impl Lane {
@@ -115,7 +145,7 @@ impl Lane {
         for read in reads {
             match &read.wanted {
                 Wanted::One(name) => names.push(name.as_bytes()),
-                Wanted::Range { first, end, most, with_values } => {
+                Wanted::Range { first, end, most, with_values, .. } => {
                     firsts.push(first.as_slice());
                     ends.push(end.as_slice());
                     limits.push(*most);
@@ -124,6 +154,7 @@ impl Lane {
             }
         }
         let sql = format!("SELECT * FROM {}.read_batch($1, $2, $3, $4, $5)", self.database.schema);
+        let sql = bounded(sql, reads);
         let parameters = [
             (&names as _, Type::BYTEA_ARRAY),
             (&firsts as _, Type::BYTEA_ARRAY),

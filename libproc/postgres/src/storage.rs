@@ -18,6 +18,8 @@ use crate::reading::{LAST_BYTE, Read, Wanted, entry_of, not_read};
 
 /// Size in bytes from which a commit has another lane, so that it does not delay small ones.
 const LARGE: usize = 256 << 10;
+/// Size of the values in bytes at which a bounded page ends.
+const PAGE_BYTES: usize = 4 << 20;
 /// Maximum size of a commit in bytes. PostgreSQL accepts messages and arrays of up to 1 GB.
 const COMMIT_MAX: usize = 512 << 20;
 /// Timeouts of a statement: of the usual ones, of urgent ones, and of those that are large or read many rows.
@@ -145,6 +147,21 @@ impl Storage for PostgresStorage {
         self.read(Wanted::after(prefix, after, most, true))
             .map(move |read| Ok(Page::new(read?, most)))
             .boxed()
+    }
+
+    fn bounded_page<'a>(
+        &'a self,
+        prefix: &'a str,
+        after: &'a str,
+        most: usize,
+    ) -> BoxFuture<'a, Result<Page, StorageError>> {
+        let read = self.read(Wanted::after(prefix, after, most, true).within(PAGE_BYTES));
+        Box::pin(async move {
+            let entries = read.await?;
+            let bytes: usize = entries.iter().map(|entry| entry.value.len()).sum();
+            let most = if bytes >= PAGE_BYTES { entries.len() } else { most };
+            Ok(Page::new(entries, most))
+        })
     }
 
     fn entries_of(&self, prefix: &str) -> BoxFuture<'_, Result<Vec<Entry>, StorageError>> {

@@ -19,6 +19,9 @@ pub struct Page {
 }
 
 impl Page {
+    /// Number of entries that [`Storage::bounded_page`] may return whatever their size.
+    pub const FEW: usize = 32;
+
     /// Creates a page from the first `most` entries of a range.
     #[must_use]
     pub fn new(entries: Vec<Entry>, most: usize) -> Page {

@@ -113,6 +113,17 @@ pub trait Storage: Send + Sync + 'static {
         Box::pin(Page::by_names(self, prefix, after, most))
     }
 
+    /// Like [`page`](Storage::page), for values of unknown size. A page with more than [`Page::FEW`] entries ends after
+    /// a few megabytes, so only [`Page::next`] shows whether it is the last. By default, no page has more entries.
+    fn bounded_page<'a>(
+        &'a self,
+        prefix: &'a str,
+        after: &'a str,
+        most: usize,
+    ) -> BoxFuture<'a, Result<Page, StorageError>> {
+        self.page(prefix, after, most.min(Page::FEW))
+    }
+
     /// Returns the number and the size of the entries whose names start with `prefix`. For the empty prefix, a large
     /// storage may return estimates. By default, reads the entries page by page.
     fn extent<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Result<Extent, StorageError>> {
@@ -290,6 +301,15 @@ impl<S: Storage + ?Sized> Storage for Arc<S> {
         most: usize,
     ) -> BoxFuture<'a, Result<Page, StorageError>> {
         (**self).page(prefix, after, most)
+    }
+
+    fn bounded_page<'a>(
+        &'a self,
+        prefix: &'a str,
+        after: &'a str,
+        most: usize,
+    ) -> BoxFuture<'a, Result<Page, StorageError>> {
+        (**self).bounded_page(prefix, after, most)
     }
 
     fn extent<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Result<Extent, StorageError>> {

@@ -35,6 +35,8 @@ fn ranges_are_in_the_order_of_bytes() {
                     "{case}"
                 );
                 let page = storage.page(prefix, after, most).await.unwrap();
+                let bounded = storage.bounded_page(prefix, after, most).await.unwrap();
+                assert_eq!(bounded, page, "{case}");
                 assert!(page.entries.iter().map(|entry| &entry.name).eq(&expected), "{case}");
                 assert_eq!(
                     page.next.as_deref(),
@@ -50,6 +52,20 @@ fn ranges_are_in_the_order_of_bytes() {
                 );
             }
         }
+    });
+}
+
+#[test]
+fn bounded_pages_of_large_values_end_early_and_omit_nothing() {
+    each(1, async |clients| {
+        let (storage, kind) = (&clients.handles[0], clients.name);
+        for number in 0..34 {
+            let entry = Entry { value: vec![7; 128 << 10].into(), ..entry(&number.to_string(), 0) };
+            assert!(storage.commit(vec![Change::Set { entry, expected: None }]).await.unwrap());
+        }
+        let first = storage.bounded_page("", "", 1000).await.unwrap();
+        let rest = storage.bounded_page("", &first.next.expect(kind), 1000).await.unwrap();
+        assert_eq!((first.entries.len(), rest.entries.len(), rest.next), (32, 2, None), "{kind}");
     });
 }
 

@@ -34,6 +34,8 @@ const LARGE: usize = 8 << 20;
 const BATCHED_MAX: usize = 64 << 10;
 /// Maximum size of the other commits in flight, in bytes. Batches and renewals of the lease wait behind these at most.
 const IN_FLIGHT_MAX: usize = 3 << 20;
+/// Maximum number of entries in a bounded page. Small records then fit into the response to a batch.
+const PAGE_MAX: usize = 2048;
 /// Time for which requests are retried.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// Pause between attempts when no replica leads the log.
@@ -230,6 +232,27 @@ impl Storage for Remote {
                 Some(entries) => Ok(Page::new(entries, most)),
                 None => Box::pin(Page::by_names(self, prefix, after, most)).await,
             }
+        }
+        .boxed()
+    }
+
+    /// Replicas skip a request whose response would be large, so this asks for fewer and fewer entries.
+    fn bounded_page<'a>(
+        &'a self,
+        prefix: &'a str,
+        after: &'a str,
+        most: usize,
+    ) -> BoxFuture<'a, Result<Page, StorageError>> {
+        async move {
+            let mut most = most.min(PAGE_MAX);
+            while most > Page::FEW {
+                let request = Request::Page(prefix.to_owned(), after.to_owned(), most as u32);
+                match self.read(request).await {
+                    Some(entries) => return Ok(Page::new(entries, most)),
+                    None => most = Page::FEW.max(most / 4),
+                }
+            }
+            self.page(prefix, after, most).await
         }
         .boxed()
     }
