@@ -8,7 +8,7 @@ use std::net::Ipv4Addr;
 use std::process::{Child, Command, Stdio};
 use std::time::Instant;
 
-use durable::entities::Store;
+use durable::entities::{Kinds, Store};
 use durable::hosting::{Credentials, Peers, client_of};
 use durable::libproc::{Node, env};
 use durable::prelude::*;
@@ -161,7 +161,7 @@ impl Bench<'_> {
         drop(first); // releases the entity
         self.fill(0, FEW)?;
         let hosts = [self.start_host()?, self.start_host()?, self.start_host()?];
-        let (_node, client) = self.client().await?;
+        let (node, client) = self.client().await?;
         let few = self.costs(&client, FEW).await?;
         self.fill(FEW, many)?;
         self.sql("CHECKPOINT").unwrap_or_else(|_| {
@@ -173,6 +173,10 @@ impl Bench<'_> {
         for ((label, few), many) in labels.iter().zip(few).zip(with_many) {
             println!("{label}\t{}\t{}", summary(few, 2), summary(many, 2));
         }
+        let (mut kinds, began) = (Kinds::new(), Instant::now());
+        kinds.add::<WithEvents>();
+        Store::with(&node, self.storage.clone()).check(&kinds).await?;
+        println!("check of a new version\t\t{}", began.elapsed().as_millis());
 
         let mut rates = [const { Vec::new() }; 4];
         for round in 0..ROUNDS {

@@ -29,6 +29,7 @@ mod step;
 #[cfg(feature = "test")]
 mod testing;
 mod tokens;
+mod version_check;
 mod witness;
 
 pub use app::App;

@@ -11,7 +11,7 @@ use std::pin::pin;
 use std::process::exit;
 use std::time::Duration;
 
-use entities::{AdminError, CheckError, Level, Store};
+use entities::{AdminError, Level, Store};
 use libproc::prelude::*;
 use tokio::time::{sleep, timeout};
 
@@ -25,12 +25,11 @@ use crate::log;
 use crate::member::{Instance, Settings, variable};
 use crate::peers::{Credentials, Peers};
 use crate::tokens::Tokens;
+pub(crate) use crate::version_check::Check;
 use crate::witness::{Hosted, Witness, hosted, witness_id};
 
 /// Interval at which a starting host reports that it waits for the store.
 const REPORT: Duration = Duration::from_secs(10);
-/// Pause before the store is read again.
-const AGAIN: Duration = Duration::from_millis(100);
 /// Maximum time for the last messages of a host whose entities and HTTP requests have ended.
 const DRAIN: Duration = Duration::from_secs(2);
 /// Time for which a host without masters still serves after SIGTERM, while load balancers learn that it stops.
@@ -94,34 +93,6 @@ fn check_program(name: &str, settings: &Settings, kinds: &EntityKinds) -> Result
         )));
     }
     kinds.check_names()
-}
-
-/// How a host checks that its version can run the stored entities.
-pub(crate) enum Check {
-    Skipped,
-    /// The program runs without a cluster.
-    Alone,
-    /// The hosts of the deployment with this name share the work. `None`: the name is unknown.
-    Deployed(Option<String>),
-    /// The hosts whose executables have this digest share the work.
-    Build(String),
-}
-
-impl Check {
-    /// Returns the text of an error, with the next step for this way of running.
-    fn advised(&self, error: &CheckError, name: &str) -> String {
-        let is_post = matches!(error, CheckError::UnreadablePost { .. });
-        match self {
-            Check::Alone if is_post => format!("{error}. The option --waiting lists them"),
-            Check::Alone if !matches!(error, CheckError::Storage(_)) => {
-                format!(
-                    "{error}. To begin without data, choose another file with --store=file:PATH"
-                )
-            }
-            _ if is_post => format!("{error}. `tepui actors show {name} --waiting` lists them"),
-            _ => error.to_string(),
-        }
-    }
 }
 
 pub(crate) struct Resident {
@@ -259,6 +230,7 @@ impl Resident {
     async fn start(&mut self, workers: usize) -> Result {
         let Served { name, node, store, kinds, witnesses, tokens, is_deployed, is_cut_off, .. } =
             &mut self.served;
+        self.check.identify(store, kinds);
         // Other errors are retried below.
         if let Err(error @ AdminError::LaterLevel { .. }) = store.read_level().await {
             return Err(error.into());
@@ -273,30 +245,7 @@ impl Resident {
         let waiting = |why: &dyn std::fmt::Display| {
             tracing::warn!("waiting for the store of {name}: {why}");
         };
-        let prepare = async || {
-            tokens.refresh(store).await?;
-            match &self.check {
-                Check::Skipped => Ok(()),
-                Check::Deployed(Some(deployment)) => store.check_once(&checked, deployment).await,
-                Check::Build(digest) => store.check_build(&checked, digest).await,
-                Check::Deployed(None) | Check::Alone => store.check(&checked).await,
-            }
-        };
-        let mut report = tokio::time::Instant::now() + REPORT;
-        while let Err(error) = prepare().await {
-            let error = match (error, &self.check) {
-                (
-                    CheckError::Storage(error),
-                    Check::Skipped | Check::Deployed(_) | Check::Build(_),
-                ) => error,
-                (error, check) => return Err(Error::new(check.advised(&error, name))),
-            };
-            if report <= tokio::time::Instant::now() {
-                waiting(&error);
-                report += REPORT;
-            }
-            sleep(AGAIN).await;
-        }
+        self.check.run(name, store, kinds, tokens).await?;
         kinds.host(store)?;
         while timeout(REPORT, store.ready()).await.is_err() {
             waiting(&"this host has no lease");

@@ -155,7 +155,7 @@ pub(crate) struct Judge {
     pub(crate) earlier: Accepted,
     /// The further changes that this check has accepted.
     pub(crate) added: Accepted,
-    is_version_raised: bool,
+    pub(crate) is_version_raised: bool,
     /// True if only releases up to 0.1.6 have served the kind, and possibly with the same types.
     may_be_rebuild: bool,
     /// True if, in addition, their types are known to have had the same names.

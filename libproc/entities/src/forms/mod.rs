@@ -1,5 +1,6 @@
 //! The stored forms: the names of variables, their bytes, and which versions can read them. Performs no I/O.
 
+pub(crate) mod checks;
 pub(crate) mod defaults;
 pub(crate) mod fingerprint;
 pub(crate) mod json;

@@ -176,6 +176,11 @@ impl Record {
         self.length() == 0 && self.timers.is_empty()
     }
 
+    /// Returns true if its events or timers follow the [recorded default](crate::forms::defaults).
+    pub(crate) fn begins_with_default(&self) -> bool {
+        self.before == 0 && (self.length() > 0 || !self.actions.is_empty())
+    }
+
     /// Returns the time of the next timer.
     pub(crate) fn next_due_ms(&self) -> Option<u64> {
         self.timers.values().min().copied()

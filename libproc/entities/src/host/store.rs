@@ -201,7 +201,9 @@ impl Store {
     /// # Errors
     /// [`StorageError`] if the leases of earlier processes cannot be removed.
     pub async fn exclusive(node: &Node, storage: impl Storage) -> Result<Store, StorageError> {
-        while let Some(name) = storage.names_after(lease::LEASES, "", 1).await?.pop() {
+        let mut names = storage.names_after(lease::LEASES, "", usize::MAX).await?;
+        names.retain(|name| name != leases::LIST); // its stamp must outlast a restart
+        for name in names {
             let found = storage.get(&name).await?;
             let removal = found.map(|entry| Change::Expunge { name, expected: entry.version });
             storage.commit(removal.into_iter().collect()).await?;
@@ -432,6 +434,12 @@ impl Store {
 
     pub(crate) fn entity_store(&self) -> &Arc<EntityStore> {
         &self.entity_store
+    }
+
+    /// Returns the name of this node's lease, without acquiring one.
+    pub(crate) fn lease_id(&self) -> Option<String> {
+        let lease = self.local.lock().lease.as_ref()?.0.borrow().clone()?;
+        Some(lease.id.clone())
     }
 
     /// Returns the lease of this node. Starts renewing it on the first call.

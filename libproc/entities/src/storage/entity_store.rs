@@ -32,6 +32,10 @@ pub(crate) struct EntityStore {
     pub(crate) first_level: SharedLevel,
     /// See [`Store::set_certificate`](crate::Store::set_certificate).
     pub(crate) certificate: OnceLock<String>,
+    /// See [`Store::set_build`](crate::Store::set_build). `None`: it was not called.
+    pub(crate) build: Mutex<Option<u64>>,
+    /// The last lease for which [`EntityStore::note_serving`] has succeeded.
+    pub(crate) noted_lease: tokio::sync::Mutex<String>,
     pub(crate) residents: Arc<Residents>,
     pub(crate) sightings: Mutex<Sightings>,
     /// Known locations of entities, by kind.
@@ -61,6 +65,8 @@ impl EntityStore {
             needed_level: SharedLevel::default(),
             first_level: SharedLevel::default(),
             certificate: OnceLock::new(),
+            build: Mutex::default(),
+            noted_lease: tokio::sync::Mutex::default(),
             residents: Arc::default(),
             storage,
             sightings: Mutex::default(),

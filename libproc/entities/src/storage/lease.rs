@@ -96,6 +96,9 @@ pub(crate) struct LeaseContent {
     /// See [`Store::set_certificate`](crate::Store::set_certificate). `None`: the owner has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) certificate: Option<String>,
+    /// See [`Store::set_build`](crate::Store::set_build). `None`: the owner has not identified its build.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) build: Option<u64>,
 }
 
 impl LeaseContent {
@@ -134,6 +137,7 @@ pub(crate) async fn keep(
             length_ms,
             level: Some(entity_store.level().number()),
             certificate: entity_store.certificate.get().cloned(),
+            build: *entity_store.build.lock(),
         })
     };
     while !tell.is_closed() {

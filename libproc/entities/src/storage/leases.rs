@@ -68,12 +68,11 @@ async fn check(
         if is_listed && !ended.iter().any(|lease| list.contains_key(lease)) {
             break;
         }
-        let version;
-        (list, version) = read(entity_store).await?;
+        let revision;
+        (list, revision) = read(entity_store).await?;
         list.retain(|lease, _| !ended.contains(lease));
         list.extend(own.map(|own| (own.id.clone(), address)));
-        let change = set(LIST, Version::fresh(), encode(&list), version);
-        if entity_store.storage.commit(vec![change]).await? {
+        if write(entity_store, &list, revision).await? {
             break;
         }
     }
@@ -128,12 +127,47 @@ pub(crate) async fn renewing(
     Ok(addresses.into_iter().collect())
 }
 
-async fn read(entity_store: &EntityStore) -> Result<(List, Option<Version>), StorageError> {
+/// The version and the [stamp] of a list that was read.
+#[derive(Clone, Copy, Default)]
+struct Revision {
+    /// `None`: the variable does not exist.
+    version: Option<Version>,
+    /// `None`: the list has none.
+    stamp: Option<u64>,
+}
+
+async fn read(entity_store: &EntityStore) -> Result<(List, Revision), StorageError> {
     let Some(entry) = entity_store.storage.get(LIST).await? else {
-        return Ok((List::new(), None));
+        return Ok((List::new(), Revision::default()));
     };
-    let list = decode(&entry.value).map_err(|_| StorageError::Damaged(LIST.to_owned()))?;
-    Ok((list, Some(entry.version)))
+    let mut value = &entry.value[..];
+    let list =
+        rmp_serde::from_read(&mut value).map_err(|_| StorageError::Damaged(LIST.to_owned()))?;
+    Ok((list, Revision { version: Some(entry.version), stamp: decode(value).ok() }))
+}
+
+/// Returns false if the list has changed since it was read.
+async fn write(
+    entity_store: &EntityStore,
+    list: &List,
+    revision: Revision,
+) -> Result<bool, StorageError> {
+    let mut value = encode(list);
+    value.extend(revision.stamp.iter().flat_map(encode));
+    entity_store.storage.commit(vec![set(LIST, Version::fresh(), value, revision.version)]).await
+}
+
+/// Returns a random number that changes whenever a host of a release up to 0.1.6 starts. It follows the list in its
+/// variable, so such a host drops it when it adds its lease.
+pub(crate) async fn stamp(entity_store: &EntityStore) -> Result<u64, StorageError> {
+    loop {
+        let (list, revision) = read(entity_store).await?;
+        if let Some(stamp) = revision.stamp {
+            return Ok(stamp);
+        }
+        let stamp = Some(libproc::env::random() as u64);
+        write(entity_store, &list, Revision { stamp, ..revision }).await?;
+    }
 }
 
 /// Returns the leases that the host at `address` watches.

@@ -1,6 +1,7 @@
 //! Reads and commits the stored forms on any [`Storage`](state::Storage), under a lease.
 
 pub(crate) mod builds;
+pub(crate) mod checked_builds;
 pub(crate) mod commit;
 pub(crate) mod entity_store;
 pub(crate) mod erasing;

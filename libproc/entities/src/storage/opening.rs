@@ -61,6 +61,7 @@ impl EntityStore {
         lease: &Lease,
         readable: &Readable,
     ) -> Result<Opening, StorageError> {
+        self.note_serving(&lease.id).await?;
         let (mut record, version, is_taken_over, is_new) = loop {
             let found = self.storage.get(&names.record).await?;
             let was = found.as_ref().map(|entry| entry.version);
@@ -188,7 +189,7 @@ impl EntityStore {
         names: &Names,
         record: &Record,
     ) -> Result<Option<Bytes>, StorageError> {
-        if record.before > 0 || record.length() == 0 && record.actions.is_empty() {
+        if !record.begins_with_default() {
             return Ok(None);
         }
         let (kind, _) = crate::forms::post::entity_of(&names.record);

@@ -1,16 +1,18 @@
 //! The check of a new version against everything that is stored.
 
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use entities::{CheckError, Entity, Kinds, Store, entity};
-use futures_util::future::{FutureExt as _, join_all, ready};
+use entities::{CheckError, Entity, Kinds, Level, Store, entity};
+use futures_util::future::{BoxFuture, FutureExt as _, join_all, ready};
 use libproc::sim;
 use libproc::{AskError, Node};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use serde::{Deserialize, Serialize};
-use state::{Change, Entry, MemoryStorage, Storage, StorageError};
+use state::{Change, Entry, MemoryStorage, Page, Storage, StorageError, Version};
 use test_rig::assert_contains;
 
 use crate::hosts::{SECOND, simulation};
@@ -110,7 +112,7 @@ fn accepted_version_reads_everything_stored_before_its_check() {
     let is_refused = |seed, skips_last_page| {
         with_store(seed, async move |node, store| {
             let mut chance = StdRng::seed_from_u64(seed);
-            let count = 1024 + chance.random_range(1..256);
+            let count = 256 + chance.random_range(1..31);
             let customers = store.host::<first::Customer>().unwrap();
             let visit =
                 async |key| customers.ask(&format!("{key:04}"), first::Visit { times: 1 }).await;
@@ -129,7 +131,7 @@ fn accepted_version_reads_everything_stored_before_its_check() {
             let read = store.check_progress("before").await.unwrap().unwrap().read;
             assert_eq!(read == count, !skips_last_page);
 
-            let last = format!("{:04}", chance.random_range(1024..count));
+            let last = format!("{:04}", chance.random_range(256..count));
             customers.ask(&last, first::Mail {}).await.unwrap();
             check("before").await.expect("later hosts of a deployment do not check again");
             matches!(check("after").await, Err(CheckError::LostValue { key, .. }) if key == last)
@@ -138,6 +140,129 @@ fn accepted_version_reads_everything_stored_before_its_check() {
     for seed in sim::seeds(1) {
         assert!(is_refused(seed, false) && !is_refused(seed, true));
     }
+}
+
+/// A storage with long pages, like a database. Counts the reads of records, snapshots and archives.
+#[derive(Clone, Default)]
+struct Counting {
+    storage: MemoryStorage,
+    reads: Arc<AtomicU32>,
+}
+
+impl Counting {
+    fn count(&self, name: &str) {
+        if ["entities/", "snapshots/", "archives/"].iter().any(|prefix| name.starts_with(prefix)) {
+            self.reads.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    /// Checks a build with the type `A`, and returns the number of reads. `None`: it is refused.
+    async fn check<A: Entity>(&self, node: &Node, digest: &str) -> Option<u32> {
+        let checked = Store::with(node, self.clone()).check_build(&kinds::<A>(), digest).await;
+        let reads = self.reads.swap(0, Ordering::Relaxed);
+        checked.is_ok().then_some(reads)
+    }
+
+    /// Starts the only host, without a check, and changes an entity.
+    async fn serve(&self, node: &Node, digest: &str) -> Store {
+        let store =
+            Store::exclusive(node, self.storage.clone()).await.unwrap().starting_at(Level::Two);
+        store.set_build(&kinds::<first::Customer>(), digest);
+        let customers = store.host::<first::Customer>().unwrap();
+        customers.ask("ada", first::Visit { times: 100 }).await.unwrap();
+        customers.ask("ada", first::Mail {}).await.unwrap();
+        store
+    }
+}
+
+impl Storage for Counting {
+    fn get(&self, name: &str) -> Outcome<Option<Entry>> {
+        self.count(name);
+        self.storage.get(name)
+    }
+    fn names(&self) -> Outcome<Vec<String>> {
+        self.storage.names()
+    }
+    fn bounded_page<'a>(
+        &'a self,
+        prefix: &'a str,
+        after: &'a str,
+        most: usize,
+    ) -> BoxFuture<'a, Result<Page, StorageError>> {
+        self.count(prefix);
+        self.storage.page(prefix, after, most)
+    }
+    fn commit(&self, changes: Vec<Change>) -> Outcome<bool> {
+        self.storage.commit(changes)
+    }
+}
+
+#[test]
+fn check_needs_three_reads_for_each_page_of_entities() {
+    with_store(0, async |node, _| {
+        let counting = Counting::default();
+        counting.serve(&node, "a").await.close().await;
+        let mut entries = counting.storage.entries().await.unwrap();
+        entries.retain(|entry| entry.name.ends_with("/ada"));
+        for entry in entries {
+            let copy = |number| Change::Set {
+                entry: Entry { name: format!("{}{number}", entry.name), ..entry.clone() },
+                expected: None,
+            };
+            assert!(counting.commit((0..5000).map(copy).collect()).await.unwrap());
+        }
+        assert_eq!(counting.check::<first::Customer>(&node, "a").await, Some(6));
+    });
+}
+
+#[test]
+fn check_is_repeated_only_after_another_build_has_served() {
+    with_store(0, async |node, _| {
+        let counting = Counting::default();
+        let is_read = async || counting.check::<first::Customer>(&node, "a").await.unwrap() > 0;
+        counting.serve(&node, "a").await.close().await;
+        assert!(is_read().await);
+        let own = counting.serve(&node, "a").await;
+        assert_eq!(counting.check::<renamed_event::Customer>(&node, "a").await, None);
+        assert!(counting.check::<first::Customer>(&node, "b").await.is_some());
+        own.close().await;
+        assert!(!is_read().await, "other builds were only checked");
+
+        let other = counting.serve(&node, "forced").await;
+        assert!(is_read().await, "another build serves");
+        other.clone().close().await;
+        assert!(is_read().await, "it has served during the last check");
+        assert!(!is_read().await);
+
+        // A host of 0.1.6 decodes the list of leases, and writes it again.
+        let list = counting.get("leases/list").await.unwrap().unwrap();
+        let leases: BTreeMap<String, SocketAddr> = rmp_serde::from_slice(&list.value).unwrap();
+        let (expected, value) = (Some(list.version), rmp_serde::to_vec(&leases).unwrap().into());
+        let entry = Entry { version: Version::fresh(), value, ..list };
+        assert!(counting.commit(vec![Change::Set { entry, expected }]).await.unwrap());
+        assert!(is_read().await, "an earlier release has served");
+
+        other.raise_level().await.unwrap();
+        assert_eq!([is_read().await, is_read().await], [true, false]);
+        let (restored, snapshot) = (Counting::default(), other.snapshot().await.unwrap());
+        Store::with(&node, restored.storage.clone()).restore(&snapshot).await.unwrap();
+        assert_eq!(restored.check::<first::Customer>(&node, "a").await, Some(3));
+    });
+}
+
+#[test]
+fn raised_build_may_drop_what_the_lower_version_has_stored_during_the_upgrade() {
+    with_store(0, async |node, _| {
+        let (counting, kinds) = (Counting::default(), kinds::<raised::Customer>());
+        let store = Store::with(&node, counting.clone());
+        store.check_build(&kinds, "raised").await.unwrap();
+        store.ready().await;
+        store.note_served(&kinds).await;
+        store.close().await;
+        counting.serve(&node, "lower").await.close().await;
+        assert_eq!(counting.check::<raised::Customer>(&node, "later").await, None);
+        assert_eq!(counting.check::<raised::Customer>(&node, "raised").await, Some(3));
+    });
 }
 
 #[test]

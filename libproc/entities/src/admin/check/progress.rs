@@ -1,48 +1,135 @@
-//! Lets the hosts of a deployment share one check, and continue it after a restart.
+//! Logs the progress of a check, and stores it for other hosts and for the next attempt.
 
-use std::collections::BTreeMap;
+use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
 use state::StorageError;
+use tokio::time::Instant;
 
-use crate::forms::lost_values::Accepted;
+use crate::forms::checks::{CheckProgress, Deployments};
 use crate::storage::builds::PROGRESS;
 use crate::storage::entity_store::EntityStore;
 
-/// Progress of the check of one deployment. Returned by [`Store::check_progress`](crate::Store::check_progress).
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct CheckProgress {
-    /// Number of entities and posts that were read.
-    pub read: u64,
-    /// True if everything was read, and fits the program.
-    pub is_complete: bool,
-    /// Name of the last variable that was read.
-    pub(super) after: String,
-    /// The further changes that were accepted so far, by kind.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(super) added: BTreeMap<String, Accepted>,
+/// Interval at which the progress is stored. Shorter checks log nothing.
+const STORED: Duration = Duration::from_secs(1);
+/// Interval at which the progress is logged.
+const LOGGED: Duration = Duration::from_secs(5);
+
+/// The hosts that share a check.
+#[derive(Clone, Copy)]
+pub(super) enum Sharing<'a> {
+    Alone,
+    Deployment(&'a str),
+    /// The hosts of a build. A copy of the progress is stored for `deployment`, where commands read it.
+    Build {
+        check_id: u64,
+        deployment: Option<&'a str>,
+    },
 }
 
-/// The content of [`PROGRESS`], by deployment. The latest one is last.
-pub(super) type Deployments = Vec<(String, CheckProgress)>;
+pub(super) struct Tracker<'a> {
+    store: &'a EntityStore,
+    sharing: Sharing<'a>,
+    pub(super) progress: CheckProgress,
+    stored: Instant,
+    /// `None`: nothing was logged yet.
+    logged: Option<Instant>,
+}
+
+impl<'a> Tracker<'a> {
+    pub(super) fn new(store: &'a EntityStore, sharing: Sharing<'a>) -> Tracker<'a> {
+        let progress = CheckProgress::default();
+        Tracker { store, sharing, progress, stored: Instant::now(), logged: None }
+    }
+
+    /// Logs and stores the progress if that is due.
+    pub(super) async fn report(&mut self) -> Result<(), StorageError> {
+        if self.stored.elapsed() < STORED {
+            return Ok(());
+        }
+        if self.logged.is_none_or(|logged| logged.elapsed() >= LOGGED) {
+            let read = self.progress.read;
+            // The default log omits information from this crate.
+            tracing::info!(target: "check", "checked {read} stored entities and posts so far");
+            self.logged = Some(Instant::now());
+        }
+        self.share().await
+    }
+
+    pub(super) async fn complete(&mut self) -> Result<(), StorageError> {
+        if self.logged.is_some() {
+            let read = self.progress.read;
+            tracing::info!(target: "check", "this version can run all {read} stored entities and posts");
+        }
+        self.progress.is_complete = true;
+        self.share().await
+    }
+
+    /// Stores the progress, or takes over that of another host which is ahead.
+    pub(super) async fn share(&mut self) -> Result<(), StorageError> {
+        let (store, own) = (self.store, &mut self.progress);
+        match self.sharing {
+            Sharing::Alone => {}
+            Sharing::Deployment(name) => store.share_with_deployment(name, own).await?,
+            Sharing::Build { check_id, deployment } => {
+                store.share_with_build(check_id, own).await?;
+                if let Some(name) = deployment {
+                    store.share_with_deployment(name, &mut own.clone()).await?;
+                }
+            }
+        }
+        self.stored = Instant::now();
+        Ok(())
+    }
+}
 
 impl EntityStore {
-    /// Stores the progress of a deployment, or takes over that of another host which is ahead.
-    pub(super) async fn share(
+    /// Returns the id of the check for a host with this build and this lease.
+    pub(super) async fn join_check(
         &self,
-        deployment: Option<&str>,
+        build: u64,
+        lease: Option<&str>,
+    ) -> Result<u64, StorageError> {
+        let new_id = libproc::env::random() as u64;
+        loop {
+            let (mut checks, was) = self.checks().await?;
+            let id = checks.join(build, &self.situation(lease).await?, new_id);
+            if id != new_id || self.set_checks(&checks, was).await? {
+                return Ok(id);
+            }
+        }
+    }
+
+    /// Discards a check that has refused its build, so that the next attempt reads everything.
+    pub(super) async fn discard_check(&self, id: u64) -> Result<(), StorageError> {
+        loop {
+            let (mut checks, was) = self.checks().await?;
+            checks.discard(id);
+            if self.set_checks(&checks, was).await? {
+                return Ok(());
+            }
+        }
+    }
+
+    async fn share_with_build(&self, id: u64, own: &mut CheckProgress) -> Result<(), StorageError> {
+        loop {
+            let (mut checks, was) = self.checks().await?;
+            if !checks.advance(id, own, self.now_ms()) || self.set_checks(&checks, was).await? {
+                return Ok(());
+            }
+        }
+    }
+
+    async fn share_with_deployment(
+        &self,
+        deployment: &str,
         own: &mut CheckProgress,
     ) -> Result<(), StorageError> {
-        let Some(deployment) = deployment else { return Ok(()) };
         loop {
             let (mut all, was): (Deployments, _) = self.list(PROGRESS).await?;
-            if let Some(position) = all.iter().position(|(name, _)| name == deployment) {
-                let (_, stored) = all.remove(position);
-                if (stored.is_complete, &stored.after) >= (own.is_complete, &own.after) {
-                    *own = stored;
-                    return Ok(());
-                }
+            if let Some(position) = all.iter().position(|(name, _)| name == deployment)
+                && !own.exchange(&mut all.remove(position).1)
+            {
+                return Ok(());
             }
             all.push((deployment.to_owned(), own.clone()));
             match self.set_list(PROGRESS, &all, was).await {
