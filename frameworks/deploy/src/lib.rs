@@ -6,6 +6,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used, reason = "a test may panic"))]
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
+pub mod actors;
 pub mod compose;
 pub mod published;
 mod refusal;

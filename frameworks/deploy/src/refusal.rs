@@ -13,17 +13,17 @@ pub struct Refusal {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Code {
-    /// The file or the cluster lacks a named service.
+    /// The file or the cluster lacks a named service or program.
     NoSuchService,
-    /// The group belongs to a project with a similar name.
+    /// The group belongs to a project with a similar name, or has volumes of an unknown owner.
     OtherProject,
     /// There are warnings, and the options allow none.
     Warnings,
     /// A service may be unable to read its volumes as another user.
     UserChanged,
-    /// A service would start without its data, which is in a directory instead of a volume, or the reverse.
+    /// A service or a program would start without its data, which is in another kind of storage.
     DataElsewhere,
-    /// A renamed service would start beside its predecessor.
+    /// A renamed service, or a program with another store, would start beside its predecessor.
     SecondWriter,
     /// A service would wait forever for another one.
     UnmetDependency,
@@ -31,6 +31,10 @@ pub enum Code {
     PartialDeletion,
     /// The machine of a volume that would be deleted is away.
     MachineAway,
+    /// The options do not fit the kind of store that a program has.
+    StoreOptions,
+    /// The hosts of a program that has had data would serve an empty store.
+    EmptyStore,
 }
 
 impl Code {

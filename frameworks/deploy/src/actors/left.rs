@@ -10,7 +10,7 @@ use services::scheduler::AppVolume;
 use types::small_code::{Collect, SortIndirect};
 use types::{AgentId, Role};
 
-use super::deployed::Apps;
+use super::apps::Apps;
 
 /// Size of the volume of a replica, as a multiple of the size of the store.
 const VOLUME_FACTOR: u64 = 5;
@@ -67,12 +67,13 @@ impl Apps {
         let more = match found {
             5.. => "",
             _ => {
-                "\nIf it had more replicas, start their machines first. If they are lost for good, pass that number with --force"
+                "\nIf it had more replicas, start their machines first. If they are lost for good, pass that number \
+                 with --force"
             }
         };
         bail!(
-            "{group}/{STORE} has left volumes, and the scheduler has no record of their program. If they have the data of \
-             {name}, deploy with --replicas={found}. Otherwise rename your program.{more}"
+            "{group}/{STORE} has left volumes, and the scheduler has no record of their program. If they have the \
+             data of {name}, deploy with --replicas={found}. Otherwise rename your program.{more}"
         )
     }
 
@@ -91,8 +92,9 @@ impl Apps {
             "tepui actors deploy {path} --name={name} --replicas={replicas} --role={role} --run-as={user}"
         ));
         Some(format!(
-            "The cluster has lost the owner of the volumes, so only an operator, or a client with \"manage\" in {role}, can give \
-             them to {user}. Afterwards, \"run\" is enough to deploy {name} with its options:\n  {}",
+            "The cluster has lost the owner of the volumes, so only an operator, or a client with \"manage\" in \
+             {role}, can give them to {user}. Afterwards, \"run\" is enough to deploy {name} with its options:\n \
+             {}",
             commands.join("\n  ")
         ))
     }

@@ -7,7 +7,6 @@ use anyhow::Result;
 use api::explain::{ExplainQuery, Explanation};
 use api::master::Explain;
 use client::STDERR;
-use entities::Store;
 use libproc::env::Instant;
 use sdk::FailedTask;
 use services::app::App;
@@ -16,10 +15,10 @@ use services::protocol::{Deployments, Revert, Show, Undo};
 use services::scheduler::{Deployed, Failure};
 use services::view::AppView;
 
-use super::deployed::Cluster;
+use super::program::Program;
 use super::rollout::{FAILURES, Rollout, Setback};
 use super::room::{self, Part};
-use crate::output;
+use super::site::Site;
 
 /// Interval at which an app is checked.
 const LOOK: Duration = Duration::from_millis(100);
@@ -27,6 +26,8 @@ const LOOK: Duration = Duration::from_millis(100);
 const PATIENCE: Duration = Duration::from_secs(10);
 /// Interval at which the progress of the check of stored entities is read and printed, and the timeout for reading it.
 const CHECKED: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(1));
+/// Field in the log of a host with the number of entities and posts that it has checked.
+const CHECKED_FIELD: &str = "checked=";
 /// Maximum time to wait for the end of a rollback.
 const ROLLBACK: Duration = Duration::from_secs(60);
 /// Bytes to read from the end of a failed host's standard error. Enough for a backtrace.
@@ -34,7 +35,8 @@ const TAIL: u32 = 32 << 10;
 /// Prefix of the lines that the agent writes to the standard error of a task before it starts.
 const FETCHER: &str = "fetcher: ";
 /// Printed when a change begins to wait for a later one.
-const REPLACED: &str = "a later change has replaced this one, and may return to it if it fails; waiting for its outcome";
+const REPLACED: &str = "a later change has replaced this one, and may return to it if it fails; \
+                        waiting for its outcome";
 
 /// A change that has not succeeded.
 pub(super) struct Failed {
@@ -47,15 +49,15 @@ pub(super) struct Failed {
     change: Deployed,
 }
 
-impl Cluster {
-    /// Waits until all instances of a changed app are ready. Returns its last view. With a `store`, prints how much of
-    /// it new hosts have checked.
+impl Site<'_> {
+    /// Waits until all instances of a changed app are ready. Returns its last view. Reports how much of the store
+    /// new hosts have checked.
     pub(super) async fn follow(
         &self,
         part: Part,
         definition: &App,
         change: Deployed,
-        store: Option<&Store>,
+        program: &dyn Program,
     ) -> Result<Result<AppView, Box<Failed>>> {
         let (since, mut rollout) = (Instant::now(), Rollout::new(change, definition.clone()));
         let app = &definition.id;
@@ -64,19 +66,16 @@ impl Cluster {
         loop {
             let view = self.services.ask_patiently(Show { app: app.clone() }).await?;
             let waiting = self.waiting(app).await;
-            if let Some(store) = store.filter(|_| since.elapsed() >= next_reading) {
+            if part == Part::Host && since.elapsed() >= next_reading {
                 next_reading = since.elapsed() + CHECKED.0;
-                let deployment = view.config.to_string();
-                let read = tokio::time::timeout(CHECKED.1, store.check_progress(&deployment)).await;
-                if let Ok(Ok(Some(progress))) = read
-                    && progress.read > checked
-                    && (checked > 0 || !progress.is_complete)
+                let reading = Box::pin(self.checked(program, &view, checked > 0));
+                if let Ok(Some(read)) = tokio::time::timeout(CHECKED.1, reading).await
+                    && read > checked
                 {
-                    checked = progress.read;
+                    checked = read;
                     rollout.advanced(since.elapsed());
-                    output::note(&format!(
-                        "{app}: {checked} stored entities and posts are checked"
-                    ));
+                    self.here
+                        .note(&format!("{app}: {checked} stored entities and posts are checked"));
                 }
             }
             match rollout.look(&view, &waiting, since.elapsed()) {
@@ -92,18 +91,36 @@ impl Cluster {
                 None => {}
             }
             if rollout.is_replaced() && printed.insert(REPLACED.to_owned()) {
-                output::note(&format!("{app}: {REPLACED}"));
+                self.here.note(&format!("{app}: {REPLACED}"));
             }
             // Failures are reported at the end, and their text changes with each second until the next attempt.
             if since.elapsed() > PATIENCE
                 && view.failure.as_ref().is_none_or(|it| it.at_ms < change.version.0)
             {
                 for wait in view.waits.iter().filter(|wait| printed.insert((*wait).clone())) {
-                    output::note(&format!("{app}: {wait}"));
+                    self.here.note(&format!("{app}: {wait}"));
                 }
             }
             tokio::time::sleep(LOOK).await;
         }
+    }
+
+    /// Returns the number of entities and posts that new hosts have checked. `None`: it is unknown, or the check has
+    /// ended before any progress `was_shown`.
+    async fn checked(&self, program: &dyn Program, view: &AppView, was_shown: bool) -> Option<u64> {
+        if let Some(progress) = program.checked(&view.config.to_string()).await {
+            return (was_shown || !progress.is_complete).then_some(progress.read);
+        }
+        // This machine may have no access to the database.
+        let mut starting =
+            view.tasks.iter().filter(|task| !task.ready && task.started_ms.is_some());
+        let task_id = starting.find(|task| task.config == view.config)?.id.parse().ok()?;
+        let found = self.master.task(&self.services.framework().await?, &task_id).await.ok()??;
+        let tail = self.master.sandbox_of(&found).ok()?.tail(STDERR, TAIL).await.ok()?;
+        let log = String::from_utf8_lossy(&tail);
+        log.split_whitespace()
+            .rev()
+            .find_map(|field| field.strip_prefix(CHECKED_FIELD)?.parse().ok())
     }
 
     /// Asks the master why instances of an app wait for resources. Empty if none does, or the master does not answer.
@@ -133,8 +150,8 @@ impl Cluster {
                 let replicas = view.tasks.iter().filter(|_| part == Part::Replica);
                 let taken: Vec<&str> = replicas.map(|task| task.host.as_str()).collect();
                 let agents = self.master.agents().await.unwrap_or_default();
-                output::note(&format!("{explanation}\n"));
-                let advice = room::advice(part, &view.app, &self.role, &agents, &taken);
+                self.here.note(&format!("{explanation}\n"));
+                let advice = room::advice(part, &view.app, self.role, &agents, &taken);
                 format!("{}.", advice.unwrap_or_else(|| format!("no agent has room for {app}")))
             }
             Setback::Stalled(time) => {
@@ -143,8 +160,8 @@ impl Cluster {
             }
             Setback::Superseded => {
                 format!(
-                    "another change of {app} has replaced this one: see `tepui services show {app}`, and repeat the command if \
-                     you still need it."
+                    "another change of {app} has replaced this one: see `tepui services show {app}`, and repeat the \
+                     command if you still need it."
                 )
             }
         }

@@ -119,13 +119,3 @@ fn names_become_ids_of_groups() {
         assert!(deployment::group(name).is_err(), "{name}");
     }
 }
-
-#[test]
-fn ports_and_sizes_are_parsed() {
-    assert!(["8000", "127.0.0.1:8000"].iter().all(|it| published(it).is_ok()));
-    assert!(
-        ["0", "8000:80", "10.0.0.1:80", "http", "70000"].iter().all(|it| published(it).is_err())
-    );
-    let sizes = ["64KB", "2", "1.5GB"].map(|it| store_size(it).unwrap());
-    assert_eq!(sizes, [64 << 10, 2 << 20, 3 << 29]);
-}

@@ -199,8 +199,25 @@ async fn of(services: &Client, scheduler: Option<(Role, SocketAddr)>) -> Result<
 
 #[cfg(test)]
 mod tests {
-    use super::super::rollout::tests::view;
     use super::*;
+
+    /// Returns an app without instances.
+    fn view(app: serde_json::Value) -> AppView {
+        let version = services::version::Version(1);
+        AppView {
+            app: services::app::read_app(app, &services::path::PathId::root()).unwrap(),
+            version,
+            config: version,
+            scaled: version,
+            deployment: None,
+            tasks: Vec::new(),
+            complete: 0,
+            failure: None,
+            waits: Vec::new(),
+            reasons: Vec::new(),
+            published: Vec::new(),
+        }
+    }
 
     #[test]
     fn failing_upgrade_is_shown() {

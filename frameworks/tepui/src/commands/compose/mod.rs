@@ -20,7 +20,7 @@ mod scale;
 mod stop;
 mod up;
 
-pub(super) use deploy::compose::{await_deletion, role};
+pub(super) use deploy::compose::role;
 pub(super) use project::note_kept_directories;
 
 use std::process::ExitCode;

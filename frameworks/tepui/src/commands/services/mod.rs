@@ -21,7 +21,7 @@ use clap::Subcommand;
 
 pub(super) use change::{ChangeFlags, finish_apps};
 pub(super) use client::{Client, ServicesFlag};
-pub(super) use deploy::published::{closed, url};
+pub(super) use deploy::published::url;
 pub(crate) use explain::explain;
 pub(super) use preview::print as print_preview;
 

@@ -1,0 +1,21 @@
+//! The operations `tepui actors deploy` and `remove`. [`actors::deployment`] defines the apps of a program.
+
+mod apps;
+mod deploying;
+mod left;
+mod place;
+mod plan;
+mod program;
+mod progress;
+mod record;
+mod removing;
+mod rollout;
+mod room;
+mod site;
+
+pub use apps::{Apps, settings_of};
+pub use deploying::{Ready, Stage, deploy};
+pub use plan::DeployOptions;
+pub use program::{Contents, Program};
+pub use removing::{Data, remove};
+pub use site::Site;
