@@ -80,7 +80,7 @@ pub(super) fn load(file: &Value) -> Project {
 }
 
 /// A scheduler of services, and the user of its role.
-pub(super) struct Client {
+pub(crate) struct Client {
     cluster: Cluster,
     pub(super) role: &'static str,
     scheduler: watch::Receiver<Option<Pid<Serving>>>,
@@ -162,7 +162,7 @@ fn may_pass(error: &anyhow::Error) -> bool {
 }
 
 /// Runs a future until it has waited this number of times, mostly for the answer to a request.
-async fn interrupt(future: impl Future, mut waits: u32) {
+pub(crate) async fn interrupt(future: impl Future, mut waits: u32) {
     let mut future = pin!(future);
     poll_fn(|context| {
         waits -= 1;
@@ -177,7 +177,7 @@ async fn interrupt(future: impl Future, mut waits: u32) {
 
 impl Client {
     /// Starts a scheduler on a host with the name of its role.
-    pub(super) fn start(cluster: &Cluster, role: &'static str) -> Client {
+    pub(crate) fn start(cluster: &Cluster, role: &'static str) -> Client {
         let (state, (address, scheduler)) =
             (State::new(MemoryStorage::default()), watch::channel(None));
         cluster.machine(role, move |node, master| {
@@ -222,7 +222,7 @@ impl Client {
     }
 
     /// Finds the leading master and the scheduler, as each start of the program does.
-    pub(super) async fn connect(&self) -> client::Result<Scheduler> {
+    pub(crate) async fn connect(&self) -> client::Result<Scheduler> {
         let mut options = client::Options::default();
         (options.role, options.requires_role) = (Some(self.role.to_owned()), true);
         let cluster =
@@ -269,7 +269,7 @@ impl Client {
     }
 
     /// Repeats a request until the scheduler answers, as users do.
-    pub(super) async fn ask<T, M>(&self, message: M) -> Result<T, String>
+    pub(crate) async fn ask<T, M>(&self, message: M) -> Result<T, String>
     where
         M: Wire<Result = Result<T, String>> + Clone,
         Serving: Accepts<M>,

@@ -2,7 +2,7 @@
 //! have with Docker, or the command was refused for a reason that the model confirms, and has changed nothing. Each
 //! command is interrupted after a random request, and then repeated.
 
-mod client;
+pub(crate) mod client;
 mod docker;
 mod histories;
 mod operations;
@@ -262,7 +262,7 @@ impl Team {
 }
 
 /// Crashes a host after a delay, and starts it again.
-async fn crash(cluster: &Cluster, host: &str, delay: Duration) {
+pub(crate) async fn crash(cluster: &Cluster, host: &str, delay: Duration) {
     cluster.sleep(delay).await;
     cluster.crash(host).await;
     cluster.sleep(SECOND).await;
