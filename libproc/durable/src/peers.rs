@@ -1,21 +1,27 @@
 //! How hosts that share a database find each other: by the addresses in their leases. They need neither DNS nor a list
-//! of seeds.
+//! of seeds. Each host also publishes there which others it reaches, and `partition` decides which hosts serve.
 
 mod credentials;
+mod partition;
+mod ping;
 mod trust;
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use entities::__private::OtherLease;
 use entities::{Level, Store};
 use libproc::Node;
+use program_health::HostFacts;
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::error::{Error, Result};
+use partition::{Host, Partition, Role, SETTLED, Standing};
+use ping::Pings;
 use trust::Trust;
 
 pub use credentials::Credentials;
@@ -23,8 +29,50 @@ pub use credentials::Credentials;
 /// Interval at which a starting host looks for the others, and at which a running one does.
 const STARTING: Duration = Duration::from_millis(100);
 const RUNNING: Duration = Duration::from_secs(1);
-/// Interval at which a host reports whom it cannot reach. Longer than the lease of a host that has ended lasts.
+/// Interval at which a starting host reports why it waits. Longer than the lease of a host that has ended lasts.
 const REPORT: Duration = Duration::from_secs(10);
+
+/// The data that a host publishes in its lease, as JSON.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Note {
+    standing: Standing,
+    pub(crate) facts: HostFacts,
+}
+
+impl Note {
+    /// `None`: the host has release 0.1.6.
+    pub(crate) fn of(lease: &OtherLease) -> Option<Note> {
+        serde_json::from_str(lease.note.as_ref()?).ok()
+    }
+}
+
+/// The result of a host's last search for the others.
+#[derive(Default)]
+pub struct Contact {
+    own: HostFacts,
+    /// The reports of the other hosts that renew their leases.
+    pub(crate) others: BTreeMap<SocketAddr, HostFacts>,
+}
+
+impl Contact {
+    pub(crate) fn has_yielded(&self) -> bool {
+        self.own.has_yielded
+    }
+
+    /// Returns the report of this host, with the present state of its store.
+    pub(crate) fn own_facts(&self, store: &Store) -> HostFacts {
+        let mut facts = self.own.clone();
+        facts.has_lost_lease = store.lacks_lease();
+        facts.store_error = store_error(store);
+        facts
+    }
+}
+
+/// Returns the reason for which requests to the store fail, on one line.
+pub(crate) fn store_error(store: &Store) -> Option<String> {
+    Some(Error::from(store.storage().trouble()?).to_string().replace('\n', " "))
+}
 
 /// Finds the other hosts of a database.
 struct Search {
@@ -33,27 +81,111 @@ struct Search {
     trust: Trust,
     /// `None`: the host is deployed, and has its key from the masters.
     credentials: Option<Credentials>,
+    pings: Pings,
+    standing: Standing,
+    partition: Partition,
+    contact: watch::Sender<Contact>,
 }
 
 impl Search {
-    /// Greets the other hosts, and returns the addresses of those that are not members yet. `None`: they cannot find
-    /// this host yet.
-    async fn meet(&mut self) -> Result<Option<Vec<SocketAddr>>> {
-        let Search { node, store, trust, credentials } = self;
-        let Some(leases) = store.other_leases().await? else { return Ok(None) };
-        let mut others: Vec<SocketAddr> = leases.iter().map(|lease| lease.address).collect();
-        trust.observe(leases, Instant::now());
+    /// Greets the other hosts, and returns their leases.
+    async fn meet(&mut self) -> Result<Vec<OtherLease>> {
+        let Search { node, store, trust, credentials, .. } = self;
+        let read = timeout(SETTLED, store.other_leases()).await;
+        let read = read.map_err(|_| Error::new("the database does not answer"))?;
+        let leases = read?.ok_or_else(|| Error::new("this host has no lease"))?;
+        trust.observe(leases.clone(), Instant::now());
         if let Some(credentials) = credentials {
             let is_shared = store.level() < Level::Three && trust.has_earlier_host();
             credentials.apply(node.security(), is_shared, &trust.certificates())?;
         }
         let _ = node.meet(trust.to_greet()); // fails only while the node shuts down
-        let members = node.members();
-        // A lease with the own address is that of an earlier process, or of a host with a wrong address.
-        others.retain(|other| {
-            *other == node.address() || members.iter().all(|member| member.address != *other)
-        });
-        Ok(Some(others))
+        Ok(leases)
+    }
+
+    /// Reads the leases, decides the role of this host, and publishes the result.
+    async fn round(&mut self) -> Result {
+        let leases = self.meet().await;
+        self.standing.reached = self.pings.reached(self.trust.to_greet()).await;
+        let (mut others, mut reports) = (Vec::new(), BTreeMap::new());
+        for lease in leases.iter().flatten() {
+            let (address, is_renewing) = (lease.address, self.trust.is_renewing(&lease.id));
+            let (standing, facts) = Note::of(lease).map(|note| (note.standing, note.facts)).unzip();
+            reports.extend(is_renewing.then(|| (address, facts.unwrap_or_default())));
+            others.push(Host { address, is_renewing, standing });
+        }
+        if leases.is_ok() {
+            let standing = Some(self.standing.clone());
+            let own = Host { address: self.node.address(), is_renewing: true, standing };
+            self.partition.observe(&own, &others, Instant::now());
+        } else {
+            self.partition.interrupt();
+        }
+        self.publish(reports);
+        leases.map(drop)
+    }
+
+    fn publish(&mut self, others: BTreeMap<SocketAddr, HostFacts>) {
+        let Partition { role, unreachable, .. } = &self.partition;
+        self.standing.is_serving = *role == Role::Serving;
+        let mut own = HostFacts::default();
+        // A host that has not joined is not part of the program.
+        if matches!(role, Role::Serving | Role::Yielded) {
+            own.has_yielded = *role == Role::Yielded;
+            own.unreachable.clone_from(unreachable);
+            own.store_error = store_error(&self.store);
+        }
+        let note = Note { standing: self.standing.clone(), facts: own.clone() };
+        self.store.set_lease_note(serde_json::to_string(&note).expect("a note can be serialized"));
+        self.contact.send_replace(Contact { own, others });
+    }
+
+    /// Names the serving hosts that this one cannot reach. `None`: it reaches all.
+    fn complaint(&self) -> Option<String> {
+        let others = Vec::from_iter(self.partition.unreachable.iter().map(SocketAddr::to_string));
+        (!others.is_empty()).then(|| {
+            format!(
+                "this host at {} cannot reach the hosts at {}, which use the same database: check LIBPROCESS_IP and \
+                 the firewall of each host, and that either all or none of them are deployed on a cluster",
+                self.node.address(),
+                others.join(", ")
+            )
+        })
+    }
+
+    /// Waits until this host may serve.
+    async fn join(&mut self, name: &str) -> Result {
+        let (mut report, mut complaint) = (Instant::now() + REPORT, None);
+        loop {
+            let error = self.round().await.err().map(|error| error.to_string());
+            complaint = self.complaint().or(complaint);
+            match self.partition.role {
+                Role::Serving => return Ok(()),
+                Role::Refused => return Err(Error::new(complaint.unwrap_or_default())),
+                Role::Joining | Role::Yielded => {}
+            }
+            if report <= Instant::now() {
+                let why = store_error(&self.store).or(error).or_else(|| self.complaint());
+                let why = why.as_deref().unwrap_or("it has not reached all other hosts yet");
+                tracing::warn!("{name} is not ready: {why}");
+                report += REPORT;
+            }
+            sleep(STARTING).await;
+        }
+    }
+
+    /// Keeps the role of this host up to date. Never completes.
+    async fn follow(mut self) {
+        let mut logged = None;
+        loop {
+            sleep(RUNNING).await;
+            let _ = self.round().await; // the renewal of the lease logs errors of the database
+            let complaint = self.complaint();
+            if let Some(text) = complaint.as_ref().filter(|_| complaint != logged) {
+                tracing::warn!("{text}");
+            }
+            logged = complaint;
+        }
     }
 }
 
@@ -64,16 +196,16 @@ pub struct Peers {
 }
 
 impl Peers {
-    /// Waits until the node has a lease, and knows another host of the program `name` or is the only one. From then on,
-    /// updates `is_cut_off`. `credentials`: those with which the node was started, or `None` if it is deployed.
+    /// Waits until the node has a lease, and reaches all serving hosts of the program `name`. From then on, updates
+    /// `contact`. `credentials`: those with which the node was started, or `None` if it is deployed.
     ///
     /// # Errors
-    /// If the store is blank.
+    /// If it cannot reach them, or the store is blank.
     pub async fn join(
         name: &str,
         (node, store): (&Node, &Store),
         credentials: Option<Credentials>,
-        is_cut_off: Arc<AtomicBool>,
+        contact: watch::Sender<Contact>,
     ) -> Result<Peers> {
         if let Some(credentials) = &credentials {
             store.set_certificate(credentials.certificate());
@@ -83,9 +215,20 @@ impl Peers {
             store: store.clone(),
             trust: Trust::default(),
             credentials,
+            pings: Pings::start(node)?,
+            standing: Standing { started_ms: libproc::env::unix_ms(), ..Standing::default() },
+            partition: Partition::default(),
+            contact,
         };
-        join(name, &mut search).await?;
-        Ok(Peers { store: store.clone(), following: tokio::spawn(follow(search, is_cut_off)) })
+        search.publish(BTreeMap::new()); // a lease without a note would count as one of 0.1.6
+        search.join(name).await?;
+        if store.is_blank().await? {
+            return Err(Error::new(format!(
+                "a backup of {name} is being restored, or that was cut off: wait for `tepui actors restore`, or repeat \
+                 it"
+            )));
+        }
+        Ok(Peers { store: store.clone(), following: tokio::spawn(search.follow()) })
     }
 
     /// Called after the last request. Until then the host has a lease, even without entities, so that it can forward
@@ -94,111 +237,5 @@ impl Peers {
         self.following.abort();
         let _ = self.following.await; // it was cancelled
         self.store.close().await;
-    }
-}
-
-fn unreachable(others: &[SocketAddr]) -> String {
-    let others: Vec<String> = others.iter().map(SocketAddr::to_string).collect();
-    format!(
-        "cannot reach the hosts at {}, which use the same database: check LIBPROCESS_IP and the firewall of each host, and that \
-         either all or none of them are deployed on a cluster",
-        others.join(", ")
-    )
-}
-
-/// Waits until this host has a lease, and knows another host or is the only one.
-async fn join(name: &str, search: &mut Search) -> Result {
-    let (node, store) = (search.node.clone(), search.store.clone());
-    let mut report = Instant::now() + REPORT;
-    loop {
-        let why = match search.meet().await {
-            Ok(Some(missing)) if missing.is_empty() || node.members().len() > 1 => break,
-            Ok(Some(missing)) => unreachable(&missing),
-            Ok(None) => "this host has no lease".to_owned(),
-            Err(error) => format!("{error:?}"),
-        };
-        if report <= Instant::now() {
-            tracing::warn!("{name} is not ready: {why}");
-            report += REPORT;
-        }
-        sleep(STARTING).await;
-    }
-    match store.is_blank().await? {
-        true => Err(Error::new(format!(
-            "a backup of {name} is being restored, or that was cut off: wait for `tepui actors restore`, or repeat it"
-        ))),
-        false => Ok(()),
-    }
-}
-
-/// Decides whether this host is cut off from the others, although it still reaches the database and so keeps its
-/// entities.
-#[derive(Default)]
-struct Contacts(BTreeSet<SocketAddr>);
-
-impl Contacts {
-    /// `members`: the other hosts that this one reaches. `missing`: those that have a lease and are not reached.
-    ///
-    /// Of two hosts, neither can tell which one is at fault. Hosts that were never reached may just be misconfigured.
-    fn is_cut_off(&mut self, members: &[SocketAddr], missing: &[SocketAddr]) -> bool {
-        self.0.retain(|host| missing.contains(host));
-        let lost = self.0.len();
-        self.0.extend(members);
-        members.is_empty() && lost >= 2
-    }
-}
-
-/// Keeps greeting hosts that are not members, so that groups which have started apart merge, and updates `is_cut_off`.
-/// Never completes.
-async fn follow(mut search: Search, is_cut_off: Arc<AtomicBool>) {
-    let node = search.node.clone();
-    let (mut report, mut contacts, mut since) =
-        (Instant::now() + REPORT, Contacts::default(), Instant::now());
-    loop {
-        // Without the database, nothing is known about the others.
-        let missing = timeout(REPORT, search.meet()).await.ok().and_then(|met| met.ok()?);
-        let members = node.members().into_iter().map(|member| member.address);
-        let members: Vec<SocketAddr> = members.filter(|member| *member != node.address()).collect();
-        // Hosts that have ended are missing, too, until their leases expire.
-        if !missing.as_ref().is_some_and(|missing| contacts.is_cut_off(&members, missing)) {
-            since = Instant::now();
-        }
-        is_cut_off.store(since.elapsed() >= REPORT, Ordering::Relaxed);
-        match missing.filter(|missing| !missing.is_empty()) {
-            Some(missing) if report <= Instant::now() => {
-                tracing::warn!("{}", unreachable(&missing));
-                report = Instant::now() + 6 * REPORT;
-            }
-            Some(_) => {}
-            None => report = Instant::now() + REPORT,
-        }
-        sleep(RUNNING).await;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn host_is_cut_off_when_it_has_lost_all_others_and_at_least_two() {
-        let hosts = |ports: &[u16]| {
-            Vec::from_iter(ports.iter().map(|port| SocketAddr::from(([10, 0, 0, 1], *port))))
-        };
-        let mut contacts = Contacts::default();
-        for (members, missing, is_cut_off) in [
-            (&[][..], &[1, 2][..], false),
-            (&[1, 2, 3], &[], false),
-            (&[3], &[1, 2], false),
-            (&[], &[1, 2, 3], true),
-            (&[], &[1, 2], true),
-            (&[], &[1, 4], false),
-        ] {
-            assert_eq!(
-                contacts.is_cut_off(&hosts(members), &hosts(missing)),
-                is_cut_off,
-                "{members:?} {missing:?}"
-            );
-        }
     }
 }

@@ -23,7 +23,8 @@ use crate::error::{Error, Result};
 use crate::gateway::{Capacity, OwnNames, Port, Routes, Served, Server};
 use crate::log;
 use crate::member::{Instance, Settings, variable};
-use crate::peers::{Credentials, Peers};
+use crate::peers::{Contact, Credentials, Peers};
+use crate::place::Purpose;
 use crate::tokens::Tokens;
 pub(crate) use crate::version_check::Check;
 use crate::witness::{Hosted, Witness, hosted, witness_id};
@@ -38,6 +39,8 @@ const BALANCERS: Duration = Duration::from_secs(5);
 const ROUTES: Duration = Duration::from_secs(3);
 /// Maximum time for the entities of the last host to stop. One whose handler never returns would keep it running.
 const LAST_ENTITIES: Duration = Duration::from_secs(15);
+/// Maximum time for which requests delay a host that yields. They may wait for hosts that it cannot reach.
+const YIELDING: Duration = Duration::from_secs(1);
 pub(crate) const MIB: f64 = (1 << 20) as f64;
 
 /// Runs a deployed host until it receives SIGTERM, and exits. If it cannot start, the reason is the last line of
@@ -51,10 +54,8 @@ pub fn run(app: App) -> ! {
         let port = Port::bind(SocketAddr::new(instance.http_ip(), variable("PORT1")?))?;
         let memory =
             variable::<f64>("MARATHON_APP_RESOURCE_MEM").map_or(u64::MAX, |mib| (mib * MIB) as u64);
-        let database = match &instance.settings.database {
-            Some(url) => Some(Database::open(url, &app.name).await?),
-            None => None,
-        };
+        let opened = instance.settings.place().open(&app.name, Purpose::Serve).await?;
+        let database = opened.database().cloned();
         let workers = cpus.ceil().max(1.0) as usize;
         let builder = Node::builder().workers(1 + workers).substitute_workers();
         let node = instance.bind_with(builder).await?;
@@ -63,8 +64,11 @@ pub fn run(app: App) -> ! {
             // All hosts with the same definition have the same version.
             false => Check::Deployed(variable("MARATHON_APP_VERSION").ok()),
         };
-        let store =
-            database.as_ref().map_or_else(|| Store::of_members(&node), |it| it.store(&node));
+        let store = opened.store(&node).await?;
+        if database.is_some() {
+            // Runs of the program do not have the password.
+            store.relay()?;
+        }
         let mut host =
             Resident::new(app, node, store.memory(memory), Tokens::derived(instance.access), check);
         host.database = database;
@@ -131,7 +135,7 @@ impl Resident {
             kinds,
             witnesses: Vec::new(),
             is_deployed,
-            is_cut_off: Default::default(),
+            contact: Default::default(),
         };
         Resident { served, client, routes, check, database: None, credentials: None, peers: None }
     }
@@ -175,12 +179,12 @@ impl Resident {
         let (served, routes) = (self.served.clone(), self.routes.take());
         let server =
             started.map(|started| started.and_then(|()| Server::start(port, served, routes)));
-        let mut linger = Duration::ZERO;
+        let (mut linger, mut outcome) = (Duration::ZERO, Ok(()));
         if let Some(Ok(server)) = &server {
             ready();
             let Served { tokens, store, is_deployed, .. } = &self.served;
             tokio::select! {
-                _ = stop => {}
+                ended = Box::pin(self.host_until(stop)) => outcome = ended,
                 () = tokens.follow(store) => {}
             }
             if self.database.is_some() && !is_deployed {
@@ -192,7 +196,7 @@ impl Resident {
         let ended = match server.transpose() {
             Ok(Some(server)) => {
                 self.finish(server, linger).await;
-                Ok(())
+                outcome
             }
             other => {
                 self.served.store.clone().retire().await;
@@ -204,6 +208,29 @@ impl Resident {
         }
         self.served.node.drain(DRAIN).await;
         ended
+    }
+
+    /// Gives up the entities whenever this host must yield, and hosts them again afterwards, until `stop` completes.
+    async fn host_until(&self, stop: impl Future) -> Result {
+        let Served { store, kinds, contact, .. } = &self.served;
+        let (mut stop, mut contact, mut has_yielded) = (pin!(stop), contact.subscribe(), false);
+        loop {
+            let has_changed = move |contact: &Contact| contact.has_yielded() != has_yielded;
+            tokio::select! {
+                _ = &mut stop => return Ok(()),
+                () = async { drop(contact.wait_for(has_changed).await) } => {}
+            }
+            has_yielded = !has_yielded;
+            if has_yielded {
+                tracing::warn!(
+                    "leaving all entities to the other hosts, until this one reaches them"
+                );
+                store.clone().close_within(YIELDING).await;
+            } else {
+                tracing::info!("this host reaches all serving hosts, and runs entities again");
+                kinds.host(store)?;
+            }
+        }
     }
 
     /// Ends the requests and the entities, so that each request finds its entities. The port stays open for `linger`.
@@ -228,7 +255,7 @@ impl Resident {
 
     /// Checks the stored entities, hosts all kinds, and waits for a lease.
     async fn start(&mut self, workers: usize) -> Result {
-        let Served { name, node, store, kinds, witnesses, tokens, is_deployed, is_cut_off, .. } =
+        let Served { name, node, store, kinds, witnesses, tokens, is_deployed, contact, .. } =
             &mut self.served;
         self.check.identify(store, kinds);
         // Other errors are retried below.
@@ -236,8 +263,7 @@ impl Resident {
             return Err(error.into());
         }
         if let Some(database) = &self.database {
-            let joined =
-                Peers::join(name, (node, store), self.credentials.take(), is_cut_off.clone());
+            let joined = Peers::join(name, (node, store), self.credentials.take(), contact.clone());
             self.peers = Some(joined.await?);
             database.set_deployed(*is_deployed).await?;
         }

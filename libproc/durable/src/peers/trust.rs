@@ -14,11 +14,15 @@ use tokio::time::Instant;
 const NOTICE: Duration = Duration::from_millis(1500);
 /// Time for which a host is still trusted without a lease. It forwards requests while it cannot reach the database.
 const REMEMBERED: Duration = Duration::from_secs(600);
+/// Time without a renewal after which a host may have ended. Covers three renewals.
+const SILENT: Duration = Duration::from_secs(4);
 
 struct Seen {
     lease: OtherLease,
     first: Instant,
     last: Instant,
+    /// Time of the first reading of this version of the lease.
+    changed: Instant,
     has_written: bool,
 }
 
@@ -38,10 +42,18 @@ impl Trust {
                 Some(seen) => (seen.first, seen.has_written || seen.lease.version != lease.version),
                 None => (now, self.read.is_some()),
             };
-            self.seen.insert(lease.id.clone(), Seen { lease, first, last: now, has_written });
+            let same = self.seen.get(&lease.id).filter(|seen| seen.lease.version == lease.version);
+            let changed = same.map_or(now, |seen| seen.changed);
+            self.seen
+                .insert(lease.id.clone(), Seen { lease, first, last: now, changed, has_written });
         }
         self.seen.retain(|_, seen| now < seen.last + REMEMBERED);
         self.read = Some(now);
+    }
+
+    /// Returns true if the lease with this id was written shortly before its last reading.
+    pub(super) fn is_renewing(&self, id: &str) -> bool {
+        self.seen.get(id).is_some_and(|seen| seen.has_written && seen.last < seen.changed + SILENT)
     }
 
     /// Returns the certificates of the hosts that may connect to this one.
@@ -78,6 +90,7 @@ mod tests {
             version: Version::fresh(),
             address: ([10, 0, 0, 1], port).into(),
             certificate: Some(port.to_string()),
+            note: None,
         }
     }
 

@@ -36,12 +36,16 @@ pub(crate) struct EntityStore {
     pub(crate) build: Mutex<Option<u64>>,
     /// The last lease for which [`EntityStore::note_serving`] has succeeded.
     pub(crate) noted_lease: tokio::sync::Mutex<String>,
+    /// See [`Store::set_lease_note`](crate::Store::set_lease_note).
+    pub(crate) lease_note: Mutex<Option<String>>,
     pub(crate) residents: Arc<Residents>,
     pub(crate) sightings: Mutex<Sightings>,
     /// Known locations of entities, by kind.
     routers: Mutex<BTreeMap<&'static str, Arc<Router>>>,
     /// Last known content of the variables that [`Names::removed`](crate::forms::record::Names::removed) names.
     pub(crate) removed: Mutex<BTreeMap<String, Removed>>,
+    /// Names of the records with a [refusal](EntityStore::note_refusal).
+    pub(crate) refused: Mutex<BTreeSet<String>>,
     /// Kinds whose version this node has [noted](EntityStore::note_version) in the store.
     pub(crate) noted: Mutex<BTreeSet<&'static str>>,
     /// The changes that the last successful check has accepted, by kind.
@@ -67,11 +71,13 @@ impl EntityStore {
             certificate: OnceLock::new(),
             build: Mutex::default(),
             noted_lease: tokio::sync::Mutex::default(),
+            lease_note: Mutex::default(),
             residents: Arc::default(),
             storage,
             sightings: Mutex::default(),
             routers: Mutex::default(),
             removed: Mutex::default(),
+            refused: Mutex::default(),
             noted: Mutex::default(),
             accepted: Mutex::default(),
             counted_post: tokio::sync::Mutex::default(),

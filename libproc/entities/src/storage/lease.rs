@@ -61,7 +61,7 @@ impl Lease {
         is_valid
     }
 
-    fn is_valid_at(&self, now: Instant) -> bool {
+    pub(crate) fn is_valid_at(&self, now: Instant) -> bool {
         let age = now.saturating_duration_since(self.began).as_micros() as u64;
         age < self.until.load(Ordering::Acquire)
     }
@@ -96,6 +96,9 @@ pub(crate) struct LeaseContent {
     /// See [`Store::set_certificate`](crate::Store::set_certificate). `None`: the owner has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) certificate: Option<String>,
+    /// See [`Store::set_lease_note`](crate::Store::set_lease_note). `None`: the owner has set none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) note: Option<String>,
     /// See [`Store::set_build`](crate::Store::set_build). `None`: the owner has not identified its build.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) build: Option<u64>,
@@ -137,6 +140,7 @@ pub(crate) async fn keep(
             length_ms,
             level: Some(entity_store.level().number()),
             certificate: entity_store.certificate.get().cloned(),
+            note: entity_store.lease_note.lock().clone(),
             build: *entity_store.build.lock(),
         })
     };
@@ -193,7 +197,7 @@ async fn renew(
     loop {
         match commit(storage, changes, lease, (versions.0, Some(versions.1)), LENGTH).await {
             Ok(renewed) => return renewed,
-            Err(error) => tracing::warn!(%error, "cannot renew the lease of this node, retrying"),
+            Err(error) => tracing::warn!(error = %libproc::text::Chain(&error), "cannot renew the lease of this node, retrying"),
         }
     }
 }

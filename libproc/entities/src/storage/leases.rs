@@ -90,6 +90,15 @@ pub struct OtherLease {
     pub address: SocketAddr,
     /// `None`: the host has published none.
     pub certificate: Option<String>,
+    /// `None`: the host has published no note.
+    pub note: Option<String>,
+}
+
+impl OtherLease {
+    pub(crate) fn of(entry: Entry) -> Result<OtherLease, StorageError> {
+        let LeaseContent { address, certificate, note, .. } = LeaseContent::of(&entry)?;
+        Ok(OtherLease { id: entry.name, version: entry.version, address, certificate, note })
+    }
 }
 
 /// Returns the leases of other hosts that have not expired. `None`: the list does not have `own` yet.
@@ -102,11 +111,8 @@ pub(crate) async fn others(
         return Ok(None);
     }
     let read = list.keys().map(|id| live(&*entity_store.storage, &entity_store.sightings, id));
-    let decoded = |entry: Entry| {
-        let LeaseContent { address, certificate, .. } = LeaseContent::of(&entry)?;
-        Ok(OtherLease { id: entry.name, version: entry.version, address, certificate })
-    };
-    try_join_all(read).await?.into_iter().flatten().map(decoded).collect::<Result<_, _>>().map(Some)
+    let leases = try_join_all(read).await?.into_iter().flatten();
+    leases.map(OtherLease::of).collect::<Result<_, _>>().map(Some)
 }
 
 /// Returns the addresses of the hosts that renew their leases within this time.
