@@ -26,11 +26,13 @@ use libproc::{AskError, Security};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 use types::small_code::Collect;
-use types::{FrameworkId, TaskId};
+use types::{FrameworkId, Role, TaskId};
 
 use crate::cluster::{Agent, ClusterState};
 use crate::held_offers::HeldByFramework;
+use crate::http::ask_hosts;
 use crate::process::MasterProcess;
+use crate::registry::ProgramRecord;
 use crate::self_check;
 use crate::snapshot::{ClientSnapshot, Snapshot};
 
@@ -142,13 +144,15 @@ impl MasterProcess {
             Some((framework.id.clone(), framework.info.name.clone(), reporter))
         });
         let schedulers: Vec<_> = schedulers.collect();
+        let programs: Vec<_> = self.registrar.registry().programs().all().cloned().collect();
         Box::pin(async move {
             let masters = async {
                 let mut masters = OptionFuture::from(masters).await.unwrap_or_default();
                 let own_check = self_check::ask_all(&node, &mut masters).await;
                 (masters, own_check)
             };
-            let schedulers = schedulers.into_iter().map(|it| ask_scheduler(&node, &cluster, it));
+            let schedulers =
+                schedulers.into_iter().map(|it| ask_scheduler(&node, &cluster, &programs, it));
             let ((masters, own_check), schedulers) = tokio::join!(masters, join_all(schedulers));
             Survey { masters, own_check, schedulers }
         })
@@ -251,6 +255,7 @@ impl Snapshot {
 async fn ask_scheduler(
     node: &Node,
     cluster: &ClusterState,
+    programs: &[ProgramRecord],
     (id, name, reporter): (FrameworkId, String, Pid<Reporting>),
 ) -> SchedulerReport {
     let answer = match timeout(ANSWER, node.ask(&reporter, GetWork {})).await {
@@ -267,6 +272,16 @@ async fn ask_scheduler(
         Some(SocketAddr::new(ip, *ProgramTask::new(task, "", ip).ports.get(HTTP_PORT)?))
     };
     let work = answer.iter().flat_map(|report| &report.work);
+    let databases = work.clone().filter_map(|work| {
+        let name = &work.store.as_ref().filter(|store| store.replicas == 0)?.program;
+        let role = cluster.framework(&id)?.info.roles.first().cloned().unwrap_or_else(Role::any);
+        let program =
+            programs.iter().find(|program| program.name == *name && program.role == role)?;
+        let (tasks, is_tls) = (program.tasks(cluster), node.security().is_tls());
+        Some(
+            async move { (work.id.clone(), ask_hosts(&program.key, is_tls, &tasks, ANSWER).await) },
+        )
+    });
     let stores = work.filter_map(|work| {
         let replicas = work.store.as_ref()?.tasks.iter().filter_map(address);
         let asked: Vec<_> =
@@ -274,8 +289,12 @@ async fn ask_scheduler(
         let first = (!asked.is_empty()).then(|| timeout(ANSWER, select_ok(asked)))?;
         Some(async { Some((work.id.clone(), first.await.ok()?.ok()?.0)) })
     });
-    let stores = join_all(stores).await;
+    let (mut stores, databases) = tokio::join!(join_all(stores), join_all(databases));
     let mut report = SchedulerReport::new(id, name, answer);
+    for (service, (hosts, store)) in databases {
+        stores.push(store.map(|store| (service.clone(), store)));
+        report.hosts.insert(service, hosts);
+    }
     for (service, store) in stores.into_iter().flatten() {
         report.backlogs.extend(store.backlog.map(|backlog| (service.clone(), backlog)));
         report.stores.insert(service, store.state);

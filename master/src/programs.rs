@@ -139,17 +139,24 @@ impl MasterProcess {
 
     /// Returns running tasks that have received the key of a program and have a port, those with volumes first.
     pub(crate) fn tasks_of_program(&self, program: &ProgramRecord) -> Vec<ProgramTask> {
-        let secret = key_secret(&program.name);
+        program.tasks(&self.cluster)
+    }
+}
+
+impl ProgramRecord {
+    /// See [`MasterProcess::tasks_of_program`].
+    pub(crate) fn tasks(&self, cluster: &crate::cluster::ClusterState) -> Vec<ProgramTask> {
+        let secret = key_secret(&self.name);
         let mut found = Vec::new();
-        for framework in self.cluster.frameworks() {
+        for framework in cluster.frameworks() {
             let tasks = framework.tasks().map(|entry| &entry.task).filter(|task| {
                 task.state == TaskState::Running
-                    && user_of(framework, task) == program.user
-                    && role_of(framework, task) == program.role
+                    && user_of(framework, task) == self.user
+                    && role_of(framework, task) == self.role
                     && UsedSecrets::of_task(&task.opaque).names().contains(&*secret)
             });
             found.extend(tasks.filter_map(|task| {
-                let agent = self.cluster.agent(&task.agent_id)?;
+                let agent = cluster.agent(&task.agent_id)?;
                 let ip = agent.pid.upid().address().ip();
                 Some(ProgramTask::new(task, &agent.info.hostname, ip))
             }));

@@ -12,6 +12,7 @@ mod calls;
 mod capacity;
 mod connection;
 mod headers;
+mod health;
 mod page;
 mod server;
 mod socket;
@@ -23,14 +24,12 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::rc::Rc;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum_core::response::{IntoResponse, Response};
 use bytes::Bytes;
 use entities::{RequestId, Store};
-use futures_util::future::{LocalBoxFuture, join_all, poll_fn};
+use futures_util::future::{LocalBoxFuture, poll_fn};
 use hyper::body::Incoming;
 use hyper::http::request::Parts;
 use hyper::{HeaderMap, Method, Request, header};
@@ -38,6 +37,7 @@ use libproc::metrics::TextFormat;
 use libproc::{Node, Pid};
 use percent_encoding::percent_decode_str;
 use serde_json::json;
+use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tower_service::Service;
 
@@ -46,8 +46,9 @@ use crate::failure::{Failure, json_response};
 use crate::inspector::activity::Activity;
 use crate::inspector::stored::Stored;
 use crate::inspector::{Outcome, Question};
+use crate::peers::Contact;
 use crate::tokens::{self, Tokens};
-use crate::witness::{ListKinds, Residing};
+use crate::witness::Residing;
 use calls::Sender;
 
 pub(crate) use calls::Calls;
@@ -101,8 +102,8 @@ pub(crate) struct Served {
     pub(crate) witnesses: Vec<Pid<Residing>>,
     /// True if the master serves the page of the program.
     pub(crate) is_deployed: bool,
-    /// True while the host reaches its database, but no other host.
-    pub(crate) is_cut_off: Arc<AtomicBool>,
+    /// Changes only if the store is a database.
+    pub(crate) contact: watch::Sender<Contact>,
 }
 
 /// Translates HTTP requests with JSON into messages to entities.
@@ -113,6 +114,7 @@ struct Gateway {
     routes: Option<Routes>,
     stored: Rc<Stored>,
     activity: RefCell<Activity>,
+    last_report: health::LastReport,
 }
 
 struct Kind {
@@ -145,7 +147,14 @@ impl Gateway {
             kinds.insert(kind.name, Kind { single, calls });
         }
         let stored = Stored::new(served.store.clone());
-        Gateway { served, kinds, routes, stored, activity: RefCell::default() }
+        Gateway {
+            served,
+            kinds,
+            routes,
+            stored,
+            activity: RefCell::default(),
+            last_report: Default::default(),
+        }
     }
 
     /// Checks everything but the body.
@@ -263,13 +272,17 @@ impl Gateway {
     }
 
     async fn answer(&self, route: Route<'_>, body: Bytes) -> Result<Response, Failure> {
+        if matches!(route, Route::Message(..) | Route::State(..)) {
+            self.check_contact()?;
+        }
         let json = match route {
             Route::Health => self.health().await,
             Route::Own(_) => unreachable!("the server passes these requests on"),
             Route::Metrics(format) => {
                 let deadline = Instant::now() + WORKER;
-                let page =
-                    libproc::__private::metrics_page(&self.served.node, format, deadline).await;
+                let page = libproc::__private::metrics_page(&self.served.node, format, deadline);
+                let (health, page) = tokio::join!(Box::pin(self.health_metrics()), page);
+                let page = health + &page;
                 return Ok(([(header::CONTENT_TYPE, format.content_type())], page).into_response());
             }
             Route::Kinds => {
@@ -289,22 +302,6 @@ impl Gateway {
             Route::Message(send, key, request) => reply(send, key, request, body).await,
         };
         json.map(json_response)
-    }
-
-    /// Succeeds if all workers run, and the host is not cut off. Does not depend on the store, because replacing hosts
-    /// would not repair that.
-    async fn health(&self) -> Outcome {
-        let Served { node, witnesses, is_cut_off, .. } = &self.served;
-        if is_cut_off.load(Ordering::Relaxed) {
-            return Err(Failure::unavailable(
-                "this host cannot reach the others: stop it, so that they take over its entities",
-            ));
-        }
-        let ask = |witness| node.ask_within(witness, ListKinds {}, WORKER);
-        match join_all(witnesses.iter().map(ask)).await.iter().all(Result::is_ok) {
-            true => Ok(b"null".to_vec()),
-            false => Err(Failure::unavailable("a handler blocks a thread of this host")),
-        }
     }
 }
 

@@ -7,7 +7,10 @@ extern crate self as durable;
 
 #[doc(hidden)]
 pub mod __private;
+#[doc(hidden)]
+pub mod admin;
 mod app;
+mod backup;
 mod client;
 mod cx;
 mod database;
@@ -18,14 +21,17 @@ mod gateway;
 pub mod guide;
 #[doc(hidden)]
 pub mod hosting;
+mod health;
 mod inspector;
 mod local;
 mod log;
 mod member;
 mod peers;
+mod place;
 mod resident;
 mod shared;
 mod step;
+mod supervisor;
 #[cfg(feature = "test")]
 mod testing;
 mod tokens;

@@ -34,6 +34,10 @@ impl Programs {
         found.filter(|program| program.role == *role)
     }
 
+    pub(crate) fn all(&self) -> impl Iterator<Item = &ProgramRecord> {
+        self.0.values()
+    }
+
     /// Adds a stored program.
     pub(super) fn restore(&mut self, program: ProgramRecord) {
         let name = record_name(&program.role, &program.name);

@@ -14,8 +14,31 @@ groups:
           description: The leading master has reported this problem for five minutes. The command shows its details.
           command: tepui status
 
+      - alert: TepuiProgramDown
+        expr: min by (job, program) (entities_health{health="down"}) == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: No host of {{ $labels.program }} can use its store
+          description: Calls fail until the store serves again. The page and the log of each host have the reason.
+          command: tepui actors show {{ $labels.program }}
+
+      - alert: TepuiProgramProblem
+        expr: max by (job, program, code) (entities_problem) == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.program }} has the problem {{ $labels.code }}"
+          description: Its hosts have reported this problem for five minutes. Their page shows the details.
+          command: tepui actors show {{ $labels.program }}
+
       - alert: TepuiNoLeader
-        expr: sum by (job) (tepui_master_leader) == 0 or absent(tepui_master_leader)
+        # A Prometheus that has only seen the hosts of programs expects no master.
+        expr: >-
+          sum by (job) (tepui_master_leader) == 0 or absent(tepui_master_leader)
+          unless on () (last_over_time(entities_health[1d]) unless on () last_over_time(tepui_master_leader[7d]))
         for: 1m
         labels:
           severity: critical

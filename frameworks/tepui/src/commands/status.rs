@@ -100,12 +100,10 @@ fn programs(programs: &[ProgramSummary]) -> String {
             program.health.to_string(),
             or_nothing(program.hosts.map(ready)),
             or_nothing((!program.has_database).then(|| ready(program.replicas))),
-            or_nothing(
-                program
-                    .store
-                    .and_then(|it| it.usage())
-                    .or(program.has_database.then(|| "PostgreSQL".to_owned())),
-            ),
+            match program.has_database {
+                true => "PostgreSQL".to_owned(),
+                false => or_nothing(program.store.and_then(|store| store.usage())),
+            },
         ]);
     }
     table::text(&table)

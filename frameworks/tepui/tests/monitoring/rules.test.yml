@@ -48,6 +48,33 @@ tests:
               description: The leading master has reported this problem for five minutes. The command shows its details.
               command: tepui status
 
+  - name: program without masters loses its database on one host, and then on both
+    interval: 1m
+    input_series:
+      - {series: 'entities_health{job="tepui", instance="a", program="bank", health="down"}', values: '0x4 1x20'}
+      - {series: 'entities_health{job="tepui", instance="b", program="bank", health="down"}', values: '0x14 1x10'}
+      - {series: 'entities_problem{job="tepui", instance="a", program="bank", code="store-not-serving"}', values: '_x5 1x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS', eval_time: 4m, exp_samples: []}
+    alert_rule_test:
+      - {alertname: TepuiProgramDown, eval_time: 12m, exp_alerts: []}
+      - alertname: TepuiProgramProblem
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {job: tepui, severity: warning, program: bank, code: store-not-serving}
+            exp_annotations:
+              summary: bank has the problem store-not-serving
+              description: Its hosts have reported this problem for five minutes. Their page shows the details.
+              command: tepui actors show bank
+      - alertname: TepuiProgramDown
+        eval_time: 17m
+        exp_alerts:
+          - exp_labels: {job: tepui, severity: critical, program: bank}
+            exp_annotations:
+              summary: No host of bank can use its store
+              description: Calls fail until the store serves again. The page and the log of each host have the reason.
+              command: tepui actors show bank
+
   - name: cluster without a leader
     interval: 1m
     input_series:

@@ -83,7 +83,12 @@ impl Server {
                 spawn_local(Rc::clone(&gateway).sample_activity());
                 spawn_local(questions.serve(move |question| {
                     let gateway = Rc::clone(&inspected);
-                    async move { gateway.inspect(question).await }
+                    async move {
+                        match gateway.facts_for_master(&question.path).await {
+                            Some(facts) => facts,
+                            None => gateway.inspect(question).await,
+                        }
+                    }
                 }));
                 let port =
                     Listening { gateway, phase: phases, routes: running, served: Cell::new(0) };

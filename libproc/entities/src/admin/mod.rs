@@ -4,6 +4,7 @@ pub(crate) mod backups;
 pub(crate) mod check;
 pub(crate) mod exporting;
 pub(crate) mod failed_posts;
+mod health;
 pub(crate) mod levels;
 pub(crate) mod overview;
 pub(crate) mod waiting;

@@ -177,6 +177,12 @@ impl Store {
         Store::with_remote(node, Remote::of_members(node))
     }
 
+    /// Lets other nodes use the storage of this one, with [`of_members`](Store::of_members).
+    #[doc(hidden)]
+    pub fn relay(&self) -> Result<(), StoreError> {
+        Ok(served::relay(&self.node, self.storage())?)
+    }
+
     fn with_remote(node: &Node, remote: Remote) -> Store {
         Store { remote: Some(remote.clone()), ..Store::with(node, remote) }
     }
@@ -351,6 +357,25 @@ impl Store {
             self.node.tell(host, KeepRunning { key });
         }
         Ok(Single::new(entities, name))
+    }
+
+    /// Returns true if this node needs a lease, and has no valid one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn lacks_lease(&self) -> bool {
+        let is_valid = |lease: &Arc<Lease>| lease.is_valid_at(tokio::time::Instant::now());
+        let local = self.local.lock();
+        local
+            .lease
+            .as_ref()
+            .is_some_and(|(lease, _)| !lease.borrow().as_ref().is_some_and(is_valid))
+    }
+
+    /// Returns true if the store is [exclusive](Store::exclusive).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_exclusive(&self) -> bool {
+        self.length == ENDLESS
     }
 
     /// Waits until this node has a valid lease, and can therefore start the entities that it hosts.

@@ -1,72 +1,13 @@
-//! The health of a deployed program: one word for its hosts, its store and its waiting work.
+//! The summaries of deployed programs. The crate `program-health` decides their health.
 
-use std::fmt;
-
+use program_health::{Health, Instances, judge};
 use serde::{Deserialize, Serialize};
 use types::small_code::SortIndirect;
 use types::{FrameworkId, Role};
 
 use super::{Facts, Problem, SchedulerReport, Severity, StoreState};
 use crate::programs::HOSTS;
-use crate::work::{WorkStatus, kind, state};
-
-/// Whether a deployed program serves its clients.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-#[non_exhaustive]
-pub enum Health {
-    /// All hosts and replicas are ready, and no work has failed.
-    Healthy,
-    /// Its hosts or replicas are being replaced, and nothing has failed.
-    Deploying,
-    /// It serves, but tasks are missing, a new version fails, work has failed, or the store is nearly full.
-    Degraded,
-    /// No host is ready, or the store does not serve.
-    Down,
-    /// It was scaled to no hosts.
-    Stopped,
-    /// The store or its waiting work could not be checked.
-    #[serde(other)]
-    Unknown,
-}
-
-impl fmt::Display for Health {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Health::Healthy => "healthy",
-            Health::Deploying => "deploying",
-            Health::Degraded => "degraded",
-            Health::Down => "down",
-            Health::Stopped => "stopped",
-            Health::Unknown => "unknown",
-        })
-    }
-}
-
-/// The number of instances of an app that are ready, and that it should have.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Instances {
-    /// Number of instances that are ready.
-    pub ready: u64,
-    /// Number of instances in its definition.
-    pub wanted: u64,
-}
-
-impl Instances {
-    /// Creates the numbers.
-    pub fn new(ready: u64, wanted: u64) -> Instances {
-        Instances { ready, wanted }
-    }
-
-    /// Describes the instances: `3 hosts`, `2 of 3 replicas`.
-    pub fn counted(self, noun: &str) -> String {
-        let Instances { ready, wanted } = self;
-        let plural = if wanted == 1 { "" } else { "s" };
-        let part = if ready < wanted { format!("{ready} of ") } else { String::new() };
-        format!("{part}{wanted} {noun}{plural}")
-    }
-}
+use crate::work::{Store, WorkStatus, kind, state};
 
 /// A deployed program, as `tepui status` and the console show it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -88,9 +29,9 @@ pub struct ProgramSummary {
     pub hosts: Option<Instances>,
     /// The replicas of its store.
     pub replicas: Instances,
-    /// `None`: no replica has answered.
+    /// `None`: no replica or host has answered.
     pub store: Option<StoreState>,
-    /// True if its data is in PostgreSQL, which the master does not check. It then has no replicas.
+    /// True if its data is in PostgreSQL. It then has no replicas.
     #[serde(default)]
     pub has_database: bool,
 }
@@ -117,6 +58,7 @@ impl ProgramSummary {
 struct Reported<'a> {
     scheduler: &'a SchedulerReport,
     name: &'a str,
+    details: &'a Store,
     group: &'a str,
     store: &'a WorkStatus,
     /// `None`: the hosts need no attention.
@@ -133,7 +75,7 @@ impl Reported<'_> {
 
     fn summary(&self, problems: &[Problem]) -> ProgramSummary {
         let instances = |work: &WorkStatus| Instances::new(work.ready, work.wanted);
-        let hosts = self.hosts.map(instances).or_else(|| self.store.store.as_ref()?.hosts);
+        let hosts = self.hosts.map(instances).or(self.details.hosts);
         let store = self.scheduler.stores.get(&self.store.id).copied();
         let mut own: Vec<&Problem> = problems.iter().filter(|it| self.is_subject_of(it)).collect();
         own.sort_indirect_by_key(|it| {
@@ -144,35 +86,22 @@ impl Reported<'_> {
             it.severity == Severity::Problem
                 || ["service-unstable", "deployment-stuck"].contains(&it.code.as_str())
         };
-        let health = match (hosts, store) {
-            (Some(Instances { wanted: 0, .. }), _) => Health::Stopped,
-            (Some(Instances { ready: 0, .. }), _) => Health::Down,
-            (_, Some(state)) if state.usage().is_none() => Health::Down,
-            (_, None) if self.store.ready == 0 => Health::Down,
-            _ if own.iter().any(is_failure) => Health::Degraded,
-            _ if self.hosts.into_iter().chain([self.store]).any(is_deploying) => Health::Deploying,
-            _ if own.iter().any(|it| it.code == "store-unchecked") => Health::Unknown,
-            (_, None) => Health::Unknown,
-            (_, Some(_)) => Health::Healthy,
-        };
-        let has_database = self.store.store.as_ref().is_some_and(|store| store.replicas == 0);
-        let mut reasons: Vec<String> = own.iter().map(|it| it.text.clone()).collect();
-        reasons.extend(has_database.then(|| {
-            format!(
-                "the master does not check PostgreSQL: see `tepui actors show {} --store=URL`",
-                self.name
-            )
-        }));
+        let has_database = self.details.replicas == 0;
+        let mut facts = self.scheduler.facts_of(&self.store.id, self.details);
+        facts.tasks.hosts = hosts;
+        facts.tasks.replicas = (!has_database).then(|| instances(self.store));
+        facts.tasks.has_failure = own.iter().any(is_failure);
+        facts.tasks.is_deploying = self.hosts.into_iter().chain([self.store]).any(is_deploying);
         ProgramSummary {
             has_database,
             name: self.name.to_owned(),
             role: self.scheduler.role.clone().unwrap_or_else(Role::any),
             framework_id: self.scheduler.framework_id.clone(),
             group: self.group.to_owned(),
-            health,
-            reasons,
+            health: judge(&facts).health,
+            reasons: own.iter().map(|problem| problem.text.clone()).collect(),
             hosts,
-            replicas: if has_database { Instances::default() } else { instances(self.store) },
+            replicas: facts.tasks.replicas.unwrap_or_default(),
             store,
         }
     }
@@ -198,22 +127,24 @@ impl Facts {
 
     fn reported_programs(&self) -> impl Iterator<Item = Reported<'_>> {
         self.work().filter_map(|(scheduler, store)| {
-            let name = &store.store.as_ref()?.program;
+            let details = store.store.as_ref()?;
+            let name = &details.program;
             let (group, _) = store.id.rsplit_once('/')?;
             let hosts_id = format!("{group}/{HOSTS}");
             let mut all = scheduler.answer.iter().flat_map(|report| &report.work);
             let hosts = all.find(|it| it.kind == kind::SERVICE && it.id == hosts_id);
-            Some(Reported { scheduler, name, group, store, hosts })
+            Some(Reported { scheduler, name, details, group, store, hosts })
         })
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::Backlog;
+    use serde_json::{from_value, json};
+
     use super::super::tests::reported;
     use super::*;
-    use crate::work::{Failure, Store};
+    use crate::work::Failure;
 
     const SERVING: Option<StoreState> =
         Some(StoreState::Serving { bytes: 1, limit: None, mail_bytes: 0, is_nearly_full: false });
@@ -225,7 +156,7 @@ mod tests {
         let mut facts = reported([store, hosts, other]);
         let (report, id) = (&mut facts.schedulers[0], "/bank/store".to_owned());
         report.stores.extend(state.map(|state| (id.clone(), state)));
-        report.backlogs.insert(id, Backlog { failed, ..Backlog::default() });
+        report.backlogs.insert(id, from_value(json!({"failed": failed})).unwrap());
         facts
     }
 
@@ -255,6 +186,42 @@ mod tests {
             (facts(upgrade(panicked), 3, SERVING, 0), "degraded, 3 hosts, 3 replicas"),
         ] {
             assert_eq!(facts.programs()[0].described(), expected);
+        }
+    }
+
+    #[test]
+    fn hosts_report_the_health_of_a_program_in_a_database() {
+        let (well, failing) = (json!({}), json!({"store_error": "read-only"}));
+        let lost = json!({"has_lost_lease": true, "store_error": "read-only"});
+        let divided = json!({"unreachable": ["10.0.0.1:1"]});
+        let yielded = json!({"has_yielded": true});
+        for (reports, state, failed, expected, fails_probe) in [
+            (vec![&well, &well], SERVING, 0, "healthy ", false),
+            (vec![&well, &well], SERVING, 1, "degraded entity-work-failed", false),
+            (vec![&well, &lost], SERVING, 0, "degraded store-failing", false),
+            (vec![&failing, &failing], None, 0, "degraded store-failing", false),
+            (vec![&lost, &lost], None, 0, "down store-not-serving", false),
+            (vec![&lost, &lost], SERVING, 0, "down store-not-serving", false),
+            (vec![&well, &divided], SERVING, 0, "degraded hosts-divided", false),
+            (vec![&well, &yielded], SERVING, 0, "degraded host-cut-off", true),
+            (vec![], None, 0, "unknown store-unchecked", false),
+        ] {
+            let store = Store { program: "bank".to_owned(), ..Store::default() };
+            let mut facts = reported([WorkStatus { store: Some(store.clone()), ..hosts(2, 2) }]);
+            let (report, id) = (&mut facts.schedulers[0], "/bank/hosts".to_owned());
+            report.stores.extend(state.map(|state| (id.clone(), state)));
+            report.backlogs.insert(id.clone(), from_value(json!({"failed": failed})).unwrap());
+            let hosts = report.hosts.entry(id.clone()).or_default();
+            for (host, port) in reports.iter().zip(1_u16..) {
+                hosts.insert(([10, 0, 0, 1], port).into(), from_value((*host).clone()).unwrap());
+            }
+            let findings = judge(&report.facts_of(&id, &store)).findings;
+            assert_eq!(findings.iter().any(|found| found.code.fails_probe()), fails_probe);
+            let codes: String = facts.of_programs().into_iter().map(|found| found.code).collect();
+            let summary = &facts.programs()[0];
+            assert_eq!(format!("{} {codes}", summary.health), expected);
+            let has_error = reports.iter().any(|host| host["store_error"].is_string());
+            assert_eq!(summary.reasons.concat().ends_with("read-only"), has_error);
         }
     }
 

@@ -30,8 +30,10 @@ use crate::uploads::UploadList;
 use crate::work::{SERVER_LABEL, WorkReport, WorkStatus};
 
 pub use frameworks::SCHEDULER_UNCHECKED;
-pub use health::{Health, Instances, ProgramSummary};
-pub use programs::{Backlog, StoreReport, StoreState};
+pub use health::ProgramSummary;
+#[doc(hidden)]
+pub use program_health as rule;
+pub use program_health::{Backlog, Health, HostFacts, Instances, StoreReport, StoreState};
 pub use versions::{AgentVersion, other_version, too_old};
 pub use work::why_closed;
 
@@ -139,6 +141,8 @@ pub struct SchedulerReport {
     pub stores: BTreeMap<String, StoreState>,
     /// Work that waits in those of these stores that have counted it.
     pub backlogs: BTreeMap<String, Backlog>,
+    /// Reports of the hosts of programs without replicas, by the id of their service.
+    pub hosts: BTreeMap<String, BTreeMap<SocketAddr, HostFacts>>,
 }
 
 impl SchedulerReport {
@@ -155,6 +159,7 @@ impl SchedulerReport {
             answer,
             stores: BTreeMap::new(),
             backlogs: BTreeMap::new(),
+            hosts: BTreeMap::new(),
         }
     }
 }

@@ -1,138 +1,20 @@
 //! Problems of the stores of deployed programs.
 
-use serde::{Deserialize, Serialize};
+use program_health::{Code, Finding, StoreReport, judge};
 
-use super::{Facts, Problem, Subject, group};
-use crate::clock::elapsed;
+use super::{Facts, Problem, SchedulerReport, Subject, group};
+use crate::work::Store;
 
-/// The answer of a replica to `GET /`. Earlier releases send and read only the state.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct StoreReport {
-    /// Condition of the store.
-    #[serde(flatten)]
-    pub state: StoreState,
-    /// `None`: the replica has not counted the waiting work in time, or has an earlier version.
-    #[serde(default)]
-    pub backlog: Option<Backlog>,
-}
-
-impl StoreReport {
-    /// Creates a report.
-    pub fn new(state: StoreState, backlog: Option<Backlog>) -> StoreReport {
-        StoreReport { state, backlog }
-    }
-}
-
-/// The posts, reminders and starts of entities that have failed, or are overdue by a minute.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-#[non_exhaustive]
-pub struct Backlog {
-    /// Number of items that have failed.
-    pub failed: u32,
-    /// Number of other items that are overdue. The posts between two entities count as one.
-    pub overdue: u32,
-    /// Age of the oldest item in milliseconds. `None`: no item has a known age.
-    pub oldest_ms: Option<u64>,
-    /// True if counting has stopped at its limit.
-    pub has_more: bool,
-}
-
-impl Backlog {
-    /// Returns the code and the text of the problem of a program. `None`: it has none.
-    fn trouble(&self, name: &str) -> Option<(&'static str, String)> {
-        let (code, counts) = match (self.failed, self.overdue) {
-            (0, 0) => return None,
-            (0, overdue) => ("entity-work-overdue", format!("{overdue} overdue")),
-            (failed, 0) => ("entity-work-failed", format!("{failed} failed")),
-            (failed, overdue) => {
-                ("entity-work-failed", format!("{failed} failed and {overdue} overdue"))
-            }
-        };
-        let at_least = if self.has_more { "at least " } else { "" };
-        let oldest = self.oldest_ms.map(|ms| format!(", for up to {}", elapsed(ms, 0)));
-        let text = format!(
-            "posts, timers or starts of entities wait in {name}: {at_least}{counts}{}. `tepui actors show {name} --waiting` \
-             lists them",
-            oldest.unwrap_or_default()
-        );
-        Some((code, text))
-    }
-}
-
-/// The state of a store, as its replicas report it over HTTP.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(tag = "condition", rename_all = "kebab-case")]
-#[non_exhaustive]
-pub enum StoreState {
-    /// The store works. Sizes are in bytes.
-    Serving {
-        /// Size of the data.
-        bytes: u64,
-        /// `None`: no limit.
-        limit: Option<u64>,
-        /// Size of the posts that wait or have failed.
-        mail_bytes: u64,
-        /// True if the data or the posts are near their limit.
-        is_nearly_full: bool,
-    },
-    /// No replica has data.
-    Blank,
-    /// More than half of the replicas have lost their data.
-    MajorityLost,
-    /// No leader answers.
-    #[serde(other)]
-    Unavailable,
-}
-
-impl StoreState {
-    /// Describes how full the store is. `None`: it does not serve.
-    pub fn usage(&self) -> Option<String> {
-        let StoreState::Serving { bytes, limit, mail_bytes, .. } = *self else {
-            return None;
-        };
-        let of_limit = limit
-            .filter(|limit| *limit > 0)
-            .map(|limit| format!(" of {} ({} %)", size(limit), bytes.saturating_mul(100) / limit));
-        Some(format!(
-            "{}{}, with {} of posts",
-            size(bytes),
-            of_limit.unwrap_or_default(),
-            size(mail_bytes)
-        ))
-    }
-
-    /// Says what is wrong with the store of a program, and what to do. `None`: nothing is.
-    pub fn trouble(&self, name: &str, group: &str) -> Option<String> {
-        Some(match self {
-            StoreState::Serving { is_nearly_full: false, .. } => return None,
-            StoreState::Serving { .. } => format!(
-                "the store of {name} is nearly full: {}. Posts may take a quarter. Delete entities, resolve the failed posts in \
-                 `tepui actors show {name}`, or run `tepui actors deploy` with a larger --store-size",
-                self.usage()?
-            ),
-            StoreState::Blank => format!(
-                "the store of {name} has lost its data: run `tepui actors restore {name} FILE` with a backup, or `tepui actors \
-                 restore {name} --empty`"
-            ),
-            StoreState::MajorityLost => format!(
-                "more than half of the replicas of {name} have lost their data. `tepui actors restore {name} --from-remaining` \
-                 continues with the others, which may lack the last confirmed events"
-            ),
-            StoreState::Unavailable => format!(
-                "the store of {name} does not answer: its replicas have no leader. More than half of them must run with their \
-                 data, or all for `tepui actors restore`. If they do, their machines are overloaded or cannot reach each other. \
-                 `tepui services show {group}/store` says what they wait for"
-            ),
-        })
-    }
-}
-
-fn size(bytes: u64) -> String {
-    match bytes {
-        ..0x10_0000 => format!("{} KiB", bytes.div_ceil(1 << 10)),
-        _ => format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20)),
+impl SchedulerReport {
+    /// Returns the facts that the replicas or hosts of a service have reported.
+    pub(super) fn facts_of(&self, service: &str, store: &Store) -> program_health::Facts {
+        let mut facts = program_health::Facts::new(&store.program);
+        let (group, _) = service.rsplit_once('/').unwrap_or_default();
+        facts.replica_group = (store.replicas > 0).then(|| group.to_owned());
+        let backlog = self.backlogs.get(service).copied();
+        facts.store = self.stores.get(service).map(|state| StoreReport::new(*state, backlog));
+        facts.hosts = self.hosts.get(service).cloned().unwrap_or_default();
+        facts
     }
 }
 
@@ -141,37 +23,25 @@ impl Facts {
         let mut found = Vec::new();
         for (scheduler, work) in self.work() {
             let Some(store) = &work.store else { continue };
-            let (name, state) = (&store.program, scheduler.stores.get(&work.id));
+            let (name, facts) = (&store.program, scheduler.facts_of(&work.id, store));
             let subject = |id| Subject {
                 name: &work.id,
                 framework_id: Some(&scheduler.framework_id),
                 ..Subject::new("store", id)
             };
-            let (code, impact) = match state {
-                Some(StoreState::Serving { .. }) => ("store-nearly-full", group::OTHER),
-                Some(_) | None => ("store-not-serving", group::DOWN),
-            };
-            let (parent, _) = work.id.rsplit_once('/').unwrap_or_default();
-            let trouble = state.and_then(|state| state.trouble(name, parent));
-            found.extend(trouble.map(|text| subject(name).problem(code, impact, text)));
-            let backlog = scheduler.backlogs.get(&work.id);
-            if let Some((code, text)) = backlog.and_then(|backlog| backlog.trouble(name)) {
-                found.push(subject(name).problem(code, group::DEGRADED, text));
-            }
-            if backlog.is_none() && matches!(state, Some(StoreState::Serving { .. })) {
-                let text = format!(
-                    "the waiting work of {name} was not checked, because its replicas are slow or have an earlier version. After \
-                     an upgrade, run `tepui services restart {}`",
-                    work.id.trim_start_matches('/')
-                );
-                found.push(subject(name).notice("store-unchecked", group::OTHER, text));
-            }
             let (absent, replicas) = (store.absent.len(), store.replicas as usize);
-            if state.is_none() && absent < replicas {
-                let text = format!(
-                    "the store of {name} was not checked, because no replica has answered the master"
-                );
-                found.push(subject(name).notice("store-unchecked", group::OTHER, text));
+            let can_answer = if replicas == 0 { work.ready > 0 } else { absent < replicas };
+            for Finding { code, text, .. } in judge(&facts).findings {
+                let impact = match code {
+                    Code::StoreNotServing => group::DOWN,
+                    Code::StoreNearlyFull | Code::StoreUnchecked => group::OTHER,
+                    _ => group::DEGRADED,
+                };
+                if !code.is_notice() {
+                    found.push(subject(name).problem(code.as_str(), impact, text));
+                } else if can_answer {
+                    found.push(subject(name).notice(code.as_str(), impact, text));
+                }
             }
             let effect = if absent * 2 < replicas {
                 "on a machine without one, and copies the data from the others".to_owned()
@@ -194,9 +64,11 @@ impl Facts {
 
 #[cfg(test)]
 mod tests {
+    use program_health::{Backlog, StoreState};
+    use serde::Deserialize as _;
+
     use super::super::tests::{reported, service};
     use super::*;
-    use crate::work::Store;
 
     fn lines(replicas: u32, absent: &[u32], state: Option<StoreState>) -> Vec<String> {
         with_backlog(replicas, absent, state, Some(Backlog::default()))
@@ -248,11 +120,13 @@ mod tests {
     #[test]
     fn failed_and_overdue_work_is_a_problem() {
         let line = |backlog| with_backlog(3, &[], serving(false), backlog).concat();
-        let late = Backlog { overdue: 2, oldest_ms: Some(130_000), ..Backlog::default() };
+        let mut late = Backlog::default();
+        (late.overdue, late.oldest_ms) = (2, Some(130_000));
         let text = "! posts, timers or starts of entities wait in bank: 2 overdue, for up to 2m. `tepui actors show bank \
                     --waiting` lists them";
         assert_eq!(line(Some(late)), text);
-        let many = Backlog { failed: 1, oldest_ms: None, has_more: true, ..late };
+        let mut many = late;
+        (many.failed, many.oldest_ms, many.has_more) = (1, None, true);
         assert!(line(Some(many)).contains("at least 1 failed and 2 overdue. "));
         assert!(line(None).starts_with("- the waiting work of bank was not checked"));
     }

@@ -3,10 +3,11 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use actors::deployment::{self, HTTP_PORT};
+use actors::deployment::HTTP_PORT;
 use actors::member::{Access, Protection};
 use anyhow::{Context as _, Result, anyhow, bail};
 use api::problems::Instances;
+use api::problems::rule;
 use deploy::actors::Site;
 pub(super) use deploy::actors::{Apps, settings_of};
 use entities::{Condition, Store};
@@ -136,18 +137,10 @@ impl Member {
 
     /// Says what is wrong with a store in this condition, and what to do. `None`: nothing is.
     pub(super) fn trouble(&self, condition: &Condition) -> Option<String> {
-        let name = &self.name;
-        match (&self.database, condition) {
-            (None, _) => {
-                super::replica::state_of(condition).trouble(name, &deployment::group(name).ok()?)
-            }
-            (Some(_), Condition::Serving(_)) => None,
-            (Some(_), Condition::Blank) => Some(format!(
-                "a backup of {name} is being restored, or that was cut off: run `tepui actors restore {name}` again, with the \
-                 file or with --empty"
-            )),
-            (Some(storage), _) => Some(format!("{} does not answer", storage.database())),
-        }
+        let mut facts = actors::durable::hosting::facts_of(&self.name, &self.store);
+        facts.store = Some(rule::StoreReport::new(super::replica::state_of(condition), None));
+        let mut findings = rule::judge(&facts).findings.into_iter();
+        findings.find(|finding| !finding.code.is_notice()).map(|finding| finding.text)
     }
 
     /// Returns the error for a store that does not serve.

@@ -7,10 +7,12 @@ use std::time::Duration;
 
 use actors::deployment::DATA;
 use actors::durable::hosting::inspect_store;
+pub(super) use actors::durable::hosting::state_of;
+use actors::durable::hosting::store_report;
 use actors::member::Instance;
 use anyhow::{Context as _, Result, anyhow};
-use api::problems::{Backlog, StoreReport, StoreState};
-use entities::{Condition, Replica, ReplicaOptions, Store};
+use api::problems::StoreReport;
+use entities::{Replica, ReplicaOptions, Store};
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 use hyper::server::conn::http1;
@@ -20,9 +22,8 @@ use hyper_util::rt::TokioIo;
 use services::instance::InstanceId;
 use tokio::net::TcpListener;
 use tokio::sync::{Mutex, Semaphore};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout};
 
-use super::waiting;
 use crate::commands::daemon;
 use crate::flags;
 
@@ -30,8 +31,6 @@ use crate::flags;
 const CONNECTIONS_MAX: usize = 64;
 /// Maximum duration of an HTTP connection, which carries one request. Covers the wait for an election.
 const CONNECTION: Duration = Duration::from_secs(5);
-/// Maximum time for counting the waiting work. Shorter than the time for which the master waits.
-const COUNTING: Duration = Duration::from_secs(4);
 /// Pause after a connection could not be accepted, for example without a free file descriptor.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
@@ -103,19 +102,21 @@ async fn serve(listener: TcpListener, replica: Replica, store: Store) -> Infalli
     }
 }
 
-/// Counts the waiting work for one request at a time. Has the last result, and the time when its count began.
+/// Reads the store for one request at a time. Has the last report, and the time of the last request that may share it.
 #[derive(Default)]
-struct Counter(Mutex<Option<(Instant, Backlog)>>);
+struct Counter(Mutex<Option<(Instant, StoreReport)>>);
 
 impl Counter {
-    /// Returns a count that began after this call. `None`: the store cannot be read.
-    async fn backlog(&self, store: &Store) -> Option<Backlog> {
+    /// Returns a count that began after this call, or a failure that ended after it.
+    async fn report(&self, store: &Store) -> StoreReport {
         let asked = Instant::now();
         let mut last = self.0.lock().await;
-        if last.is_none_or(|(began, _)| began < asked) {
-            *last = Some((Instant::now(), waiting::backlog(store).await.ok()?));
+        if let Some((_, report)) = last.filter(|(time, _)| asked <= *time) {
+            return report;
         }
-        last.map(|(_, backlog)| backlog)
+        let (began, report) = (Instant::now(), store_report(store).await);
+        *last = Some((if report.backlog.is_some() { began } else { Instant::now() }, report));
+        report
     }
 }
 
@@ -131,13 +132,7 @@ async fn answer(
             Err(why) => (StatusCode::SERVICE_UNAVAILABLE, why.to_string()),
         },
         "/" => {
-            let until = Instant::now() + COUNTING;
-            let state = state_of(&store.condition().await);
-            let backlog = match state {
-                StoreState::Serving { .. } => timeout_at(until, counter.backlog(&store)).await.ok(),
-                _ => None,
-            };
-            let report = StoreReport::new(state, backlog.flatten());
+            let report = counter.report(&store).await;
             (StatusCode::OK, serde_json::to_string(&report).unwrap_or_default())
         }
         _ => (StatusCode::NOT_FOUND, String::new()),
@@ -145,19 +140,4 @@ async fn answer(
     let mut response = Response::new(Full::from(body));
     *response.status_mut() = status;
     Ok(response)
-}
-
-/// Converts the condition of a store to the form in which replicas report it.
-pub(super) fn state_of(condition: &Condition) -> StoreState {
-    match condition {
-        Condition::Serving(usage) => StoreState::Serving {
-            bytes: usage.bytes,
-            limit: usage.limit,
-            mail_bytes: usage.mail_bytes,
-            is_nearly_full: usage.is_nearly_full(),
-        },
-        Condition::Blank => StoreState::Blank,
-        Condition::MajorityLost => StoreState::MajorityLost,
-        _ => StoreState::Unavailable,
-    }
 }

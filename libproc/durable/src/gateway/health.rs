@@ -1,0 +1,115 @@
+//! The health of a host and its program: for probes, the master, the page and Prometheus.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use libproc::metrics::Families;
+use program_health::{Facts, Health, HostFacts, Report, StoreReport, judge};
+use serde_json::json;
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+
+use super::{Gateway, Served, WORKER};
+use crate::failure::Failure;
+use crate::health::{facts_of, store_report};
+use crate::inspector::{Outcome, outcome};
+use crate::witness::ListKinds;
+
+/// Time for which open pages and scrapes share a report of the store.
+const SHARED: Duration = Duration::from_secs(1);
+
+/// The last report of the store, and its time.
+pub(super) type LastReport = Mutex<Option<(StoreReport, Instant)>>;
+
+impl Gateway {
+    fn own_facts(&self) -> HostFacts {
+        self.served.contact.borrow().own_facts(&self.served.store)
+    }
+
+    fn facts(&self, is_blocked: bool) -> Facts {
+        let Served { name, node, store, .. } = &self.served;
+        let (mut facts, mut own) = (facts_of(name, store), self.own_facts());
+        own.is_blocked = is_blocked;
+        facts.hosts.insert(node.address(), own);
+        facts
+    }
+
+    async fn is_blocked(&self) -> bool {
+        let Served { node, witnesses, .. } = &self.served;
+        let ask = |witness| node.ask_within(witness, ListKinds {}, WORKER);
+        join_all(witnesses.iter().map(ask)).await.iter().any(Result::is_err)
+    }
+
+    fn probe(&self, is_blocked: bool) -> Result<(), Failure> {
+        let mut findings = judge(&self.facts(is_blocked)).findings.into_iter();
+        let failed = findings.find(|finding| finding.code.fails_probe());
+        failed.map_or(Ok(()), |finding| Err(Failure::unavailable(finding.text)))
+    }
+
+    /// Answers `/health`. Sends no request to the store.
+    pub(super) async fn health(&self) -> Outcome {
+        self.probe(self.is_blocked().await).map(|()| b"null".to_vec())
+    }
+
+    /// Fails if this host has yielded, so that the client tries another host instead of waiting.
+    pub(super) fn check_contact(&self) -> Result<(), Failure> {
+        let has_yielded = self.served.contact.borrow().has_yielded();
+        if has_yielded { self.probe(false) } else { Ok(()) }
+    }
+
+    /// Answers the master. `None`: the path is that of another endpoint.
+    pub(super) async fn facts_for_master(&self, path: &str) -> Option<Outcome> {
+        match path {
+            "health/host" => Some(outcome(&json!(self.own_facts()))),
+            "health/store" => {
+                let report = Box::pin(store_report(&self.served.store)).await;
+                Some(outcome(&json!(report)))
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns the health of the program as this host sees it.
+    pub(super) async fn report(&self) -> Report {
+        let store = async {
+            let mut last = self.last_report.lock().await;
+            if last.is_none_or(|(_, time)| time.elapsed() >= SHARED) {
+                *last = Some((Box::pin(store_report(&self.served.store)).await, Instant::now()));
+            }
+            last.map(|(report, _)| report)
+        };
+        let (store, is_blocked) = tokio::join!(store, self.is_blocked());
+        let mut facts = self.facts(is_blocked);
+        facts.store = store;
+        for (address, host) in &self.served.contact.borrow().others {
+            facts.hosts.entry(*address).or_insert_with(|| host.clone());
+        }
+        judge(&facts)
+    }
+
+    /// Returns the report as gauges, whose text is the same in both formats of Prometheus.
+    pub(super) async fn health_metrics(&self) -> String {
+        let (report, mut families) = (self.report().await, Families::default());
+        let labels = |name: &'static str, value: &str| {
+            vec![("program", self.served.name.clone()), (name, value.to_owned())]
+        };
+        let healths = [Health::Healthy, Health::Degraded, Health::Down, Health::Unknown];
+        let healths = healths.map(|health| {
+            (labels("health", &health.to_string()), f64::from(health == report.health))
+        });
+        families.gauges("entities_health", "1 for the health that this host sees", healths.into());
+        let problems = report.findings.iter().filter(|finding| !finding.code.is_notice());
+        let problems = problems.map(|finding| (labels("code", finding.code.as_str()), 1.0));
+        families.gauges(
+            "entities_problem",
+            "1 for each problem of the program",
+            problems.collect(),
+        );
+        let counts = report.backlog.iter();
+        let counts = counts.flat_map(|work| [("failed", work.failed), ("overdue", work.overdue)]);
+        let counts = counts.map(|(state, count)| (labels("state", state), f64::from(count)));
+        let help = "Posts, timers and starts of the program that have failed or are overdue";
+        families.gauges("entities_backlog", help, counts.collect());
+        families.text()
+    }
+}

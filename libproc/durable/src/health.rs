@@ -1,0 +1,100 @@
+//! Collects facts from a store for the rule in [`program_health`].
+
+use std::time::Duration;
+
+use entities::__private::OtherLease;
+use entities::{Condition, StorageError, Store};
+use program_health::{Backlog, Facts, Instances, Report, StoreReport, StoreState, judge};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+use crate::peers::{Note, store_error};
+
+/// Maximum time for reading the facts. Shorter than the time for which the master waits.
+const READING: Duration = Duration::from_secs(4);
+/// Time in which a running host renews its lease at least twice.
+const RENEWALS: Duration = Duration::from_secs(3);
+/// Interval at which the leases are read during that time.
+const POLL: Duration = Duration::from_millis(200);
+/// Maximum number of rows of waiting work that are counted. Bounds the load of each report on the store.
+const COUNTED_MAX: usize = 200;
+
+/// Converts the condition of a store to the form in which it is reported.
+pub fn state_of(condition: &Condition) -> StoreState {
+    match condition {
+        Condition::Serving(usage) => StoreState::Serving {
+            bytes: usage.bytes,
+            limit: usage.limit,
+            mail_bytes: usage.mail_bytes,
+            is_nearly_full: usage.is_nearly_full(),
+        },
+        Condition::Blank => StoreState::Blank,
+        Condition::MajorityLost => StoreState::MajorityLost,
+        _ => StoreState::Unavailable,
+    }
+}
+
+/// Returns the state of a store and its waiting work, within about four seconds.
+pub async fn store_report(store: &Store) -> StoreReport {
+    let until = Instant::now() + READING;
+    let condition = match store.has_replicas() {
+        true => store.condition().await, // has its own timeouts, after which it asks for the cause
+        false => timeout_at(until, store.condition()).await.unwrap_or(Condition::Unavailable),
+    };
+    let backlog = match condition {
+        Condition::Serving(_) => timeout_at(until, backlog(store)).await.ok().and_then(Result::ok),
+        _ => None,
+    };
+    StoreReport::new(state_of(&condition), backlog)
+}
+
+/// Counts the work that has failed or is overdue.
+async fn backlog(store: &Store) -> Result<Backlog, StorageError> {
+    let rows = store.waiting(COUNTED_MAX).await?;
+    let mut backlog = Backlog::default();
+    backlog.has_more = rows.len() == COUNTED_MAX;
+    for work in rows.iter().filter(|work| work.is_problem()) {
+        match work.error {
+            Some(_) => backlog.failed += 1,
+            None => backlog.overdue += 1,
+        }
+        backlog.oldest_ms = backlog.oldest_ms.max(work.age.map(|age| age.as_millis() as u64));
+    }
+    Ok(backlog)
+}
+
+/// Returns the facts that need no request.
+pub fn facts_of(name: &str, store: &Store) -> Facts {
+    let mut facts = Facts::new(name);
+    facts.store_error = store_error(store);
+    facts.replica_group =
+        store.has_replicas().then(|| format!("/{}", name.to_ascii_lowercase().replace('_', "-")));
+    facts
+}
+
+/// Returns the health of a program as its store shows it, without contact to a host.
+pub async fn report_of(name: &str, store: &Store) -> Report {
+    let mut facts = facts_of(name, store);
+    let (report, _) =
+        tokio::join!(Box::pin(store_report(store)), timeout(READING, add_hosts(&mut facts, store)));
+    (facts.store, facts.store_error) = (Some(report), store_error(store));
+    judge(&facts)
+}
+
+/// Adds the reports of the hosts that renew their leases in a database.
+async fn add_hosts(facts: &mut Facts, store: &Store) -> Result<(), StorageError> {
+    if store.has_replicas() || store.is_exclusive() {
+        return Ok(());
+    }
+    let (until, first) = (Instant::now() + RENEWALS, store.stored_leases().await?);
+    let is_renewed = |lease: &OtherLease| first.iter().all(|old| old.version != lease.version);
+    let mut leases = first.clone();
+    while !leases.iter().all(is_renewed) && Instant::now() < until {
+        sleep(POLL).await;
+        leases = store.stored_leases().await?;
+    }
+    for lease in leases.iter().filter(|lease| is_renewed(lease)) {
+        facts.hosts.insert(lease.address, Note::of(lease).unwrap_or_default().facts);
+    }
+    facts.tasks.hosts = Some(Instances::new(facts.hosts.len() as u64, leases.len() as u64));
+    Ok(())
+}

@@ -1,0 +1,58 @@
+//! Asks the hosts of a program without replicas for the facts that decide its health.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use api::problems::{HostFacts, StoreReport};
+use api::programs::{ProgramKey, ProgramTask};
+use futures_util::future::join_all;
+use http_body_util::{BodyExt as _, Limited};
+use libproc::__private::derive_security;
+use libproc::http::Body;
+use serde::de::DeserializeOwned;
+use tokio::time::{Instant, timeout_at};
+
+use super::Upstream;
+
+/// Time for a host to report on itself, which needs no request to its store.
+const HOST: Duration = Duration::from_secs(2);
+/// Maximum size of an answer, in bytes.
+const BYTES_MAX: usize = 16 << 10;
+
+/// Returns the reports of the hosts that answer within this time, and that of one of them about the store.
+pub(crate) async fn ask_hosts(
+    key: &ProgramKey,
+    is_tls: bool,
+    tasks: &[ProgramTask],
+    within: Duration,
+) -> (BTreeMap<SocketAddr, HostFacts>, Option<StoreReport>) {
+    let began = Instant::now();
+    let nodes = tasks.iter().map(|task| SocketAddr::new(task.ip, task.ports[0]));
+    let asked = nodes.map(|node| async move {
+        Some((node, timeout_at(began + HOST, ask(key, is_tls, node, "host")).await.ok()??))
+    });
+    let hosts: BTreeMap<SocketAddr, HostFacts> =
+        join_all(asked).await.into_iter().flatten().collect();
+    let working = hosts.iter().filter(|(_, host)| !host.has_lost_lease);
+    let Some((&node, _)) = working.min_by_key(|(_, host)| host.store_error.is_some()) else {
+        return (hosts, None);
+    };
+    let store = timeout_at(began + within, Box::pin(ask(key, is_tls, node, "store"))).await;
+    (hosts, store.ok().flatten())
+}
+
+/// `None`: the host is unreachable, is starting, or has an earlier version.
+async fn ask<T: DeserializeOwned>(
+    key: &ProgramKey,
+    is_tls: bool,
+    node: SocketAddr,
+    subject: &str,
+) -> Option<T> {
+    let own_ip = is_tls.then(|| libproc::source_ip(node)).transpose().ok()?;
+    let upstream = Upstream::with(node, derive_security(key.as_ref(), own_ip).ok()?);
+    let request = hyper::Request::get(format!("/inspector/health/{subject}"));
+    let response = upstream.ask(request.body(Body::Full(bytes::Bytes::new())).ok()?).await.ok();
+    let body = response.filter(|response| response.status().is_success())?.into_body();
+    serde_json::from_slice(&Limited::new(body, BYTES_MAX).collect().await.ok()?.to_bytes()).ok()
+}
