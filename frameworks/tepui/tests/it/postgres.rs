@@ -1,4 +1,6 @@
-//! docs/POSTGRES.md: the example `bank` with its data in PostgreSQL, as pods without masters and on a cluster.
+//! docs/POSTGRES.md: the example `bank` with its data in PostgreSQL, as pods without masters.
+
+mod ways;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -12,8 +14,6 @@ use test_rig::hosts::{Hosts, address};
 use test_rig::http::try_request;
 use test_rig::postgres::Postgres;
 use test_rig::{Done, Program, assert_contains, eventually, finish};
-
-use crate::support::Cluster;
 
 const MANIFEST: &str = include_str!("../../../../docs/kubernetes.yaml");
 /// The simulated machine of the database, the clients and the commands. Pods have the lower numbers.
@@ -76,6 +76,15 @@ impl Pods {
         self.endpoints.lock().push(pod);
     }
 
+    /// Runs the executable with the options in the first line of the manifest that has `mark`.
+    fn step(&self, mark: &str) -> Done {
+        let line = MANIFEST.lines().find(|line| line.contains(mark)).unwrap();
+        let words = line[line.find("--tepui").unwrap()..].split([' ', ',', ']']);
+        let mut command = self.command(OPERATOR);
+        command.args(words.filter(|word| word.starts_with("--")));
+        finish(command)
+    }
+
     fn tepui(&self, line: &str) -> Done {
         let mut command = Command::new(env!("CARGO_BIN_EXE_tepui"));
         command
@@ -128,11 +137,12 @@ fn pods_restart_with_new_addresses_and_outlast_their_database() {
         "bank has no schema",
         "tepui actors init bank"
     );
-    succeeded(pods.tepui("actors init bank"));
+    assert_contains!(succeeded(pods.step("args:")), "created");
+    assert_contains!(succeeded(pods.tepui("actors init bank")), "already");
     let mut running: Vec<(u8, Program)> =
         (1..=3).map(|pod| (pod, Program::start(pods.command(pod)))).collect();
     (1..=3).for_each(|pod| pods.add_when_ready(pod));
-    let header = succeeded(pods.tepui("actors token bank"));
+    let header = succeeded(pods.step("--token"));
     let token = header.trim().trim_start_matches("Authorization: ");
     assert_eq!(pods.send(0, "POST /account/0/Total", "", "{}").0, 401);
     for account in 0..ACCOUNTS {
@@ -194,6 +204,8 @@ fn pods_restart_with_new_addresses_and_outlast_their_database() {
         succeeded(pods.tepui("actors show bank")),
         "3 hosts: 10.0.0.4:5050, 10.0.0.5:5050, 10.0.0.6:5050"
     );
+    assert_contains!(succeeded(pods.step("--status")), "10.0.0.4:5050");
+    assert!(entities::Snapshot::decode(&pods.step("--backup").stdout).unwrap().entries.len() > ACCOUNTS);
     assert_eq!(succeeded(pods.tepui("actors keys bank")).lines().count(), ACCOUNTS);
     assert_contains!(refused(pods.tepui("actors ask bank account/0 Total")), "--url=");
     let asked =
@@ -207,81 +219,35 @@ fn pods_restart_with_new_addresses_and_outlast_their_database() {
     assert_eq!(pods.send(0, "GET /_tepui/hosts/10.0.0.6:5050/activity", token, "").0, 200);
     assert_eq!(pods.send(0, "GET /_tepui/hosts/10.0.0.1:5050/activity", token, "").0, 404);
 
+    let has_health = |health: &str| {
+        let metrics = pods.send(0, "GET /metrics", token, "").1;
+        metrics.contains(&format!(r#"entities_health{{program="bank",health="{health}"}} 1"#))
+    };
+    let black_hole = |verb: &str| {
+        let mut command = std::process::Command::new("ip");
+        command.arg("-n").arg(&pods.hosts.on(4)[3]).args(["route", verb, "blackhole", "10.0.0.6"]);
+        succeeded(finish(command));
+    };
+    black_hole("add");
+    eventually("the younger host of the broken link yields", || !Pods::is_ready(6));
+    pods.endpoints.lock().retain(|pod| *pod != 6);
+    eventually("the others have its entities", || has_totals() && has_health("degraded"));
+    black_hole("del");
+    pods.add_when_ready(6);
+    eventually("all hosts serve again", || has_health("healthy"));
+
     postgres.kill();
+    eventually("the outage is reported", || has_health("down"));
     running[0].1.error_line(|line| line.contains("cannot renew the lease"));
     assert!((4..=6).all(Pods::is_ready));
     postgres.restart();
     eventually("the entities continue", has_totals);
 
-    let header = succeeded(pods.tepui("actors token bank --rotate --overlap=0s"));
+    let header = succeeded(pods.step("--rotate"));
     let tokens = [token, header.trim().trim_start_matches("Authorization: ")];
     let status = |token| pods.send(1, "POST /account/0/Total", token, "{}").0;
     eventually("only the new token is accepted", || tokens.map(status) == [401, 200]);
     succeeded(
         pods.tepui(&format!("actors ask bank account/0 Total --url=http://{}", Pods::http(5))),
     );
-}
-
-#[test]
-fn backups_move_a_deployed_program_to_postgres_and_back() {
-    let Some(postgres) = Postgres::start() else { return };
-    let built = test_rig::built::example("bank");
-    let (bank, backup) =
-        (postgres.file("bank"), postgres.file("bank.backup").display().to_string());
-    assert!(Command::new("strip").arg(built).arg("-o").arg(&bank).status().unwrap().success());
-    let resources =
-        format!("--agent-resources=cpus:4;mem:2048;ports:{}", test_rig::ports::for_tasks());
-    let cluster = Cluster::start_with(&["--agents=1", &resources], &[]);
-    let scheduler = cluster.start_program(&["services", "start", "--port=0", "--state=memory"]);
-    scheduler.line(|line| line.contains('@'));
-    let attempt = |line: &str| {
-        let mut command = cluster.command(&line.split(' ').collect::<Vec<_>>());
-        command.env("TEPUI_STORE_PASSWORD_FILE", postgres.file("password"));
-        command.stdin(std::fs::File::open(postgres.file("password")).unwrap());
-        let done = command.output().unwrap();
-        Done {
-            code: done.status.code(),
-            stdout: done.stdout,
-            stderr: String::from_utf8_lossy(&done.stderr).into(),
-        }
-    };
-    let run = |line: &str| succeeded(attempt(line));
-    let deposit =
-        |id: &str| run(&format!("actors ask bank account/ada Deposit {{\"amount\":5}} --id={id}"));
-    let total = || run("actors ask bank account/ada Total").trim().to_owned();
-    let deploy = format!("actors deploy {} --hosts=1 --run-as=nobody", bank.display());
-    let (replicas, store) =
-        ("--replicas=1 --store-size=8MB", format!("--store={}", postgres.url()));
-
-    run(&format!("{deploy} {replicas}"));
-    deposit("first");
-    assert_contains!(refused(attempt(&format!("{deploy} {store}"))), "has its data in replicas");
-    run(&format!("actors backup bank {backup}"));
-    run("actors remove bank --delete-data");
-    run(&format!("actors init bank {store}"));
-    run(&format!("actors restore bank {backup} {store}"));
-    run("secrets set db");
-    assert_contains!(
-        refused(attempt(&format!("{deploy} --store=postgres://bank:x@127.0.0.1/shop"))),
-        "--store-password"
-    );
-    assert_contains!(
-        run(&format!("{deploy} {store} --store-password=db")),
-        "1 host, data in PostgreSQL"
-    );
-    // The first request is still known.
-    deposit("first");
-    deposit("second");
-    assert_eq!(total(), "10");
-    assert_contains!(run(&format!("{deploy} -e VERSION=2")), "1 host, data in PostgreSQL");
-    assert_contains!(run("actors list"), "data in PostgreSQL");
-    assert_eq!(run(&format!("actors token bank {store}")), run("actors token bank"));
-    assert_contains!(refused(attempt("actors keys bank")), "add --store=");
-    assert_contains!(refused(attempt("actors remove bank --delete-data")), "DROP SCHEMA");
-
-    run(&format!("actors backup bank {backup} {store} --force"));
-    assert_contains!(run("actors remove bank"), "its data stays in PostgreSQL");
-    run(&format!("{deploy} {replicas} --restore={backup}"));
-    deposit("second");
-    assert_eq!(total(), "10");
 }
