@@ -5,6 +5,7 @@
 mod methods;
 mod mistakes;
 mod planted;
+mod refusals;
 mod running;
 mod scheduling;
 mod simulated;

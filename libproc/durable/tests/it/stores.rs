@@ -145,7 +145,7 @@ fn sql_finds_the_unpaid_orders_of_a_customer_and_never_an_outdated_state() {
         shop.get::<Order>("new-1").place("eve".to_owned()).await?;
         assert_eq!(
             shop.get::<Order>("new-2").place("eve".to_owned()).await.unwrap_err().status(),
-            500
+            422
         );
         shop.get::<Order>("new-2").place("joe".to_owned()).await?;
         Ok(())

@@ -266,7 +266,7 @@ impl<A: Entity> Shell<A> {
         if is_done && inner.life.is_closing() {
             return self.advance_life(life::Event::Settled, ctx);
         }
-        if is_post || !is_done || !inner.backlog.queued().is_empty() {
+        if is_post || !is_done || !inner.backlog.queued().is_empty() || inner.has_isolated_work() {
             // Messages wait for this, because it cannot be done from within the handler.
             ctx.pause();
             ctx.local().run(move |shell: &mut Self, ctx| {
@@ -274,6 +274,9 @@ impl<A: Entity> Shell<A> {
                 shell.write(ctx);
                 if is_post {
                     shell.resume_after_handler(ctx);
+                }
+                if shell.inner.has_isolated_work() {
+                    shell.run_isolated(ctx);
                 }
             });
         }

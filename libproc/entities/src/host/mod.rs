@@ -21,6 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use libproc::prelude::*;
+use libproc::text::Chain;
 use libproc::{GroupEvent, SpawnError};
 use state::StorageError;
 use tokio::sync::watch;
@@ -213,7 +214,7 @@ impl Host {
             }
             Err(StorageError::Full) => return self.not_started(&key, &Err(NotStarted::StoreFull)),
             Err(error) => {
-                return self.not_started(&key, &Err(NotStarted::Store(error.to_string())));
+                return self.not_started(&key, &Err(NotStarted::Store(Chain(&error).to_string())));
             }
         };
         if let Some(Entity::Starting { epoch, .. }) = self.entities.get_mut(&key) {

@@ -19,6 +19,12 @@ pub(crate) struct Activity {
     seat: Option<Seat>,
 }
 
+/// The waits and the running steps of an entity at one moment.
+pub(crate) struct Waits {
+    count: u32,
+    steps: BTreeSet<String>,
+}
+
 impl Activity {
     pub(crate) fn new(seat: Option<Seat>) -> Activity {
         let (timers, changes, steps) = Default::default();
@@ -46,6 +52,15 @@ impl Activity {
 
     pub(crate) fn end_waits(&mut self, count: u32) {
         self.waits -= count;
+    }
+
+    pub(crate) fn waits(&self) -> Waits {
+        Waits { count: self.waits, steps: self.steps.clone() }
+    }
+
+    /// Forgets the waits that have begun since `earlier`. None may have ended meanwhile.
+    pub(crate) fn restore_waits(&mut self, earlier: Waits) {
+        (self.waits, self.steps) = (earlier.count, earlier.steps);
     }
 
     pub(crate) fn has_waits(&self) -> bool {

@@ -57,8 +57,8 @@ impl<A: On<M>, M: Wire> Handler<M> for Shell<A> {
 }
 
 impl<A: Entity> Shell<A> {
-    /// Handles a request, unless it must wait for due timers or for the next instance. `continues`: work in progress
-    /// depends on it.
+    /// Handles a request, unless it must wait for due timers, a write or the next instance. `continues`: work in
+    /// progress depends on it.
     fn respond_in_turn<M: Wire>(
         &mut self,
         message: M,
@@ -73,8 +73,11 @@ impl<A: Entity> Shell<A> {
             Some(stash) if !continues => stash,
             _ => match self.inner.calls_behind_timers(ctx) {
                 Some(calls) => calls,
-                None if continues => return self.respond(message, request, ctx),
-                None => return self.respond_to_new(message, request, ctx),
+                None => match self.inner.isolated_calls() {
+                    Some(calls) => calls,
+                    None if continues => return self.respond(message, request, ctx),
+                    None => return self.respond_to_new(message, request, ctx),
+                },
             },
         };
         if stash.len() >= HELD_MAX {
@@ -177,10 +180,14 @@ impl<A: Entity> Shell<A> {
             }
             reply
         };
+        let trial = self.begin_trial();
         let entered = {
             let _counts = crate::node::meters::CountsUnwinding(meter.as_deref());
             self.enter(ctx, respond)
         };
+        if let Some(trial) = trial {
+            self.inner.await_verdict(trial, matches!(entered, Ok(Soon::Now(_))));
+        }
         if let Some(meter) = meter.as_ref().filter(|_| !matches!(entered, Err(AskError::NoProcess)))
         {
             meter.calls.add(1);

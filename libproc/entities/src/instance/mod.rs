@@ -7,6 +7,7 @@ pub(crate) mod calls;
 pub(crate) mod entity;
 pub(crate) mod handler;
 pub(crate) mod invariants;
+pub(crate) mod isolation;
 pub(crate) mod kind;
 pub(crate) mod life;
 pub(crate) mod once;

@@ -10,6 +10,7 @@ use crate::instance::shell::{Inner, Shell};
 use crate::node::background::run_in_background;
 
 /// The cause of a handler, if the store has to record that it was handled.
+#[derive(Clone)]
 pub(crate) enum Origin {
     /// A request that must be handled once, and its message.
     Request(RequestId, Fingerprint),

@@ -49,8 +49,14 @@ impl<A: Entity> Scope<'_, A> {
         let work = self.inner.handler.work();
         self.inner.hold(self.ctx, move |_, ctx| {
             ctx.defer_movable(what, |shell: &mut Shell<A>, output, ctx| {
-                shell.inner.activity.end_waits(1);
-                shell.resume(work, ctx, |state, scope| then(state, output, scope));
+                let resume = move |shell: &mut Shell<A>, ctx: &mut Context<Shell<A>>| {
+                    shell.inner.activity.end_waits(1);
+                    shell.resume(work, ctx, |state, scope| then(state, output, scope));
+                };
+                match shell.inner.must_await_write() {
+                    true => shell.inner.await_write(resume),
+                    false => resume(shell, ctx),
+                }
             });
         });
     }

@@ -16,6 +16,7 @@ use crate::instance::backlog::Backlog;
 use crate::instance::calls::Stashed;
 use crate::instance::entity::Entity;
 use crate::instance::handler::CurrentHandler;
+use crate::instance::isolation::Isolation;
 use crate::instance::kind;
 use crate::instance::life::{self, Life};
 use crate::instance::origin::Origin;
@@ -56,6 +57,8 @@ pub(crate) struct Inner<A: Entity> {
     pub(crate) activity: Activity,
     pub(crate) inbox: Inbox,
     pub(crate) schedule: Schedule<A>,
+    /// `None`: the store has not refused a write of the previous instance.
+    pub(crate) isolation: Option<Box<Isolation<A>>>,
 }
 
 /// Data for starting the process of an entity.
@@ -103,7 +106,7 @@ impl<A: Entity> Inner<A> {
 
 impl<A: Entity> Shell<A> {
     pub(crate) fn new(seed: Seed) -> Shell<A> {
-        let Opened { journal, past, .. } = seed.opened;
+        let Opened { journal, past, was_refused, .. } = seed.opened;
         Shell {
             state: None,
             past: Some(past),
@@ -116,6 +119,7 @@ impl<A: Entity> Shell<A> {
                 activity: Activity::new(seed.seat),
                 inbox: Inbox::default(),
                 schedule: Schedule::new(),
+                isolation: was_refused.then(|| Box::new(Isolation::new())),
             },
         }
     }

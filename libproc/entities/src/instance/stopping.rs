@@ -62,6 +62,7 @@ impl<A: Entity> Shell<A> {
         self.inner.activity.has_promised_answer()
             || !self.inner.backlog.queued().is_empty()
             || self.inner.schedule.has_calls()
+            || self.inner.has_isolated_work()
     }
 
     /// Passes an event to the [`Life`](crate::instance::life::Life) of the entity, and carries out the resulting
@@ -82,7 +83,7 @@ impl<A: Entity> Shell<A> {
             }
             Action::Begin(respond) => match self.inner.calls_behind_timers(ctx) {
                 Some(calls) => calls.push_back(respond),
-                None => respond(self, ctx),
+                None => self.unstash(respond, ctx),
             },
             Action::Finish(unhandled) => {
                 if let messages @ 1.. = unhandled.len() {

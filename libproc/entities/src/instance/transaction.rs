@@ -322,13 +322,13 @@ fn check_values(level: Level, effects: &[Effect]) -> Result<(), AskError> {
 }
 
 /// Encodes a state to notice and undo its changes. Events and `Default` can produce one that cannot be encoded.
-fn checkpoint<A: Entity>(state: &A) -> Vec<u8> {
+pub(crate) fn checkpoint<A: Entity>(state: &A) -> Vec<u8> {
     values::encode(state, Purpose::Stored).unwrap_or_else(|_| values::outline(state))
 }
 
 /// Gives `state` its value before a method. Fields that are not stored keep their values, unless others have changed.
 /// Returns false if that is not possible.
-fn restore<A: Entity>(state: &mut A, before: Option<&[u8]>) -> bool {
+pub(crate) fn restore<A: Entity>(state: &mut A, before: Option<&[u8]>) -> bool {
     let changed = before.filter(|before| checkpoint(state) != *before);
     changed.is_none_or(|before| values::decode(before).map(|restored| *state = restored).is_ok())
 }

@@ -1,5 +1,6 @@
 //! Writes the journal of a running entity to the store, and holds back its replies and messages until then.
 
+use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +16,7 @@ use crate::instance::entity::Entity;
 use crate::instance::life;
 use crate::instance::shell::{Inner, Shell};
 use crate::routing::{followers, router};
-use crate::storage::commit::{commit, is_refusal};
+use crate::storage::commit::{commit, refusal};
 use crate::storage::entity_store::EntityStore;
 use crate::storage::journal::Write;
 use crate::storage::timer_index::earlier;
@@ -31,6 +32,15 @@ pub(crate) type Held<A> = Box<dyn FnOnce(&mut Inner<A>, &mut Context<Shell<A>>) 
 /// A write, and whether it has succeeded.
 pub(crate) type Written = (Result<bool, StorageError>, Write);
 
+/// Drops held actions. The asks whose replies are among them fail with `error`.
+pub(crate) fn fail_held<A: Entity>(held: VecDeque<(u64, Held<A>)>, error: AskError) {
+    // An answer that is dropped while a refusal unwinds gets its error.
+    drop(catch_unwind(AssertUnwindSafe(move || {
+        let _held = held;
+        refuse(error);
+    })));
+}
+
 impl<A: Entity> Inner<A> {
     /// Runs an action now, or once all events so far are stored.
     pub(crate) fn hold(
@@ -42,16 +52,6 @@ impl<A: Entity> Inner<A> {
             return act(self, ctx);
         }
         self.backlog.hold(self.journal.length(), Box::new(act));
-    }
-
-    /// Drops the held actions. The asks whose replies are among them fail with `error`.
-    fn fail_held(&mut self, error: AskError) {
-        let held = self.backlog.take_held();
-        // An answer that is dropped while a refusal unwinds gets its error.
-        drop(catch_unwind(AssertUnwindSafe(move || {
-            let _held = held;
-            refuse(error);
-        })));
     }
 
     /// Adds the JSON copy of a state to the next write, if the kind has one.
@@ -76,10 +76,13 @@ impl<A: Entity> Inner<A> {
         ctx: &mut Context<Shell<A>>,
     ) -> Result<(), String> {
         match &kept {
-            Err(StorageError::Full) => self.fail_held(AskError::StoreFull),
-            // As after a panic, nothing is stored, and a repeat would fail again.
-            Err(error) if is_refusal(error) => self.fail_held(AskError::Panicked),
-            Ok(_) | Err(_) => {}
+            Err(StorageError::Full) => fail_held(self.backlog.take_held(), AskError::StoreFull),
+            Err(error) => {
+                if let Some(reason) = refusal(error) {
+                    self.give_up(&write, reason, ctx);
+                }
+            }
+            Ok(_) => {}
         }
         if !kept.map_err(|error| format!("cannot store its events: {}", Chain(&error)))? {
             return Err("another node has taken it over".to_owned());
@@ -115,9 +118,13 @@ impl<A: Entity> Shell<A> {
         let state = || level.encode_snapshot(A::KIND, self.state.as_ref()?);
         if let Some(write) = self.inner.journal.write(state) {
             ctx.defer_movable(self.inner.store(write), |shell, written, ctx| {
-                match shell.inner.written(written, ctx) {
-                    Ok(()) => shell.write(ctx),
-                    Err(why) => ctx.fail(why),
+                let is_undone = A::SQL && shell.end_trial(&written.0, ctx);
+                if !is_undone && let Err(why) = shell.inner.written(written, ctx) {
+                    return ctx.fail(why);
+                }
+                shell.write(ctx);
+                if shell.inner.has_isolated_work() {
+                    shell.run_isolated(ctx);
                 }
             });
         }

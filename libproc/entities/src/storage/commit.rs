@@ -22,7 +22,7 @@ const ANSWER: Duration = Duration::from_secs(5);
 ///
 /// # Errors
 /// When the storage does not work for `patience`. The changes may still be applied later, except after
-/// [`Full`](StorageError::Full) and a [refusal](is_refusal).
+/// [`Full`](StorageError::Full) and a [`refusal`].
 pub(crate) async fn commit(
     storage: &dyn Storage,
     changes: &Arc<[Change]>,
@@ -34,17 +34,17 @@ pub(crate) async fn commit(
     let mut is_first = true;
     loop {
         let committed = timeout_at(until, storage.commit_shared(changes)).await;
-        let committed = match committed.unwrap_or_else(|_| Err(timed_out())) {
+        let committed = match committed.unwrap_or_else(|_| Err(timed_out(storage))) {
             Ok(true) => return Ok(true),
             Err(StorageError::Full) if is_first => return Err(StorageError::Full),
-            Err(error) if is_first && is_refusal(&error) => return Err(error),
+            Err(error) if refusal(&error).is_some() => return Err(error),
             // An earlier attempt may still arrive.
             Err(full @ StorageError::Full) => Err(StorageError::Unknown(Arc::new(full))),
             other => other,
         };
         is_first = false;
         let found = timeout(ANSWER, storage.get(name)).await;
-        let found = found.unwrap_or_else(|_| Err(timed_out()));
+        let found = found.unwrap_or_else(|_| Err(timed_out(storage)));
         let error = match (found.map(|entry| entry.map(|entry| entry.version)), committed) {
             (Ok(version), _) if version == becomes => return Ok(true),
             (Ok(version), _) if version != was => return Ok(false),
@@ -58,14 +58,19 @@ pub(crate) async fn commit(
     }
 }
 
-/// Returns true if the storage does not accept the data of a commit, for example because of a constraint in a database.
-pub(crate) fn is_refusal(error: &StorageError) -> bool {
-    let StorageError::Failed { source, .. } = error else { return false };
-    source
-        .downcast_ref::<io::Error>()
-        .is_some_and(|error| error.kind() == io::ErrorKind::InvalidInput)
+/// Returns the reason if the storage does not accept the data of a commit, for example because of a constraint in a
+/// database. A storage reports this only if no earlier attempt of the commit was applied, or can still be.
+pub(crate) fn refusal(error: &StorageError) -> Option<String> {
+    let StorageError::Failed { source, .. } = error else { return None };
+    let cause = source.downcast_ref::<io::Error>()?;
+    (cause.kind() == io::ErrorKind::InvalidInput)
+        .then(|| format!("the store refuses the change: {cause}"))
 }
 
-fn timed_out() -> StorageError {
-    StorageError::failed("reach the storage in time", AskError::Timeout)
+/// Returns the error for a timeout, with the last error of the storage as its cause.
+fn timed_out(storage: &dyn Storage) -> StorageError {
+    match storage.trouble() {
+        Some(cause) => StorageError::failed("complete a commit in time", cause),
+        None => StorageError::failed("reach the storage in time", AskError::Timeout),
+    }
 }

@@ -35,7 +35,7 @@ const BYTES_MAX: usize = 32 << 10;
 const REWRITTEN_MAX: usize = 1 << 10;
 
 /// Events of an entity since its last snapshot.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Journal {
     names: Names,
     record: Record,
@@ -62,6 +62,8 @@ pub(crate) struct Journal {
     stored_length: u64,
     /// The JSON copy for the next write. `None`: it stays as it is.
     json: Option<Vec<u8>>,
+    /// Length of the record up to which no JSON copy is written.
+    json_from: u64,
     /// See [`REWRITTEN_MAX`].
     archives_early: bool,
     /// Level of the store.
@@ -82,7 +84,7 @@ pub(crate) struct Journal {
 }
 
 /// State of a journal before the current handler, to undo what it has changed.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 struct Begun {
     length: u64,
     events: usize,
@@ -131,7 +133,7 @@ impl Stored {
     }
 }
 
-/// One write to the store. It succeeds as a whole, or the entity stops.
+/// One write to the store. It succeeds or fails as a whole.
 #[derive(Debug)]
 pub(crate) struct Write {
     pub(crate) changes: Arc<[Change]>,
@@ -179,6 +181,7 @@ impl Journal {
             length: record.length(),
             stored_length: record.length(),
             json: None,
+            json_from: 0,
             archives_early: false,
             level: Arc::new(SharedLevel::new(Level::LATEST)),
             earlier_due_ms: None,
@@ -270,6 +273,25 @@ impl Journal {
                 None => self.record.timers.remove(&name),
             };
         }
+    }
+
+    /// Returns a copy for [`roll_back`](Journal::roll_back). It lacks the batches of replies, which may be large.
+    pub(crate) fn checkpoint(&mut self) -> Journal {
+        let empty = self.replies.checkpoint();
+        let replies = std::mem::replace(&mut self.replies, empty);
+        let copy = self.clone();
+        self.replies = replies;
+        copy
+    }
+
+    /// Returns to a copy from before a write that was refused. The counters continue, because names and the order of
+    /// timers derive from them.
+    pub(crate) fn roll_back(&mut self, mut earlier: Journal) {
+        self.replies.roll_back(&earlier.replies);
+        std::mem::swap(&mut self.replies, &mut earlier.replies);
+        let (length, sequence) = (self.length, self.sequence);
+        *self = Journal { length, sequence, stored_length: length - earlier.unstored(), ..earlier };
+        self.begin();
     }
 
     /// Removes the entity with the next write, and the values of earlier replies.
@@ -633,6 +655,18 @@ mod tests {
         }
         let write = journal.write(|| unreachable!("the state is unknown"));
         assert_eq!(record_of(&write.unwrap()).events.len(), EVENTS_MAX + 2);
+    }
+
+    #[test]
+    fn refused_write_leaves_no_reply() {
+        let (mut journal, request) = (journal(), RequestId::new());
+        let checkpoint = journal.checkpoint();
+        journal.remember((request, None), vec![7; 100_000], 0);
+        journal.delete(Erase::Reads);
+        journal.write(|| None).unwrap();
+        assert!(journal.replies.weight() > 0, "the reply has moved to a batch");
+        journal.roll_back(checkpoint);
+        assert!(journal.is_settled() && !journal.is_deleted() && journal.replies.weight() == 0);
     }
 
     #[test]

@@ -197,7 +197,9 @@ async fn renew(
     loop {
         match commit(storage, changes, lease, (versions.0, Some(versions.1)), LENGTH).await {
             Ok(renewed) => return renewed,
-            Err(error) => tracing::warn!(error = %libproc::text::Chain(&error), "cannot renew the lease of this node, retrying"),
+            Err(error) => {
+                tracing::warn!(error = %libproc::text::Chain(&error), "cannot renew the lease of this node, retrying")
+            }
         }
     }
 }

@@ -22,6 +22,8 @@ use crate::storage::replies::{self, MARGIN_MS, Replies};
 
 /// How long a storage may fail before the start of an entity is given up.
 const PATIENCE: Duration = Duration::from_secs(10);
+/// Maximum number of stopped entities whose refusals a node remembers.
+const REFUSED_MAX: usize = 10_000;
 
 /// Highest epoch of all removed entities of a kind, and the version of its variable in the store. New
 /// entities get a higher epoch, so that fencing tokens never decrease.
@@ -40,6 +42,8 @@ pub(crate) struct Opened {
     pub(crate) past: StoredState,
     /// When the entity was taken over from an expired lease, in milliseconds since 1970. `None`: it had no other owner.
     pub(crate) taken_over_ms: Option<u64>,
+    /// True if the store has refused a write of its previous instance on this node.
+    pub(crate) was_refused: bool,
 }
 
 /// The state of an entity, and the versions of its snapshot and its archives.
@@ -146,10 +150,11 @@ impl EntityStore {
         let stored =
             Stored { snapshot, archives, unfinished, due, json, sizes, ..Stored::new(version) };
         let own_schema = knows_all.then(|| own_snapshot.to_bytes());
+        let was_refused = self.refused.lock().remove(&names.record);
         let mut journal = Journal::new(names, record, stored, own_schema, replies);
         journal.set_level(self.level.clone());
         journal.set_archives_early(self.storage.rewrites_values());
-        journal.repair_derived(readable.has_json);
+        journal.repair_derived(readable.has_json, was_refused);
         if !knows_all {
             journal.set_shared_schema(own_snapshot.with(&schema).to_bytes());
         }
@@ -157,7 +162,17 @@ impl EntityStore {
             journal,
             past,
             taken_over_ms: is_taken_over.then(|| self.now_ms()),
+            was_refused,
         })))
+    }
+
+    /// Sets [`Opened::was_refused`] for the next instance of an entity.
+    pub(crate) fn note_refusal(&self, kind: &str, key: &str) {
+        let mut refused = self.refused.lock();
+        if refused.len() >= REFUSED_MAX {
+            refused.clear(); // these entities are then refused once more
+        }
+        refused.insert(Names::new(kind, key).record);
     }
 
     /// Reads the state with which `record` was stored, and the versions of its snapshot and archives.

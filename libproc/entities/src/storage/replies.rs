@@ -64,7 +64,7 @@ pub(crate) struct Batch {
 }
 
 /// The batches of a running entity.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Replies {
     /// Time for which an id is accepted, in milliseconds.
     valid_ms: u64,
@@ -74,9 +74,21 @@ pub(crate) struct Replies {
     moved: HashMap<RequestId, (u64, ByteBuf, Fingerprint)>,
     /// The highest id that was ever among them, as a number. Most new requests have a higher one, and need no search.
     highest: u128,
-    /// End, size and requests of each batch, sorted by their ends.
-    batches: VecDeque<(u64, usize, Vec<RequestId>)>,
+    /// Sorted by their ends.
+    batches: VecDeque<Listed>,
     bytes: usize,
+    /// Number of batches that were ever added.
+    added: u64,
+}
+
+/// A batch whose replies are in [`Replies::moved`].
+#[derive(Debug, Clone)]
+struct Listed {
+    until_ms: u64,
+    bytes: usize,
+    requests: Vec<RequestId>,
+    /// Number of batches that were added before it.
+    number: u64,
 }
 
 fn size(replied: &Replied) -> usize {
@@ -92,6 +104,7 @@ impl Replies {
             highest: 0,
             batches: VecDeque::new(),
             bytes: 0,
+            added: 0,
         };
         batches.into_iter().for_each(|batch| replies.add(batch));
         replies
@@ -113,8 +126,9 @@ impl Replies {
         let bytes = replies.iter().map(size).sum();
         let requests = replies.iter().map(|replied| replied.request).collect();
         self.bytes += bytes;
-        let position = self.batches.partition_point(|batch| batch.0 <= until_ms);
-        self.batches.insert(position, (until_ms, bytes, requests));
+        let position = self.batches.partition_point(|batch| batch.until_ms <= until_ms);
+        self.batches.insert(position, Listed { until_ms, bytes, requests, number: self.added });
+        self.added += 1;
         for Replied { request, reply, message, .. } in replies {
             self.highest = self.highest.max(request.to_bits());
             if !reply.is_empty() || !self.moved.contains_key(&request) {
@@ -123,9 +137,25 @@ impl Replies {
         }
     }
 
+    /// Returns a copy without the batches, for [`roll_back`](Replies::roll_back).
+    pub(crate) fn checkpoint(&self) -> Replies {
+        Replies { moved: HashMap::new(), batches: VecDeque::new(), bytes: 0, ..*self }
+    }
+
+    /// Removes the batches that were added since a checkpoint.
+    pub(crate) fn roll_back(&mut self, checkpoint: &Replies) {
+        for batch in self.batches.iter().filter(|batch| batch.number >= checkpoint.added) {
+            self.bytes -= batch.bytes;
+            for request in &batch.requests {
+                self.moved.remove(request);
+            }
+        }
+        self.batches.retain(|batch| batch.number < checkpoint.added);
+    }
+
     fn expire(&mut self, now_ms: u64) {
-        let is_over = |batch: &mut (u64, usize, Vec<RequestId>)| batch.0 < now_ms;
-        while let Some((_, bytes, requests)) = self.batches.pop_front_if(is_over) {
+        let is_over = |batch: &mut Listed| batch.until_ms < now_ms;
+        while let Some(Listed { bytes, requests, .. }) = self.batches.pop_front_if(is_over) {
             self.bytes -= bytes;
             for request in requests {
                 if self.moved.get(&request).is_some_and(|it| it.0 < now_ms) {

@@ -332,6 +332,14 @@ impl<A: Entity> Shell<A> {
             if inbox.is_blocked(&entry.name) || inbox.open.knows(&entry.name) {
                 continue;
             }
+            if self.inner.must_await_write() {
+                self.inner.inbox.posts.push_front(entry);
+                self.inner.advance_round(Event::Wait(Wait::Turn), ctx);
+                return self.inner.await_write(|shell, ctx| {
+                    shell.inner.advance_round(Event::Resume(Wait::Turn), ctx);
+                    shell.handle_posts(ctx);
+                });
+            }
             if let Err(error) = self.handle_post(&entry, ctx) {
                 tracing::warn!(
                     upid = %ctx.upid(), letter = entry.name, error,

@@ -225,6 +225,7 @@ impl<A: Entity> Shell<A> {
     pub(crate) fn run_batch(&mut self, ctx: &mut Context<Self>) {
         let mut methods = 0;
         while !self.inner.has_queued_reminder()
+            && !self.inner.must_await_write()
             && let Some(batch) = self.inner.schedule.alarm.batch()
             && let Some(timer) = batch.timers.pop_front()
         {
@@ -251,7 +252,9 @@ impl<A: Entity> Shell<A> {
                 return self.run_batch_when_stored(ctx);
             }
         }
-        if !self.inner.is_over() {
+        if self.inner.must_await_write() {
+            self.inner.await_write(Shell::run_batch);
+        } else if !self.inner.is_over() {
             self.end_batch(ctx);
         }
     }
@@ -302,7 +305,7 @@ impl<A: Entity> Shell<A> {
             true => self.inner.schedule.alarm = Alarm::Off,
             false => ctx.local().run(Shell::begin_batch),
         }
-        calls.into_iter().for_each(|call| call(self, ctx));
+        calls.into_iter().for_each(|call| self.unstash(call, ctx));
         self.set_alarm(ctx);
     }
 

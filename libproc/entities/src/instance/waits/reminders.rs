@@ -38,12 +38,13 @@ impl<A: Entity> Shell<A> {
         now_ms: u64,
         ctx: &mut Context<Self>,
     ) -> Result<(), AskError> {
-        self.run(ctx, |state, scope| {
+        self.inner.handler.set_origin(Some(Origin::Reminder { name: name.clone(), failures }));
+        let trial = self.begin_trial();
+        let outcome = self.run(ctx, |state, scope| {
             let inner = &mut *scope.inner;
             if inner.schedule.open_mut().extend((&name, failures), &mut inner.journal, now_ms) {
                 return;
             }
-            inner.handler.set_origin(Some(Origin::Reminder { name: name.clone(), failures }));
             inner.handler.set_work(Some(WorkToken::default()));
             let length = inner.journal.length();
             state.reminded(&name, scope);
@@ -52,7 +53,12 @@ impl<A: Entity> Shell<A> {
             if inner.journal.length() == length && !inner.life.is_closing() {
                 inner.schedule.open_mut().open((name, failures), work, &mut inner.journal, now_ms);
             }
-        })
+        });
+        self.inner.handler.set_origin(None);
+        if let Some(trial) = trial {
+            self.inner.await_verdict(trial, false);
+        }
+        outcome
     }
 
     /// Stores a reminder as if it had panicked, and then runs it. So one that ends its host runs ever less often, and

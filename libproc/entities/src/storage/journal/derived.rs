@@ -10,9 +10,12 @@ use crate::storage::timer_index;
 
 impl Journal {
     /// Makes a write necessary if these variables do not fit the record, because another version has stored it.
-    /// `has_json`: this version keeps a JSON copy.
-    pub(crate) fn repair_derived(&mut self, has_json: bool) {
-        if let Some(expected) = self.stored.json.take_if(|_| !has_json) {
+    /// `has_json`: this version keeps a JSON copy. `was_refused`: the store may have refused this repair, so the copy
+    /// waits for the next change of the state.
+    pub(crate) fn repair_derived(&mut self, has_json: bool, was_refused: bool) {
+        if was_refused {
+            self.json_from = self.record.length();
+        } else if let Some(expected) = self.stored.json.take_if(|_| !has_json) {
             self.add(Change::Expunge { name: self.names.json(), expected });
         }
         self.record.json_at = self.record.json_at.filter(|_| self.stored.json.is_some());
@@ -22,7 +25,8 @@ impl Journal {
 
     fn is_json_outdated(&self) -> bool {
         let length = self.record.length();
-        self.whole.unwritten.is_some() || length > 0 && self.record.json_at != Some(length)
+        self.whole.unwritten.is_some()
+            || length > self.json_from && self.record.json_at != Some(length)
     }
 
     /// Adds a new JSON copy to the write that begins next, if one is needed. Call it while no handler is in progress.

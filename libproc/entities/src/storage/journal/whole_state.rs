@@ -16,7 +16,7 @@ pub(super) struct NewState {
     events: usize,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct WholeState {
     /// The state after all changes so far. `None`: it was not encoded since the last event.
     pub(super) current: Option<Bytes>,

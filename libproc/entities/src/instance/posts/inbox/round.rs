@@ -47,7 +47,7 @@ pub(super) enum Source {
 pub(super) enum Wait {
     /// Counted attempts are being stored.
     Attempts,
-    /// A post waits for the right to run alone on its host.
+    /// A post waits for the right to run alone on its host, or for a write of its own.
     Turn,
     AsyncHandler,
     OpenPosts,

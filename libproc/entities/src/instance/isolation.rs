@@ -1,0 +1,224 @@
+//! Finds the message whose changes the store refuses, for example because of a unique index, and fails only that one.
+//!
+//! A write usually contains several messages. If it is refused, the instance ends, and all of them are repeated. The
+//! next instance *isolates* its messages for a while: each one has a write of its own, and is undone if that is
+//! refused. Constraints apply to JSON copies, so kinds without [`Entity::SQL`] skip this at compile time.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use libproc::prelude::*;
+use state::{Change, StorageError};
+use tokio::time::Instant;
+
+use crate::forms::post::{self, StoredPost};
+use crate::instance::activity::Waits;
+use crate::instance::calls::Stashed;
+use crate::instance::entity::Entity;
+use crate::instance::life;
+use crate::instance::origin::Origin;
+use crate::instance::shell::{Inner, Shell};
+use crate::instance::site::Report;
+use crate::instance::transaction::{checkpoint, restore};
+use crate::instance::writing::fail_held;
+use crate::node::background::run_in_background;
+use crate::storage::commit::refusal;
+use crate::storage::journal::{Journal, Write};
+
+/// Time after a refusal for which messages are isolated. Callers and hosts repeat their messages within it.
+const ISOLATED: Duration = Duration::from_secs(10);
+
+/// The state of an instance that has started after a refusal.
+pub(crate) struct Isolation<A: Entity> {
+    until: Instant,
+    /// The message that is being written. `None`: no write has a single message as its cause.
+    trial: Option<Box<Trial>>,
+    /// Calls, posts, timers and continuations that wait for the current write.
+    waiting: VecDeque<Stashed<A>>,
+}
+
+/// The data for undoing a message.
+pub(crate) struct Trial {
+    /// `None`: the message is a call.
+    origin: Option<Origin>,
+    /// The journal, the encoded state and the waits before its handler.
+    journal: Journal,
+    state: Vec<u8>,
+    waits: Waits,
+    /// The length of the journal and the number of held actions after its handler.
+    length: u64,
+    held: usize,
+}
+
+impl<A: Entity> Isolation<A> {
+    pub(crate) fn new() -> Isolation<A> {
+        Isolation { until: Instant::now() + ISOLATED, trial: None, waiting: VecDeque::new() }
+    }
+
+    fn is_active(&self) -> bool {
+        self.trial.is_some() || Instant::now() < self.until
+    }
+}
+
+impl<A: Entity> Inner<A> {
+    fn is_isolating(&self) -> bool {
+        self.isolation.as_ref().is_some_and(|isolation| isolation.is_active())
+    }
+
+    /// Returns true if the next handler must [wait](Inner::await_write), because it would share a write.
+    #[inline]
+    pub(crate) fn must_await_write(&self) -> bool {
+        A::SQL && self.is_isolating() && (!self.journal.is_settled() || self.handler.is_async())
+    }
+
+    /// Runs `work` when the current write and the work that already waits for it are complete.
+    pub(crate) fn await_write(
+        &mut self,
+        work: impl FnOnce(&mut Shell<A>, &mut Context<Shell<A>>) + Send + 'static,
+    ) {
+        if let Some(isolation) = &mut self.isolation {
+            isolation.waiting.push_back(Box::new(work));
+        }
+    }
+
+    #[inline]
+    pub(crate) fn has_isolated_work(&self) -> bool {
+        A::SQL && self.isolation.as_ref().is_some_and(|isolation| !isolation.waiting.is_empty())
+    }
+
+    /// Returns the queue in which a call must wait for a write of its own. `None`: it can run now.
+    #[inline]
+    pub(crate) fn isolated_calls(&mut self) -> Option<&mut VecDeque<Stashed<A>>> {
+        let waits = self.must_await_write() || self.has_isolated_work();
+        self.isolation.as_mut().filter(|_| waits).map(|isolation| &mut isolation.waiting)
+    }
+
+    /// Called after the handler of a trial. `has_reply`: the caller holds back its reply next.
+    pub(crate) fn await_verdict(&mut self, mut trial: Box<Trial>, has_reply: bool) {
+        if let Some(isolation) = &mut self.isolation
+            && self.journal.is_writing()
+        {
+            trial.length = self.journal.length();
+            trial.held = self.backlog.held_count() + usize::from(has_reply);
+            isolation.trial = Some(trial);
+        }
+    }
+
+    /// Prepares the end of the instance after the refusal of a write that cannot be undone.
+    #[cold]
+    pub(crate) fn give_up(&mut self, write: &Write, reason: String, ctx: &Context<Shell<A>>) {
+        self.site.store().note_refusal(A::KIND, self.site.key());
+        let error = if self.is_isolating() || self.handler.is_async() {
+            self.fail_only_post(write, reason.clone(), ctx);
+            AskError::InvalidValue(Box::new(reason))
+        } else {
+            self.site.report(Report::LeavesTimer);
+            // A request whose answer was promised may have stored something earlier.
+            if self.activity.has_promised_answer() { AskError::Lost } else { AskError::NoProcess }
+        };
+        fail_held(self.backlog.take_held(), error);
+    }
+
+    /// Fails the post that a refused write would have removed, unless there are several. A handler of `entity!` that
+    /// waits completes its post outside of a trial.
+    fn fail_only_post(&self, write: &Write, reason: String, ctx: &Context<Shell<A>>) {
+        let mut removals = write
+            .changes
+            .iter()
+            .filter(|change| matches!(change, Change::Expunge { name, .. } if post::is_post(name)));
+        let (Some(removal), None) = (removals.next(), removals.next()) else { return };
+        let (storage, name) = (self.site.store().storage.clone(), removal.name().to_owned());
+        run_in_background(ctx.node(), async move {
+            // After an error, the post is handled and refused again.
+            if let Ok(Some(entry)) = storage.get(&name).await
+                && let Some(stored) = StoredPost::of(&entry)
+            {
+                drop(storage.commit(stored.failed(&reason).into()).await);
+            }
+        });
+    }
+}
+
+impl<A: Entity> Shell<A> {
+    /// Called before the handler of a message. `None`: the message is not isolated.
+    #[inline]
+    pub(crate) fn begin_trial(&mut self) -> Option<Box<Trial>> {
+        let inner = &mut self.inner;
+        if !A::SQL || !inner.is_isolating() || inner.journal.is_writing() {
+            return None;
+        }
+        Some(Box::new(Trial {
+            origin: inner.handler.origin().cloned(),
+            journal: inner.journal.checkpoint(),
+            state: checkpoint(self.state.as_ref()?),
+            waits: inner.activity.waits(),
+            length: 0,
+            held: 0,
+        }))
+    }
+
+    /// Called with the outcome of each write. Returns true if it was refused, and its message is now undone.
+    pub(crate) fn end_trial(
+        &mut self,
+        outcome: &Result<bool, StorageError>,
+        ctx: &mut Context<Self>,
+    ) -> bool {
+        let Some(isolation) = &mut self.inner.isolation else { return false };
+        let reason = outcome.as_ref().err().and_then(refusal);
+        let Some((trial, reason)) = isolation.trial.take().zip(reason) else { return false };
+        isolation.until = Instant::now() + ISOLATED;
+        self.undo_trial(*trial, reason, ctx);
+        true
+    }
+
+    fn undo_trial(&mut self, trial: Trial, reason: String, ctx: &mut Context<Self>) {
+        let inner = &mut self.inner;
+        // Handlers of `entity!` also have effects outside the journal, such as timers in memory.
+        let can_continue = A::METHODS.is_some()
+            && inner.journal.length() == trial.length
+            && !inner.life.is_closing()
+            && self.state.as_mut().is_some_and(|state| restore(state, Some(&trial.state[..])));
+        let mut held = inner.backlog.take_held();
+        let later = held.split_off(trial.held.min(held.len()));
+        inner.journal.roll_back(trial.journal);
+        if trial.origin.is_none() {
+            tracing::warn!(upid = %ctx.upid(), reason, "a call has failed");
+        }
+        inner.handler.set_origin(trial.origin);
+        inner.record_failure(&reason, ctx);
+        fail_held(held, AskError::InvalidValue(Box::new(reason)));
+        if can_continue {
+            inner.activity.restore_waits(trial.waits);
+            for (_, act) in later {
+                inner.hold(ctx, act);
+            }
+            self.set_alarm(ctx);
+        } else {
+            self.state = None;
+            inner.site.store().note_refusal(A::KIND, inner.site.key());
+            inner.life.advance(life::Event::Close);
+            ctx.pause();
+        }
+    }
+
+    /// Handles a call that has waited for something else, unless it must now wait for a write.
+    pub(crate) fn unstash(&mut self, call: Stashed<A>, ctx: &mut Context<Self>) {
+        match self.inner.isolated_calls() {
+            Some(calls) => calls.push_back(call),
+            None => call(self, ctx),
+        }
+    }
+
+    /// Runs waiting work until it begins a write. An entity that closes leaves it to its next instance.
+    pub(crate) fn run_isolated(&mut self, ctx: &mut Context<Self>) {
+        while !self.inner.must_await_write()
+            && !self.inner.life.is_closing()
+            && !self.inner.handler.is_async()
+            && self.inner.backlog.queued().is_empty()
+            && let Some(isolation) = &mut self.inner.isolation
+            && let Some(work) = isolation.waiting.pop_front()
+        {
+            work(self, ctx);
+        }
+    }
+}
