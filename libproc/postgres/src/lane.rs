@@ -1,21 +1,21 @@
 //! A lane: one connection and its queue of requests. It sends all waiting requests of a kind as one statement.
 
-use std::collections::VecDeque;
-use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use state::{Change, StorageError};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout};
 use tokio_postgres::Row;
-use tokio_postgres::types::{ToSql, Type};
 
 use crate::database::{Connection, Database};
-use crate::error::{PostgresError, code_of};
+use crate::error::PostgresError;
 use crate::reading::Read;
 use crate::schema::Key;
-use crate::writing::Counter;
+use crate::statement::{Executed, Failure, Parameters, Purpose, Statement};
+use crate::writing::{Counter, is_repeated};
 
 /// Maximum number of requests in one statement.
 pub(crate) const BATCH_MAX: usize = 256;
@@ -23,12 +23,14 @@ pub(crate) const BATCH_MAX: usize = 256;
 const IDLE: Duration = Duration::from_secs(1);
 /// Time for which requests fail at once after a connection has failed.
 const AGAIN: Duration = Duration::from_millis(200);
-/// Classes of SQLSTATE with which the server has aborted a statement, and keeps the connection usable.
-const ABORTED: [&str; 10] = ["22", "23", "25", "3F", "40", "42", "53", "54", "55", "TP"];
+/// Time for which a failure is reported, unless a statement with the same purpose succeeds.
+const TROUBLE: Duration = Duration::from_secs(15);
+/// Classes of SQLSTATE after which a lane reconnects. That finds the primary if this server has become read-only, and
+/// explains a missing schema.
+const RECONNECTS: [&str; 3] = ["25", "3F", "42"];
 
 pub(crate) type Reply<T> = oneshot::Sender<Result<T, StorageError>>;
 pub(crate) type Commit = (Vec<Change>, Reply<bool>);
-pub(crate) type Parameters<'a> = [(&'a (dyn ToSql + Sync), Type)];
 
 pub(crate) enum Request {
     Commit(Commit),
@@ -44,22 +46,45 @@ pub(crate) struct Shared {
     pub(crate) losses: AtomicU64,
     /// Number of lanes that do not know whether their last batch was applied.
     pub(crate) in_doubt: watch::Sender<usize>,
+    /// Changes when a lane finds that the server hangs. The other lanes then reconnect too.
+    hangs: watch::Sender<()>,
+    /// The error of the last statement with each purpose, if it has failed.
+    failures: Mutex<BTreeMap<Purpose, (Instant, PostgresError)>>,
+    /// [`Executed::overrides_setting`] of the last commit.
+    overrides_setting: AtomicBool,
 }
 
-/// The reason why a statement has no result.
-pub(crate) enum Failure {
-    /// It was not sent.
-    Unsent(PostgresError),
-    /// The server has aborted it with this SQLSTATE.
-    Aborted(String, PostgresError),
-    /// It may have been executed, or may still be.
-    Unknown(PostgresError),
-}
+impl Shared {
+    pub(crate) fn new(key: Key) -> Shared {
+        Shared {
+            key,
+            losses: AtomicU64::new(0),
+            in_doubt: watch::Sender::new(0),
+            hangs: watch::Sender::new(()),
+            failures: Mutex::default(),
+            overrides_setting: AtomicBool::new(false),
+        }
+    }
 
-impl Failure {
-    pub(crate) fn into_error(self) -> PostgresError {
-        let (Failure::Unsent(error) | Failure::Aborted(_, error) | Failure::Unknown(error)) = self;
-        error
+    /// Returns the latest error from which the storage has not recovered.
+    pub(crate) fn trouble(&self) -> Option<PostgresError> {
+        let failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
+        let (at, error) = failures.values().max_by_key(|(at, _)| *at)?;
+        (at.elapsed() < TROUBLE).then(|| error.clone())
+    }
+
+    fn record(&self, purpose: Purpose, failure: Option<&Failure>) {
+        let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
+        let (purpose, error) = match failure {
+            None | Some(Failure::Refused(_)) => return drop(failures.remove(&purpose)),
+            Some(Failure::Aborted(code, _)) if is_repeated(code) => return,
+            Some(Failure::Aborted(_, error)) => (purpose, error),
+            // Any commit proves that the server is reachable again.
+            Some(Failure::Unsent(error) | Failure::Unknown(error)) => {
+                (purpose.min(Purpose::Commit), error)
+            }
+        };
+        failures.insert(purpose, (Instant::now(), error.clone()));
     }
 }
 
@@ -67,7 +92,8 @@ pub(crate) struct Lane {
     pub(crate) database: Database,
     pub(crate) shared: Arc<Shared>,
     /// Timeout of a statement.
-    patience: Duration,
+    pub(crate) patience: Duration,
+    hangs: watch::Receiver<()>,
     /// `None`: the next statement connects.
     connection: Option<Connection>,
     /// When connecting has failed, and why. `None`: it has succeeded since.
@@ -79,6 +105,7 @@ impl Lane {
     pub(crate) fn new(database: Database, shared: Arc<Shared>, patience: Duration) -> Lane {
         Lane {
             database,
+            hangs: shared.hangs.subscribe(),
             shared,
             patience,
             connection: None,
@@ -112,7 +139,10 @@ impl Lane {
                     Request::Commit(commit) => commits.push_back(commit),
                     Request::Read(read) => reads.push_back(read),
                     Request::Query(sql, reply) => {
-                        drop(reply.send(self.query(&sql, &[]).await.map_err(Failure::into_error)));
+                        let rows = self.query(&sql, &[]).await;
+                        drop(
+                            reply.send(rows.map_err(|failure| failure.into_error(&self.database))),
+                        );
                     }
                 }
                 next = requests.try_recv().ok();
@@ -125,32 +155,69 @@ impl Lane {
         }
     }
 
-    /// Runs one statement, in a transaction of its own.
+    /// Runs a statement that is not a commit.
     pub(crate) async fn query(
         &mut self,
         sql: &str,
         parameters: &Parameters<'_>,
     ) -> Result<Vec<Row>, Failure> {
-        let connection = match self.connection.take().filter(|it| !it.client.is_closed()) {
+        self.execute(Statement {
+            sql,
+            parameters,
+            purpose: Purpose::Query,
+            patience: self.patience,
+        })
+        .await
+    }
+
+    /// Runs one statement, in a transaction of its own.
+    pub(crate) async fn execute(&mut self, statement: Statement<'_>) -> Result<Vec<Row>, Failure> {
+        let outcome = self.attempt(statement).await;
+        self.shared.record(statement.purpose, outcome.as_ref().err());
+        let Executed { rows, overrides_setting } = outcome?;
+        if statement.purpose != Purpose::Query {
+            let was_logged =
+                self.shared.overrides_setting.swap(overrides_setting, Ordering::Relaxed);
+            if overrides_setting && !was_logged {
+                let error = self.database.unsafe_setting("synchronous_commit");
+                tracing::warn!(
+                    "{error}. This process turns it on for its own commits, but no new host can start"
+                );
+            }
+        }
+        Ok(rows)
+    }
+
+    async fn attempt(&mut self, statement: Statement<'_>) -> Result<Executed, Failure> {
+        let has_hung = self.hangs.has_changed().unwrap_or(false);
+        let usable = self.connection.take().filter(|connection| {
+            !has_hung && !connection.client.is_closed() && self.database.is_current(connection)
+        });
+        let connection = match usable {
             Some(connection) => connection,
             None => self.connect().await.map_err(Failure::Unsent)?,
         };
-        let error =
-            match timeout(self.patience, connection.client.query_typed(sql, parameters)).await {
-                Ok(Ok(rows)) => {
-                    self.connection = Some(connection);
-                    return Ok(rows);
-                }
-                Ok(Err(error)) => error,
-                Err(_) => return Err(Failure::Unknown(self.database.timed_out())),
-            };
-        let (code, explained) = (code_of(&error), self.database.failed(&error));
-        if !ABORTED.iter().any(|class| code.starts_with(class)) {
-            return Err(Failure::Unknown(explained));
+        self.hangs.mark_unchanged();
+        let outcome = tokio::select! {
+            biased;
+            outcome = statement.run(&self.database, &connection) => outcome,
+            _ = self.hangs.changed() => Err(Failure::Unknown(PostgresError::Connection {
+                place: self.database.to_string(),
+                why: "it has stopped answering".to_owned(),
+            })),
+        };
+        if matches!(outcome, Err(Failure::Unknown(PostgresError::Timeout { .. }))) {
+            self.shared.hangs.send_replace(());
         }
-        // A new connection finds the primary if this server has become read-only, and explains a missing schema.
-        self.connection = Some(connection).filter(|_| !["25", "3F", "42"].contains(&&code[..2]));
-        Err(Failure::Aborted(code.to_owned(), explained))
+        match &outcome {
+            Err(Failure::Unknown(_)) if statement.purpose == Purpose::Query => connection.cancel(),
+            // Cancelling a commit that waits for a synchronous standby would make it visible without that standby.
+            Err(Failure::Unknown(_)) => {}
+            Err(Failure::Aborted(code, _))
+                if RECONNECTS.iter().any(|class| code.starts_with(class)) => {}
+            Ok(_) | Err(_) => self.connection = Some(connection),
+        }
+        outcome
     }
 
     async fn connect(&mut self) -> Result<Connection, PostgresError> {

@@ -30,6 +30,7 @@ mod lane;
 mod reading;
 mod report;
 mod schema;
+mod statement;
 mod storage;
 mod url;
 mod writing;

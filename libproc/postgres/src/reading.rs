@@ -8,7 +8,8 @@ use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
 use crate::error::PostgresError;
-use crate::lane::{Failure, Lane, Reply};
+use crate::lane::{Lane, Reply};
+use crate::statement::Failure;
 
 /// Time for which reads wait until the outcome of all batches is definite.
 const SETTLING: Duration = Duration::from_secs(2);
@@ -133,12 +134,16 @@ impl Lane {
 
     async fn rows(&mut self, reads: &[Read]) -> Result<Vec<Row>, PostgresError> {
         if self.counter.is_in_doubt() {
-            self.settle().await.map_err(Failure::into_error)?;
+            self.settle().await.map_err(|failure| failure.into_error(&self.database))?;
         } else if !self.counter.has_written() {
             // This lane reads for others, which write.
             let mut in_doubt = self.shared.in_doubt.subscribe();
             let settled = timeout(SETTLING, in_doubt.wait_for(|lanes| *lanes == 0)).await;
-            drop(settled.map_err(|_| self.database.timed_out())?);
+            drop(
+                settled.map_err(|_| {
+                    self.shared.trouble().unwrap_or_else(|| self.database.timed_out())
+                })?,
+            );
         }
         let (mut names, mut firsts, mut ends) = (Vec::new(), Vec::new(), Vec::new());
         let (mut limits, mut values) = (Vec::new(), Vec::new());
@@ -169,6 +174,6 @@ impl Lane {
             )) => self.query(&sql, &parameters).await,
             rows => rows,
         };
-        rows.map_err(Failure::into_error)
+        rows.map_err(|failure| failure.into_error(&self.database))
     }
 }

@@ -1,12 +1,13 @@
-//! Creates the schema of a program, and checks it for each new connection.
+//! Creates and migrates the schema of a program, and checks it for each new connection.
 
 use std::time::Duration;
 
-use tokio::time::timeout;
+use tokio::time::sleep;
 use tokio_postgres::types::Type;
 
 use crate::database::{Connection, Database};
-use crate::error::{PostgresError, code_of};
+use crate::error::PostgresError;
+use crate::statement::{Failure, Statement};
 use crate::storage::PostgresStorage;
 
 /// Format of a new schema. Later formats may only add to it, or must raise `oldest_format`.
@@ -14,15 +15,18 @@ const FIRST_FORMAT: i32 = 1;
 /// Latest format that this release can use. Format 2 has the same tables, and a store of level 3.
 const FORMAT: i32 = 2;
 const LEVELS: &str = include_str!("levels.sql");
+const MIGRATION: &str = include_str!("migration.sql");
+/// Pause before a migration is attempted again.
+const MIGRATION_PAUSE: Duration = Duration::from_secs(10);
+/// SQLSTATE of a missing privilege.
+const NOT_PERMITTED: &str = "42501";
 /// Settings with which a function keeps one plan, and finds each row by its index whatever the statistics say.
 const BY_INDEX: &str = "SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off \
     SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off";
-/// Timeout of the check.
+/// Timeout of the check, and of the migration.
 const CHECK: Duration = Duration::from_secs(10);
 /// SQLSTATEs of a missing table and a missing schema.
 const MISSING: [&str; 2] = ["42P01", "3F000"];
-/// Settings with the value that loses confirmed commits.
-const UNSAFE: [(&str, &str); 2] = [("fsync", "off"), ("synchronous_commit", "off")];
 
 /// The random secret of a schema.
 pub(crate) type Key = [u8; 32];
@@ -53,8 +57,8 @@ impl PostgresStorage {
 }
 
 impl Database {
-    /// Creates the schema. Returns false if it exists already. The user needs the privilege `CREATE` on the database,
-    /// or must own an empty schema of this name.
+    /// Creates the schema. If it exists already, migrates it and returns false. The user needs the privilege `CREATE`
+    /// on the database, or must own an empty schema of this name.
     ///
     /// # Errors
     /// If the database cannot be reached, refuses, or has a setting or a schema that does not fit.
@@ -84,7 +88,7 @@ impl Database {
             getrandom::fill(&mut key).expect("the system provides random numbers");
             // `IF NOT EXISTS` would need the privilege to create schemas in any case.
             let create = if lacks_schema { "CREATE SCHEMA {schema};" } else { "" };
-            let sql = [create, include_str!("schema.sql"), LEVELS].concat();
+            let sql = [create, include_str!("schema.sql"), LEVELS, ";", MIGRATION].concat();
             let sql = sql.replace("{schema}", schema).replace("{by_index}", BY_INDEX);
             transaction.batch_execute(&sql).await.map_err(failed)?;
             let insert = format!(
@@ -94,7 +98,37 @@ impl Database {
             transaction.query_typed(&insert, &row).await.map_err(failed)?;
         }
         transaction.commit().await.map_err(failed)?;
-        self.check(&connection).await.map(|_| is_new)
+        self.check(&connection, true).await?;
+        self.migrate_or_postpone(&connection).await;
+        Ok(is_new)
+    }
+
+    /// Migrates a schema of an earlier release. Returns true if that must be attempted again. A failure is only
+    /// logged, because the earlier schema works unless it is published.
+    pub(crate) async fn migrate_or_postpone(&self, connection: &Connection) -> bool {
+        let sql = MIGRATION.replace("{schema}", &self.schema);
+        let Err(failure) = Statement::query(&sql, CHECK).run(self, connection).await else {
+            return false;
+        };
+        let needs_owner = matches!(&failure, Failure::Aborted(code, _) if code == NOT_PERMITTED);
+        let next = match needs_owner {
+            true => "Run `tepui actors init` as its owner before you publish its tables",
+            false => "Hosts try again",
+        };
+        tracing::warn!("cannot migrate the schema: {}. {next}", failure.into_error(self));
+        !needs_owner
+    }
+
+    /// Repeats a postponed migration.
+    pub(crate) async fn migrate_later(self) {
+        loop {
+            sleep(MIGRATION_PAUSE).await;
+            if let Ok(connection) = self.connect().await
+                && !self.migrate_or_postpone(&connection).await
+            {
+                return;
+            }
+        }
     }
 
     /// Opens a connection to a schema that this release can use safely. It must have this key, if one is given.
@@ -103,7 +137,7 @@ impl Database {
         key: Option<&Key>,
     ) -> Result<(Connection, Key), PostgresError> {
         let connection = self.connect().await?;
-        let found = self.check(&connection).await?;
+        let found = self.check(&connection, key.is_none()).await?;
         match key.is_none_or(|key| *key == found) {
             true => Ok((connection, found)),
             false => Err(PostgresError::Replaced {
@@ -113,20 +147,21 @@ impl Database {
         }
     }
 
-    async fn check(&self, connection: &Connection) -> Result<Key, PostgresError> {
+    /// Returns the key of the schema. Unless the connection `is_first`, `synchronous_commit` may be off: commits
+    /// override it, so that a running host continues.
+    async fn check(&self, connection: &Connection, is_first: bool) -> Result<Key, PostgresError> {
         let (program, place) = (self.program.clone(), self.to_string());
-        let settings =
-            UNSAFE.map(|(name, _)| format!("current_setting('{name}') AS {name}")).join(", ");
-        let sql =
-            format!("SELECT program, oldest_format, key, {settings} FROM {}.meta", self.schema);
-        let read = timeout(CHECK, connection.client.query_typed_one(&sql, &[])).await;
-        let row = match read.map_err(|_| self.timed_out())? {
-            Ok(row) => row,
-            Err(error) if MISSING.contains(&code_of(&error)) => {
-                return Err(PostgresError::NoSchema { program, place });
-            }
-            Err(error) => return Err(self.failed(&error)),
+        let sql = format!(
+            "SELECT program, oldest_format, key, current_setting('fsync') AS fsync, \
+             current_setting('synchronous_commit') AS synchronous_commit FROM {}.meta",
+            self.schema
+        );
+        let row = match Statement::query(&sql, CHECK).run(self, connection).await {
+            Ok(mut executed) => executed.rows.pop(),
+            Err(Failure::Aborted(code, _)) if MISSING.contains(&code.as_str()) => None,
+            Err(failure) => return Err(failure.into_error(self)),
         };
+        let Some(row) = row else { return Err(PostgresError::NoSchema { program, place }) };
         let (owner, oldest): (String, i32) = (row.get("program"), row.get("oldest_format"));
         if owner != program {
             return Err(PostgresError::OtherProgram { program, owner, place });
@@ -134,19 +169,19 @@ impl Database {
         if oldest > FORMAT {
             return Err(PostgresError::LaterFormat { program, place, oldest, own: FORMAT });
         }
-        if let Some((name, value)) =
-            UNSAFE.into_iter().find(|(name, value)| row.get::<_, &str>(name) == *value)
-        {
-            return Err(self.setting(
-                name,
-                value.to_owned(),
-                "so a crash would lose confirmed commits",
-                "on",
-            ));
+        for (name, is_needed) in [("fsync", true), ("synchronous_commit", is_first)] {
+            if is_needed && !self.is_read_only() && row.get::<_, &str>(name) == "off" {
+                return Err(self.unsafe_setting(name));
+            }
         }
         row.get::<_, &[u8]>("key")
             .try_into()
             .map_err(|_| PostgresError::Replaced { program, place })
+    }
+
+    /// Returns the error for a setting that is off, and that durable commits need.
+    pub(crate) fn unsafe_setting(&self, name: &'static str) -> PostgresError {
+        self.setting(name, "off".to_owned(), "so a crash would lose confirmed commits", "on")
     }
 
     fn setting(

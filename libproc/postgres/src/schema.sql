@@ -1,4 +1,5 @@
 -- The tables and functions of one program. {schema} stands for its quoted name. Only the table `states` is public.
+-- This is the first released schema: changes belong in migration.sql.
 
 -- One row. Clients with a format from `oldest_format` on can use the schema.
 CREATE TABLE {schema}.meta (

@@ -1,13 +1,13 @@
 //! The storage: passes each request to one of its lanes, which run on a thread of their own.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, FutureExt as _, join_all};
 use futures_util::stream::StreamExt as _;
 use state::{Change, Entry, Extent, Page, Scan, Storage, StorageError};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, oneshot};
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
@@ -15,6 +15,7 @@ use crate::database::Database;
 use crate::error::PostgresError;
 use crate::lane::{Lane, Request, Shared};
 use crate::reading::{LAST_BYTE, Read, Wanted, entry_of, not_read};
+use crate::writing::is_copy;
 
 /// Size in bytes from which a commit has another lane, so that it does not delay small ones.
 const LARGE: usize = 256 << 10;
@@ -29,7 +30,7 @@ const LONG: Duration = Duration::from_secs(120);
 
 type Queue = mpsc::UnboundedSender<Request>;
 
-/// Keeps variables in PostgreSQL. Returned by [`Database::open`]. Clones share up to five connections, which open at
+/// Keeps variables in PostgreSQL. Returned by [`Database::open`]. Clones share up to six connections, which open at
 /// their first use.
 #[derive(Clone)]
 pub struct PostgresStorage {
@@ -38,24 +39,28 @@ pub struct PostgresStorage {
     reads: Queue,
     writes: Queue,
     large: Queue,
+    /// For commits with JSON copies, which wait whenever a user locks the table `states`.
+    copies: Queue,
     /// For statistics, which may read many rows.
     slow: Queue,
     urgent: Queue,
 }
 
 impl Database {
-    /// Checks the schema and the settings of the database, and returns the storage.
+    /// Checks the schema and the settings of the database, migrates the schema, and returns the storage.
     ///
     /// # Errors
     /// If the database cannot be reached, or has a setting or a schema that does not fit.
     pub async fn open(&self) -> Result<PostgresStorage, PostgresError> {
-        let (_, key) = self.connect_checked(None).await?;
+        let (connection, key) = self.connect_checked(None).await?;
+        let is_postponed = !self.is_read_only() && self.migrate_or_postpone(&connection).await;
+        let unmigrated = is_postponed.then(|| self.clone());
+        drop(connection);
         let urgent = self.urgent();
         if urgent.to_string() != self.to_string() {
             urgent.connect_checked(Some(&key)).await?;
         }
-        let shared =
-            Arc::new(Shared { key, losses: AtomicU64::new(0), in_doubt: watch::Sender::new(0) });
+        let shared = Arc::new(Shared::new(key));
         let mut lanes = Vec::new();
         let mut lane = |database: &Database, patience| {
             let (queue, requests) = mpsc::unbounded_channel();
@@ -66,6 +71,7 @@ impl Database {
             reads: lane(self, USUAL),
             writes: lane(self, USUAL),
             large: lane(self, LONG),
+            copies: lane(self, USUAL),
             slow: lane(self, LONG),
             urgent: lane(&urgent, URGENT),
             database: Arc::new(self.clone()),
@@ -74,6 +80,9 @@ impl Database {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let started = runtime.and_then(|runtime| {
             let run = move || {
+                if let Some(database) = unmigrated {
+                    runtime.spawn(database.migrate_later());
+                }
                 runtime.block_on(join_all(lanes.into_iter().map(|(lane, queue)| lane.run(queue))))
             };
             std::thread::Builder::new().name("postgres".to_owned()).spawn(run)
@@ -204,7 +213,7 @@ impl Storage for PostgresStorage {
             let (client, except) =
                 (&connection.client, Vec::from_iter(except.iter().map(|it| it.as_bytes())));
             let begin = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL statement_timeout = 0; \
-                SET LOCAL enable_sort = off; SET LOCAL jit = off";
+                SET LOCAL lock_timeout = '2min'; SET LOCAL enable_sort = off; SET LOCAL jit = off";
             client.batch_execute(begin).await.map_err(&failed)?;
             let count = client
                 .query_typed_one(
@@ -228,7 +237,13 @@ impl Storage for PostgresStorage {
 
     fn commit(&self, changes: Vec<Change>) -> BoxFuture<'static, Result<bool, StorageError>> {
         let bytes = changes.iter().map(Change::size).sum();
-        let queue = if bytes >= LARGE { self.large.clone() } else { self.writes.clone() };
+        let queue = if changes.iter().any(is_copy) {
+            self.copies.clone()
+        } else if bytes >= LARGE {
+            self.large.clone()
+        } else {
+            self.writes.clone()
+        };
         Box::pin(async move {
             if bytes > COMMIT_MAX {
                 return Err(StorageError::TooLarge { bytes, limit: COMMIT_MAX });
@@ -247,6 +262,10 @@ impl Storage for PostgresStorage {
             large: lane(),
             ..self.clone()
         }))
+    }
+
+    fn trouble(&self) -> Option<StorageError> {
+        self.shared.trouble().map(|error| StorageError::failed("use the database", error))
     }
 
     fn losses(&self) -> u64 {

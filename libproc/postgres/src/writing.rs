@@ -16,10 +16,13 @@ use state::{Change, StorageError, Version};
 use tokio::time::Instant;
 use tokio_postgres::types::Type;
 
-use crate::lane::{BATCH_MAX, Commit, Failure, Lane};
+use crate::lane::{BATCH_MAX, Commit, Lane};
+use crate::statement::{Failure, Purpose, Statement, UNIQUE_VIOLATION};
 
 /// Maximum size of a batch of several commits, in bytes.
 const BATCH_BYTES: usize = 1 << 20;
+/// Size in bytes for which the timeout of a batch grows by one second.
+const BYTES_PER_SECOND: usize = 256 << 10;
 /// Maximum number of times that a batch is sent, if it collides with other batches.
 const ATTEMPTS: usize = 5;
 /// Interval at which a lane shows that its counter is still needed.
@@ -27,7 +30,7 @@ const KEEP: Duration = Duration::from_secs(3600);
 /// SQLSTATE of a batch that does not follow the previous one.
 const OUT_OF_ORDER: &str = "TP001";
 /// SQLSTATEs of collisions: unique violation, serialization failure and deadlock.
-const COLLISIONS: [&str; 3] = ["23505", "40001", "40P01"];
+const COLLISIONS: [&str; 3] = [UNIQUE_VIOLATION, "40001", "40P01"];
 const DISK_FULL: &str = "53100";
 
 /// A lane's row in the table `writers`.
@@ -67,7 +70,7 @@ impl Lane {
         while let Some(mut batch) = batches.pop().filter(|batch| !batch.is_empty()) {
             let stale = match self.send(&batch).await {
                 // One commit may be the cause, for example with a state that an index of the user refuses.
-                Err(Failure::Aborted(code, _)) if batch.len() > 1 && is_of_data(&code) => {
+                Err(Failure::Refused(_)) if batch.len() > 1 => {
                     let second = batch.split_off(batch.len() / 2);
                     batches.extend([second, batch]);
                     continue;
@@ -88,6 +91,10 @@ impl Lane {
             .flat_map(|(number, (changes, _))| changes.iter().map(move |it| (number, it)))
             .collect();
         changes.sort_unstable_by_key(|(_, change)| change.name());
+        let has_copies = changes.iter().any(|(_, change)| is_copy(change));
+        let purpose = if has_copies { Purpose::CommitWithCopies } else { Purpose::Commit };
+        let bytes: usize = changes.iter().map(|(_, change)| change.size()).sum();
+        let patience = self.patience + Duration::from_secs((bytes / BYTES_PER_SECOND) as u64);
         let (mut commits, mut actions, mut names) = (Vec::new(), Vec::<i16>::new(), Vec::new());
         let (mut expected, mut versions, mut contents) = (Vec::new(), Vec::new(), Vec::new());
         for (number, change) in changes {
@@ -124,16 +131,15 @@ impl Lane {
                 (&contents as _, Type::BYTEA_ARRAY),
             ];
             attempts += 1;
-            match self.query(&sql, &parameters).await {
+            let statement = Statement { sql: &sql, parameters: &parameters, purpose, patience };
+            match self.execute(statement).await {
                 Ok(rows) => {
                     self.counter.confirmed += 1;
                     return Ok(rows[0].get(0));
                 }
-                Err(Failure::Aborted(code, _)) if code == OUT_OF_ORDER && attempts < ATTEMPTS => {
-                    self.set_doubt(true)
+                Err(Failure::Aborted(code, _)) if is_repeated(&code) && attempts < ATTEMPTS => {
+                    self.set_doubt(code == OUT_OF_ORDER);
                 }
-                Err(Failure::Aborted(code, _))
-                    if COLLISIONS.contains(&&*code) && attempts < ATTEMPTS => {}
                 Err(failure) => {
                     self.set_doubt(matches!(failure, Failure::Unknown(_)));
                     return Err(failure);
@@ -162,11 +168,21 @@ impl Lane {
             (&confirmed as _, Type::INT8),
             (&sent as _, Type::INT8),
         ];
-        let lost: i64 = match self.query(&sql, &parameters).await {
+        let statement = Statement {
+            sql: &sql,
+            parameters: &parameters,
+            purpose: Purpose::Commit,
+            patience: self.patience,
+        };
+        let lost: i64 = match self.execute(statement).await {
             Ok(rows) => rows[0].get(0),
             Err(Failure::Unknown(error)) => {
                 self.set_doubt(true);
                 return Err(Failure::Unsent(error));
+            }
+            // No commit has caused this, and an earlier batch may still be applied.
+            Err(failure @ Failure::Refused(_)) => {
+                return Err(Failure::Unsent(failure.into_error(&self.database)));
             }
             Err(failure) => return Err(failure),
         };
@@ -207,9 +223,14 @@ fn slices(versions: &[Option<[u8; 16]>]) -> Vec<Option<&[u8]>> {
     versions.iter().map(|version| version.as_ref().map(<[u8; 16]>::as_slice)).collect()
 }
 
-/// Returns true for an SQLSTATE that the content of one commit can cause.
-fn is_of_data(code: &str) -> bool {
-    ["22", "23", "54"].iter().any(|class| code.starts_with(class))
+/// Returns true for a change that a trigger copies to the table `states`.
+pub(crate) fn is_copy(change: &Change) -> bool {
+    change.name().starts_with("json/")
+}
+
+/// Returns true for an SQLSTATE after which a batch is sent again at once.
+pub(crate) fn is_repeated(code: &str) -> bool {
+    code == OUT_OF_ORDER || COLLISIONS.contains(&code)
 }
 
 fn error_of(failure: Failure) -> StorageError {
@@ -219,9 +240,9 @@ fn error_of(failure: Failure) -> StorageError {
             StorageError::Full
         }
         // This kind tells callers that another attempt is pointless.
-        Failure::Aborted(code, error) if is_of_data(&code) => StorageError::failed(
+        Failure::Refused(reason) => StorageError::failed(
             "write to the database",
-            io::Error::new(io::ErrorKind::InvalidInput, error),
+            io::Error::new(io::ErrorKind::InvalidInput, reason),
         ),
         Failure::Unsent(error) | Failure::Aborted(_, error) => {
             StorageError::failed("write to the database", error)

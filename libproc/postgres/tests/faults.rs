@@ -147,6 +147,29 @@ async fn commit_without_an_answer_is_unknown_and_visible_to_the_next_read() {
 }
 
 #[tokio::test]
+async fn lane_that_finds_a_hung_server_makes_the_others_reconnect() {
+    let Some(postgres) = Postgres::start() else { return };
+    let storage = open(&postgres, &postgres.url()).await;
+    let (urgent, large) = (storage.urgent().unwrap(), |name| create(name, vec![0; 300_000]));
+    assert!(storage.commit(large("a")).await.unwrap() && urgent.get("a").await.is_ok());
+    let backends = postgres
+        .sql("SELECT string_agg(pid::text, ' ') FROM pg_stat_activity WHERE usename = 'bank'");
+    let signal = |name: &str| {
+        let script = format!("kill -{name} {backends}");
+        std::process::Command::new("sh").args(["-c", &script]).output().unwrap();
+    };
+    signal("STOP");
+    let (commit, read) = tokio::join!(storage.commit(large("b")), urgent.get("a"));
+    signal("CONT");
+    assert_contains!(format!("{read:?}"), "Timeout");
+    // The commit may have queued behind a check of the idle lane, and then has a new connection.
+    assert!(
+        matches!(commit, Ok(true)) || format!("{commit:?}").contains("stopped answering"),
+        "{commit:?}"
+    );
+}
+
+#[tokio::test]
 async fn failover_loses_commits_only_with_an_asynchronous_standby_and_reports_them() {
     for is_synchronous in [true, false] {
         let Some(mut primary) = Postgres::start() else { return };
@@ -212,34 +235,121 @@ async fn full_disk_refuses_commits_until_there_is_room() {
     assert!(storage.commit(create("more", noise())).await.unwrap());
 }
 
+fn copy(key: &str, state: &str) -> Vec<Change> {
+    create(&format!("json/account/{key}"), format!("[\"{key}\", {state}]"))
+}
+
+/// Runs SQL in a transaction that stays open until the result is dropped.
+fn hold(postgres: &Postgres, sql: &str) -> Killed {
+    let mut session =
+        Killed(postgres.psql("shop").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap());
+    writeln!(session.stdin.as_mut().unwrap(), "BEGIN; {sql}; SELECT 1;").unwrap();
+    session.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+    session
+}
+
 #[tokio::test]
-async fn state_that_an_index_refuses_fails_only_its_own_commit() {
+async fn refused_state_fails_only_its_own_commit_with_the_reason() {
     let Some(postgres) = Postgres::start() else { return };
     let storage = open(&postgres, &postgres.url()).await;
-    postgres.sql("CREATE INDEX ON bank.states (((state ->> 'total')::int))");
-    let commit = |key: u32| {
-        let total = if key == 7 { "\"many\"".to_owned() } else { key.to_string() };
-        storage.commit(create(
-            &format!("json/account/{key}"),
-            format!("[\"{key}\", {{\"total\": {total}}}]"),
-        ))
-    };
-    let outcomes = join_all((0..20).map(commit)).await;
-    assert!(outcomes.iter().map(Result::is_ok).eq((0..20).map(|key| key != 7)), "{outcomes:?}");
-    assert_eq!(
-        postgres.sql("SELECT kind, key FROM bank.states WHERE (state ->> 'total')::int = 8"),
-        "account|8"
+    postgres.sql(
+        "CREATE INDEX ON bank.states (((state ->> 'total')::int));
+        CREATE UNIQUE INDEX one_email ON bank.states ((state ->> 'email'));
+        CREATE TABLE plans (name text PRIMARY KEY);
+        ALTER TABLE bank.states ADD CONSTRAINT no_debt CHECK (NOT state ? 'debt'),
+            ADD plan text GENERATED ALWAYS AS (state ->> 'plan') STORED
+            CONSTRAINT known_plan REFERENCES plans INITIALLY DEFERRED;
+        CREATE FUNCTION veto() RETURNS trigger LANGUAGE plpgsql AS $$
+            BEGIN RAISE 'vetoed' USING ERRCODE = NEW.state ->> TG_NAME; END $$;
+        CREATE TRIGGER early BEFORE INSERT ON bank.states
+            FOR EACH ROW WHEN (NEW.state ? 'early') EXECUTE FUNCTION veto();
+        CREATE CONSTRAINT TRIGGER late AFTER INSERT ON bank.states INITIALLY DEFERRED
+            FOR EACH ROW WHEN (NEW.state ? 'late') EXECUTE FUNCTION veto()",
     );
+    let cases = [
+        (r#"{"email": "a"}"#, None),
+        (r#"{"total": "many"}"#, Some("type integer")),
+        (r#"{"email": "a"}"#, Some("one_email")),
+        (r#"{"debt": 1}"#, Some("no_debt")),
+        (r#"{"total": 8}"#, None),
+        (r#"{"plan": "gold"}"#, Some("known_plan")),
+        (r#"{"early": "P0001"}"#, Some("vetoed")),
+        (r#"{"early": "53100"}"#, Some("vetoed")),
+        (r#"{"late": "U0001"}"#, Some("vetoed")),
+        ("{}", None),
+    ];
+    let commits = cases
+        .iter()
+        .enumerate()
+        .map(|(key, (state, _))| storage.commit(copy(&key.to_string(), state)));
+    for (outcome, (_, reason)) in join_all(commits).await.into_iter().zip(cases) {
+        match reason {
+            Some(reason) => {
+                assert_contains!(format!("{outcome:?}"), "InvalidInput", reason);
+            }
+            None => assert!(outcome.unwrap()),
+        }
+    }
+    assert_eq!(postgres.sql("SELECT string_agg(key, '' ORDER BY key) FROM bank.states"), "049");
+    assert!(storage.trouble().is_none());
+
+    postgres.set("synchronous_commit", "off");
+    postgres.sql(
+        "ALTER TABLE bank.states ADD setting text DEFAULT current_setting('synchronous_commit')",
+    );
+    assert!(storage.commit(copy("last", "{}")).await.unwrap());
+    assert_eq!(postgres.sql("SELECT setting FROM bank.states WHERE key = 'last'"), "on");
+}
+
+#[tokio::test]
+async fn server_ends_statements_that_wait_for_a_lock_behind_a_pooler() {
+    let Some(mut postgres) = Postgres::start() else { return };
+    let url = postgres.start_bouncer();
+    let storage = open(&postgres, &url).await;
+    let session = hold(&postgres, "LOCK bank.states IN SHARE MODE");
+    let outcomes =
+        join_all([copy("a", "{}"), create("a", "")].map(|changes| storage.commit(changes))).await;
+    assert!(matches!(outcomes[..], [Err(StorageError::Failed { .. }), Ok(true)]), "{outcomes:?}");
+    assert_contains!(format!("{:?}", storage.trouble()), "lock timeout");
+    drop(session);
+    assert!(retry_async("a commit succeeds", || storage.commit(copy("a", "{}"))).await);
+    assert!(storage.trouble().is_none());
+
+    let _session = hold(&postgres, "LOCK bank.variables");
+    assert!(storage.urgent().unwrap().get("a").await.is_err());
+    eventually("no statement waits", || {
+        postgres.sql("SELECT count(*) FROM pg_locks WHERE NOT granted") == "0"
+    });
+}
+
+#[tokio::test]
+async fn published_schema_of_the_first_release_is_migrated() {
+    let Some(postgres) = Postgres::start() else { return };
+    let schema =
+        include_str!("../src/schema.sql").replace("{schema}", "bank").replace("{by_index}", "");
+    let (with_nul, version) = ("json/account/a@00", Version::from_bytes([b'1'; 16]));
+    postgres.sql(&format!(
+        "CREATE PUBLICATION warehouse FOR ALL TABLES; SET ROLE bank; CREATE SCHEMA bank; {schema}
+        INSERT INTO bank.meta VALUES ('bank', 1, 1, sha256(''));
+        INSERT INTO bank.variables VALUES ('{with_nul}', repeat('1', 16)::bytea, '[\"a\u{fffd}\", 1]')"
+    ));
+    let storage = database(&postgres, &postgres.url()).open().await.unwrap();
+    storage.set_deployed(true).await.unwrap();
+    let states =
+        || postgres.sql("SELECT string_agg(state::text, '' ORDER BY state) FROM bank.states");
+    let removal = Change::Expunge { name: with_nul.to_owned(), expected: version };
+    assert!(storage.commit(vec![removal]).await.unwrap());
+    assert_eq!(states(), "");
+    assert!(storage.commit(create(with_nul, "[\"a\u{fffd}\", 2]")).await.unwrap());
+    assert!(storage.commit(copy("a\u{fffd}", "3")).await.unwrap());
+    assert_eq!(states(), "23");
 }
 
 #[tokio::test]
 async fn open_transaction_of_another_user_is_reported() {
     let Some(postgres) = Postgres::start() else { return };
     let storage = open(&postgres, &postgres.url()).await;
-    let mut session =
-        Killed(postgres.psql("shop").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap());
-    writeln!(session.stdin.as_mut().unwrap(), "BEGIN; SELECT pg_current_xact_id();").unwrap();
-    session.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+    let _session = hold(&postgres, "SELECT pg_current_xact_id()");
     for number in 0..20 {
         assert!(storage.commit(create(&number.to_string(), "")).await.unwrap());
     }
