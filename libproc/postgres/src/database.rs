@@ -1,19 +1,14 @@
-//! The address and the credentials of a database, and how to connect to it.
+//! The address and the credentials of a database.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::{ClientConfig, RootCertStore};
-use tokio::time::timeout;
-use tokio_postgres::Client;
-use tokio_postgres::config::SslMode;
-use tokio_postgres_rustls::MakeRustlsConnect;
+use tokio::sync::watch;
 
-use crate::error::{PostgresError, code_of, text_of};
-use crate::url::Url;
+pub(crate) use crate::connecting::Connection;
+use crate::connecting::Endpoint;
+use crate::error::{PostgresError, text_of};
+use crate::url::{Environment, Url};
 
 /// Environment variable with the password.
 pub const PASSWORD_VARIABLE: &str = "TEPUI_STORE_PASSWORD";
@@ -22,26 +17,27 @@ pub const PASSWORD_FILE_VARIABLE: &str = "TEPUI_STORE_PASSWORD_FILE";
 /// Environment variable with another URL of the same database, for [urgent](state::Storage::urgent) requests.
 pub const LEASE_URL_VARIABLE: &str = "TEPUI_LEASE_STORE";
 
-/// Timeout for trying all hosts and logging in.
-const LOGIN: Duration = Duration::from_secs(10);
 /// Maximum length of an identifier of PostgreSQL, in bytes.
 const IDENTIFIER_MAX: usize = 63;
 
 /// The schema of one program in a database. Creating this value does not connect.
 #[derive(Clone)]
 pub struct Database {
-    url: Url,
+    pub(crate) url: Arc<Url>,
     /// `None`: urgent requests use `url`, too.
-    urgent_url: Option<Url>,
-    /// `None`: the password is in the URL, or none is needed.
-    password: Option<Password>,
+    urgent_url: Option<Arc<Url>>,
+    /// `None`: the password comes from the sources of libpq, or none is needed.
+    pub(crate) password: Option<Password>,
+    is_read_only: bool,
+    /// The address that the last connection has chosen, shared by all clones. `None`: none is preferred.
+    pub(crate) current: watch::Sender<Option<Endpoint>>,
     pub(crate) program: String,
     /// Quoted name of the schema.
     pub(crate) schema: String,
 }
 
 #[derive(Clone)]
-enum Password {
+pub(crate) enum Password {
     Text(String),
     File(PathBuf),
 }
@@ -57,35 +53,55 @@ impl Database {
     /// Describes the schema of `program` in the database at `url`, such as `postgres://bank@db/shop`. The schema has
     /// the program's name in lower case, with `_` for `-` and `.`.
     ///
-    /// Connections use TLS, and verify the certificate and the name of the server, except with `?sslmode=disable` or a
-    /// Unix socket. `?sslrootcert=FILE` adds certificate authorities to those of the system. Of several hosts, the
-    /// primary is used.
+    /// `url` is a connection string of libpq, so `host=db user=bank dbname=shop` works, too. Unlike in libpq, the
+    /// default and `sslmode=require` verify the certificate and the name of the server; `sslmode=no-verify` only
+    /// encrypts. Of several hosts, the primary is used.
     ///
     /// # Errors
     /// If the URL or the name is invalid.
     pub fn new(url: &str, program: &str) -> Result<Database, PostgresError> {
-        let schema = program.to_ascii_lowercase().replace(['-', '.'], "_");
-        let is_plain = schema.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
-        if !is_plain || !(1..=IDENTIFIER_MAX).contains(&schema.len()) || schema.starts_with("pg_") {
-            return Err(PostgresError::Name(program.to_owned()));
-        }
-        Ok(Database {
-            url: Url::parse(url)?,
-            urgent_url: None,
-            password: None,
-            program: program.to_owned(),
-            schema: format!("\"{schema}\""),
-        })
+        Database::within(url, program, &Environment::empty())
     }
 
     /// Like [`new`](Database::new), with the settings in [`PASSWORD_VARIABLE`], [`PASSWORD_FILE_VARIABLE`] and
-    /// [`LEASE_URL_VARIABLE`].
+    /// [`LEASE_URL_VARIABLE`], and with libpq's `PG*` variables, password file and service file.
     ///
     /// # Errors
     /// If a URL or the name is invalid, or the password is given twice.
     pub fn with_env(url: &str, program: &str) -> Result<Database, PostgresError> {
-        let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
-        let mut database = Database::new(url, program)?;
+        let variables = std::env::vars_os()
+            .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+        // Distributions build libpq with this directory, and its authors with `/tmp`.
+        let sockets = Environment::empty().sockets;
+        let environment = Environment {
+            variables: variables.collect(),
+            home: std::env::home_dir(),
+            sockets: if Path::new(sockets).is_dir() { sockets } else { "/tmp" },
+            read: |file| std::fs::read_to_string(file),
+        };
+        let database = Database::within(url, program, &environment)?;
+        if let Some(note) = database.url.note() {
+            tracing::warn!("connecting to {database}. {note}");
+        }
+        Ok(database)
+    }
+
+    pub(crate) fn within(
+        url: &str,
+        program: &str,
+        environment: &Environment,
+    ) -> Result<Database, PostgresError> {
+        let variable = |name: &str| environment.variable(name).map(str::to_owned);
+        let parse = |url: &str| Url::parse(url, environment).map(Arc::new);
+        let mut database = Database {
+            schema: schema_of(program)?,
+            url: parse(url)?,
+            urgent_url: environment.variable(LEASE_URL_VARIABLE).map(parse).transpose()?,
+            password: None,
+            is_read_only: false,
+            current: watch::Sender::new(None),
+            program: program.to_owned(),
+        };
         let (text, file) = (variable(PASSWORD_VARIABLE), variable(PASSWORD_FILE_VARIABLE));
         if [text.is_some(), file.is_some(), database.has_password_in_url()]
             .iter()
@@ -98,8 +114,6 @@ impl Database {
             )));
         }
         database.password = text.map(Password::Text).or(file.map(|it| Password::File(it.into())));
-        database.urgent_url =
-            variable(LEASE_URL_VARIABLE).map(|url| Url::parse(&url)).transpose()?;
         Ok(database)
     }
 
@@ -111,12 +125,35 @@ impl Database {
 
     /// Returns true if the URL contains a password.
     pub fn has_password_in_url(&self) -> bool {
-        self.url.config.get_password().is_some()
+        self.url.has_password
+    }
+
+    /// Returns true if a connection string contains a password. Reads no variables and files, so the string may be
+    /// meant for another machine.
+    ///
+    /// # Errors
+    /// If the string or the name is invalid.
+    pub fn contains_password(url: &str, program: &str) -> Result<bool, PostgresError> {
+        schema_of(program)?;
+        Url::contains_password(url)
+    }
+
+    /// Accepts a user who cannot write, and a standby if no primary answers or `target_session_attrs` requests one.
+    #[must_use]
+    pub fn read_only(self) -> Database {
+        Database { is_read_only: true, current: watch::Sender::new(None), ..self }
+    }
+
+    pub(crate) fn is_read_only(&self) -> bool {
+        self.is_read_only
     }
 
     /// Returns the same database with the URL for urgent requests.
     pub(crate) fn urgent(&self) -> Database {
-        Database { url: self.urgent_url.as_ref().unwrap_or(&self.url).clone(), ..self.clone() }
+        match self.urgent_url.clone() {
+            Some(url) => Database { url, current: watch::Sender::new(None), ..self.clone() },
+            None => self.clone(),
+        }
     }
 
     /// Returns the error for a statement that has failed.
@@ -131,86 +168,16 @@ impl Database {
     pub(crate) fn timed_out(&self) -> PostgresError {
         PostgresError::Timeout { place: self.to_string() }
     }
-
-    /// Opens a connection, which runs in a task of the current runtime.
-    pub(crate) async fn connect(&self) -> Result<Connection, PostgresError> {
-        let mut config = self.url.config.clone();
-        let password = match &self.password {
-            Some(Password::Text(text)) => Some(text.clone()),
-            Some(Password::File(file)) => {
-                Some(std::fs::read_to_string(file).map_err(|error| unreadable(file, &error))?)
-            }
-            None => None,
-        };
-        if let Some(password) = password {
-            config.password(password.trim_end_matches(['\r', '\n']));
-        }
-        if config.get_application_name().is_none() {
-            config.application_name(format!("tepui {}", self.program));
-        }
-        let connected = timeout(LOGIN, config.connect(self.tls()?)).await;
-        let (client, connection) =
-            connected.map_err(|_| self.timed_out())?.map_err(|error| self.refused(&error))?;
-        // An error of the connection also reaches its statements.
-        let task = tokio::spawn(async move { drop(connection.await) });
-        Ok(Connection { client, task })
-    }
-
-    /// Explains why a connection was not established. The client tells the kinds of its errors only by their texts.
-    fn refused(&self, error: &tokio_postgres::Error) -> PostgresError {
-        let (place, why) = (self.to_string(), text_of(error));
-        if why.contains("does not allow writes") {
-            PostgresError::Connection {
-                place,
-                why: "no primary answers, only a standby".to_owned(),
-            }
-        } else if why.contains("TLS handshake") {
-            PostgresError::Tls { place, why }
-        } else if code_of(error).starts_with("28")
-            || why.contains("password")
-            || why.contains("authentication")
-        {
-            PostgresError::Login { place, why }
-        } else {
-            PostgresError::Connection { place, why }
-        }
-    }
-
-    /// Reads the authorities anew, so that they can change.
-    fn tls(&self) -> Result<MakeRustlsConnect, PostgresError> {
-        let mut roots = RootCertStore::empty();
-        if self.url.config.get_ssl_mode() != SslMode::Disable {
-            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-            if let Some(file) = &self.url.authorities {
-                let read = CertificateDer::pem_file_iter(file)
-                    .and_then(Iterator::collect::<Result<Vec<_>, _>>);
-                let (added, _) = roots
-                    .add_parsable_certificates(read.map_err(|error| unreadable(file, &error))?);
-                if added == 0 {
-                    return Err(unreadable(file, &"expected certificates in PEM format"));
-                }
-            }
-        }
-        let config =
-            ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
-        let config =
-            config.with_safe_default_protocol_versions().expect("ring supports these versions");
-        Ok(MakeRustlsConnect::new(config.with_root_certificates(roots).with_no_client_auth()))
-    }
 }
 
-fn unreadable(file: &Path, why: &dyn std::fmt::Display) -> PostgresError {
-    PostgresError::File { file: file.to_owned(), why: why.to_string() }
-}
-
-/// An open connection. Dropping it closes the socket, even if a statement still waits for its answer.
-pub(crate) struct Connection {
-    pub(crate) client: Client,
-    task: tokio::task::JoinHandle<()>,
-}
-
-impl Drop for Connection {
-    fn drop(&mut self) {
-        self.task.abort();
+/// Returns the quoted name of a program's schema.
+fn schema_of(program: &str) -> Result<String, PostgresError> {
+    let schema = program.to_ascii_lowercase().replace(['-', '.'], "_");
+    let is_plain = schema.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+    if !is_plain || !(1..=IDENTIFIER_MAX).contains(&schema.len()) || schema.starts_with("pg_") {
+        // The name may be a misplaced connection string with a password.
+        let start = program.find([':', '=']).map(|end| format!("{}…", &program[..=end]));
+        return Err(PostgresError::Name(start.unwrap_or_else(|| program.to_owned())));
     }
+    Ok(format!("\"{schema}\""))
 }

@@ -1,6 +1,6 @@
 //! The reasons why a database cannot be used.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use crate::database::{PASSWORD_FILE_VARIABLE, PASSWORD_VARIABLE};
 
@@ -20,14 +20,18 @@ pub enum PostgresError {
     #[error("cannot connect to {place}: {why}")]
     Connection { place: String, why: String },
     #[error(
-        "no TLS connection to {place}: {why}. Name its authority with ?sslrootcert=FILE, or turn TLS off with ?sslmode=disable"
+        "no TLS connection to {place}: {why}. Encrypt without verifying with sslmode=no-verify, or name the \
+         authority with sslrootcert=FILE (sslmode=verify-ca then skips the name), or turn TLS off with sslmode=disable"
     )]
     Tls { place: String, why: String },
     #[error(
         "{place} refuses the login: {why}. Check the user in the URL, and {PASSWORD_FILE_VARIABLE} or {PASSWORD_VARIABLE}"
     )]
     Login { place: String, why: String },
-    #[error("{program} has no schema in {place}: run `tepui actors init {program} --store=URL`")]
+    #[error(
+        "{program} has no schema in {place}: run it once with `--tepui --init`, or run `tepui actors init {program} \
+         --store=URL`"
+    )]
     NoSchema { program: String, place: String },
     #[error(
         "the schema of {program} in {place} belongs to the program {owner}: use another name, or another database"
@@ -68,4 +72,8 @@ pub(crate) fn text_of(error: &tokio_postgres::Error) -> String {
 /// Returns the SQLSTATE of an error, or an empty text if the server has not reported it.
 pub(crate) fn code_of(error: &tokio_postgres::Error) -> &str {
     error.code().map_or("", |code| code.code())
+}
+
+pub(crate) fn unreadable(file: &Path, why: &dyn std::fmt::Display) -> PostgresError {
+    PostgresError::File { file: file.to_owned(), why: why.to_string() }
 }
