@@ -97,17 +97,29 @@ impl Cli {
 }
 
 /// Prints an error of clap, or the help, and exits. Clap quotes arguments as they are, so control characters are
-/// escaped here.
+/// escaped here, and passwords are removed.
 fn exit_with(error: &clap::Error, arguments: &[OsString]) -> ! {
     let has_controls = |word: &OsString| {
         let word = word.to_string_lossy();
         crate::escaping::lines(&word, false) != word
     };
-    if !error.use_stderr() || !arguments.iter().any(has_controls) {
+    let text = error.render().to_string();
+    let shown = without_passwords(&text, arguments);
+    if !error.use_stderr() || (shown == text && !arguments.iter().any(has_controls)) {
         error.exit()
     }
-    output::note(error.render().to_string().trim_end());
+    output::note(shown.trim_end());
     std::process::exit(error.exit_code())
+}
+
+/// Removes the passwords from the arguments, and from the values of options, that a message quotes.
+fn without_passwords(message: &str, arguments: &[OsString]) -> String {
+    arguments.iter().fold(message.to_owned(), |message, word| {
+        let word = word.to_string_lossy();
+        let option = word.split_once('=').filter(|_| word.starts_with("--"));
+        let value = option.map_or(&*word, |(_, value)| value);
+        message.replace(value, &durable::hosting::without_password(value))
+    })
 }
 
 /// Replaces the usage in an error by that of the help. Clap lists options as required if their variables are set.
@@ -431,6 +443,21 @@ mod tests {
             replace_usage(&mut error, &mut command, &line);
             let text = error.to_string();
             assert!(text.lines().any(|line| line == expected), "{text}");
+        }
+    }
+
+    #[test]
+    fn errors_quote_no_password() {
+        for line in [
+            "tepui actors init a postgres://a:x@yz@db",
+            "tepui actors init a --store host=db password=yz",
+        ] {
+            let line: Vec<OsString> = words(line).into_iter().map(Into::into).collect();
+            let text = Cli::try_parse_from(&line).unwrap_err().to_string();
+            assert!(
+                text.contains("yz") && !without_passwords(&text, &line).contains("yz"),
+                "{text}"
+            );
         }
     }
 
