@@ -95,7 +95,8 @@ impl Client {
     }
 }
 
-/// Returns a client for a node that hosts no entities.
+/// Returns a client for a node that hosts no entities. It reaches the store through the other members: their
+/// replicas, or the hosts that have a database.
 pub fn client_of(node: &Node, kinds: &EntityKinds) -> Client {
     Client::new(node, Store::of_members(node), kinds, Values::new())
 }

@@ -8,6 +8,7 @@ use futures_util::future::join_all;
 use libproc::text::Chain;
 use libproc::{Pid, Upid};
 use replog::{Consent, Log, ReplicaStatus, Status, Verdict};
+use serde::{Deserialize, Serialize};
 use state::StorageError;
 use tokio::time::timeout;
 
@@ -30,7 +31,8 @@ const RECOVER: Duration = Duration::from_secs(30);
 const KEYS_MAX: usize = 10_000;
 
 /// Whether a store serves requests. Returned by [`Store::condition`].
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Condition {
     /// The store works.
@@ -75,16 +77,8 @@ impl Store {
 
     /// Returns the condition of a store that is not a replicated log.
     async fn measure(&self) -> Result<Condition, StorageError> {
-        let storage = &self.entity_store().storage;
-        if self.is_blank().await? {
-            return Ok(Condition::Blank);
-        }
-        let mut usage =
-            Usage { bytes: storage.extent("").await?.bytes, limit: None, mail_bytes: 0 };
-        for prefix in POSTS {
-            usage.mail_bytes += storage.extent(prefix).await?.bytes;
-        }
-        Ok(Condition::Serving(usage))
+        let measured = served::measure(&*self.entity_store().storage).await?;
+        Ok(if measured.is_blank { Condition::Blank } else { Condition::Serving(measured.usage) })
     }
 
     /// Returns true if the store is [blank](Condition::Blank). Hosts of a store that is not a replicated log must check

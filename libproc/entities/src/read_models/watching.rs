@@ -67,7 +67,7 @@ struct Watcher {
 impl Watcher {
     /// Waits until the stored state differs from the last one, and returns it. Fails if this program would misread it.
     async fn next(&mut self) -> Result<StoredState, String> {
-        let mut waits = self.last.is_some();
+        let (mut waits, mut is_logged) = (self.last.is_some(), false);
         loop {
             if std::mem::replace(&mut waits, true)
                 && timeout(self.pause, self.reports.changed()).await.is_err()
@@ -77,7 +77,10 @@ impl Watcher {
             let stored = match self.entity_store.read(&self.names, &self.readable).await {
                 Ok(stored) => stored?.unwrap_or_default(),
                 Err(error) => {
-                    tracing::debug!(%error, name = self.names.record, "cannot read a watched entity, retrying");
+                    if !std::mem::replace(&mut is_logged, true) {
+                        let (error, name) = (libproc::text::Chain(&error), &self.names.record);
+                        tracing::warn!(%error, name, "cannot read a watched entity, retrying");
+                    }
                     self.pause = self.pause.min(READ / 10);
                     continue;
                 }

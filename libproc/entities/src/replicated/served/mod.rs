@@ -6,6 +6,7 @@
 mod batching;
 mod gathering;
 mod quota;
+mod relay;
 mod remote;
 mod replica_client;
 mod rows;
@@ -25,6 +26,7 @@ use crate::replicated::usage::Usage;
 use crate::storage::loading::NotEmpty;
 
 pub(crate) use quota::{POSTS_PART, with_reserve};
+pub(crate) use relay::{measure, relay};
 pub(crate) use remote::Remote;
 pub(crate) use server::serve;
 

@@ -116,7 +116,10 @@ impl Remote {
     fn next(&self) -> Option<SocketAddr> {
         let mut leader = self.leader.lock();
         leader.0.or_else(|| {
-            let replicas = self.replicas();
+            let mut replicas = self.replicas();
+            if replicas.is_empty() {
+                replicas = super::relay::relays(&self.node);
+            }
             leader.1 = (leader.1 + 1).checked_rem(replicas.len())?;
             Some(replicas[leader.1])
         })
@@ -197,7 +200,9 @@ impl Remote {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("no member of the cluster is a replica of the store")]
+#[error(
+    "no member of the cluster is a replica of the store. With PostgreSQL, a host of a release after 0.1.6 must run"
+)]
 struct NoReplica;
 
 fn failed(error: impl std::error::Error + Send + Sync + 'static) -> StorageError {

@@ -34,7 +34,7 @@ const AGAIN: Duration = Duration::from_millis(100);
 const GROUP_BYTES: usize = 128 << 10;
 
 /// Maximum size of the values in the reply to a [`Batch`], in bytes. Keeps large values from delaying small ones.
-const READ_BYTES: u64 = 1 << 20;
+pub(super) const READ_BYTES: u64 = 1 << 20;
 
 /// Interval at which a follower reads the new entries of the log.
 const FOLLOW: Duration = Duration::from_secs(1);
