@@ -15,8 +15,8 @@ use crate::client::Client;
 use crate::entity_kinds::EntityKinds;
 use crate::failure::{Failure, Result};
 use crate::gateway::{self, Routes};
-use crate::member::Settings;
 use crate::shared::Values;
+use crate::supervisor::Supervisor;
 use crate::{error, local, resident};
 
 type MakeRoutes = Box<dyn FnOnce(Client) -> Routes + Send>;
@@ -83,9 +83,9 @@ impl App {
     pub fn serve(self) -> Result {
         // With a thread of its own, this also works within `#[tokio::main]`.
         let thread = std::thread::Builder::new().name("main".to_owned()).stack_size(gateway::STACK);
-        let served = thread.spawn(|| match std::env::var_os(Settings::VARIABLE) {
-            Some(_) => resident::run(self),
-            None => local::run(self, std::env::args_os().skip(1)),
+        let served = thread.spawn(|| match Supervisor::from_env() {
+            Supervisor::Cluster(_) | Supervisor::Run(_) => resident::run(self),
+            Supervisor::User => local::run(self, std::env::args_os().skip(1)),
         })?;
         let served = served.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
         served.map_err(|error| Failure::internal(format!("{error:?}")))

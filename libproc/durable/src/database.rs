@@ -1,20 +1,44 @@
 //! PostgreSQL as the store of a program. Without the feature `postgres`, it cannot be opened.
 
-pub(crate) use available::Database;
+pub use available::Database;
 
 #[cfg(feature = "postgres")]
 mod available {
     use entities::Store;
     use libproc::Node;
-    use state_postgres::PostgresStorage;
+    use state_postgres::{PostgresError, PostgresStorage};
 
     use crate::error::Result;
+    use crate::place::Purpose;
 
-    pub(crate) struct Database(PostgresStorage);
+    /// The schema of a program in PostgreSQL.
+    #[derive(Clone)]
+    pub struct Database(pub PostgresStorage);
 
     impl Database {
-        pub(crate) async fn open(url: &str, program: &str) -> Result<Database> {
-            Ok(Database(state_postgres::Database::with_env(url, program)?.open().await?))
+        /// Creates the schema unless it exists, and returns a line that reports this.
+        ///
+        /// # Errors
+        /// If the database cannot be reached, or refuses.
+        pub async fn init(url: &str, program: &str) -> Result<String> {
+            let database = state_postgres::Database::with_env(url, program)?;
+            Ok(match database.init().await? {
+                true => format!("created the schema of {program} in {database}"),
+                false => format!("{program} has its schema in {database} already"),
+            })
+        }
+
+        pub(crate) async fn open(url: &str, program: &str, purpose: Purpose) -> Result<Database> {
+            let database = || state_postgres::Database::with_env(url, program);
+            let chosen =
+                if purpose == Purpose::Read { database()?.read_only() } else { database()? };
+            match chosen.open().await {
+                Err(PostgresError::NoSchema { .. }) if purpose == Purpose::Create => {
+                    database()?.init().await?;
+                    Ok(Database(database()?.open().await?))
+                }
+                opened => Ok(Database(opened?)),
+            }
         }
 
         pub(crate) fn store(&self, node: &Node) -> Store {
@@ -57,13 +81,21 @@ mod available {
     use libproc::Node;
 
     use crate::error::{Error, Result};
+    use crate::place::Purpose;
 
-    pub(crate) enum Database {}
+    /// The schema of a program in PostgreSQL, which this build cannot open.
+    #[derive(Clone)]
+    pub enum Database {}
 
     impl Database {
-        pub(crate) async fn open(_: &str, program: &str) -> Result<Database> {
+        pub(crate) async fn init(url: &str, program: &str) -> Result<String> {
+            match Database::open(url, program, Purpose::Create).await? {}
+        }
+
+        pub(crate) async fn open(_: &str, program: &str, _: Purpose) -> Result<Database> {
             Err(Error::new(format!(
-                "{program} was built without PostgreSQL: add the feature `postgres` to its dependency on durable or actors"
+                "{program} was built without PostgreSQL: add the feature `postgres` to its dependency on \
+                 durable or actors"
             )))
         }
 

@@ -12,6 +12,7 @@ pub mod admin;
 mod app;
 mod backup;
 mod client;
+mod connection_string;
 mod cx;
 mod database;
 mod entity_kinds;

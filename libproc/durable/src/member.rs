@@ -16,6 +16,8 @@ use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use crate::error::{Error, Result};
+use crate::place::Place;
+use crate::supervisor::Supervisor;
 
 /// Maximum time for reaching the first other member.
 pub const JOIN: Duration = Duration::from_secs(10);
@@ -82,6 +84,10 @@ impl Settings {
     /// Creates settings with which hosts check the stored entities.
     pub fn new(name: impl Into<String>, protection: Protection) -> Settings {
         Settings { name: name.into(), protection, force: false, database: None }
+    }
+
+    pub(crate) fn place(&self) -> Place {
+        self.database.clone().map_or(Place::Replicas, Place::Database)
     }
 
     /// Returns the value of [`VARIABLE`](Settings::VARIABLE).
@@ -210,8 +216,9 @@ impl Instance {
     /// # Errors
     /// Fails if a variable is missing or invalid.
     pub fn from_env() -> Result<Instance> {
-        let settings = Settings::from_variable(&variable::<String>(Settings::VARIABLE)?);
-        let settings = settings.ok_or_else(|| invalid(Settings::VARIABLE))?;
+        let Supervisor::Cluster(settings) = Supervisor::from_env() else {
+            return Err(invalid(Settings::VARIABLE));
+        };
         let peers = variable::<String>("TEPUI_PEERS")?;
         let seeds = peers.split(',').filter(|peer| !peer.is_empty());
         let seeds = seeds.map(|peer| peer.parse().map_err(|_| invalid("TEPUI_PEERS")));

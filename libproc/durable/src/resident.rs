@@ -69,10 +69,9 @@ pub fn run(app: App) -> ! {
             // Runs of the program do not have the password.
             store.relay()?;
         }
-        let mut host =
+        let host =
             Resident::new(app, node, store.memory(memory), Tokens::derived(instance.access), check);
-        host.database = database;
-        host.serve(workers, port, libproc::stop_signal(), || {}).await
+        host.deployed(database).serve(workers, port, libproc::stop_signal(), || {}).await
     });
     match hosted {
         Ok(()) => exit(0),
@@ -124,17 +123,17 @@ impl Resident {
         let App { name, kinds, values, routes } = app;
         let client = Client::new(&node, store.clone(), &kinds, values);
         let routes = routes.into_inner().map(|routes| routes(client.clone()));
-        let is_deployed = tokens.generation().is_some();
         let served = Served {
             capacity: Capacity::of_process(store.memory_limit()),
             names: None,
+            database: None,
             name,
             tokens,
             node,
             store,
             kinds,
             witnesses: Vec::new(),
-            is_deployed,
+            is_deployed: false,
             contact: Default::default(),
         };
         Resident { served, client, routes, check, database: None, credentials: None, peers: None }
@@ -144,6 +143,12 @@ impl Resident {
         self.client.clone()
     }
 
+    /// Makes this a host of a deployment. `None`: it has replicas instead of a database.
+    pub(crate) fn deployed(mut self, database: Option<Database>) -> Resident {
+        (self.served.is_deployed, self.database) = (true, database);
+        self
+    }
+
     /// Makes this one of several hosts that have only a database in common.
     pub(crate) fn without_masters(
         mut self,
@@ -151,7 +156,7 @@ impl Resident {
         credentials: Credentials,
     ) -> Resident {
         self.credentials = Some(credentials);
-        (self.served.is_deployed, self.database) = (false, Some(database));
+        self.database = Some(database);
         self
     }
 
@@ -176,6 +181,7 @@ impl Resident {
             _ = &mut stop => None,
             started = self.start(workers) => Some(started),
         };
+        self.served.database = self.database.clone();
         let (served, routes) = (self.served.clone(), self.routes.take());
         let server =
             started.map(|started| started.and_then(|()| Server::start(port, served, routes)));

@@ -4,15 +4,14 @@ use std::env;
 use std::future::pending;
 use std::process::exit;
 
-use durable::hosting::{STORE_VARIABLE, run_host, run_on_database};
+use durable::hosting::{Supervisor, options_instead_of_main, run_alone, run_host};
 use sdk::no_cluster::finds_no_cluster;
 use tokio::sync::oneshot;
 
 use super::Program;
 use crate::cluster::Cluster;
 use crate::error::Result;
-use crate::launcher::{STACK, VARIABLE};
-use crate::member::Settings;
+use crate::launcher::STACK;
 use crate::output::terminal;
 use crate::panics;
 
@@ -22,28 +21,31 @@ const PANICKED: i32 = 101;
 /// Returns true if this process was started on an agent to host actors or entities. Code before
 /// [`Program::run`] also runs on every host.
 pub fn is_host() -> bool {
-    env::var_os(VARIABLE).is_some()
+    Supervisor::from_env() != Supervisor::User
 }
 
-/// Returns true if this process is a host of a deployment.
-fn is_deployed() -> bool {
-    env::var(VARIABLE).is_ok_and(|value| Settings::from_variable(&value).is_some())
+/// Runs a function that needs its own runtime. Exits if it panics.
+async fn on_thread(work: impl FnOnce() -> Result + Send + 'static) -> Result {
+    let thread = std::thread::Builder::new().stack_size(STACK).spawn(work)?;
+    libproc::blocking(|| thread.join()).await.unwrap_or_else(|_| exit(PANICKED))
 }
 
 impl Program {
     /// Runs `main`, and ends all hosts when it returns. On an agent this function runs actors
     /// or entities instead, and does not return. Neither does it if the program has entities and `TEPUI_STORE` names a
     /// PostgreSQL database: the process is then one of their [hosts](durable::guide::postgres), and needs no master.
+    /// After the argument `--tepui`, such a program takes the [options](durable::guide::running) of an `App`, such as
+    /// `--backup=FILE`, and exits without `main`. Parse your own arguments within `main`.
     ///
     /// # Errors
     /// Returns errors of `main`, and fails if there is no master or the connection to it is lost
     /// permanently. A program with entities fails before `main` if it is not deployed. A program from
     /// [`App::actor`](crate::AppExt::actor) that runs in this process needs neither.
     pub fn run(self, main: impl AsyncFnOnce(Cluster) -> Result) -> Result {
-        match env::var(VARIABLE) {
-            Ok(_) if is_deployed() => run_host(self.app.with_kinds(self.kinds.entities)),
-            Ok(config) => self.host(&config),
-            Err(_) => libproc::run(async { Ok(self.run_async(main).await) })?,
+        match Supervisor::from_env() {
+            Supervisor::Cluster(_) => run_host(self.app.with_kinds(self.kinds.entities)),
+            Supervisor::Run(config) => self.host(&config),
+            Supervisor::User => libproc::run(async { Ok(self.run_async(main).await) })?,
         }
     }
 
@@ -52,24 +54,20 @@ impl Program {
     /// # Errors
     /// See [`run`](Program::run).
     pub async fn run_async(self, main: impl AsyncFnOnce(Cluster) -> Result) -> Result {
-        let is_of_database = env::var(STORE_VARIABLE).is_ok_and(|url| url.starts_with("postgres"));
-        if is_deployed() || is_of_database && !self.kinds.entities.is_empty() {
-            let app = self.app.with_kinds(self.kinds.entities);
-            // The thread ends the process, unless it panics.
-            let host = std::thread::Builder::new().stack_size(STACK);
-            let host = host.spawn(move || match is_deployed() {
-                true => run_host(app),
-                false => exit(
-                    run_on_database(app).map_err(|error| eprintln!("{error:?}")).map_or(1, |()| 0),
-                ),
-            })?;
-            let _ = libproc::blocking(|| host.join().is_ok()).await;
-            exit(PANICKED)
+        match Supervisor::from_env() {
+            Supervisor::Cluster(_) => {
+                let app = self.app.with_kinds(self.kinds.entities);
+                return on_thread(move || run_host(app)).await;
+            }
+            Supervisor::Run(config) => return on_thread(move || self.host(&config)).await,
+            Supervisor::User => {}
         }
-        if let Ok(config) = env::var(VARIABLE) {
-            let host = std::thread::Builder::new().stack_size(STACK);
-            let host = host.spawn(move || self.host(&config))?;
-            return libproc::blocking(|| host.join()).await.unwrap_or_else(|_| exit(PANICKED));
+        if !self.kinds.entities.is_empty()
+            && let Some(options) = options_instead_of_main()
+        {
+            let app = self.app.with_kinds(self.kinds.entities);
+            let ran = on_thread(move || run_alone(app, options.into_iter())).await;
+            exit(ran.map_err(|error| eprintln!("{error:?}")).map_or(1, |()| 0))
         }
         self.set_up_log();
         terminal::open(&self.info.name)?;

@@ -1,14 +1,21 @@
 //! The command line of a program that runs without masters. It has few options, and clap would delay each first build.
 
 use std::ffi::OsString;
-use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
 use std::path::PathBuf;
+use std::time::Duration;
+
+use super::admin::Task;
+use crate::admin::Decision;
+use crate::connection_string::without_password;
+use crate::place::{Place, STORE_VARIABLE};
 
 /// Environment variable with the token that clients must send.
 const TOKEN_VARIABLE: &str = "TEPUI_TOKEN";
-/// Environment variable with the default of `--store`.
-pub const STORE_VARIABLE: &str = "TEPUI_STORE";
+/// Ends the arguments of a program that has a `main` of its own. Other programs accept it too.
+pub(super) const SEPARATOR: &str = "--tepui";
+/// Default of `--overlap`.
+const OVERLAP: Duration = Duration::from_secs(600);
 /// Environment variables with the address at which other hosts reach this one.
 const IP_VARIABLE: &str = "LIBPROCESS_IP";
 const PORT_VARIABLE: &str = "LIBPROCESS_PORT";
@@ -25,7 +32,7 @@ pub(super) struct Options {
     /// Names by which clients without a token may reach the program, besides `localhost`.
     pub(super) host_names: Vec<String>,
     pub(super) store: Place,
-    /// True if the program starts without checking the stored entities.
+    /// True if the program starts without checking the stored entities, or a backup may replace a file.
     pub(super) force: bool,
     /// Memory that the host may use, in bytes.
     pub(super) memory: u64,
@@ -40,42 +47,10 @@ pub(super) enum Action {
     Serve,
     Help,
     Check(PathBuf),
-    /// Lists the work that has failed or is late. `None`: it is left as it is.
-    Waiting(Option<Decision>),
+    Init,
+    Backup(PathBuf),
+    Restore(PathBuf),
     Admin(Task),
-}
-
-/// A task that needs only the store.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum Task {
-    RaiseLevel,
-    /// With the kind and the key of an entity.
-    Export((String, String)),
-    Delete((String, String)),
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Decision {
-    Retry,
-    Drop,
-}
-
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum Place {
-    File(PathBuf),
-    Memory,
-    /// The URL of a PostgreSQL database. It may contain a password.
-    Database(String),
-}
-
-impl fmt::Display for Place {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Place::File(path) => path.display().fmt(f),
-            Place::Memory => f.write_str("memory"),
-            Place::Database(_) => f.write_str("PostgreSQL"),
-        }
-    }
 }
 
 pub(super) fn help(name: &str) -> String {
@@ -84,24 +59,36 @@ pub(super) fn help(name: &str) -> String {
 Runs {name} on this machine. `tepui actors deploy` runs the same executable on a cluster.
 
 Options:
-  --listen=HOST:PORT  Address of the HTTP port (default: 127.0.0.1:8000). Other addresses than loopback need {TOKEN_VARIABLE}
+  --listen=HOST:PORT  Address of the HTTP port (default: 127.0.0.1:8000).
+                      Other addresses than loopback need {TOKEN_VARIABLE}
   --allow-host=NAME   Name besides localhost that clients may use without {TOKEN_VARIABLE}. Repeatable
   --store=URL         Where the data is kept: file:PATH, memory: or postgres://USER@HOST/DATABASE
                       (default: {STORE_VARIABLE}, or file:./{name}.data)
-  --mem=MB            Memory that this process may use (default: its limit). Entities that were not used recently leave it
+  --mem=MB            Memory that this process may use (default: its limit).
+                      Entities that were not used recently leave it
   --force             Start without checking that this version can read the stored data
-  --check=BACKUP      Only check that this version can read a file of `tepui actors backup`
-  --waiting           Only list the stored posts and steps that have failed or are late
-  --retry, --drop     Only list them, and have the next start repeat or discard them
-  --export=KIND/KEY   Only print what an entity has stored, as JSON, even if this version cannot read it
-  --delete=KIND/KEY   Only delete an entity that is not running
-  --raise-level       Only raise the level of the store, so that it can hold all values, and refuses earlier builds
+
+Tasks, after which the process exits. In a program with a `main` of its own, they follow the argument {SEPARATOR}:
+  --init              Create the schema in PostgreSQL, unless it exists
+  --status            Show the health, the hosts and the size of the store
+  --keys[=KIND]       List the entities
+  --token             Print the header that HTTP clients must send
+  --rotate            Replace the token, and print it. The previous one lasts for --overlap=DURATION (default: 10m)
+  --backup=FILE       Save all data while the program continues. - is standard output. --force replaces a file
+  --restore=FILE      Load a backup of any store into one without entities. - is standard input
+  --check=BACKUP      Check that this version can read a backup
+  --waiting           List the stored posts and steps that have failed or are late
+  --retry, --drop     Repeat or discard those that have failed, or only --row=ID
+  --export=KIND/KEY   Print what an entity has stored, as JSON, even if this version cannot read it
+  --delete=KIND/KEY   Delete an entity that is not running
+  --raise-level       Raise the level of the store, so that it can hold all values, and refuses earlier builds
 
 Environment:
-  {TOKEN_VARIABLE}         Token that clients must send as `Authorization: Bearer TOKEN`, except to the program's own routes
+  {TOKEN_VARIABLE}         Token that clients must send as `Authorization: Bearer TOKEN`,
+                      except to the program's own routes
   RUST_LOG            Levels of the log, such as info,{name}=debug
 
-With PostgreSQL, start any number of hosts. Clients need the token that `tepui actors token {name}` prints.
+With PostgreSQL, start any number of hosts. Clients need the token that --token prints.
   {IP_VARIABLE}       Address at which other machines reach this one. HTTP then listens on all addresses
   {PORT_VARIABLE}     Port for the other hosts (default: a free one)
   TEPUI_STORE_PASSWORD_FILE, TEPUI_STORE_PASSWORD   Password of the database
@@ -127,8 +114,13 @@ impl Options {
             token: variable(TOKEN_VARIABLE),
         };
         let (mut listen, mut store) = (None, variable(STORE_VARIABLE));
-        let text =
-            |it: OsString| it.into_string().map_err(|it| format!("{it:?} is not valid UTF-8"));
+        let (mut overlap, mut chosen_row) = (None, None);
+        let waiting = |decision| Action::Admin(Task::Waiting { decision, row: None });
+        let text = |it: OsString| {
+            it.into_string().map_err(|it| {
+                format!("{:?} is not valid UTF-8", without_password(&it.to_string_lossy()))
+            })
+        };
         let mut arguments = arguments.map(text);
         while let Some(argument) = arguments.next().transpose()? {
             let (option, mut given) = match argument.split_once('=') {
@@ -152,21 +144,45 @@ impl Options {
                 "--mem" => options.memory = memory(&value()?)?,
                 "--check" => options.choose(Action::Check(value()?.into()))?,
                 "--force" => options.force = true,
-                "--waiting" => options.choose(Action::Waiting(None))?,
-                "--retry" => options.choose(Action::Waiting(Some(Decision::Retry)))?,
-                "--drop" => options.choose(Action::Waiting(Some(Decision::Drop)))?,
-                "--export" => options.choose(Action::Admin(Task::Export(entity(&value()?)?)))?,
-                "--delete" => options.choose(Action::Admin(Task::Delete(entity(&value()?)?)))?,
+                SEPARATOR => {}
+                "--init" => options.choose(Action::Init)?,
+                "--backup" => options.choose(Action::Backup(file(option, value()?)?))?,
+                "--restore" => options.choose(Action::Restore(file(option, value()?)?))?,
+                "--status" => options.choose(Action::Admin(Task::Status))?,
+                "--keys" => options.choose(Action::Admin(Task::Keys(given.take())))?,
+                "--token" => options.choose(Action::Admin(Task::Token))?,
+                "--rotate" => options.choose(Action::Admin(Task::RotateToken(OVERLAP)))?,
+                "--overlap" => overlap = Some(duration(&value()?)?),
+                "--waiting" => options.choose(waiting(None))?,
+                "--retry" => options.choose(waiting(Some(Decision::Retry)))?,
+                "--drop" => options.choose(waiting(Some(Decision::Drop)))?,
+                "--row" => chosen_row = Some(value()?),
+                "--export" => options.choose(Action::Admin(Task::Export(value()?.parse()?)))?,
+                "--delete" => options.choose(Action::Admin(Task::Delete(value()?.parse()?)))?,
                 "--raise-level" => options.choose(Action::Admin(Task::RaiseLevel))?,
                 "--help" | "-h" => return Ok(Options { action: Action::Help, ..options }),
-                _ => return Err(format!("unknown argument {argument:?}: see --help")),
+                _ => {
+                    return Err(format!(
+                        "unknown argument {:?}: see --help",
+                        without_password(&argument)
+                    ));
+                }
             }
             if given.is_some() {
                 return Err(format!("{option} takes no value: see --help"));
             }
         }
+        match (&mut options.action, overlap, chosen_row) {
+            (_, None, None) => {}
+            (Action::Admin(Task::RotateToken(time)), Some(overlap), None) => *time = overlap,
+            (Action::Admin(Task::Waiting { row, .. }), None, chosen) => *row = chosen,
+            (_, Some(_), None) => return Err("--overlap needs --rotate".to_owned()),
+            (_, _, Some(_)) => {
+                return Err("--row goes only with --waiting, --retry or --drop".to_owned());
+            }
+        }
         if let Some(url) = store {
-            options.store = place(&url)?;
+            options.store = Place::parse(&url).map_err(|error| error.to_string())?;
         } else if let Some(name) = PASSWORDS.into_iter().find(|name| variable(name).is_some()) {
             return Err(format!(
                 "{name} is set, but {STORE_VARIABLE} is not: name the database, or a file with --store=file:PATH"
@@ -183,7 +199,8 @@ impl Options {
         options.listen = listen.unwrap_or(options.listen);
         if options.token.is_none() && !options.listen.ip().is_loopback() {
             return Err(format!(
-                "anyone who can reach {} could call all entities: set {TOKEN_VARIABLE} to a long random text, which clients must send",
+                "anyone who can reach {} could call all entities: set {TOKEN_VARIABLE} to a long random text, \
+                 which clients must send",
                 options.listen
             ));
         }
@@ -191,16 +208,25 @@ impl Options {
     }
 
     fn choose(&mut self, action: Action) -> Result<(), String> {
-        match (&self.action, &action) {
-            (Action::Serve, _) | (Action::Waiting(None), Action::Waiting(_)) => {
-                self.action = action
-            }
-            (Action::Waiting(_), Action::Waiting(None)) => {}
-            _ => {
-                return Err("use only one of --check, --retry, --drop, --export, --delete and --raise-level".to_owned());
-            }
+        if self.action.is_part_of(&action) {
+            self.action = action;
+        } else if !action.is_part_of(&self.action) {
+            return Err("use only one task, such as --backup or --retry: see --help".to_owned());
         }
         Ok(())
+    }
+}
+
+impl Action {
+    /// Returns true if this adds nothing to `other`, as `--waiting` adds nothing to `--retry`.
+    fn is_part_of(&self, other: &Action) -> bool {
+        use Action::Admin;
+        matches!(
+            (self, other),
+            (Action::Serve, _)
+                | (Admin(Task::Waiting { decision: None, .. }), Admin(Task::Waiting { .. }))
+                | (Admin(Task::Token), Admin(Task::RotateToken(_)))
+        )
     }
 }
 
@@ -221,13 +247,37 @@ fn host_name(text: String) -> Result<String, String> {
     }
 }
 
-/// Parses `KIND/KEY`. The key can contain slashes.
-fn entity(text: &str) -> Result<(String, String), String> {
-    let parts = text.split_once('/').filter(|(kind, key)| !kind.is_empty() && !key.is_empty());
-    let parts = parts.map(|(kind, key)| (kind.to_owned(), key.to_owned()));
-    parts.ok_or_else(|| {
-        format!("invalid entity {text:?}: expected a kind and a key, such as account/ada")
-    })
+fn file(option: &str, text: String) -> Result<PathBuf, String> {
+    match text.is_empty() || text.starts_with("--") {
+        true => Err(format!("{option} needs a file: see --help")),
+        false => Ok(text.into()),
+    }
+}
+
+/// Parses whole numbers with units, such as `1h30m`.
+fn duration(text: &str) -> Result<Duration, String> {
+    let invalid =
+        || format!("invalid --overlap={text}: expected a duration such as 0s, 10m or 1h30m");
+    let (mut seconds, mut rest) = (0_u64, text);
+    loop {
+        let (number, behind) =
+            rest.split_at(rest.find(|c: char| !c.is_ascii_digit()).ok_or_else(invalid)?);
+        let (unit, next) =
+            behind.split_at(behind.find(|c: char| c.is_ascii_digit()).unwrap_or(behind.len()));
+        let unit: u64 = match unit {
+            "s" | "sec" | "secs" => 1,
+            "m" | "min" | "mins" => 60,
+            "h" | "hr" | "hrs" => 3600,
+            "d" | "day" | "days" => 86_400,
+            _ => return Err(invalid()),
+        };
+        seconds =
+            seconds.saturating_add(unit * u64::from(number.parse::<u32>().map_err(|_| invalid())?));
+        if next.is_empty() {
+            return Ok(Duration::from_secs(seconds));
+        }
+        rest = next;
+    }
 }
 
 fn memory(text: &str) -> Result<u64, String> {
@@ -258,20 +308,6 @@ fn http_ip(node: IpAddr) -> IpAddr {
         _ if node.is_loopback() => node,
         IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
         IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
-    }
-}
-
-/// The error does not quote `url`, which may have a password.
-fn place(url: &str) -> Result<Place, String> {
-    match url.split_once(':') {
-        Some(("memory", "")) => Ok(Place::Memory),
-        Some(("file", path)) if !path.is_empty() => {
-            Ok(Place::File(path.strip_prefix("//").unwrap_or(path).into()))
-        }
-        Some(("postgres" | "postgresql", _)) => Ok(Place::Database(url.to_owned())),
-        _ => Err(format!(
-            "invalid --store or {STORE_VARIABLE}: expected file:PATH, memory: or postgres://USER@HOST/DATABASE"
-        )),
     }
 }
 
@@ -322,7 +358,9 @@ mod tests {
         };
         assert_eq!(options, expected);
         assert_eq!(parse("").unwrap().store.to_string(), "./bank.data");
-        let retry = Action::Waiting(Some(Decision::Retry));
+        let rotation = Action::Admin(Task::RotateToken(Duration::from_secs(5400)));
+        assert_eq!(parse("--overlap 1h30mins --rotate --token").unwrap().action, rotation);
+        let retry = Action::Admin(Task::Waiting { decision: Some(Decision::Retry), row: None });
         assert_eq!(parse("--retry --waiting").unwrap().action, retry);
     }
 
@@ -341,6 +379,10 @@ mod tests {
             ("--delete ada", "a kind and a key"),
             ("--export a/b --delete a/b", "only one"),
             ("--port=80", "unknown argument"),
+            ("--backup=a --restore=a", "only one"),
+            ("--backup --force", "needs a file"),
+            ("--token --overlap=0s", "needs --rotate"),
+            ("--rotate --overlap=10", "a duration"),
             ("--retry --drop", "only one"),
         ] {
             let error = parse(line).unwrap_err();

@@ -9,7 +9,7 @@ use state::{Change, Entry, Scan, Snapshot, SnapshotInfo, SnapshotReader, Snapsho
 use tokio::time::sleep;
 
 use crate::admin::overview::loaded;
-use crate::forms::level::{LEVEL, MARKERS, is_marker};
+use crate::forms::level::{LEVEL, Level, MARKERS, is_marker, number_in};
 use crate::forms::record::{RECORDS, set};
 use crate::host::store::Store;
 use crate::replicated::served;
@@ -191,6 +191,9 @@ impl Store {
         let (mut part, mut bytes) = (Vec::new(), 0);
         for entry in entries {
             let entry = Entry { version: Version::fresh(), ..entry? };
+            if entry.name == LEVEL && number_in(&entry.value) >= Some(Level::Three.number()) {
+                storage.raise_format().await?;
+            }
             bytes += entry.weight();
             part.extend(
                 loading::is_saved(&entry.name).then_some(Change::Set { entry, expected: None }),

@@ -4,22 +4,24 @@ use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 
 use actors::deployment::STORE;
-use anyhow::{Context as _, Result, anyhow, bail};
+use actors::durable::admin;
+pub(super) use actors::durable::hosting::Backup;
+use actors::durable::hosting::Place;
+use anyhow::{Result, anyhow, bail};
 use archives::{Access, OutputFile, Shown};
 use entities::{AdminError, Condition};
-use state::SnapshotReader;
 
-use super::database::StoreFlag;
-use super::deployed::{Apps, Cluster, Member};
-use crate::commands::services::ServicesFlag;
+use super::deployed::{Apps, Member};
+use super::way::{self, Need, Way, WayFlags};
 use crate::output::{self, Existing};
 
-/// Saves all entities and posts of a deployed program, as they are at one moment. The program continues.
+/// Saves all entities and posts of a program, as they are at one moment. The program continues.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
   tepui actors backup bank bank.backup
   tepui actors backup bank bank.backup --force    # replaces an earlier one
+  tepui actors backup bank bank.backup --store=file:bank.data
 ")]
 pub(super) struct BackupArgs {
     /// Name of the program
@@ -30,9 +32,7 @@ pub(super) struct BackupArgs {
     #[arg(long, alias = "overwrite")]
     force: bool,
     #[command(flatten)]
-    store: StoreFlag,
-    #[command(flatten)]
-    services: ServicesFlag,
+    way: WayFlags,
 }
 
 /// Loads a backup into a store without entities, or makes a store serve again that has lost volumes.
@@ -47,7 +47,7 @@ Examples:
 pub(super) struct RestoreArgs {
     /// Name of the program
     program: String,
-    /// File of `tepui actors backup`
+    /// File of `tepui actors backup` from any store, or - for standard input
     #[arg(group = "source")]
     file: Option<PathBuf>,
     /// Continue with the data of the remaining replicas. The last confirmed events may be missing
@@ -57,16 +57,22 @@ pub(super) struct RestoreArgs {
     #[arg(long, group = "source")]
     empty: bool,
     #[command(flatten)]
-    store: StoreFlag,
-    #[command(flatten)]
-    services: ServicesFlag,
+    way: WayFlags,
 }
 
 pub(super) async fn backup(args: &BackupArgs) -> Result<()> {
-    let existing = existing(&args.file, args.force)?;
-    let member = args.store.member(&args.program, &args.services).await?;
-    let saved = save(&member, &args.file, existing).await;
-    member.leave(saved).await
+    if let Some(url) = args.way.store.url() {
+        Place::parse(url)
+            .and_then(|place| place.check_differs_from(&args.file))
+            .map_err(anyhow::Error::msg)?;
+    }
+    let existing = match Backup::replaces(&args.file, args.force).map_err(anyhow::Error::msg)? {
+        true => Existing::Replaced,
+        false => Existing::Kept,
+    };
+    let way = way::find(&args.way, &args.program, Need::Read).await?;
+    let saved = save(&way, &args.program, &args.file, existing).await;
+    way.leave(saved).await
 }
 
 /// Counts the bytes that are written.
@@ -82,19 +88,17 @@ impl Write for Counted {
     }
 }
 
-async fn save(member: &Member, path: &Path, existing: Existing) -> Result<()> {
-    member.check().await?;
+async fn save(way: &Way, name: &str, path: &Path, existing: Existing) -> Result<()> {
     let mut file = Counted(output::create(path, Access::Private, existing)?, 0);
-    match member.store.save(&member.name, BufWriter::new(&mut file)).await {
-        Err(AdminError::File(why)) => bail!("could not write {}: {why}", Shown(path)),
+    match admin::save(way.program()?, BufWriter::new(&mut file)).await {
+        Err(admin::AdminError::Output(why)) => bail!("could not write {}: {why}", Shown(path)),
         saved => saved?,
     }
     let Counted(file, bytes) = file;
     let is_stdout = file.is_stdout();
     file.finish().map_err(|error| output::not_written(path, &error))?;
-    let source =
-        member.database.as_ref().map(|it| format!(" from {}", it.database())).unwrap_or_default();
-    let saved = format!("saved {} ({bytes} bytes){source}", member.name);
+    let source = way.place.as_ref().map(|place| format!(" from {place}")).unwrap_or_default();
+    let saved = format!("saved {name} ({bytes} bytes){source}");
     match is_stdout {
         true => output::note(&format!("tepui: {saved}")),
         false => output::line(&format!("{saved} to {}", Shown(path)))?,
@@ -102,60 +106,19 @@ async fn save(member: &Member, path: &Path, existing: Existing) -> Result<()> {
     Ok(())
 }
 
-/// Decides whether a backup may replace a file. An empty one, as from `mktemp`, has nothing to lose.
-fn existing(file: &Path, force: bool) -> Result<Existing> {
-    // `-` and descriptors are streams, also if they lead to a file.
-    let is_stream = file == Path::new("-") || file.is_symlink() && file.starts_with("/dev");
-    let found = file.metadata().ok().filter(|it| it.is_file() && !is_stream);
-    match found.map(|it| it.len()) {
-        _ if force => Ok(Existing::Replaced),
-        None => Ok(Existing::Kept),
-        Some(0) => Ok(Existing::Replaced),
-        Some(_) => {
-            bail!("{} exists already: name another file, or replace it with --force", Shown(file))
-        }
-    }
-}
-
-/// An intact backup of a program, in a file that can be read several times.
-pub(super) struct Backup {
-    path: PathBuf,
-    /// The copy of a backup that came through a pipe.
-    _copy: Option<tempfile::NamedTempFile>,
-}
-
 /// Checks a backup of the program `name`.
 pub(super) fn read(file: &Path, name: &str) -> Result<Backup> {
-    let check = || {
-        let mut backup = Backup { path: file.to_owned(), _copy: None };
-        if !file.metadata()?.is_file() {
-            let mut copy = tempfile::NamedTempFile::new()?;
-            io::copy(&mut std::fs::File::open(file)?, &mut copy)?;
-            backup = Backup { path: copy.path().to_owned(), _copy: Some(copy) };
-        }
-        let mut reader = SnapshotReader::open(&backup.path)?;
-        reader.try_for_each(|entry| entry.map(drop))?;
-        anyhow::Ok((backup, reader.info().cluster.clone()))
-    };
-    let (backup, other) = check().with_context(|| format!("could not read {}", Shown(file)))?;
-    if other != name {
-        bail!(
-            "{} is a backup of {other:?}, not of the program {name}: name a file of `tepui actors backup {name}`",
-            Shown(file)
-        );
-    }
-    Ok(backup)
+    Backup::read(file, name).map_err(anyhow::Error::msg)
 }
 
-/// Loads a backup into a store without entities. `apps`: `None` if the store is a database.
+/// Loads a backup into a store without entities. `apps`: `None` if the store is a file or a database.
 pub(super) async fn load(member: &Member, apps: Option<&Apps>, backup: &Backup) -> Result<()> {
-    let name = &member.name;
-    member.store.restore_file(&backup.path).await.map_err(|error| match error {
-        AdminError::NotEmpty { .. } if apps.is_none() => anyhow!(
-            "{name} has entities, which a backup never replaces: stop its hosts, drop its schema with DROP SCHEMA … CASCADE, and \
-             run `tepui actors init {name}` first"
-        ),
-        AdminError::NotEmpty { .. } if apps.is_some_and(|it| it.hosts.is_none() && it.is_for_backup()) => anyhow!(
+    let (name, is_database) = (&member.name, member.database.is_some());
+    let Some(apps) = apps.filter(|_| !is_database) else {
+        return backup.restore(&member.store, is_database).await.map_err(anyhow::Error::msg);
+    };
+    member.store.restore_file(backup.path()).await.map_err(|error| match error {
+        AdminError::NotEmpty { .. } if apps.hosts.is_none() && apps.is_for_backup() => anyhow!(
             "{name} has entities, perhaps from an earlier --restore, and a backup never replaces them: run `tepui actors deploy` \
              without --restore to keep them, or `tepui actors remove {name} --delete-data` first"
         ),
@@ -185,21 +148,12 @@ fn not_recovered(apps: &Apps, error: &AdminError) -> anyhow::Error {
 pub(super) async fn restore(args: &RestoreArgs) -> Result<()> {
     let name = &args.program;
     let backup = args.file.as_deref().map(|file| read(file, name)).transpose()?;
-    let (apps, member) = match args.store.open(name).await? {
-        Some(member) => (None, member),
-        None => {
-            let cluster = Cluster::connect(&args.services).await?;
-            if !cluster.apps(name).await?.is_deployed() {
-                bail!("{name} is not deployed: run `tepui actors deploy PATH --restore=FILE`");
-            }
-            let (apps, member) = cluster.open(name).await?;
-            (Some(apps), member)
-        }
-    };
+    let way = way::find(&args.way, name, Need::Store).await?;
     let restored = async {
+        let (member, apps) = (way.member()?, way.deployed.as_ref().map(|deployed| &deployed.apps));
         match (member.condition().await, &backup) {
             (Condition::Blank | Condition::Serving(_), Some(backup)) => {
-                load(&member, apps.as_ref(), backup).await?
+                load(member, apps, backup).await?
             }
             (Condition::Serving(_), None) => {
                 bail!("the store of {name} serves, and has lost no data: nothing was changed")
@@ -207,7 +161,7 @@ pub(super) async fn restore(args: &RestoreArgs) -> Result<()> {
             (Condition::Blank, None) if args.empty => member.store.create().await?,
             (Condition::MajorityLost, None)
                 if args.from_remaining
-                    && let Some(apps) = &apps =>
+                    && let Some(apps) = apps =>
             {
                 let recovered = member.store.recover().await;
                 recovered.map_err(|error| not_recovered(apps, &error))?
@@ -217,22 +171,7 @@ pub(super) async fn restore(args: &RestoreArgs) -> Result<()> {
         member.check().await
     };
     let restored = restored.await;
-    let place =
-        member.database.as_ref().map(|it| format!(" in {}", it.database())).unwrap_or_default();
-    member.leave(restored).await?;
+    let place = way.place.as_ref().map(|place| format!(" in {place}")).unwrap_or_default();
+    way.leave(restored).await?;
     output::line(&format!("the store of {name}{place} is restored"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_an_empty_file_is_replaced_without_force() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        let replaces = |force| matches!(existing(file.path(), force), Ok(Existing::Replaced));
-        assert!(replaces(false));
-        std::fs::write(file.path(), "earlier").unwrap();
-        assert!(replaces(true) && !replaces(false));
-    }
 }
