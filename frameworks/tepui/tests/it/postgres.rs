@@ -205,7 +205,9 @@ fn pods_restart_with_new_addresses_and_outlast_their_database() {
         "3 hosts: 10.0.0.4:5050, 10.0.0.5:5050, 10.0.0.6:5050"
     );
     assert_contains!(succeeded(pods.step("--status")), "10.0.0.4:5050");
-    assert!(entities::Snapshot::decode(&pods.step("--backup").stdout).unwrap().entries.len() > ACCOUNTS);
+    assert!(
+        entities::Snapshot::decode(&pods.step("--backup").stdout).unwrap().entries.len() > ACCOUNTS
+    );
     assert_eq!(succeeded(pods.tepui("actors keys bank")).lines().count(), ACCOUNTS);
     assert_contains!(refused(pods.tepui("actors ask bank account/0 Total")), "--url=");
     let asked =

@@ -46,6 +46,9 @@ pub struct Order {
 
 #[entity]
 impl Order {
+    // With PostgreSQL as the store, orders can be queried.
+    const SQL: bool = true;
+
     pub fn get(&self) -> Order {
         self.clone()
     }
