@@ -48,8 +48,8 @@ function openView() {
 }
 
 /** @param {import('./server.js').Program} program */
-function showTitle({ name, role, summary }) {
-  const health = role && (summary?.health ?? 'unknown');
+function showTitle({ name, role, summary, report }) {
+  const health = (role ? summary : report)?.health ?? 'unknown';
   document.title = health ? `${name}: ${health}` : name;
   show(byId('title'),
     role && h('a', { href: `${CONSOLE}#/work` }, 'Work /'),
@@ -88,7 +88,7 @@ async function update() {
     const hint = program?.role && !(error instanceof Refused) ? ' If another master leads now, reload the page.' : '';
     show(byId('offline'), /** @type {Error} */ (error).message, hint);
     byId('offline').hidden = false;
-    if (program) showTitle({ ...program, summary: null });
+    if (program) showTitle({ ...program, summary: null, report: undefined });
     else show(byId('main'));
   }
   setTimeout(update, document.hidden ? 5 * PAUSE_MS : PAUSE_MS);

@@ -25,10 +25,10 @@ const hues = new Map();
 const withCode = (text) => text.split('`').map((part, i) => (i % 2 ? h('code', {}, part) : part));
 
 /** @param {Program} program */
-export function reasons({ role, summary }) {
+export function reasons({ role, summary, report }) {
   const unreported = 'The scheduler of services does not report this program: see `tepui status`.';
-  const texts = summary?.reasons ?? (role ? [unreported] : []);
-  const look = summary?.health === 'down' ? '.down' : '';
+  const texts = (summary ?? report)?.reasons ?? (role ? [unreported] : []);
+  const look = (summary ?? report)?.health === 'down' ? '.down' : '';
   return texts.length > 0 && h(`section.card.reasons${look}`, {}, texts.map((text) => h('p', {}, withCode(text))));
 }
 

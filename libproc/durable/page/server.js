@@ -8,8 +8,9 @@ import { failure, show } from './elements.js';
  * @typedef {{health: string, reasons: string[], framework_id: string, group: string, hosts: Instances | null,
  *   replicas: Instances, has_database?: boolean}} Summary
  * @typedef {{name: string, role?: string, summary?: Summary | null, hosts: Host[], may_read: boolean,
- *   may_change: boolean, refusal?: string | null}} Program
- *   `role` is missing without a cluster. `summary` is null while the scheduler of the program does not report it.
+ *   may_change: boolean, refusal?: string | null, report?: {health: string, reasons: string[]}}} Program
+ *   Without a cluster, `role` is missing, and `report` has the health.
+ *   `summary` is null while the scheduler of the program does not report it.
  * @typedef {{name: string, message: string, is_public?: boolean, is_read?: boolean,
  *   arguments?: import('./format.js').Argument[] | null}} Method
  * @typedef {Record<string, {single: string | null, methods: Method[]}>} Kinds

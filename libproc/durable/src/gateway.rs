@@ -41,6 +41,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tower_service::Service;
 
+use crate::database::Database;
 use crate::entity_kinds::EntityKinds;
 use crate::failure::{Failure, json_response};
 use crate::inspector::activity::Activity;
@@ -94,6 +95,8 @@ pub(crate) struct Served {
     pub(crate) tokens: Tokens,
     pub(crate) node: Node,
     pub(crate) store: Store,
+    /// `None`: the store is not a database.
+    pub(crate) database: Option<Database>,
     pub(crate) kinds: EntityKinds,
     pub(crate) capacity: Capacity,
     /// `None`: requests may name any host.
@@ -146,7 +149,7 @@ impl Gateway {
             let single = kind.single.clone();
             kinds.insert(kind.name, Kind { single, calls });
         }
-        let stored = Stored::new(served.store.clone());
+        let stored = Stored::new(served.store.clone(), served.admin());
         Gateway {
             served,
             kinds,

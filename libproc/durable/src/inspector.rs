@@ -7,7 +7,7 @@
 //! | endpoint | answered by | file |
 //! | --- | --- | --- |
 //! | `store/…`, `ping` | hosts and replicas | `stored` |
-//! | `entities/…`, `activity` | hosts | `gateway/page` |
+//! | `entities/…`, `activity`, [`admin`](crate::admin) | hosts | `gateway/page` |
 
 pub(crate) mod activity;
 pub(crate) mod stored;
@@ -24,6 +24,7 @@ use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
+use crate::admin::Admin;
 use crate::error::Result;
 use crate::failure::Failure;
 use stored::Stored;
@@ -66,11 +67,20 @@ impl Question {
 
     /// Returns the answer of the host at this address.
     pub(crate) async fn ask(self, node: &Node, host: SocketAddr) -> Outcome {
+        self.ask_within(node, host, OTHER_HOST).await
+    }
+
+    pub(crate) async fn ask_within(
+        self,
+        node: &Node,
+        host: SocketAddr,
+        within: Duration,
+    ) -> Outcome {
         let to =
             Pid::<Inspecting>::assume(Upid::new(INSPECTOR, host).map_err(Failure::unavailable)?);
         let Question { method, path, query, body } = self;
         let asked = node
-            .ask_within(&to, Inspect { method: method.to_string(), path, query, body }, OTHER_HOST)
+            .ask_within(&to, Inspect { method: method.to_string(), path, query, body }, within)
             .await;
         asked
             .map_err(|error| {
@@ -177,8 +187,9 @@ fn response(outcome: Outcome) -> http::Response {
 ///
 /// # Errors
 /// If the node already serves them.
-pub fn inspect_store(node: &Node, store: Store) -> Result {
-    let (questions, stored) = (Questions::listen(node)?, Stored::new(store));
+pub fn inspect_store(node: &Node, name: &str, store: Store) -> Result {
+    let admin = Admin::of_replicas(name, &store);
+    let (questions, stored) = (Questions::listen(node)?, Stored::new(store, admin));
     tokio::task::spawn_local(questions.serve(move |question| {
         let stored = Rc::clone(&stored);
         async move { stored.answer(&question).await }

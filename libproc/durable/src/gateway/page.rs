@@ -7,20 +7,35 @@ use std::time::Duration;
 
 use axum_core::response::{IntoResponse as _, Response};
 use hyper::http::request::Parts;
-use hyper::{Request, StatusCode, header};
+use hyper::{Method, Request, StatusCode, header};
 use libproc::env::unix_ms;
 use libproc::http::Body;
 use serde_json::{Map, Value, json};
 
 use super::{Gateway, Route, Served};
+use crate::admin::{self, Admin, Backing};
 use crate::failure::Failure;
 use crate::inspector::activity::STEP_MS;
 use crate::inspector::{Outcome, Question, outcome};
+use crate::tokens::Tokens;
 
 /// Path of the page of a program without masters.
 pub(crate) const PAGE: &str = "/_tepui/";
 /// Stands for the address of the only host of a program.
 const ONLY_HOST: &str = "local";
+
+impl Served {
+    pub(super) fn admin(&self) -> Admin {
+        let backing = match (&self.database, &self.tokens) {
+            (Some(database), _) => Backing::Database(database.clone()),
+            (None, Tokens::Fixed(token)) => {
+                Backing::Exclusive { place: None, token: token.clone(), http: None }
+            }
+            (None, Tokens::Derived(_)) => Backing::Replicas,
+        };
+        Admin::new(&self.name, &self.store, backing)
+    }
+}
 
 impl Gateway {
     /// Routes a request for the page. `None`: it is for another path, or the program is deployed.
@@ -59,9 +74,14 @@ impl Gateway {
             if hosts.is_empty() {
                 hosts.push(json!({"address": ONLY_HOST, "hostname": "this process"}));
             }
+            let report = self.report().await;
+            let report = json!({"health": report.health, "reasons": report.reasons()});
             return outcome(
-                &json!({"name": name, "hosts": hosts, "may_read": true, "may_change": true}),
+                &json!({"name": name, "hosts": hosts, "report": report, "may_read": true, "may_change": true}),
             );
+        }
+        if question.path == admin::ENDPOINT && question.method == Method::POST {
+            return Ok(self.stored.admin.serve_client(&question.body).await);
         }
         let of_host = question.path.strip_prefix("hosts/").and_then(|rest| rest.split_once('/'));
         let Some((host, path)) = of_host else { return self.inspect(question).await };
@@ -90,6 +110,11 @@ impl Gateway {
     pub(super) async fn inspect(&self, question: Question) -> Outcome {
         let entity = || Ok::<_, Failure>((question.required("kind")?, question.required("key")?));
         match (question.method.as_str(), question.path.as_str()) {
+            ("GET", admin::ENDPOINT) => outcome(&Value::Null),
+            // Without a cluster, HTTP clients get here too, also through other hosts.
+            ("POST", admin::ENDPOINT) if self.served.is_deployed => {
+                Ok(self.stored.admin.serve_operator(&question.body).await)
+            }
             ("GET", "entities/kinds") => {
                 let described = self.kinds.iter().map(|(name, kind)| {
                     let described =

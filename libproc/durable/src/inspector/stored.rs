@@ -1,14 +1,20 @@
 //! The endpoints that read the store: numbers of entities, keys, and waiting work. They need no types of entities.
+//!
+//! The master serves one page for the hosts of all releases, so these endpoints keep their released form, and translate
+//! it to requests of [`admin`](crate::admin).
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use entities::{Condition, StorageError, Store, Waiting, Work};
+use entities::{Condition, Store};
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
 
 use super::{Outcome, Question, outcome};
+use crate::admin::{
+    Admin, Answers as _, Decision, EntityName, Request, Resolved, Row, Rows, Scope, Selection, ask,
+};
 use crate::failure::Failure;
 
 /// Number of keys in one answer.
@@ -25,14 +31,15 @@ const COUNTING: Duration = Duration::from_millis(200);
 
 pub(crate) struct Stored {
     store: Store,
+    pub(crate) admin: Admin,
     /// The last count, and the earliest time for the next one. `None`: the first one has not ended.
     census: RefCell<Option<(Outcome, Instant)>>,
     is_counting: Cell<bool>,
 }
 
 impl Stored {
-    pub(crate) fn new(store: Store) -> Rc<Stored> {
-        Rc::new(Stored { store, census: RefCell::default(), is_counting: Cell::default() })
+    pub(crate) fn new(store: Store, admin: Admin) -> Rc<Stored> {
+        Rc::new(Stored { store, admin, census: RefCell::default(), is_counting: Cell::default() })
     }
 
     pub(crate) async fn answer(self: &Rc<Self>, question: &Question) -> Outcome {
@@ -41,12 +48,8 @@ impl Stored {
             ("GET", "store/census") => self.census().await,
             ("GET", "store/keys") => self.keys(question).await,
             ("GET", "store/waiting") => self.waiting(question).await,
-            ("POST", "store/retry") => {
-                resolved(self.store.retry(&self.find(question).await?).await)
-            }
-            ("POST", "store/drop") => {
-                resolved(self.store.discard(&self.find(question).await?).await)
-            }
+            ("POST", "store/retry") => self.resolve(question, Decision::Retry).await,
+            ("POST", "store/drop") => self.resolve(question, Decision::Drop).await,
             _ => Err(question.unknown()),
         }
     }
@@ -74,7 +77,7 @@ impl Stored {
     async fn keys(&self, question: &Question) -> Outcome {
         let text = |name| question.optional(name).unwrap_or_default();
         let (kind, prefix, after) = (question.required("kind")?, text("prefix"), text("after"));
-        let keys = self.store.keys_with_prefix(&kind, &prefix, &after, KEYS + 1).await;
+        let keys = ask!(self.admin, Request::Keys { kind, prefix, after, most: KEYS + 1 } => Keys);
         let mut keys = keys.map_err(Failure::unavailable)?;
         let has_more = keys.len() > KEYS;
         keys.truncate(KEYS);
@@ -82,22 +85,32 @@ impl Stored {
     }
 
     async fn waiting(&self, question: &Question) -> Outcome {
-        let rows = match question.optional("kind") {
-            Some(kind) => self.store.waiting_for(&kind, &question.required("key")?, ROWS + 1).await,
-            None => self.store.waiting(ROWS + 1).await,
-        };
-        let rows = rows.map_err(Failure::unavailable)?;
-        let listed: Vec<Value> = rows.iter().take(ROWS).map(row).collect();
-        outcome(&json!({"rows": listed, "has_more": rows.len() > ROWS}))
+        let entity = question.optional("kind").map(|_| entity_of(question)).transpose()?;
+        let request = Request::Waiting(Selection::new(Scope::Work(entity), ROWS));
+        let Rows { rows, more } =
+            ask!(self.admin, request => Waiting).map_err(Failure::unavailable)?;
+        outcome(
+            &json!({"rows": rows.iter().map(described).collect::<Value>(), "has_more": more > 0}),
+        )
     }
 
-    /// Reads the row that a decision is about.
-    async fn find(&self, question: &Question) -> Result<Waiting, Failure> {
-        let (kind, key) = (question.required("kind")?, question.required("key")?);
-        let id = question.required("id")?;
-        let rows = self.store.waiting_for(&kind, &key, ROWS_OF_ENTITY).await;
-        let mut rows = rows.map_err(Failure::unavailable)?.into_iter();
-        rows.find(|row| row.id() == id).ok_or_else(changed)
+    async fn resolve(&self, question: &Question, decision: Decision) -> Outcome {
+        let entity = entity_of(question)?;
+        let rows = vec![Row::id_of(&entity, &question.required("id")?)];
+        let selection = Selection::new(Scope::Work(Some(entity)), ROWS_OF_ENTITY);
+        let results = ask!(self.admin, Request::Resolve { selection, rows, decision } => Resolved);
+        match results.as_deref() {
+            Ok([Resolved::Done]) => outcome(&Value::Null),
+            Ok([Resolved::NeedsNoRetry]) => {
+                Err(Failure::conflict("this work needs no retry, because hosts keep attempting it"))
+            }
+            Ok(_) => Err(Failure::conflict(
+                "this work has ended or changed since it was listed: look at the list again",
+            )),
+            Err(error) => {
+                Err(Failure::new(504, format!("{error}: the list shows whether it was done")))
+            }
+        }
     }
 }
 
@@ -113,23 +126,14 @@ async fn count(store: &Store) -> Outcome {
     outcome(&json!({"kinds": kinds, "usage": usage}))
 }
 
-fn row(work: &Waiting) -> Value {
-    let is_paused = matches!(work.what, Work::FailedPost | Work::Timer | Work::Step);
+fn entity_of(question: &Question) -> Result<EntityName, Failure> {
+    Ok(EntityName { kind: question.required("kind")?, key: question.required("key")? })
+}
+
+fn described(row: &Row) -> Value {
     json!({
-        "id": work.id(), "kind": work.kind, "key": work.key, "what": work.what.to_string(), "name": work.name,
-        "from": work.from, "age_ms": work.age.map(|age| age.as_millis() as u64), "attempts": work.attempts,
-        "error": work.error, "can_retry": is_paused && work.error.is_some(),
+        "id": row.stored_as, "kind": row.entity.kind, "key": row.entity.key, "what": row.work.to_string(),
+        "name": row.name, "from": row.from, "age_ms": row.age_ms, "attempts": row.attempts, "error": row.error,
+        "can_retry": row.can_retry,
     })
-}
-
-fn changed() -> Failure {
-    Failure::conflict("this work has ended or changed since it was listed: look at the list again")
-}
-
-fn resolved(is_done: Result<bool, StorageError>) -> Outcome {
-    let unknown = |error| Failure::new(504, format!("{error}: the list shows whether it was done"));
-    match is_done.map_err(unknown)? {
-        true => outcome(&Value::Null),
-        false => Err(changed()),
-    }
 }

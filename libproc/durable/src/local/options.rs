@@ -6,12 +6,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::admin::Task;
-use crate::admin::Decision;
+use crate::admin::{Decision, TOKEN_VARIABLE};
 use crate::connection_string::without_password;
 use crate::place::{Place, STORE_VARIABLE};
 
-/// Environment variable with the token that clients must send.
-const TOKEN_VARIABLE: &str = "TEPUI_TOKEN";
 /// Ends the arguments of a program that has a `main` of its own. Other programs accept it too.
 pub(super) const SEPARATOR: &str = "--tepui";
 /// Default of `--overlap`.

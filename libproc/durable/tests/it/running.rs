@@ -96,6 +96,14 @@ fn payment_that_is_cut_off_by_a_kill_continues_with_its_key() {
         call(&at, "/stock/pear/count", Value::Null).1 == r#"{"free":3,"held":0,"sold":2}"#
     });
 
+    // The owner of the locked file may do more than a client with the token.
+    let mut export = command();
+    export.arg("--export=stock/pear");
+    assert_contains!(finish(export).text(), r#""entity": "stock/pear""#);
+    let export = || json!({"export": {"kind": "stock", "key": "pear"}});
+    assert_contains!(call(&at, "/_tepui/admin", export()).1, "only-operators");
+    assert_eq!(call(&at, "/_tepui/hosts/local/admin", export()).0, 404);
+
     // Only `pub` methods are served, and only routes need no token.
     assert_eq!(call(&at, &format!("/order/{id}/settle"), Value::Null).0, 404);
     let status = |line| send(&at, line, &[], &Value::Null).0;

@@ -61,6 +61,16 @@ impl Waiting {
         self.timer.as_deref().or(self.removal.as_ref().map(Change::name)).unwrap_or_default()
     }
 
+    /// Returns true if the work was set aside or pauses, so that [`Store::retry`] applies. Hosts attempt other work by
+    /// themselves.
+    pub fn can_retry(&self) -> bool {
+        match self.what {
+            Work::FailedPost => self.stored.is_some(),
+            Work::Timer | Work::Step => self.removal.is_some(),
+            _ => false,
+        }
+    }
+
     fn new((kind, key): (&str, &str), what: Work, name: String) -> Waiting {
         Waiting {
             kind: kind.to_owned(),
@@ -240,20 +250,28 @@ impl Store {
         self.entity_store().waiting(&format!("{kind}/{}/", entity[0].1), &entity, most).await
     }
 
+    /// Returns up to `most` failed posts to the entity with this kind and key, or to all entities.
+    #[doc(hidden)]
+    pub async fn waiting_failed_posts(
+        &self,
+        receiver: Option<(&str, &str)>,
+        most: usize,
+    ) -> Result<Vec<Waiting>, StorageError> {
+        let scope = receiver.map(|(kind, key)| format!("{kind}/{}/", escape(key)));
+        self.entity_store().rows(&format!("{FAILED}{}", scope.unwrap_or_default()), most).await
+    }
+
     /// Retries a failed post, or ends the pause of a timer that has failed. The entity runs it within seconds.
-    /// Returns false if the work has changed since it was listed, and for other work, which hosts attempt by
-    /// themselves.
+    /// Returns false if the work has changed since it was listed, or [cannot be retried](Waiting::can_retry).
     ///
     /// # Errors
     /// [`StorageError`] if the store cannot be written. Calling this again is safe.
     pub async fn retry(&self, work: &Waiting) -> Result<bool, StorageError> {
         let now_ms = self.entity_store().now_ms();
-        let changes = match (work.what, &work.stored) {
-            (Work::FailedPost, Some(stored)) => stored.retried(now_ms).into(),
-            (Work::Timer | Work::Step, _) if work.removal.is_some() => {
-                order(work, Order::Retry, now_ms)
-            }
-            _ => return Ok(false),
+        let changes = match &work.stored {
+            _ if !work.can_retry() => return Ok(false),
+            Some(post) => post.retried(now_ms).into(),
+            None => order(work, Order::Retry, now_ms),
         };
         self.entity_store().storage.commit(changes).await
     }
