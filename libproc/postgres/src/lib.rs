@@ -28,6 +28,7 @@ mod connecting;
 mod database;
 mod error;
 mod lane;
+mod programs;
 mod reading;
 mod report;
 mod schema;

@@ -301,7 +301,7 @@ impl Deploying<'_> {
             impossible: Impossibles::Wait,
         };
         let change = site.services.ask(apply).await?;
-        let failed = match site.follow(part, &definition, change, &*self.program).await? {
+        let failed = match site.follow(part, &definition, change, Some(&*self.program)).await? {
             Ok(view) => return Ok(view),
             Err(failed) => failed,
         };

@@ -11,6 +11,7 @@ mod record;
 mod removing;
 mod rollout;
 mod room;
+mod scaling;
 mod site;
 
 pub use apps::{Apps, settings_of};

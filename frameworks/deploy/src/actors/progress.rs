@@ -51,13 +51,13 @@ pub(super) struct Failed {
 
 impl Site<'_> {
     /// Waits until all instances of a changed app are ready. Returns its last view. Reports how much of the store
-    /// new hosts have checked.
+    /// new hosts have checked, if there is a new `program`.
     pub(super) async fn follow(
         &self,
         part: Part,
         definition: &App,
         change: Deployed,
-        program: &dyn Program,
+        program: Option<&dyn Program>,
     ) -> Result<Result<AppView, Box<Failed>>> {
         let (since, mut rollout) = (Instant::now(), Rollout::new(change, definition.clone()));
         let app = &definition.id;
@@ -66,7 +66,10 @@ impl Site<'_> {
         loop {
             let view = self.services.ask_patiently(Show { app: app.clone() }).await?;
             let waiting = self.waiting(app).await;
-            if part == Part::Host && since.elapsed() >= next_reading {
+            if let Some(program) = program
+                && part == Part::Host
+                && since.elapsed() >= next_reading
+            {
                 next_reading = since.elapsed() + CHECKED.0;
                 let reading = Box::pin(self.checked(program, &view, checked > 0));
                 if let Ok(Some(read)) = tokio::time::timeout(CHECKED.1, reading).await

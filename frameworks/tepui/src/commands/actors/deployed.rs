@@ -103,14 +103,6 @@ impl Cluster {
         let store = Store::of_members(&node);
         Ok(Member { node, store, name: name.clone(), database: None })
     }
-
-    /// Finds a deployed program, and connects to its replicas.
-    pub(super) async fn open(&self, name: &str) -> Result<(Apps, Member)> {
-        let apps = self.deployed(name).await?;
-        let access = self.access(&apps).await?;
-        let member = self.join(&apps, &access).await?;
-        Ok((apps, member))
-    }
 }
 
 impl Member {

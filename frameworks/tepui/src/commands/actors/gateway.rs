@@ -7,6 +7,8 @@ use actors::durable::hosting::OPERATOR_HEADER;
 use actors::member::Access;
 use anyhow::{Context as _, Result, anyhow, bail};
 use client::http::connect;
+use durable::admin::{self, AdminError, Answer, Answers, EntityName, wire};
+use futures_util::future::LocalBoxFuture;
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Bytes;
 use hyper::header::{self, HeaderValue};
@@ -16,9 +18,8 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use services::view::AppView;
 
-use super::database::StoreFlag;
-use super::deployed::{Cluster, ready_addresses};
-use crate::commands::services::ServicesFlag;
+use super::deployed::ready_addresses;
+use super::way::{self, Need, WayFlags};
 use crate::{output, table};
 
 /// Maximum time for a host to accept a connection.
@@ -30,7 +31,7 @@ const ANSWER_MAX: usize = 64 << 20;
 /// Maximum size of a request in bytes. Hosts refuse larger ones.
 const REQUEST_MAX: u64 = 1 << 20;
 
-/// Sends a message to an entity of a deployed program, and prints the reply as JSON.
+/// Sends a message to an entity of a program, and prints the reply as JSON.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -41,7 +42,7 @@ pub(super) struct AskArgs {
     /// Name of the program
     program: String,
     /// Kind and key of the entity
-    #[arg(value_name = "KIND/KEY", value_parser = entity)]
+    #[arg(value_name = "KIND/KEY")]
     entity: EntityName,
     /// Name of the message
     message: String,
@@ -55,23 +56,11 @@ pub(super) struct AskArgs {
     #[arg(long = "json", hide = true)]
     _json: bool,
     #[command(flatten)]
-    hosts: HostsFlags,
-}
-
-/// Where the hosts of a program are.
-#[derive(Debug, clap::Args)]
-pub(super) struct HostsFlags {
-    /// HTTP address of a host without masters, such as http://10.0.0.1:8000. Needs --store
-    #[arg(long, value_name = "URL", requires = "store", value_parser = host_url)]
-    pub(super) url: Option<String>,
-    #[command(flatten)]
-    pub(super) store: StoreFlag,
-    #[command(flatten)]
-    pub(super) services: ServicesFlag,
+    way: WayFlags,
 }
 
 /// Returns the host and the port of a URL.
-fn host_url(text: &str) -> Result<String, String> {
+pub(super) fn host_url(text: &str) -> Result<String, String> {
     let url = text
         .parse::<hyper::Uri>()
         .ok()
@@ -81,66 +70,114 @@ fn host_url(text: &str) -> Result<String, String> {
     host.ok_or_else(|| "expected http://HOST:PORT. Hosts do not serve HTTPS".to_owned())
 }
 
-impl HostsFlags {
-    /// Returns the credentials and the HTTP addresses of the hosts.
-    async fn find(&self, name: &str) -> Result<(Access, Vec<SocketAddr>)> {
-        let access = match self.store.open(name).await? {
-            Some(member) => {
-                let access = member.access_without_masters().await;
-                member.leave(access).await?.map(|(access, _)| access)
-            }
-            None => None,
+/// The credentials for the HTTP port of a host.
+#[derive(Clone)]
+pub(super) enum Credentials {
+    Key(Access),
+    /// `None`: no token is sent.
+    Token(Option<String>),
+}
+
+impl Credentials {
+    /// Accepts the token, or the whole header that `tepui actors token` prints.
+    pub(super) fn from_env() -> Credentials {
+        let text = std::env::var(admin::TOKEN_VARIABLE).unwrap_or_default();
+        let token = text.trim().trim_start_matches("Authorization: Bearer ");
+        Credentials::Token((!token.is_empty()).then(|| token.to_owned()))
+    }
+
+    pub(super) fn request(
+        &self,
+        method: Method,
+        path: &str,
+        body: String,
+    ) -> Result<Request<Full<Bytes>>> {
+        let request = Request::builder().method(method).uri(path);
+        let bearer = |token: &str| format!("Bearer {}", token.trim());
+        let request = match self {
+            // Hosts of releases only know the first header, and later ones may have replaced its token.
+            Credentials::Key(access) => request
+                .header(header::AUTHORIZATION, bearer(&access.token()))
+                .header(OPERATOR_HEADER, access.operator_token()),
+            Credentials::Token(Some(token)) => request.header(header::AUTHORIZATION, bearer(token)),
+            Credentials::Token(None) => request,
         };
-        match (access, &self.url) {
-            (Some(access), Some(host)) => Ok((
-                access,
-                host.to_socket_addrs().with_context(|| format!("cannot find {host}"))?.collect(),
-            )),
-            (Some(_), None) => bail!(
-                "{name} runs without masters: name one of its hosts with --url=http://HOST:PORT"
-            ),
-            (None, Some(_)) => bail!(
-                "{name} is deployed on a cluster, whose master knows its hosts: leave --url out"
-            ),
-            (None, None) => {
-                let cluster = Cluster::connect(&self.services).await?;
-                let apps = cluster.deployed(name).await?;
-                let (access, addresses) =
-                    (cluster.access(&apps).await?, ready_addresses(apps.hosts.as_ref()));
-                if addresses.is_empty() {
-                    bail!(
-                        "no host of {name} is ready: see `tepui services show {}/hosts`",
-                        apps.group
-                    );
-                }
-                Ok((access, addresses))
+        Ok(request.header(header::CONTENT_TYPE, "application/json").body(Full::from(body))?)
+    }
+}
+
+/// The HTTP ports of the hosts of a program.
+#[derive(Clone)]
+pub(super) struct Gateways {
+    pub(super) credentials: Credentials,
+    pub(super) addresses: Vec<SocketAddr>,
+}
+
+impl Gateways {
+    /// Resolves the result of [`host_url`].
+    pub(super) fn at(host: &str, credentials: Credentials) -> Result<Gateways> {
+        let addresses = host.to_socket_addrs().with_context(|| format!("cannot find {host}"))?;
+        Ok(Gateways { credentials, addresses: addresses.collect() })
+    }
+
+    /// Sends a request to the first address that accepts a connection.
+    async fn send_once(
+        &self,
+        (method, path): (Method, &str),
+        body: String,
+        within: Duration,
+    ) -> Result<(StatusCode, Bytes)> {
+        let request = self.credentials.request(method, path, body)?;
+        for address in &self.addresses {
+            match send(*address, request.clone(), within).await {
+                Ok(answer) => return Ok(answer),
+                Err(Missed::Lost) => bail!("the connection to {address} has ended or timed out"),
+                Err(Missed::Unreachable) => {}
             }
         }
+        bail!(
+            "nothing accepts connections at the address of --url: start the program, or use only --store"
+        )
     }
-}
 
-/// The kind and the key of an entity.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct EntityName {
-    pub(super) kind: String,
-    pub(super) key: String,
-}
-
-/// Parses `KIND/KEY`. The key can contain slashes.
-pub(super) fn entity(text: &str) -> Result<EntityName, String> {
-    match text.split_once('/') {
-        Some((kind, key)) if !kind.is_empty() && !key.is_empty() => {
-            Ok(EntityName { kind: kind.to_owned(), key: key.to_owned() })
+    /// Asks a host without a cluster for the name of its program.
+    pub(super) async fn program_name(&self) -> Result<String> {
+        let (status, body) =
+            self.send_once((Method::GET, "/_tepui/program"), String::new(), ANSWER).await?;
+        let json: Value = serde_json::from_slice(&body).unwrap_or_default();
+        match (status, json["name"].as_str()) {
+            (StatusCode::OK, Some(name)) => Ok(name.to_owned()),
+            (StatusCode::UNAUTHORIZED, _) => bail!(
+                "the token for --url is missing or wrong: set TEPUI_TOKEN, or name the store of that host with \
+                 --store. For a deployed program, leave --url out"
+            ),
+            (StatusCode::OK | StatusCode::NOT_FOUND, _) => {
+                bail!(
+                    "--url does not lead to a program without a cluster: for a deployed one, leave it out"
+                )
+            }
+            _ => Err(refusal(status, &body)),
         }
-        Some(_) | None => Err("expected a kind and a key, such as account/ada".to_owned()),
     }
 }
 
-impl EntityName {
-    /// Returns the path of the entity's page.
-    pub(super) fn path(&self) -> String {
-        format!("/{}/{}", encoded(&self.kind), encoded(&self.key))
+impl Answers for Gateways {
+    fn ask(&self, request: admin::Request) -> LocalBoxFuture<'_, Answer> {
+        Box::pin(async move {
+            let body = wire::encode_request(&request);
+            match self.send_once((Method::POST, admin::PATH), body, request.timeout()).await {
+                Ok((StatusCode::OK, body)) => wire::decode_answer(&body),
+                Ok((StatusCode::NOT_FOUND, _)) => Err(AdminError::Unsupported),
+                Ok((status, body)) => Err(AdminError::NoAnswer(refusal(status, &body).to_string())),
+                Err(error) => Err(AdminError::NoAnswer(error.to_string())),
+            }
+        })
     }
+}
+
+/// Returns the path of the state of an entity.
+pub(super) fn path_of(entity: &EntityName) -> String {
+    format!("/{}/{}", encoded(&entity.kind), encoded(&entity.key))
 }
 
 fn encoded(text: &str) -> String {
@@ -160,6 +197,7 @@ pub(super) enum Missed {
 pub(super) async fn send(
     address: SocketAddr,
     mut request: Request<Full<Bytes>>,
+    within: Duration,
 ) -> Result<(StatusCode, Bytes), Missed> {
     let host = HeaderValue::try_from(address.to_string()).map_err(|_| Missed::Unreachable)?;
     request.headers_mut().insert(header::HOST, host);
@@ -171,20 +209,7 @@ pub(super) async fn send(
         let body = Limited::new(response.into_body(), ANSWER_MAX).collect().await.ok()?;
         Some((status, body.to_bytes()))
     };
-    tokio::time::timeout(ANSWER, answer).await.ok().flatten().ok_or(Missed::Lost)
-}
-
-pub(super) fn request(
-    method: Method,
-    path: &str,
-    access: &Access,
-    body: String,
-) -> Result<Request<Full<Bytes>>> {
-    let request = Request::builder().method(method).uri(path);
-    // Hosts of releases only know the first header, and later ones may have replaced its token.
-    let request = request.header(header::AUTHORIZATION, format!("Bearer {}", access.token()));
-    let request = request.header(OPERATOR_HEADER, access.operator_token());
-    Ok(request.header(header::CONTENT_TYPE, "application/json").body(Full::from(body))?)
+    tokio::time::timeout(within, answer).await.ok().flatten().ok_or(Missed::Lost)
 }
 
 /// Returns the error in the answer of a host.
@@ -199,8 +224,9 @@ fn refusal(status: StatusCode, body: &[u8]) -> anyhow::Error {
 /// Fails unless all ready hosts answer a request with the token of their program.
 pub(super) async fn check_all(hosts: &AppView, access: &Access) -> Result<()> {
     let app = &hosts.app.id;
+    let request = Credentials::Key(access.clone()).request(Method::GET, "/", String::new())?;
     for address in ready_addresses(Some(hosts)) {
-        let why = match send(address, request(Method::GET, "/", access, String::new())?).await {
+        let why = match send(address, request.clone(), ANSWER).await {
             Ok((StatusCode::OK, _)) => continue,
             Ok((status, body)) => refusal(status, &body).to_string(),
             Err(_) => "it has ended, or this machine cannot reach its port".to_owned(),
@@ -215,22 +241,24 @@ pub(super) async fn check_all(hosts: &AppView, access: &Access) -> Result<()> {
 /// Sends a request to a ready host of a program, and prints the answer. Tries the next host if that cannot repeat an
 /// effect. `id`: the idempotency key of a message.
 pub(super) async fn print(
-    hosts: &HostsFlags,
+    flags: &WayFlags,
     name: &str,
     (method, path): (Method, &str),
     body: String,
     id: Option<&str>,
 ) -> Result<()> {
-    let (access, addresses) = hosts.find(name).await?;
+    let way = way::find(flags, name, Need::Calls).await?;
+    let gateways = way.gateways().cloned();
+    let Gateways { credentials, addresses } = way.leave(gateways).await?;
     let is_repeatable = method == Method::GET || id.is_some();
-    let mut request = request(method, path, &access, body)?;
+    let mut request = credentials.request(method, path, body)?;
     if let Some(id) = id {
         let id = HeaderValue::try_from(id).context("--id has a control character")?;
         request.headers_mut().insert("idempotency-key", id);
     }
     let (mut last, mut may_be_handled) = (anyhow!("no host of {name} was found"), false);
     for address in addresses {
-        last = match send(address, request.clone()).await {
+        last = match send(address, request.clone(), ANSWER).await {
             Ok((StatusCode::OK, body)) => {
                 return output::line(String::from_utf8_lossy(&body).trim_end());
             }
@@ -262,8 +290,8 @@ pub(super) async fn ask(args: &AskArgs) -> Result<()> {
             .context("could not read standard input")?,
         fields => fields.to_owned(),
     };
-    let path = format!("{}/{}", args.entity.path(), encoded(&args.message));
-    print(&args.hosts, &args.program, (Method::POST, &path), fields, args.id.as_deref()).await
+    let path = format!("{}/{}", path_of(&args.entity), encoded(&args.message));
+    print(&args.way, &args.program, (Method::POST, &path), fields, args.id.as_deref()).await
 }
 
 #[cfg(test)]
@@ -272,7 +300,7 @@ mod tests {
 
     #[test]
     fn keys_can_contain_any_character() {
-        let path = |text| entity(text).map(|name| name.path());
+        let path = |text: &str| text.parse::<EntityName>().map(|name| path_of(&name));
         assert_eq!(path("account/ada").unwrap(), "/account/ada");
         assert_eq!(path("account/a@b/c d?%").unwrap(), "/account/a%40b%2Fc%20d%3F%25");
         assert!(["ada", "/ada", "account/"].into_iter().all(|text| path(text).is_err()));

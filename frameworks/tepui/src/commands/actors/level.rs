@@ -1,11 +1,8 @@
 //! `tepui actors raise-level`: lets a program store the forms of this release.
 
-use anyhow::{Context as _, Result};
-use entities::Level;
+use anyhow::Result;
 
-use super::database::StoreFlag;
-use crate::commands::services::ServicesFlag;
-use crate::output;
+use super::way::{self, Need, Way, WayFlags};
 
 /// Raises the level of a program's store, so that it can hold all values. Builds of earlier releases can then no longer
 /// serve it.
@@ -17,38 +14,10 @@ pub(super) struct Args {
     /// Name of the program
     program: String,
     #[command(flatten)]
-    store: StoreFlag,
-    #[command(flatten)]
-    services: ServicesFlag,
+    way: WayFlags,
 }
 
 pub(super) async fn raise(args: &Args) -> Result<()> {
-    let name = &args.program;
-    let member = args.store.member(name, &args.services).await?;
-    let raised = async {
-        member.check().await?;
-        member.guard_leases().await;
-        member
-            .store
-            .raise_level()
-            .await
-            .with_context(|| format!("could not raise the level of {name}"))?;
-        if let Some(storage) = &member.database {
-            storage.refuse_earlier_releases().await?;
-        }
-        anyhow::Ok(())
-    };
-    let raised = raised.await;
-    member.leave(raised).await?;
-    output::line(&format!("the store of {name} has level {}", Level::LATEST))
-}
-
-/// Describes the level of the program `name`.
-pub(super) fn described(level: Level, name: &str) -> String {
-    match level < Level::LATEST {
-        true => format!(
-            "{level}, which earlier builds can serve. `tepui actors raise-level {name}` raises it"
-        ),
-        false => level.to_string(),
-    }
+    let raise = async |way: &Way| way.terminal()?.raise_level().await;
+    way::run(&args.way, &args.program, Need::Change, raise).await
 }

@@ -13,7 +13,7 @@ mod remove;
 mod replica;
 mod show;
 mod token;
-mod waiting;
+mod way;
 
 use std::process::ExitCode;
 
@@ -27,6 +27,7 @@ Examples:
   tepui actors ask bank account/ada Deposit '{\"amount\": 100}'
   tepui actors show bank account/ada                 # the state of an entity
   tepui actors show bank --waiting                   # posts and timers that are late or have failed
+  tepui actors keys bank --store=file:bank.data      # the entities of `cargo run`
   tepui actors backup bank bank.backup
   tepui example primes --power=10                    # a program with ten thousand actors
   tepui actors list                                  # in another terminal: programs and their hosts

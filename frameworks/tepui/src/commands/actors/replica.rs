@@ -67,7 +67,8 @@ pub(super) async fn run(args: &Args) -> Result<()> {
     let node = instance.bind().await.map_err(|error| anyhow!("{error:?}"))?;
     let replica = Replica::start(&node, options).await?;
     let store = Store::of_members(&node);
-    inspect_store(&node, store.clone()).map_err(|error| anyhow!("{error:?}"))?;
+    inspect_store(&node, &instance.settings.name, store.clone())
+        .map_err(|error| anyhow!("{error:?}"))?;
     let result = tokio::select! {
         end = replica.ended() => Err(anyhow!(end.to_string())),
         _ = signals.next() => Ok(()),

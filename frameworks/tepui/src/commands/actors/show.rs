@@ -1,30 +1,29 @@
-//! `tepui actors list`, `show` and `scale`, for running and for deployed programs.
+//! `tepui actors list`, `show` and `scale`, for programs with and without a cluster.
 
 use actors::deployment;
 use actors::protocol::LIST_MAX;
 use anyhow::{Context as _, Result, anyhow, bail};
 use api::master::FrameworkState;
-use entities::{Condition, FailedPost, Level, Store, Work};
+use durable::admin::{self, Decision, Detail, EntityName, Scope, Selection, Socket};
+use durable::hosting::{Place, STORE_VARIABLE};
 use hyper::Method;
 use libproc::AskError;
-use serde_json::{Value, json};
-use services::protocol::{SERVICES, Scale};
-use services::view::AppView;
+use serde_json::json;
+use services::protocol::SERVICES;
 
-use super::deployed::{Apps, Cluster, Member, counted};
-use super::gateway::{self, EntityName, HostsFlags};
+use super::database::StoreFlag;
+use super::deployed::{Apps, Cluster, counted};
+use super::gateway::{self, Credentials, Gateways};
 use super::listed::{self, Listed};
-use super::replica::state_of;
-use super::room::Part;
-use super::{database, level, waiting};
+use super::way::{self, Deployed, Need, Way, WayFlags};
 use crate::client::Client;
 use crate::commands::services::ServicesFlag;
+use crate::output;
 use crate::runs::{self, Program};
 use crate::schedulers::SchedulerFlag as _;
-use crate::{format, output, table};
 
-/// Maximum number of failed posts of one kind that are read.
-const FAILED_MAX: usize = 10_000;
+/// Maximum number of rows that one command retries or drops, except for timers.
+const RESOLVED_MAX: usize = 10_000;
 
 /// Lists programs: the deployed ones, and the running ones with their hosts.
 #[derive(Debug, clap::Args)]
@@ -35,6 +34,12 @@ pub(super) struct ListArgs {
     /// List only deployed programs
     #[arg(long)]
     deployed: bool,
+    /// List the program of this host without a cluster, such as http://127.0.0.1:8000
+    #[arg(long, value_name = "URL", value_parser = gateway::host_url, conflicts_with_all = ["deployed", "store"])]
+    url: Option<String>,
+    /// List the programs in this database, or in file:PATH [default: TEPUI_STORE, if there is no master]
+    #[arg(long, value_name = "URL", conflicts_with = "deployed")]
+    store: Option<String>,
     #[command(flatten)]
     services: ServicesFlag,
 }
@@ -49,13 +54,14 @@ Examples:
   tepui actors show bank --retry                # after a version that handles the failed posts
   tepui actors show bank account/bob --drop     # only those to this entity
   tepui actors show bank --waiting              # all work that is late or has failed
-  tepui actors show bank account/bob --waiting --drop
+  tepui actors show bank --row=3f9c01d27ab4 --drop
+  tepui actors show bank --store=file:bank.data
 ")]
 pub(super) struct ShowArgs {
     /// Name of the program, or id of its framework
     program: String,
     /// Entity whose stored state to print as JSON
-    #[arg(value_name = "KIND/KEY", value_parser = gateway::entity)]
+    #[arg(value_name = "KIND/KEY")]
     entity: Option<EntityName>,
     /// Number of the first actor to show
     #[arg(long, default_value_t = 0, conflicts_with_all = ["entity", "deployed", "waiting", "retry", "drop"])]
@@ -70,10 +76,13 @@ pub(super) struct ShowArgs {
     #[arg(long)]
     waiting: bool,
     /// List the pending timers and steps that need this method. With --drop, delete them
-    #[arg(long, value_name = "KIND/METHOD", value_parser = gateway::entity)]
+    #[arg(long, value_name = "KIND/METHOD")]
     #[arg(conflicts_with_all = ["entity", "from", "waiting", "retry"])]
     timers: Option<EntityName>,
-    /// Post the failed posts again. With --waiting, also run failed timers now
+    /// Select only the row of waiting work that has this ID
+    #[arg(long, value_name = "ID", conflicts_with = "from")]
+    row: Option<String>,
+    /// Post the failed posts again, and run failed steps and timers now
     #[arg(long, conflicts_with_all = ["drop", "json"])]
     retry: bool,
     /// Delete the failed posts. With --waiting, delete all listed work that has failed, or all of one entity
@@ -83,7 +92,7 @@ pub(super) struct ShowArgs {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
-    hosts: HostsFlags,
+    way: WayFlags,
 }
 
 /// Sets the number of hosts of a deployed program, or the minimum of a running one, whose other hosts end when they
@@ -136,6 +145,71 @@ async fn find(flag: &ServicesFlag, name: &str, only_deployed: bool) -> Result<Na
 }
 
 pub(super) async fn list(args: &ListArgs) -> Result<()> {
+    let flags = |store| WayFlags {
+        url: args.url.clone(),
+        store: StoreFlag::new(store),
+        services: args.services.clone(),
+    };
+    let of_env = std::env::var(STORE_VARIABLE).ok().filter(|url| !url.is_empty());
+    if args.url.is_some() || args.store.is_some() {
+        return list_without_cluster(&flags(args.store.clone().or(of_env)), args.json).await;
+    }
+    if of_env.is_some() && !args.deployed && args.services.master().master.is_none() {
+        let probe =
+            async { anyhow::Ok(Client::new(args.services.master()).await?.frameworks().await?) };
+        if Box::pin(probe).await.is_err() {
+            output::note(&format!(
+                "tepui: no master answers, so these are the programs in {STORE_VARIABLE}"
+            ));
+            return list_without_cluster(&flags(of_env), args.json).await;
+        }
+    }
+    Box::pin(list_on_cluster(args)).await
+}
+
+/// Returns the names of the programs in a store, or else of the one at a URL.
+async fn names_at(flags: &WayFlags) -> Result<Vec<String>> {
+    Ok(match (flags.store.place()?, &flags.url) {
+        (Some(Place::Database(url)), _) => state_postgres::Database::programs(&url).await?,
+        (Some(Place::File(path)), _) => vec![match Socket::find(&path).await {
+            Some(socket) => admin::report(&socket).await?.name,
+            // A file does not record its program, but is named after it by default.
+            None => path.file_stem().unwrap_or_default().to_string_lossy().into_owned(),
+        }],
+        (_, Some(host)) => vec![Gateways::at(host, Credentials::from_env())?.program_name().await?],
+        (_, None) => {
+            bail!("only its own process can read this store: name that with --url=http://HOST:PORT")
+        }
+    })
+}
+
+async fn list_without_cluster(flags: &WayFlags, as_json: bool) -> Result<()> {
+    let (mut reports, mut errors) = (Vec::new(), Vec::new());
+    for name in Box::pin(names_at(flags)).await? {
+        let add = async |way: &Way| {
+            reports.push(admin::report(way.program()?).await?);
+            anyhow::Ok(())
+        };
+        let added = way::run(flags, &name, Need::Report, add).await;
+        errors.extend(added.err().map(|error| format!("{name} is not listed: {error:#}")));
+    }
+    if as_json {
+        let listed =
+            reports.iter().map(|it| json!({"name": it.name, "hosts": [], "deployed": it.json()}));
+        output::json(&listed.collect::<Vec<_>>())?;
+    } else if reports.is_empty() && errors.is_empty() {
+        output::line(
+            "this user can read no program in the database: `tepui actors init NAME` creates one",
+        )?;
+    } else {
+        reports.iter().try_for_each(|report| output::line(&report.heading()))?;
+    }
+    // A host serves only one of the programs of its database.
+    let is_complete = errors.is_empty() || flags.url.is_some() && !reports.is_empty();
+    if is_complete { Ok(()) } else { Err(anyhow!(errors.join("\n"))) }
+}
+
+async fn list_on_cluster(args: &ListArgs) -> Result<()> {
     let master = Client::new(args.services.master()).await?;
     let running = match args.deployed {
         true => Vec::new(),
@@ -169,204 +243,96 @@ pub(super) async fn list(args: &ListArgs) -> Result<()> {
     }
 }
 
+impl ShowArgs {
+    fn decision(&self) -> Option<Decision> {
+        self.retry.then_some(Decision::Retry).or(self.drop.then_some(Decision::Drop))
+    }
+
+    fn names_rows(&self) -> bool {
+        self.waiting || self.row.is_some() || self.timers.is_some()
+    }
+
+    /// Returns the waiting work that the options select. `None`: they are not about waiting work.
+    fn selection(&self) -> Option<Selection> {
+        let scope = match self.timers.clone() {
+            Some(EntityName { kind, key }) => Scope::Timers { kind, method: key },
+            None if self.names_rows() || self.retry => Scope::Work(self.entity.clone()),
+            None if self.drop => Scope::FailedPosts(self.entity.clone()),
+            None => return None,
+        };
+        let most = match (self.decision(), &self.row) {
+            (None, None) => self.most as usize,
+            _ if self.timers.is_some() => usize::MAX,
+            _ => RESOLVED_MAX,
+        };
+        let mut selection = Selection::new(scope, most);
+        selection.row = self.row.clone();
+        Some(selection)
+    }
+}
+
 pub(super) async fn show(args: &ShowArgs) -> Result<()> {
-    let resolves = args.retry || args.drop;
-    if let Some(entity) = args.entity.as_ref().filter(|_| !resolves && !args.waiting) {
-        return gateway::print(
-            &args.hosts,
-            &args.program,
-            (Method::GET, &entity.path()),
-            String::new(),
-            None,
-        )
-        .await;
+    let (flags, name, selection) = (&args.way, &args.program, args.selection());
+    if let (Some(entity), None) = (&args.entity, &selection) {
+        let path = gateway::path_of(entity);
+        return gateway::print(flags, name, (Method::GET, &path), String::new(), None).await;
     }
-    if args.hosts.url.is_some() {
-        bail!(
-            "--url is only for the state of an entity: name it as KIND/KEY, or leave the option out"
-        );
-    }
-    if let Some(member) = args.hosts.store.open(&args.program).await? {
-        return show_store(args, member, None).await;
-    }
-    let only_deployed =
-        args.deployed || args.waiting || args.timers.is_some() || resolves || args.entity.is_some();
-    let (cluster, apps) = match find(&args.hosts.services, &args.program, only_deployed).await? {
-        Named::Deployed(found) => *found,
-        Named::Running(found) => {
-            let ((master, program), from, most) = (*found, args.from, args.most);
-            let denied = match program.actors(&master, from, most).await {
-                Ok(actors) if args.json => return output::json(&actors),
-                Ok(actors) => return output::line(&runs::actors_listed(&actors)),
-                Err(error) if matches!(error.downcast_ref(), Some(AskError::Denied(_))) => error,
-                Err(error) => return Err(error),
-            };
-            // A program of an earlier version that was started with an access token has a key of its own.
-            match find(&args.hosts.services, &args.program, true).await {
-                Ok(Named::Deployed(found)) => *found,
-                Ok(Named::Running(_)) | Err(_) => return Err(denied),
-            }
-        }
-    };
-    let member = cluster.join(&apps, &cluster.access(&apps).await?).await?;
-    show_store(args, member, Some((&cluster, &apps))).await
-}
-
-/// `deployed`: `None` if the user has named a database.
-async fn show_store(
-    args: &ShowArgs,
-    member: Member,
-    deployed: Option<(&Cluster, &Apps)>,
-) -> Result<()> {
-    let result = match args.retry || args.drop {
-        _ if args.waiting || args.timers.is_some() => show_waiting(args, &member).await,
-        true => resolve(args, &member).await,
-        false => show_summary(args, &member, deployed).await,
-    };
-    member.leave(result).await
-}
-
-async fn show_waiting(args: &ShowArgs, member: &Member) -> Result<()> {
-    member.check().await?;
-    let (store, entity) = (&member.store, args.entity.as_ref());
-    if let Some(EntityName { kind, key: method }) = &args.timers {
-        let rows = store.timers_for(kind, method).await?;
-        return match args.drop {
-            true => waiting::discard_rows(store, &rows).await,
-            false => waiting::show_timers(&rows, args.most as usize, args.json),
-        };
-    }
-    match (args.retry, args.drop) {
-        (true, _) => waiting::retry(store, entity).await,
-        (_, true) => waiting::discard(store, entity).await,
-        _ => waiting::show(store, entity, args.most as usize, args.json).await,
-    }
-}
-
-/// Returns the failed posts with the kinds of their receivers, up to `most` for each kind.
-async fn failed_posts(store: &Store, most: usize) -> Result<Vec<(String, FailedPost)>> {
-    let mut all = Vec::new();
-    for kind in store.kinds().await? {
-        let failed = store.failed_posts_to(&kind, most).await?;
-        all.extend(failed.into_iter().map(|post| (kind.clone(), post)));
-    }
-    Ok(all)
-}
-
-/// Describes the hosts of a program: as a text, and as JSON.
-async fn hosts_of(member: &Member, deployed: Option<(&Cluster, &Apps)>) -> Result<(String, Value)> {
-    let name = &member.name;
-    let Some((cluster, apps)) = deployed else {
-        let place =
-            member.database.as_ref().map(|it| it.database().to_string()).unwrap_or_default();
-        let hosts: Vec<String> =
-            member.store.hosts().await?.iter().map(ToString::to_string).collect();
-        let running = match hosts.len() {
-            0 => "no host is running".to_owned(),
-            1 => format!("1 host: {}", hosts[0]),
-            count => format!("{count} hosts: {}", hosts.join(", ")),
-        };
-        let json = json!({"name": name, "database": place, "hosts": {"all": hosts.len(), "addresses": hosts}});
-        return Ok((format!("{name} has its data in {place}, and {running}"), json));
-    };
-    let (store, hosts) = (apps.store.clone(), apps.hosts.clone());
-    let mut listed = Listed { name: name.clone(), store, hosts, scheduler: None, overview: None };
-    listed::add_overviews(std::slice::from_mut(&mut listed), &cluster.master, Some(&cluster.role))
-        .await?;
-    Ok((listed.line(), listed.json()))
-}
-
-async fn show_summary(
-    args: &ShowArgs,
-    member: &Member,
-    deployed: Option<(&Cluster, &Apps)>,
-) -> Result<()> {
-    let (first_line, mut json) = hosts_of(member, deployed).await?;
-    let warnings = match &member.database {
-        Some(storage) => database::warnings(&storage.report().await?),
-        None => Vec::new(),
-    };
-    let (condition, most) = (member.store.condition().await, args.most as usize);
-    let (level, kinds, mut failed, (mut others, has_more_others)) = match condition {
-        Condition::Serving(_) => (
-            Some(member.store.read_level().await?),
-            member.store.kinds().await?,
-            failed_posts(&member.store, most + 1).await?,
-            waiting::rows(&member.store, None, most).await?,
-        ),
-        _ => Default::default(),
-    };
-    let has_more = failed.len() > most;
-    failed.truncate(most);
-    let state = state_of(&condition);
-    if args.json {
-        let post = |(kind, post): &(String, FailedPost)| json!({"to": format!("{kind}/{}", post.key), "from": post.from, "message": post.name, "error": post.error});
-        if member.database.is_some() {
-            json["warnings"] = json!(warnings);
-        }
-        json["store"] = json!(state);
-        json["level"] = json!(level.map(Level::number));
-        json["kinds"] = json!(kinds);
-        json["failed_posts"] = failed.iter().map(post).collect();
-        json["has_more_failed_posts"] = json!(has_more);
-        json["waiting"] = others.iter().map(waiting::json).collect();
-        json["has_more_waiting"] = json!(has_more_others);
-        return output::json(&json);
-    }
-    output::line(&first_line)?;
-    let kinds = if kinds.is_empty() { format::NOTHING.to_owned() } else { kinds.join(", ") };
-    if let Some((usage, level)) = state.usage().zip(level) {
-        let level = level::described(level, &member.name);
-        output::line(&table::pairs(&[("store", usage), ("level", level), ("kinds", kinds)]))?;
-    }
-    for trouble in member.trouble(&condition).iter().chain(&warnings) {
-        output::line(&format!("! {trouble}"))?;
-    }
-    others.retain(|work| work.what != Work::FailedPost && waiting::is_problem(work));
-    if !others.is_empty() {
-        let table = waiting::table(&others);
-        output::line(&format!("\n{table}\n\n--waiting lists this work, and can retry or drop it"))?;
-    }
-    if failed.is_empty() {
+    let is_on_cluster = flags.url.is_none() && flags.store.url().is_none();
+    if is_on_cluster && Box::pin(show_running(args, args.deployed || selection.is_some())).await? {
         return Ok(());
     }
-    let mut table = table::new(&["FAILED POST", "TO", "FROM", "ERROR"]);
-    for (kind, post) in failed {
-        table.add_row(vec![post.name, format!("{kind}/{}", post.key), post.from, post.error]);
+    match (selection, args.decision()) {
+        (None, _) => {
+            way::run(flags, name, Need::Report, async |way: &Way| show_summary(args, way).await)
+                .await
+        }
+        (Some(selection), None) => {
+            let list = async |way: &Way| way.terminal()?.waiting(&selection, args.json).await;
+            way::run(flags, name, Need::Read, list).await
+        }
+        (Some(selection), Some(decision)) => {
+            let detail = if args.names_rows() { Detail::Rows } else { Detail::Counts };
+            let resolve =
+                async |way: &Way| way.terminal()?.resolve(selection, decision, detail).await;
+            way::run(flags, name, Need::Change, resolve).await
+        }
     }
-    let more = if has_more { "--most shows more. " } else { "" };
-    output::line(&format!(
-        "\n{}\n\n{more}--retry posts them again, and --drop deletes them",
-        table::text(&table)
-    ))
 }
 
-/// Retries or drops the failed posts of a program, or those to one entity.
-async fn resolve(args: &ShowArgs, member: &Member) -> Result<()> {
-    member.check().await?;
-    let mut failed = failed_posts(&member.store, FAILED_MAX).await?;
-    if failed.len() >= FAILED_MAX {
-        output::note(&format!(
-            "tepui: only {FAILED_MAX} failed posts of each kind are read: run this command again for the others"
-        ));
+/// Prints the actors of a running program. Returns false if the name stands for a deployed one.
+async fn show_running(args: &ShowArgs, only_deployed: bool) -> Result<bool> {
+    let (services, name) = (&args.way.services, &args.program);
+    let Named::Running(found) = find(services, name, only_deployed).await? else {
+        return Ok(false);
+    };
+    let (master, program) = *found;
+    match program.actors(&master, args.from, args.most).await {
+        Ok(actors) if args.json => output::json(&actors).map(|()| true),
+        Ok(actors) => output::line(&runs::actors_listed(&actors)).map(|()| true),
+        // A program of an earlier version that was started with an access token has a key of its own.
+        Err(error) if matches!(error.downcast_ref(), Some(AskError::Denied(_))) => {
+            find(services, name, true).await.map(|_| false).or(Err(error))
+        }
+        Err(error) => Err(error),
     }
-    if let Some(EntityName { kind, key }) = &args.entity {
-        failed.retain(|(to, post)| to == kind && post.key == *key);
+}
+
+async fn show_summary(args: &ShowArgs, way: &Way) -> Result<()> {
+    let (report, most) = (admin::report(way.program()?).await?, args.most as usize);
+    let (heading, json) = match way.deployed.as_deref() {
+        Some(Deployed { cluster, apps, .. }) => {
+            let (name, store, hosts) = (apps.name.clone(), apps.store.clone(), apps.hosts.clone());
+            let mut listed = [Listed { name, store, hosts, scheduler: None, overview: None }];
+            listed::add_overviews(&mut listed, &cluster.master, Some(&cluster.role)).await?;
+            (listed[0].line(), listed[0].json())
+        }
+        None => (report.heading(), report.json()),
+    };
+    if args.json {
+        return way.terminal()?.summary_as_json(&report, json, most).await;
     }
-    let question = format!("This deletes {} failed posts for good.", failed.len());
-    if args.drop && !failed.is_empty() && !output::confirm(&question)? {
-        bail!("nothing was deleted");
-    }
-    let mut count = 0;
-    for (_, post) in &failed {
-        count += u64::from(match args.drop {
-            true => member.store.discard_post(post).await?,
-            false => member.store.retry_post(post).await?,
-        });
-    }
-    let (verb, plural) =
-        (if args.drop { "deleted" } else { "retried" }, if count == 1 { "" } else { "s" });
-    output::line(&format!("{verb} {count} failed post{plural}"))
+    output::line(&heading)?;
+    way.terminal()?.summary(&report, most).await
 }
 
 pub(super) async fn scale(args: &ScaleArgs) -> Result<()> {
@@ -377,18 +343,6 @@ pub(super) async fn scale(args: &ScaleArgs) -> Result<()> {
             return program.scale(&master, args.hosts).await;
         }
     };
-    let name = &apps.name;
-    let Some(AppView { app, .. }) = &apps.hosts else {
-        bail!("{name} has no version that could start: run `tepui actors deploy PATH`");
-    };
-    let scale = Scale { app: app.id.clone(), instances: args.hosts, force: false };
-    let change = cluster.services.ask(scale).await?;
-    match cluster.follow(Part::Host, app, change, None).await? {
-        Ok(view) => output::line(&format!("{name} has {}", counted(Some(&view), "host"))),
-        Err(failed) if failed.is_superseded => bail!("{}", failed.text),
-        Err(failed) => {
-            let view = cluster.roll_back(&failed).await?;
-            bail!("{} {name} has {}.", failed.text, counted(Some(&view), "host"))
-        }
-    }
+    let view = cluster.site().scale(&apps, args.hosts).await?;
+    output::line(&format!("{} has {}", apps.name, counted(Some(&view), "host")))
 }
