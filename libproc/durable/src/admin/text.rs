@@ -24,7 +24,8 @@ pub(super) fn counted(count: usize, noun: impl std::fmt::Display) -> String {
 pub(super) fn one_line(text: &str) -> String {
     let mut line = String::with_capacity(text.len());
     for c in text.chars() {
-        let sets_direction = matches!(c, '\u{61c}' | '\u{200e}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+        let sets_direction = matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}')
+            || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
         match c {
             '\n' | '\r' | '\t' => line.extend(c.escape_default()),
             _ if c.is_control() || sets_direction => line += &format!("\\u{:04x}", u32::from(c)),
