@@ -49,7 +49,7 @@ impl<'a> Tracker<'a> {
         if self.logged.is_none_or(|logged| logged.elapsed() >= LOGGED) {
             let read = self.progress.read;
             // The default log omits information from this crate.
-            tracing::info!(target: "check", "checked {read} stored entities and posts so far");
+            tracing::info!(target: "check", checked = read, "checking stored entities and posts");
             self.logged = Some(Instant::now());
         }
         self.share().await
