@@ -137,7 +137,11 @@ impl Database {
         key: Option<&Key>,
     ) -> Result<(Connection, Key), PostgresError> {
         let connection = self.connect().await?;
-        let found = self.check(&connection, key.is_none()).await?;
+        let found = self.check(&connection, key.is_none()).await;
+        if !found.as_ref().is_ok_and(|found| key.is_none_or(|key| key == found)) {
+            self.forget_server();
+        }
+        let found = found?;
         match key.is_none_or(|key| *key == found) {
             true => Ok((connection, found)),
             false => Err(PostgresError::Replaced {
