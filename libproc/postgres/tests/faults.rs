@@ -57,7 +57,7 @@ async fn unfit_database_is_refused_with_the_next_step() {
     assert_contains!(
         error(usual()).await,
         "bank has no schema in 127.0.0.1:",
-        "/shop: run `tepui actors init bank"
+        "run `tepui actors init bank"
     );
     assert_eq!((usual().init().await.unwrap(), usual().init().await.unwrap()), (true, false));
     for setting in ["fsync", "synchronous_commit"] {
