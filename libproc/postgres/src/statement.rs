@@ -21,6 +21,7 @@ const MARGIN: Duration = Duration::from_secs(1);
 const OF_DATA: [&str; 4] = ["22", "23", "54", "P0"];
 /// Beginnings of SQLSTATEs that describe the state of the server, such as a deadlock, a full disk or a timeout.
 const OF_SERVER: [&str; 8] = ["08", "25", "40", "53", "55P03", "57", "58", "XX"];
+const CANCELLED: &str = "57014";
 pub(crate) const UNIQUE_VIOLATION: &str = "23505";
 /// Returns the settings that can lose a commit, and overrides the one that a transaction can change.
 const DURABLY: &str = "SELECT current_setting('fsync'), current_setting('synchronous_commit'), \
@@ -158,9 +159,12 @@ fn is_off(settings: &[SimpleQueryMessage], column: usize) -> bool {
 fn is_refusal(error: &DbError, is_deferred: bool) -> bool {
     let code = error.code().code();
     let is_in = |classes: &[&str]| classes.iter().any(|class| code.starts_with(class));
-    if is_deferred || error.where_().is_some_and(|stack| stack.contains("copy_state()")) {
-        // A user's trigger can raise any SQLSTATE.
-        !is_in(&OF_SERVER) || error.routine() == Some("exec_stmt_raise")
+    let stack = error.where_().unwrap_or_default();
+    if is_deferred || stack.contains("copy_state()") {
+        // A user's trigger can raise any SQLSTATE. One that exceeds the time limit would block its lane at each repeat.
+        let own_functions = if is_deferred { 0 } else { 2 };
+        let is_slow = code == CANCELLED && stack.matches("PL/pgSQL").count() > own_functions;
+        !is_in(&OF_SERVER) || error.routine() == Some("exec_stmt_raise") || is_slow
     } else {
         // Two batches that create the same variable only collide.
         is_in(&OF_DATA) && code != UNIQUE_VIOLATION

@@ -260,7 +260,8 @@ async fn refused_state_fails_only_its_own_commit_with_the_reason() {
             ADD plan text GENERATED ALWAYS AS (state ->> 'plan') STORED
             CONSTRAINT known_plan REFERENCES plans INITIALLY DEFERRED;
         CREATE FUNCTION veto() RETURNS trigger LANGUAGE plpgsql AS $$
-            BEGIN RAISE 'vetoed' USING ERRCODE = NEW.state ->> TG_NAME; END $$;
+            BEGIN IF NEW.state ? 'slow' THEN PERFORM pg_cancel_backend(pg_backend_pid()), pg_sleep(9); END IF;
+            RAISE 'vetoed' USING ERRCODE = NEW.state ->> TG_NAME; END $$;
         CREATE TRIGGER early BEFORE INSERT ON bank.states
             FOR EACH ROW WHEN (NEW.state ? 'early') EXECUTE FUNCTION veto();
         CREATE CONSTRAINT TRIGGER late AFTER INSERT ON bank.states INITIALLY DEFERRED
@@ -277,6 +278,7 @@ async fn refused_state_fails_only_its_own_commit_with_the_reason() {
         (r#"{"early": "53100"}"#, Some("vetoed")),
         (r#"{"late": "U0001"}"#, Some("vetoed")),
         ("{}", None),
+        (r#"{"early": "", "slow": 1}"#, Some("canceling statement")),
     ];
     let commits = cases
         .iter()
