@@ -213,7 +213,8 @@ impl Storage for PostgresStorage {
             let (client, except) =
                 (&connection.client, Vec::from_iter(except.iter().map(|it| it.as_bytes())));
             let begin = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL statement_timeout = 0; \
-                SET LOCAL lock_timeout = '2min'; SET LOCAL enable_sort = off; SET LOCAL jit = off";
+                SET LOCAL lock_timeout = '2min'; SET LOCAL row_security = off; \
+                SET LOCAL enable_sort = off; SET LOCAL jit = off";
             client.batch_execute(begin).await.map_err(&failed)?;
             let count = client
                 .query_typed_one(
@@ -231,7 +232,8 @@ impl Storage for PostgresStorage {
                 let _open = &connection;
                 entry_of(&row.map_err(&failed)?, 0)
             });
-            Ok(Scan::new(count, entries))
+            // Without `fuse`, a read after the last row reports a closed connection.
+            Ok(Scan::new(count, entries.fuse()))
         })
     }
 
