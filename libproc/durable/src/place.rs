@@ -1,6 +1,7 @@
 //! Where a program keeps its data. Hosts, the options of the executable and `tepui actors --store` open it here.
 
 use std::fmt;
+use std::fs::{File, TryLockError};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
@@ -80,7 +81,7 @@ impl Place {
         let may_be_new = matches!(purpose, Purpose::Serve | Purpose::Create);
         let source = match self {
             Place::File(path) if may_be_new || path.try_exists()? => {
-                Source::File(FileStorage::open(path)?.refusing_when_full())
+                Source::File(open_file(name, path)?)
             }
             Place::Memory if purpose == Purpose::Serve => Source::Memory,
             Place::File(_) | Place::Memory => {
@@ -110,6 +111,20 @@ impl Place {
             }
             _ => Ok(()),
         }
+    }
+}
+
+fn open_file(name: &str, path: &Path) -> Result<FileStorage> {
+    let is_locked = |file: File| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock));
+    match FileStorage::open(path) {
+        Ok(storage) => Ok(storage.refusing_when_full()),
+        Err(_) if path.is_file() && File::open(path).is_ok_and(is_locked) => {
+            Err(Error::new(format!(
+                "{} is in use by another process: stop {name} first, or name another file with --store=file:PATH",
+                path.display()
+            )))
+        }
+        Err(error) => Err(error.into()),
     }
 }
 

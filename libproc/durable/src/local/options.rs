@@ -119,7 +119,7 @@ impl Options {
                 format!("{:?} is not valid UTF-8", without_password(&it.to_string_lossy()))
             })
         };
-        let mut arguments = arguments.map(text);
+        let mut arguments = arguments.map(text).peekable();
         while let Some(argument) = arguments.next().transpose()? {
             let (option, mut given) = match argument.split_once('=') {
                 Some((option, value)) => (option, Some(value.to_owned())),
@@ -147,7 +147,14 @@ impl Options {
                 "--backup" => options.choose(Action::Backup(file(option, value()?)?))?,
                 "--restore" => options.choose(Action::Restore(file(option, value()?)?))?,
                 "--status" => options.choose(Action::Admin(Task::Status))?,
-                "--keys" => options.choose(Action::Admin(Task::Keys(given.take())))?,
+                "--keys" => {
+                    let next = || {
+                        arguments
+                            .next_if(|word| word.as_ref().is_ok_and(|word| !word.starts_with('-')))?
+                            .ok()
+                    };
+                    options.choose(Action::Admin(Task::Keys(given.take().or_else(next))))?;
+                }
                 "--token" => options.choose(Action::Admin(Task::Token))?,
                 "--rotate" => options.choose(Action::Admin(Task::RotateToken(OVERLAP)))?,
                 "--overlap" => overlap = Some(duration(&value()?)?),
@@ -356,6 +363,7 @@ mod tests {
         };
         assert_eq!(options, expected);
         assert_eq!(parse("").unwrap().store.to_string(), "./bank.data");
+        assert_eq!(parse("--keys cart --force"), parse("--force --keys=cart"));
         let rotation = Action::Admin(Task::RotateToken(Duration::from_secs(5400)));
         assert_eq!(parse("--overlap 1h30mins --rotate --token").unwrap().action, rotation);
         let retry = Action::Admin(Task::Waiting { decision: Some(Decision::Retry), row: None });

@@ -55,7 +55,7 @@ async fn write(
     }
     let path = file.canonicalize().or_else(|_| std::path::absolute(file)).map_err(failed)?;
     let directory = path.parent().unwrap_or(&path);
-    let draft = NamedTempFile::new_in(directory).map_err(|error| failed(error.kind().into()))?;
+    let draft = NamedTempFile::new_in(directory).map_err(failed)?;
     save(program, BufWriter::new(draft.as_file())).await?;
     draft.as_file().sync_all().map_err(failed)?;
     let placed = if replaces { draft.persist(&path) } else { draft.persist_noclobber(&path) };

@@ -156,7 +156,7 @@ pub(super) async fn restore(args: &RestoreArgs) -> Result<()> {
                 load(member, apps, backup).await?
             }
             (Condition::Serving(_), None) => {
-                bail!("the store of {name} serves, and has lost no data: nothing was changed")
+                bail!("the store of {name} serves, and has lost no data: nothing was restored")
             }
             (Condition::Blank, None) if args.empty => member.store.create().await?,
             (Condition::MajorityLost, None)

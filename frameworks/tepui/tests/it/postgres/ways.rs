@@ -272,6 +272,8 @@ impl Shop {
             client.get::<Stock>("plum").restock(1).await.unwrap();
             assert_eq!(plums.next().await, Some(before + 1));
             assert_eq!(client.store().keys("stock", "", 10).await.unwrap(), ["pear", "plum"]);
+            let saved = client.store().snapshot().await.unwrap().entries;
+            assert!(saved.iter().any(|entry| entry.name.ends_with("stock/plum")));
             cluster.node().shutdown().await;
             node.shutdown().await;
         };
