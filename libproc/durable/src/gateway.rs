@@ -243,6 +243,9 @@ impl Gateway {
         }
         let problem = if tokens::bearer(headers).is_some() { "wrong" } else { "missing" };
         let advice = match tokens.generation() {
+            Some(_) if !self.served.is_deployed => {
+                format!("the header that `{} --tepui --token` prints", self.served.name)
+            }
             Some(0) => format!("the header that `tepui actors token {}` prints", self.served.name),
             Some(_) => format!(
                 "the header that `tepui actors token {}` prints. If you did, upgrade `tepui`: earlier releases use a \
@@ -279,7 +282,8 @@ impl Gateway {
             self.check_contact()?;
         }
         let json = match route {
-            Route::Health => self.health().await,
+            // Needs no token, so it must not reveal the errors of the store.
+            Route::Health => return self.health().await.map(json_response),
             Route::Own(_) => unreachable!("the server passes these requests on"),
             Route::Metrics(format) => {
                 let deadline = Instant::now() + WORKER;
@@ -304,7 +308,7 @@ impl Gateway {
             Route::State(calls, key) => state(calls, key).await,
             Route::Message(send, key, request) => reply(send, key, request, body).await,
         };
-        json.map(json_response)
+        json.map(json_response).map_err(|failure| self.with_store_error(failure))
     }
 }
 

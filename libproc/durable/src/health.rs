@@ -4,15 +4,17 @@ use std::time::Duration;
 
 use entities::__private::OtherLease;
 use entities::{Condition, StorageError, Store};
-use program_health::{Backlog, Facts, Instances, Report, StoreReport, StoreState, judge};
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use program_health::{Backlog, Facts, Instances, StoreReport, StoreState};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::peers::{Note, store_error};
 
 /// Maximum time for reading the facts. Shorter than the time for which the master waits.
 const READING: Duration = Duration::from_secs(4);
-/// Time in which a running host renews its lease at least twice.
-const RENEWALS: Duration = Duration::from_secs(3);
+/// Maximum time for a command, which must first log in to the database several times.
+const READING_BY_COMMAND: Duration = Duration::from_secs(20);
+/// Time without a renewal after which a host stops its entities.
+const LEASE: Duration = Duration::from_secs(5);
 /// Interval at which the leases are read during that time.
 const POLL: Duration = Duration::from_millis(200);
 /// Maximum number of rows of waiting work that are counted. Bounds the load of each report on the store.
@@ -35,7 +37,10 @@ pub fn state_of(condition: &Condition) -> StoreState {
 
 /// Returns the state of a store and its waiting work, within about four seconds.
 pub async fn store_report(store: &Store) -> StoreReport {
-    let until = Instant::now() + READING;
+    store_report_until(store, Instant::now() + READING).await
+}
+
+async fn store_report_until(store: &Store, until: Instant) -> StoreReport {
     let condition = match store.has_replicas() {
         true => store.condition().await, // has its own timeouts, after which it asks for the cause
         false => timeout_at(until, store.condition()).await.unwrap_or(Condition::Unavailable),
@@ -71,13 +76,13 @@ pub fn facts_of(name: &str, store: &Store) -> Facts {
     facts
 }
 
-/// Returns the health of a program as its store shows it, without contact to a host.
-pub async fn report_of(name: &str, store: &Store) -> Report {
-    let mut facts = facts_of(name, store);
-    let (report, _) =
-        tokio::join!(Box::pin(store_report(store)), timeout(READING, add_hosts(&mut facts, store)));
+/// Returns the facts that the store shows, without contact to a host.
+pub(crate) async fn stored_facts(name: &str, store: &Store) -> Facts {
+    let (mut facts, until) = (facts_of(name, store), Instant::now() + READING_BY_COMMAND);
+    let report = Box::pin(store_report_until(store, until));
+    let (report, _) = tokio::join!(report, timeout_at(until, add_hosts(&mut facts, store)));
     (facts.store, facts.store_error) = (Some(report), store_error(store));
-    judge(&facts)
+    facts
 }
 
 /// Adds the reports of the hosts that renew their leases in a database.
@@ -85,7 +90,7 @@ async fn add_hosts(facts: &mut Facts, store: &Store) -> Result<(), StorageError>
     if store.has_replicas() || store.is_exclusive() {
         return Ok(());
     }
-    let (until, first) = (Instant::now() + RENEWALS, store.stored_leases().await?);
+    let (first, until) = (store.stored_leases().await?, Instant::now() + LEASE);
     let is_renewed = |lease: &OtherLease| first.iter().all(|old| old.version != lease.version);
     let mut leases = first.clone();
     while !leases.iter().all(is_renewed) && Instant::now() < until {
@@ -95,6 +100,7 @@ async fn add_hosts(facts: &mut Facts, store: &Store) -> Result<(), StorageError>
     for lease in leases.iter().filter(|lease| is_renewed(lease)) {
         facts.hosts.insert(lease.address, Note::of(lease).unwrap_or_default().facts);
     }
+    facts.has_only_stale_leases = facts.hosts.is_empty() && !leases.is_empty();
     facts.tasks.hosts = Some(Instances::new(facts.hosts.len() as u64, leases.len() as u64));
     Ok(())
 }

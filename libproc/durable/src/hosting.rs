@@ -7,7 +7,7 @@ pub use crate::database::Database;
 pub use crate::connection_string::{names_database, without_password};
 pub use crate::entity_kinds::EntityKinds;
 pub use crate::error::{Error, Result};
-pub use crate::health::{facts_of, report_of, state_of, store_report};
+pub use crate::health::{facts_of, state_of, store_report};
 pub use crate::inspector::inspect_store;
 pub use crate::local::{
     OwnEntities, host_beside_main, options_instead_of_main, private_node, run as run_alone,

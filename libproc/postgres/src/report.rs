@@ -59,6 +59,16 @@ impl PostgresStorage {
         Ok(Report { losses, oldest_transaction, transactions_since, is_deployed: row.get(2) })
     }
 
+    /// Returns why a server that answers reads commits nothing. `None`: this user sees no cause.
+    pub async fn obstacle_to_commits(&self) -> Option<String> {
+        let sql = "SELECT CASE WHEN pg_is_in_recovery() THEN 'the server is a standby' \
+            WHEN EXISTS (SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep') \
+            OR current_setting('synchronous_standby_names') <> '' AND NOT EXISTS (SELECT FROM pg_stat_replication) \
+            THEN 'commits wait for a synchronous standby' \
+            WHEN current_setting('default_transaction_read_only')::bool THEN 'default_transaction_read_only is on' END";
+        self.query(sql).await.ok()?.first()?.get(0)
+    }
+
     /// Records whether the hosts run on a cluster, whose masters have their key, or use [that of the
     /// schema](PostgresStorage::key).
     ///

@@ -21,6 +21,8 @@ pub struct Facts {
     pub store_error: Option<String>,
     /// The hosts that have reported, by the addresses of their nodes.
     pub hosts: BTreeMap<SocketAddr, HostFacts>,
+    /// True if the store has leases of hosts, and no host renews its lease.
+    pub has_only_stale_leases: bool,
     /// The state of its processes.
     pub tasks: Tasks,
 }

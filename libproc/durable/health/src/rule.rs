@@ -44,6 +44,11 @@ fn of_store(facts: &Facts) -> Vec<(Code, String)> {
             "a backup of {name} is being restored, or that was cut off: run `tepui actors restore {name}` again, with \
              the file or with --empty"
         )),
+        _ if facts.has_only_stale_leases => {
+            let unknown = "they have crashed, or cannot write to the database. See their logs";
+            let reason = facts.store_error.as_deref().unwrap_or(unknown);
+            Some(format!("the hosts of {name} do not renew their leases: {reason}"))
+        }
         _ if !has_lease && (is_unavailable || !hosts.is_empty()) => {
             Some(format!("the store of {name} does not serve: {reason}"))
         }

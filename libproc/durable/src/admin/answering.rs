@@ -13,7 +13,7 @@ use super::{
     database, wire,
 };
 use crate::database::Database;
-use crate::health::{facts_of, report_of, store_report};
+use crate::health::stored_facts;
 use crate::member::Access;
 use crate::place::Opened;
 use crate::tokens::{access_of_database, rotate_token};
@@ -116,7 +116,8 @@ impl Admin {
         let (store, kinds) = (&self.store, self.kinds.as_ref());
         let is_unchecked = matches!(
             request,
-            Request::Report
+            Request::Name
+                | Request::Report
                 | Request::Token
                 | Request::Keys { .. }
                 | Request::Backup { id: Some(_) }
@@ -125,6 +126,7 @@ impl Admin {
             return Err(AdminError::Blank(self.name.clone()));
         }
         Ok(match request {
+            Request::Name => Reply::Name(self.name.clone()),
             Request::Report => Reply::Report(Box::new(Box::pin(self.report()).await?)),
             Request::Kinds => Reply::Kinds(store.kinds().await?),
             Request::Keys { kind, prefix, after, most } => {
@@ -187,13 +189,17 @@ impl Admin {
     }
 
     async fn health(&self) -> program_health::Report {
-        let Backing::Exclusive { place: Some(_), http: None, .. } = self.backing else {
-            return report_of(&self.name, &self.store).await;
-        };
-        // This command has locked the file, so the program is stopped.
-        let mut facts = facts_of(&self.name, &self.store);
-        facts.tasks.hosts = Some(Instances::new(0, 0));
-        facts.store = Some(store_report(&self.store).await);
+        let mut facts = stored_facts(&self.name, &self.store).await;
+        match &self.backing {
+            // This command has locked the file, so the program is stopped.
+            Backing::Exclusive { place: Some(_), http: None, .. } => {
+                facts.tasks.hosts = Some(Instances::new(0, 0));
+            }
+            Backing::Database(opened) if facts.has_only_stale_leases => {
+                facts.store_error = database::obstacle_to_commits(opened).await;
+            }
+            _ => {}
+        }
         judge(&facts)
     }
 

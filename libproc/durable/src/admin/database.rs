@@ -47,6 +47,16 @@ pub(super) async fn report(database: &Database) -> Result<DatabaseReport> {
     })
 }
 
+#[cfg(feature = "postgres")]
+pub(super) async fn obstacle_to_commits(database: &Database) -> Option<String> {
+    database.0.obstacle_to_commits().await
+}
+
+#[cfg(not(feature = "postgres"))]
+pub(super) async fn obstacle_to_commits(database: &Database) -> Option<String> {
+    match *database {}
+}
+
 /// Makes the database refuse hosts below the level of the store.
 #[cfg(feature = "postgres")]
 pub(super) async fn guard_leases(database: &Database) -> Result {
@@ -69,7 +79,7 @@ impl DatabaseReport {
         let losses = self.losses.iter().map(|Loss { host, batches, age }| {
             format!(
                 "the database lost {batches} confirmed batches of a host on {host}, {} ago: a standby without them was \
-                 promoted. A synchronous standby prevents this",
+                 promoted, or a dump was restored. A synchronous standby prevents the former",
                 elapsed(*age)
             )
         });

@@ -88,6 +88,7 @@ impl Report {
         let hosts: Vec<String> = self.hosts.iter().map(ToString::to_string).collect();
         let running = match hosts.len() {
             0 if self.level.is_none() => String::new(),
+            0 if self.health.health == program_health::Health::Down => String::new(),
             0 => ", and no host is running".to_owned(),
             count => format!(", and {}: {}", counted(count, "host"), hosts.join(", ")),
         };

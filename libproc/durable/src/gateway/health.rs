@@ -13,6 +13,7 @@ use super::{Gateway, Served, WORKER};
 use crate::failure::Failure;
 use crate::health::{facts_of, store_report};
 use crate::inspector::{Outcome, outcome};
+use crate::peers::store_error;
 use crate::witness::ListKinds;
 
 /// Time for which open pages and scrapes share a report of the store.
@@ -55,6 +56,15 @@ impl Gateway {
     pub(super) fn check_contact(&self) -> Result<(), Failure> {
         let has_yielded = self.served.contact.borrow().has_yielded();
         if has_yielded { self.probe(false) } else { Ok(()) }
+    }
+
+    /// Adds the store's own reason to a failure that it may have caused.
+    pub(super) fn with_store_error(&self, failure: Failure) -> Failure {
+        let error = matches!(failure.status(), 503 | 504).then(|| store_error(&self.served.store));
+        match error.flatten() {
+            Some(error) => failure.and(&format!("The store reports: {error}")),
+            None => failure,
+        }
     }
 
     /// Answers the master. `None`: the path is that of another endpoint.
