@@ -108,8 +108,12 @@ pub async fn rotate_token(store: &Store, overlap: Duration) -> Result<u64, Error
         libproc::__private::encode(&after, &mut value);
         let entry =
             Entry { name: VARIABLE.to_owned(), version: Version::fresh(), value: value.into() };
-        let unknown = |error| {
-            Error::new(format!("{error}. It may have been replaced: run this command again"))
+        let unknown = |error: StorageError| match error {
+            StorageError::Unknown(_) => Error::new(format!(
+                "{}. It may have been replaced: run this command again",
+                libproc::text::Chain(&error)
+            )),
+            error => Error::from(error),
         };
         if store.storage().commit(vec![Change::Set { entry, expected }]).await.map_err(unknown)? {
             return Ok(after.number);

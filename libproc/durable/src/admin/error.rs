@@ -18,6 +18,8 @@ pub enum AdminError {
     Store(String),
     /// The store of this program waits for a restore.
     Blank(String),
+    /// The file is in use by this other program.
+    OtherProgram(String),
     /// The entity has stored nothing.
     NoEntity { program: String, entity: EntityName },
     /// The entity was not deleted, because this host runs it.
@@ -58,9 +60,10 @@ impl fmt::Display for AdminError {
             AdminError::Store(why) => f.write_str(why),
             AdminError::Blank(name) => write!(
                 f,
-                "a backup of {name} is being restored, or that was cut off: run `tepui actors restore {name}` again, \
-                 with the file or with --empty"
+                "a backup of {name} is being restored, or that was cut off: repeat the restore. To continue without \
+                 data, run `tepui actors restore {name} --empty`"
             ),
+            AdminError::OtherProgram(name) => write!(f, "this file belongs to the program {name}: check --store"),
             AdminError::NoEntity { program, entity } => write!(
                 f,
                 "{program} has not stored the entity {entity}: see `tepui actors keys {program}`, or its option --keys"

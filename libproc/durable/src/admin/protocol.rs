@@ -49,6 +49,8 @@ impl fmt::Display for EntityName {
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Request {
+    /// Returns the name of the program.
+    Name,
     /// Describes the program, also while its store does not serve.
     Report,
     /// Lists the kinds that have entities or posts.
@@ -101,6 +103,7 @@ impl Request {
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Reply {
+    Name(String),
     Report(Box<Report>),
     Kinds(Vec<String>),
     Keys(Vec<String>),

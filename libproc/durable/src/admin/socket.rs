@@ -2,9 +2,10 @@
 //!
 //! Each connection carries one request and its answer, each after its length.
 
-use std::fs::{self, Permissions};
+use std::fs::{self, File, Permissions};
 use std::io;
 use std::net::SocketAddr;
+use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -17,15 +18,30 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::task::{JoinHandle, spawn_local};
 use tokio::time::{sleep, timeout};
 
-use super::{Admin, AdminError, Answer, Answers, Backing, Request, wire};
+use super::{Admin, AdminError, Answer, Answers, Backing, Request, ask, wire};
 
 /// Pause after a connection could not be accepted, for example without a free file descriptor.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
+/// Maximum length of the address of a Unix socket on all systems, in bytes.
+const ADDRESS_MAX: usize = 103;
 
-fn beside(file: &Path) -> PathBuf {
-    let mut path = file.as_os_str().to_owned();
+/// Returns the absolute path of the socket, which is the same for all symbolic links to the file.
+fn beside(file: &Path) -> io::Result<PathBuf> {
+    let mut path = file.canonicalize()?.into_os_string();
     path.push(".sock");
-    path.into()
+    Ok(path.into())
+}
+
+/// Returns the address of a socket. That of a long path leads through its directory, which must stay open meanwhile.
+fn address_of(path: &Path) -> io::Result<(PathBuf, Option<File>)> {
+    match path.parent().zip(path.file_name()) {
+        Some((parent, name)) if path.as_os_str().len() > ADDRESS_MAX => {
+            let directory = File::open(parent)?;
+            let address = Path::new(&format!("/proc/self/fd/{}", directory.as_raw_fd())).join(name);
+            Ok((address, Some(directory)))
+        }
+        _ => Ok((path.to_owned(), None)),
+    }
 }
 
 /// Returns true if the other process runs as root, as this one's user, or as the owner of the file.
@@ -70,7 +86,7 @@ pub(crate) fn listen(
     http: SocketAddr,
 ) -> Option<Listening> {
     let place = file.display().to_string();
-    let (listener, path) = match bind(&beside(file)) {
+    let (listener, path) = match bind(file) {
         Ok(bound) => bound,
         Err(error) => {
             tracing::info!(%error, "cannot create {place}.sock: stop the program before commands use its file");
@@ -83,13 +99,15 @@ pub(crate) fn listen(
 }
 
 /// Returns the listener, and its absolute path.
-fn bind(path: &Path) -> io::Result<(UnixListener, PathBuf)> {
+fn bind(file: &Path) -> io::Result<(UnixListener, PathBuf)> {
+    let path = beside(file)?;
+    let (address, _directory) = address_of(&path)?;
     if path.symlink_metadata().is_ok_and(|found| found.file_type().is_socket()) {
-        fs::remove_file(path)?;
+        fs::remove_file(&path)?;
     }
-    let listener = UnixListener::bind(path)?;
-    fs::set_permissions(path, Permissions::from_mode(0o600))?;
-    Ok((listener, std::path::absolute(path)?))
+    let listener = UnixListener::bind(address)?;
+    fs::set_permissions(&path, Permissions::from_mode(0o600))?;
+    Ok((listener, path))
 }
 
 async fn accept(listener: UnixListener, file: PathBuf, admin: Rc<Admin>) {
@@ -121,8 +139,21 @@ impl Socket {
         Some(socket)
     }
 
+    /// Like [`find`](Socket::find), and fails unless the program has this name.
+    pub async fn of(name: &str, file: &Path) -> Answer<Option<Socket>> {
+        let Some(socket) = Socket::find(file).await else { return Ok(None) };
+        let found = socket.name().await?;
+        if found == name { Ok(Some(socket)) } else { Err(AdminError::OtherProgram(found)) }
+    }
+
+    /// Asks the program for its name.
+    pub async fn name(&self) -> Answer<String> {
+        ask!(self, Request::Name => Name)
+    }
+
     async fn connect(&self) -> io::Result<UnixStream> {
-        let stream = UnixStream::connect(beside(&self.file)).await?;
+        let (address, _directory) = address_of(&beside(&self.file)?)?;
+        let stream = UnixStream::connect(address).await?;
         match is_trusted(&stream, &self.file) {
             true => Ok(stream),
             false => Err(io::ErrorKind::PermissionDenied.into()),

@@ -36,7 +36,7 @@ pub(super) enum Task {
 /// Opens the store, or connects to the running program that has locked it.
 pub(super) async fn reach(app: &App, place: &Place, purpose: Purpose) -> Result<Box<dyn Answers>> {
     if let Place::File(path) = place
-        && let Some(socket) = Socket::find(path).await
+        && let Some(socket) = Socket::of(&app.name, path).await?
     {
         return Ok(Box::new(socket));
     }

@@ -98,7 +98,8 @@ fn payment_that_is_cut_off_by_a_kill_continues_with_its_key() {
 
     // The owner of the locked file may do more than a client with the token.
     let mut export = command();
-    export.arg("--export=stock/pear");
+    std::os::unix::fs::symlink("shop.data", directory.path().join("link")).unwrap();
+    export.args(["--export=stock/pear", "--store=file:link"]);
     assert_contains!(finish(export).text(), r#""entity": "stock/pear""#);
     let export = || json!({"export": {"kind": "stock", "key": "pear"}});
     assert_contains!(call(&at, "/_tepui/admin", export()).1, "only-operators");

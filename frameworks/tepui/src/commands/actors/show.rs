@@ -172,7 +172,7 @@ async fn names_at(flags: &WayFlags) -> Result<Vec<String>> {
     Ok(match (flags.store.place()?, &flags.url) {
         (Some(Place::Database(url)), _) => state_postgres::Database::programs(&url).await?,
         (Some(Place::File(path)), _) => vec![match Socket::find(&path).await {
-            Some(socket) => admin::report(&socket).await?.name,
+            Some(socket) => socket.name().await?,
             // A file does not record its program, but is named after it by default.
             None => path.file_stem().unwrap_or_default().to_string_lossy().into_owned(),
         }],

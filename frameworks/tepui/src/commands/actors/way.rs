@@ -124,7 +124,7 @@ impl Way {
     async fn open(&mut self, place: &Place, need: Need, uses_http: bool) -> Result<()> {
         let name = &self.name;
         if let Place::File(path) = place
-            && let Some(socket) = Socket::find(path).await
+            && let Some(socket) = Socket::of(name, path).await?
         {
             if need == Need::Store {
                 bail!("{place} is in use by a running program: stop it first");
