@@ -40,6 +40,8 @@ pub struct Ready {
     pub hosts: AppView,
     /// App of the replicas. `None`: the data is in PostgreSQL.
     pub store: Option<AppView>,
+    /// True if the same hosts were ready before, so none has had to open the store.
+    pub is_unchanged: bool,
 }
 
 /// The last step that a deployment has begun.
@@ -186,14 +188,19 @@ impl Deploying<'_> {
     async fn check_database(&mut self) -> Result<()> {
         let Plan { facts, options, history, .. } = self.plan;
         let decide = |found| place::prepare(&facts.apps, history, found, options);
-        if decide(Some(Contents::Empty)).is_ok() {
+        // The schema of a removed program may have been replaced.
+        let is_reopened = facts.apps.hosts.is_none() && options.database.is_some();
+        let worst = if is_reopened { Contents::Blank } else { Contents::Empty };
+        if decide(Some(worst)).is_ok() {
             return Ok(());
         }
         let found = match self.open_database().await {
             Ok(()) => self.program.contents().await,
             Err(error) => Err(error),
         };
-        if let Err(error) = &found {
+        if let Err(error) = &found
+            && decide(Some(Contents::Empty)).is_err()
+        {
             self.site.here.note(&format!("warning: {error}"));
         }
         decide(found.ok())?;
@@ -381,7 +388,11 @@ impl Deploying<'_> {
             Some(_) => None,
             None => Some(services.ask_patiently(Show { app: before.id(STORE)? }).await?),
         };
-        Ok(Ready { hosts, store })
+        let is_unchanged = before
+            .hosts
+            .as_ref()
+            .is_some_and(|old| old.config == hosts.config && old.ready() == hosts.ready());
+        Ok(Ready { hosts, store, is_unchanged })
     }
 
     /// Removes what a failed first deployment has created, unless it has hosts or stored entities. Never deletes

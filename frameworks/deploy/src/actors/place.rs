@@ -72,9 +72,10 @@ pub(super) fn choose(
         };
     };
     if apps.has_replicas() {
+        let first = if apps.store.is_some() { "" } else { "deploy it without --store, and " };
         return Err(Code::DataElsewhere.refusal(format!(
-            "{name} has its data in replicas. To move it to PostgreSQL, run `tepui actors` with `scale {name} 0`, \
-             `backup` and `remove --delete-data`, and then this command with --restore=FILE. Otherwise leave out \
+            "{name} has its data in replicas. To move it to PostgreSQL, {first}run `tepui actors` with `scale \
+             {name} 0`, `backup`, `restore --store=URL` and `remove --delete-data`. Otherwise leave out \
              --store and {STORE_VARIABLE}"
         )));
     }
@@ -117,6 +118,10 @@ pub(super) fn prepare(
         (History::Same, Some(Contents::Blank)) if apps.hosts.is_some() => {
             StoreState::Blank.trouble(name, apps.group.as_str()).unwrap_or_default()
         }
+        (History::Same, Some(Contents::Blank)) if options.database.is_some() => format!(
+            "the schema of {name} was replaced after its removal, and has no entities: add --restore=FILE, or \
+             --allow-empty to begin without entities"
+        ),
         (History::Same, Some(Contents::Blank)) => format!(
             "{name} was removed with --keep-data, but its volumes are missing or empty: see `tepui volumes`, and add \
              --restore=FILE, or --allow-empty to begin without entities"

@@ -16,7 +16,7 @@ use super::apps::Apps;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Contents {
-    /// The store does not serve: it is new, has lost all data, or a restore was interrupted.
+    /// The store is new or has lost all data, or a restore was interrupted.
     Blank,
     /// The store serves, and has no entities or posts.
     Empty,

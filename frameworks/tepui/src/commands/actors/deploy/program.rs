@@ -91,7 +91,9 @@ impl Program for BuiltProgram<'_> {
             match member.condition().await {
                 Condition::Blank => Ok(Contents::Blank),
                 Condition::Serving(_) if member.store.kinds().await?.is_empty() => {
-                    Ok(Contents::Empty)
+                    let Some(storage) = &member.database else { return Ok(Contents::Empty) };
+                    let has_served = storage.report().await?.is_deployed;
+                    Ok(if has_served { Contents::Empty } else { Contents::Blank })
                 }
                 Condition::Serving(_) => Ok(Contents::Entities),
                 other => Err(member.not_serving(&other)),
