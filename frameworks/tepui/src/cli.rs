@@ -168,7 +168,11 @@ fn with_source(mut error: clap::Error) -> clap::Error {
     let Some((option, value)) = option.zip(value) else {
         return error;
     };
-    if value.contains("://") {
+    if value.starts_with("postgres") {
+        // Its password may contain a `/` or a `?`, at which other addresses end.
+        let text = ContextValue::String(durable::hosting::without_password(&value));
+        error.insert(ContextKind::InvalidValue, text);
+    } else if value.contains("://") {
         // Addresses of ZooKeeper can contain a password, which must not reach the logs of a daemon.
         let text = ContextValue::String(without_credentials(&value));
         error.insert(ContextKind::InvalidValue, text);

@@ -154,7 +154,12 @@ impl Database {
             };
             let own = timeout(SILENCE + connection.login, search.at(connection.endpoint));
             if !matches!(own.await, Ok(Ok(_))) {
-                self.current.send_replace(Some(other));
+                if self.current.send_replace(Some(other)) != Some(other) {
+                    let next = &self.url.servers[other.server].label;
+                    tracing::warn!(
+                        "a server of {self} has stopped answering, continuing with {next}"
+                    );
+                }
                 let why = "the server has stopped answering, and another has replaced it";
                 return PostgresError::Connection { place: self.to_string(), why: why.to_owned() };
             }
@@ -236,7 +241,15 @@ impl<'a> Search<'a> {
             };
             let unfit = std::mem::take(&mut *self.unfit.lock().await);
             match (unfit.into_values().min_by_key(|other| other.endpoint.server), refusal) {
-                (Some(connection), _) => return Ok(connection),
+                (Some(connection), _) => {
+                    if self.current.is_none() && self.database.url.session == Session::Any {
+                        let standby = &self.database.url.servers[connection.endpoint.server].label;
+                        tracing::warn!(
+                            "reading from the standby {standby}, which may lack the latest commits"
+                        );
+                    }
+                    return Ok(connection);
+                }
                 (None, Some(refusal)) => return Err(refusal),
                 (None, None) => {}
             }

@@ -19,10 +19,7 @@ pub enum PostgresError {
     File { file: PathBuf, why: String },
     #[error("cannot connect to {place}: {why}")]
     Connection { place: String, why: String },
-    #[error(
-        "no TLS connection to {place}: {why}. Encrypt without verifying with sslmode=no-verify, or name the \
-         authority with sslrootcert=FILE (sslmode=verify-ca then skips the name), or turn TLS off with sslmode=disable"
-    )]
+    #[error("no TLS connection to {place}: {why}. {}", tls_advice(why))]
     Tls { place: String, why: String },
     #[error(
         "{place} refuses the login: {why}. Check the user in the URL, and {PASSWORD_FILE_VARIABLE} or {PASSWORD_VARIABLE}"
@@ -57,6 +54,15 @@ pub enum PostgresError {
     Statement { place: String, why: String },
     #[error("{place} has not answered in time")]
     Timeout { place: String },
+}
+
+/// The client tells the kinds of its errors only by their texts.
+fn tls_advice(why: &str) -> &'static str {
+    if why.contains("server does not support TLS") {
+        return "Turn on `ssl` in the server, or connect without TLS with sslmode=disable";
+    }
+    "Encrypt without verifying with sslmode=no-verify, or name the authority with sslrootcert=FILE (sslmode=verify-ca \
+     then skips the name), or turn TLS off with sslmode=disable"
 }
 
 /// Returns the text of an error, with its causes.

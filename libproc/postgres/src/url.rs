@@ -98,6 +98,8 @@ pub(crate) enum Session {
 pub(crate) struct Tls {
     pub(crate) verification: Verification,
     pub(crate) authorities: Authorities,
+    /// The file of `sslcert`. `None`: the default one is used.
+    pub(crate) named_certificate: Option<PathBuf>,
     /// File with the key of the client's certificate.
     pub(crate) key: Option<PathBuf>,
     /// Files and directories with revocation lists.
@@ -329,6 +331,7 @@ fn tls(settings: &Settings, written: &Written, environment: &Environment) -> Res
                 .or(environment.in_home(".postgresql/root.crt"))
                 .map_or(Authorities::System, Authorities::SystemAndOptional),
         },
+        named_certificate: path("sslcert"),
         key: path("sslkey").or(environment.in_home(".postgresql/postgresql.key")),
         revocations,
         versions: versions(settings)?,

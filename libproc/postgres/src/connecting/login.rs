@@ -47,6 +47,13 @@ pub(super) async fn log_in(database: &Database, endpoint: Endpoint) -> Result<Co
         refusals.push(refusal);
         refusals.extend(skipped);
     }
+    // Like libpq, the logins have continued without the file.
+    if let Some(file) = database.url.tls.named_certificate.as_ref().filter(|file| !file.exists()) {
+        refusals.push(Refusal::new(
+            Stage::Connection,
+            format!("sslcert {} does not exist", file.display()),
+        ));
+    }
     Err(Refusal::merged(refusals))
 }
 
@@ -100,7 +107,11 @@ fn use_passfile(config: &mut Config, url: &Url, server: &Server) -> Result<(), R
 
 /// The client tells the kinds of its errors only by their texts.
 fn explained(error: &tokio_postgres::Error) -> Refusal {
-    let why = text_of(error);
+    let untrusted = "no trusted authority has issued it, or it has expired";
+    let why = text_of(error)
+        .replace("UnknownIssuer", "no trusted authority has issued it")
+        .replace("Other(OtherError(CaUsedAsEndEntity))", untrusted)
+        .replace("Other(OtherError(UnsupportedCertVersion))", untrusted);
     // With TLS 1.3, an alert about the client's certificate follows the handshake.
     let is_login =
         ["password", "authentication", "fatal alert"].iter().any(|word| why.contains(word));

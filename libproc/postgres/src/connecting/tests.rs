@@ -151,7 +151,7 @@ async fn strings_mean_the_same_as_in_psql() {
         };
         let is_right = match (outcome, &ours, theirs.status.success()) {
             ("=", Ok(session), true) => session.as_bytes() == theirs.stdout.trim_ascii(),
-            ("-", Err(_), false) => true,
+            ("-", Err(error), false) => !error.to_string().contains("OtherError"),
             ("=" | "-", ..) => false,
             (part, Err(error), true) => error.to_string().contains(part),
             _ => false,
@@ -166,4 +166,13 @@ async fn strings_mean_the_same_as_in_psql() {
     let database = Database::new(&text, "bank").unwrap();
     assert!(session(&database).await.unwrap_err().to_string().contains("read-only"));
     assert!(session(&database.read_only()).await.unwrap().contains("TLS"));
+
+    // A connection whose server has since stopped answering is replaced.
+    let text = expand("PAIRS host=127.0.0.1,127.0.0.1 port=PORT,HUNG sslmode=disable");
+    let database = Database::new(&text, "bank").unwrap();
+    let mut connection = database.connect().await.unwrap();
+    connection.endpoint.server = 1;
+    database.current.send_replace(Some(connection.endpoint));
+    tokio::time::timeout(test_rig::PATIENCE, database.superseded(&connection)).await.unwrap();
+    assert!(!database.is_current(&connection));
 }

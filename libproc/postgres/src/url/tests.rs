@@ -44,6 +44,7 @@ fn released_url_keeps_its_target_and_strength_under_any_variable() {
                 url.tls.authorities = Authorities::System;
             }
             url.logins.truncate(1);
+            url.tls.named_certificate = None;
             url.config.password("").application_name("");
             (url.passfile, url.tls.key, url.ignored) = (None, None, Vec::new());
             url
