@@ -55,7 +55,10 @@ fn upgrade_keeps_the_options_that_it_does_not_name() {
     let uris: Vec<&String> = second.fetch.iter().map(|it| &it.uri).collect();
     assert_eq!(uris, [&build("2", "2.39").uri]);
 
-    let is_forced = |app: &App| matches!(&app.env["TEPUI_ACTORS_HOST"], Variable::Text(text) if text.contains("\"force\":true"));
+    let is_forced = |app: &App| {
+        let settings = &app.env["TEPUI_ACTORS_HOST"];
+        matches!(settings, Variable::Text(text) if text.contains("\"force\":true"))
+    };
     let third = hosts(Some(&second), &build("2", "2.39"), &HostOptions::default());
     assert!(is_forced(&second) && !is_forced(&third));
 }
