@@ -3,8 +3,8 @@
 
 pub use crate::backup::Backup;
 pub use crate::client::client_of;
-pub use crate::database::Database;
 pub use crate::connection_string::{names_database, without_password};
+pub use crate::database::Database;
 pub use crate::entity_kinds::EntityKinds;
 pub use crate::error::{Error, Result};
 pub use crate::health::{facts_of, state_of, store_report};

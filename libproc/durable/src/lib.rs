@@ -20,9 +20,9 @@ mod error;
 mod failure;
 mod gateway;
 pub mod guide;
+mod health;
 #[doc(hidden)]
 pub mod hosting;
-mod health;
 mod inspector;
 mod local;
 mod log;

@@ -149,7 +149,8 @@ impl Deployment {
         let check =
             if self.instance.settings.force { Check::Skipped } else { Check::Deployed(None) };
         let tokens = Tokens::derived(self.instance.access.clone());
-        let mut host = Resident::new(app, node.clone(), store.clone(), tokens, check).deployed(None);
+        let mut host =
+            Resident::new(app, node.clone(), store.clone(), tokens, check).deployed(None);
         host.served.capacity.served = CONNECTIONS_MAX;
         let (port, (stop, stopped)) = (Port::bind(HERE)?, oneshot::channel());
         let http = port.address()?;

@@ -203,7 +203,7 @@ mod tests {
 
     /// Returns an app without instances.
     fn view(app: serde_json::Value) -> AppView {
-        let version = services::version::Version(1);
+        let version = services::version::Version(1_000);
         AppView {
             app: services::app::read_app(app, &services::path::PathId::root()).unwrap(),
             version,
