@@ -79,7 +79,7 @@ export function programJourneys({ page, base, words, sees, lacks, press, type, u
       await sees('the token is wrong');
       await type('token', words[0]);
       await press('Sign in', 'button');
-      await sees('running without a cluster', 'No method has been called');
+      await sees('healthy', 'No method has been called');
       await shop();
     },
 
