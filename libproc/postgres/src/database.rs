@@ -36,6 +36,10 @@ pub struct Database {
     pub(crate) schema: String,
 }
 
+// The address in the channel is only replaced whole, so a panic cannot leave it inconsistent.
+impl std::panic::UnwindSafe for Database {}
+impl std::panic::RefUnwindSafe for Database {}
+
 #[derive(Clone)]
 pub(crate) enum Password {
     Text(String),
