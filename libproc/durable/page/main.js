@@ -50,11 +50,11 @@ function openView() {
 /** @param {import('./server.js').Program} program */
 function showTitle({ name, role, summary, report }) {
   const health = (role ? summary : report)?.health ?? 'unknown';
-  document.title = health ? `${name}: ${health}` : name;
+  document.title = `${name}: ${health}`;
   show(byId('title'),
     role && h('a', { href: `${CONSOLE}#/work` }, 'Work /'),
     h('h1', {}, name),
-    health ? h(`span.health.${health}`, {}, health) : h('span.quiet', {}, 'running without a cluster'),
+    h(`span.health.${health}`, {}, health),
     role && role !== '*' && h('span.quiet', {}, `role ${role}`));
 }
 
