@@ -56,7 +56,7 @@ pub enum Code {
     WorkOverdue,
     /// A handler blocks a thread of a host.
     HostBlocked,
-    /// A host has left its entities to hosts that it cannot reach.
+    /// A host has stopped its entities, because it cannot reach the other hosts.
     HostCutOff,
     /// Hosts with entities cannot reach each other.
     HostsDivided,

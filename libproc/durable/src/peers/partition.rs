@@ -21,7 +21,7 @@ pub(super) const SETTLED: Duration = Duration::from_secs(8);
 /// Time after which a new host that cannot join gives up.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// The data about itself that a host publishes for this rule.
+/// The state that each host publishes, so that all agree on which hosts serve in a partition.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Standing {
