@@ -13,16 +13,13 @@ use api::ensemble::MasterState;
 use api::machine::MasterCheck;
 use api::master::{AgentState, GetProblems};
 use api::problems::{AgentVersion, Facts, ProblemList, ProgramSummary};
-use api::problems::{SchedulerReport, StoreReport, Unlisted};
+use api::problems::{SchedulerReport, Unlisted};
 use api::programs::{HTTP_PORT, ProgramTask};
 use api::work::{GetWork, Reporting, SERVER_LABEL, reporter_of};
 use futures_util::future::{LocalBoxFuture, OptionFuture, join_all, select_ok};
-use http_body_util::{BodyExt as _, Limited};
-use hyper_util::rt::TokioIo;
+use libproc::AskError;
 use libproc::env::{Instant, unix_ms};
-use libproc::http::{Body, connect, header};
 use libproc::prelude::*;
-use libproc::{AskError, Security};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 use types::small_code::Collect;
@@ -30,8 +27,8 @@ use types::{FrameworkId, Role, TaskId};
 
 use crate::cluster::{Agent, ClusterState};
 use crate::held_offers::HeldByFramework;
-use crate::http::ask_hosts;
 use crate::process::MasterProcess;
+use crate::program_health::{ask_hosts, ask_replica};
 use crate::registry::ProgramRecord;
 use crate::self_check;
 use crate::snapshot::{ClientSnapshot, Snapshot};
@@ -44,8 +41,6 @@ const DELAY_MAX: Duration = Duration::from_secs(1);
 const SHARED: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(15));
 /// Age from which on a survey is not used. Longer than the usual intervals of Prometheus.
 const OUTDATED: Duration = Duration::from_secs(150);
-/// Maximum size of the answer of a store, in bytes.
-const STORE_BYTES_MAX: usize = 4 << 10;
 
 /// The answers of the other masters and of the schedulers.
 #[derive(Debug, Default)]
@@ -300,16 +295,4 @@ async fn ask_scheduler(
         report.stores.insert(service, store.state);
     }
     report
-}
-
-/// Asks a replica for the condition of its store. `None`: it does not answer with one.
-async fn ask_replica(address: SocketAddr) -> Option<StoreReport> {
-    let stream = TokioIo::new(connect(address, &Security::none()).await.ok()?);
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await.ok()?;
-    tokio::spawn(connection); // ends with the response
-    let request = hyper::Request::get("/").header(header::HOST, address.to_string());
-    let request = request.body(Body::Full(bytes::Bytes::new())).ok()?;
-    let body = sender.send_request(request).await.ok()?.into_body();
-    let body = Limited::new(body, STORE_BYTES_MAX).collect().await.ok()?;
-    serde_json::from_slice(&body.to_bytes()).ok()
 }

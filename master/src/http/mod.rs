@@ -71,7 +71,6 @@ pub(crate) use console::Pages;
 pub(crate) use console::usage_history::UsageHistory;
 pub use openapi::openapi;
 pub(crate) use page::PageWriter;
-pub(crate) use proxy::program_health::ask_hosts;
 pub(crate) use snapshot::SnapshotDownloads;
 pub(crate) use stream::Streams;
 pub(crate) use watching::Watchers;

@@ -1,7 +1,6 @@
 //! Proxy for clients that can only reach the master, such as browsers: `/agents/ID/…` leads to the files, statistics
 //! and sessions of agents, `/schedulers/ID/…` to the APIs of schedulers, and `/programs/…` to deployed programs.
 
-pub(super) mod program_health;
 mod program_request;
 pub(super) mod programs;
 mod session;

@@ -1,4 +1,4 @@
-//! Asks the hosts of a program without replicas for the facts that decide its health.
+//! Asks the replicas or the hosts of a program for the facts that decide its health.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -8,17 +8,22 @@ use api::problems::{HostFacts, StoreReport};
 use api::programs::{ProgramKey, ProgramTask};
 use futures_util::future::join_all;
 use http_body_util::{BodyExt as _, Limited};
+use hyper_util::rt::TokioIo;
 use libproc::__private::derive_security;
-use libproc::http::Body;
+use libproc::Security;
+use libproc::http::{Body, connect, header};
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout_at};
-
-use super::Upstream;
 
 /// Time for a host to report on itself, which needs no request to its store.
 const HOST: Duration = Duration::from_secs(2);
 /// Maximum size of an answer, in bytes.
 const BYTES_MAX: usize = 16 << 10;
+
+/// Asks a replica for the condition of its store. `None`: it does not answer with one.
+pub(crate) async fn ask_replica(address: SocketAddr) -> Option<StoreReport> {
+    get(address, &Security::none(), "/").await
+}
 
 /// Returns the reports of the hosts that answer within this time, and that of one of them about the store.
 pub(crate) async fn ask_hosts(
@@ -50,9 +55,25 @@ async fn ask<T: DeserializeOwned>(
     subject: &str,
 ) -> Option<T> {
     let own_ip = is_tls.then(|| libproc::source_ip(node)).transpose().ok()?;
-    let upstream = Upstream::with(node, derive_security(key.as_ref(), own_ip).ok()?);
-    let request = hyper::Request::get(format!("/inspector/health/{subject}"));
-    let response = upstream.ask(request.body(Body::Full(bytes::Bytes::new())).ok()?).await.ok();
+    let security = derive_security(key.as_ref(), own_ip).ok()?;
+    get(node, &security, &format!("/inspector/health/{subject}")).await
+}
+
+/// Requests a JSON value on a new connection.
+async fn get<T: DeserializeOwned>(
+    address: SocketAddr,
+    security: &Security,
+    path: &str,
+) -> Option<T> {
+    let stream = TokioIo::new(connect(address, security).await.ok()?);
+    let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await.ok()?;
+    tokio::spawn(connection); // ends with the response
+    let mut request = hyper::Request::get(path).header(header::HOST, address.to_string());
+    if let Some(credentials) = security.http_authorization() {
+        request = request.header(header::AUTHORIZATION, credentials);
+    }
+    let request = request.body(Body::Full(bytes::Bytes::new())).ok()?;
+    let response = sender.send_request(request).await.ok();
     let body = response.filter(|response| response.status().is_success())?.into_body();
     serde_json::from_slice(&Limited::new(body, BYTES_MAX).collect().await.ok()?.to_bytes()).ok()
 }
