@@ -167,6 +167,8 @@ pub struct HostOptions {
     pub constraints: Vec<Constraint>,
     /// True if hosts start without checking the stored entities. Applies to this version only.
     pub force: bool,
+    /// See [`Settings::needs_data`].
+    pub needs_data: bool,
     /// True if the deployed options are dropped. The published port stays, because clients depend on it.
     pub reset: bool,
     /// Size limit of the store in bytes. The first host of a version reads all of it, so it gets time for that.
@@ -230,7 +232,7 @@ impl Deployment {
                 "upgradeStrategy": {"minimumHealthCapacity": 1, "maximumOverCapacity": 0},
             })
         });
-        self.identify(&mut app, STORE, false);
+        self.identify(&mut app, STORE, &HostOptions::default());
         let size_text = format_bytes(size);
         app["cmd"] = json!(format!(
             "exec \"$TEPUI\" actors store --replicas={replicas} --size={size_text} --log-level=info"
@@ -287,7 +289,7 @@ impl Deployment {
                 "upgradeStrategy": {"minimumHealthCapacity": 1, "maximumOverCapacity": 0},
             })
         });
-        self.identify(&mut app, HOSTS, options.force);
+        self.identify(&mut app, HOSTS, options);
         if let Some(grace) = app.pointer_mut("/healthChecks/0/gracePeriodSeconds") {
             raise(grace, options.store_size.div_ceil(MIB) * CHECK_SECONDS_PER_MIB);
         }
@@ -330,9 +332,9 @@ impl Deployment {
     }
 
     /// Sets the fields by which the tasks of an app belong to this program.
-    fn identify(&self, app: &mut Value, part: &str, force: bool) {
+    fn identify(&self, app: &mut Value, part: &str, options: &HostOptions) {
         let mut settings = Settings::new(self.name.as_str(), self.protection);
-        settings.force = force;
+        (settings.force, settings.needs_data) = (options.force, options.needs_data);
         settings.database.clone_from(&self.database);
         if self.database.is_some() {
             app["labels"][DATABASE_LABEL] = json!("");

@@ -62,6 +62,9 @@ pub struct Settings {
     /// URL of the PostgreSQL database with the data, without a password. `None`: the program has replicas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub database: Option<String>,
+    /// True if the program has had data, so hosts refuse a new schema without entities.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub needs_data: bool,
 }
 
 /// The value of [`Settings::VARIABLE`].
@@ -83,7 +86,7 @@ impl Settings {
 
     /// Creates settings with which hosts check the stored entities.
     pub fn new(name: impl Into<String>, protection: Protection) -> Settings {
-        Settings { name: name.into(), protection, force: false, database: None }
+        Settings { name: name.into(), protection, force: false, database: None, needs_data: false }
     }
 
     pub(crate) fn place(&self) -> Place {

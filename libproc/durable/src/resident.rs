@@ -65,7 +65,10 @@ pub fn run(app: App) -> ! {
             false => Check::Deployed(variable("MARATHON_APP_VERSION").ok()),
         };
         let store = opened.store(&node).await?;
-        if database.is_some() {
+        if let Some(database) = &database {
+            if instance.settings.needs_data {
+                Box::pin(check_data(&app.name, &store, database)).await?;
+            }
             // Runs of the program do not have the password.
             store.relay()?;
         }
@@ -80,6 +83,17 @@ pub fn run(app: App) -> ! {
             exit(1)
         }
     }
+}
+
+/// Fails if the schema is new. One that deployed hosts have served may have no entities.
+async fn check_data(name: &str, store: &Store, database: &Database) -> Result {
+    if store.kinds().await?.is_empty() && !database.is_deployed().await? {
+        return Err(Error::new(format!(
+            "{name} was deployed before, but its schema in {database} is new and empty: deploy with --store=URL and \
+             --restore=FILE, or with --allow-empty to begin without entities"
+        )));
+    }
+    Ok(())
 }
 
 /// Fails if this executable cannot be the deployment with these settings.

@@ -75,6 +75,11 @@ impl Apps {
         self.store.is_some() || !self.volumes.is_empty()
     }
 
+    /// Returns whether removed replicas have left their volumes.
+    pub(super) fn has_only_volumes(&self) -> bool {
+        self.store.is_none() && !self.volumes.is_empty()
+    }
+
     /// Returns the shape of the store, or of the one that has left the volumes. `None`: there is no store.
     pub fn shape(&self) -> Option<StoreShape> {
         self.store_labels().find_map(StoreShape::of_labels)

@@ -5,6 +5,7 @@ use std::time::Duration;
 use actors::deployment::{Build, Deployment, HOSTS, STORE};
 use actors::member::{Access, Protection};
 use anyhow::{Context as _, Result, anyhow, bail};
+use api::problems::Health;
 use futures_util::future::LocalBoxFuture;
 use libproc::env::Instant;
 use sdk::programs::{self, Opened};
@@ -20,6 +21,7 @@ use super::place::{self, Place, Preparation};
 use super::plan::{DeployOptions, Facts, Plan, typed};
 use super::program::{Contents, Program};
 use super::removing::{self, Data};
+use super::rollout::has_new_host;
 use super::room::{self, Part};
 use super::site::Site;
 use crate::published::{closed, url};
@@ -40,8 +42,6 @@ pub struct Ready {
     pub hosts: AppView,
     /// App of the replicas. `None`: the data is in PostgreSQL.
     pub store: Option<AppView>,
-    /// True if the same hosts were ready before, so none has had to open the store.
-    pub is_unchanged: bool,
 }
 
 /// The last step that a deployment has begun.
@@ -81,7 +81,7 @@ struct Deploying<'a> {
     plan: &'a Plan<'a>,
     program: &'a mut dyn Program,
     stage: &'a mut Stage,
-    /// True once the program is connected to its store.
+    /// True once the program is connected to its replicas.
     is_connected: bool,
     /// True if a later command has replaced a change of this one.
     is_superseded: bool,
@@ -110,9 +110,6 @@ pub fn deploy<'a>(
             is_connected: false,
             is_superseded: false,
         };
-        if plan.place != Place::Replicas {
-            deploying.check_database().await?;
-        }
         let opened = open_key(site, &facts.apps, options.run_as.as_deref()).await?;
         let result = Box::pin(deploying.carry_out(&content, &build, &opened)).await;
         // The next attempt can then have another name, number of replicas, size or user.
@@ -174,39 +171,22 @@ async fn open_key(site: Site<'_>, apps: &Apps, run_as: Option<&str>) -> Result<O
     created.map_err(|error| site.key_error(name, error))
 }
 
+/// Fails if the master reports a program as down. Running hosts stay ready without their database.
+async fn check_health(site: Site<'_>, name: &str) -> Result<()> {
+    let programs = site.master.problems().await?.programs;
+    let found = programs.iter().find(|program| program.name == name && program.role == *site.role);
+    if let Some(program) = found.filter(|program| program.health == Health::Down) {
+        bail!(
+            "{name} has this version already, but is down: {}\nHosts get changed secrets only after `tepui services \
+             restart {}/{HOSTS}`",
+            program.reasons.join("; "),
+            program.group
+        );
+    }
+    Ok(())
+}
+
 impl Deploying<'_> {
-    async fn open_database(&mut self) -> Result<()> {
-        if !self.is_connected {
-            self.program.open_database().await?;
-            self.is_connected = true;
-        }
-        Ok(())
-    }
-
-    /// Fails if hosts may not serve the database. Reads it only if the decision depends on that, because this machine
-    /// may have no access.
-    async fn check_database(&mut self) -> Result<()> {
-        let Plan { facts, options, history, .. } = self.plan;
-        let decide = |found| place::prepare(&facts.apps, history, found, options);
-        // The schema of a removed program may have been replaced.
-        let is_reopened = facts.apps.hosts.is_none() && options.database.is_some();
-        let worst = if is_reopened { Contents::Blank } else { Contents::Empty };
-        if decide(Some(worst)).is_ok() {
-            return Ok(());
-        }
-        let found = match self.open_database().await {
-            Ok(()) => self.program.contents().await,
-            Err(error) => Err(error),
-        };
-        if let Err(error) = &found
-            && decide(Some(Contents::Empty)).is_err()
-        {
-            self.site.here.note(&format!("warning: {error}"));
-        }
-        decide(found.ok())?;
-        Ok(())
-    }
-
     async fn carry_out(
         &mut self,
         content: &Content,
@@ -215,7 +195,7 @@ impl Deploying<'_> {
     ) -> Result<Ready> {
         let (site, plan) = (self.site, self.plan);
         let (before, name) = (&plan.facts.apps, &plan.options.name);
-        if let Some(warning) = plan.warning() {
+        for warning in plan.warning().into_iter().chain(plan.left_behind()) {
             site.here.note(&warning);
         }
         let deployment = Deployment::new(name, &opened.user, plan.protection())?
@@ -270,6 +250,9 @@ impl Deploying<'_> {
             ));
         }
         self.program.check_hosts(&hosts, &access).await?;
+        if plan.place != Place::Replicas && !has_new_host(before.hosts.as_ref(), &hosts) {
+            check_health(site, name).await?;
+        }
         self.await_port(hosts).await
     }
 
@@ -340,7 +323,7 @@ impl Deploying<'_> {
         let found = self.program.contents().await?;
         // Another command may have begun to restore the store meanwhile.
         let apps = self.site.apps(&options.name).await?;
-        match place::prepare(&apps, history, Some(found), options)? {
+        match place::prepare(&apps, history, found, options)? {
             Preparation::Nothing => Ok(()),
             Preparation::Create => self.program.create().await,
             Preparation::Restore => self.program.restore(&facts.apps).await,
@@ -351,12 +334,12 @@ impl Deploying<'_> {
     async fn prepare_database(&mut self) -> Result<()> {
         let Plan { facts, options, .. } = self.plan;
         if options.restores {
-            self.open_database().await?;
+            self.program.open_database().await?;
             return self.program.restore(&facts.apps).await;
         }
         // Only to follow the check of the stored entities. The hosts report their own problems with the database.
         if options.has_password
-            && let Err(error) = self.open_database().await
+            && let Err(error) = self.program.open_database().await
         {
             self.site
                 .here
@@ -388,11 +371,7 @@ impl Deploying<'_> {
             Some(_) => None,
             None => Some(services.ask_patiently(Show { app: before.id(STORE)? }).await?),
         };
-        let is_unchanged = before
-            .hosts
-            .as_ref()
-            .is_some_and(|old| old.config == hosts.config && old.ready() == hosts.ready());
-        Ok(Ready { hosts, store, is_unchanged })
+        Ok(Ready { hosts, store })
     }
 
     /// Removes what a failed first deployment has created, unless it has hosts or stored entities. Never deletes
@@ -419,7 +398,6 @@ impl Deploying<'_> {
             );
         }
         if self.is_connected
-            && !has_database
             && !matches!(self.program.contents().await, Ok(Contents::Blank | Contents::Empty))
         {
             site.here.note(&format!(

@@ -18,7 +18,7 @@ const VOLUME_FACTOR: u64 = 5;
 impl Apps {
     /// Returns whether only volumes are left, and nothing says to what they belong.
     pub(super) fn is_unlabelled(&self) -> bool {
-        self.store.is_none() && !self.volumes.is_empty() && self.shape().is_none()
+        self.has_only_volumes() && self.shape().is_none()
     }
 
     /// Returns the smallest number of replicas that explains all volumes. `None`: there are no volumes.

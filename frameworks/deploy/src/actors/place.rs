@@ -1,12 +1,13 @@
 //! Decides which store a deployment uses, and whether hosts may serve it. Pure.
 //!
-//! A program continues with the store that it had. Hosts serve another one only if it has entities, gets a backup, or
-//! the user allows an empty one.
+//! A program continues with the store that it had, unless the user names another one. If that store has lost its data,
+//! it needs a backup, or the user's consent. The command inspects replicas. A database is inspected by the hosts,
+//! because the command may have no access to it.
 
 use actors::durable::hosting::STORE_VARIABLE;
 use api::problems::StoreState;
 
-use super::apps::Apps;
+use super::apps::{Apps, settings_of};
 use super::plan::DeployOptions;
 use super::program::Contents;
 use crate::{Code, Refusal};
@@ -58,25 +59,27 @@ pub(super) fn choose(
     options: &DeployOptions,
 ) -> Result<Place, Refusal> {
     let (name, deployed) = (&apps.name, apps.database());
-    let describes_replicas = options.replicas.is_some()
-        || options.store_size.is_some()
-        || !options.store_constraints.is_empty();
-    let selects_replicas = describes_replicas || options.restores || apps.has_replicas();
+    let describes_replicas = options.describes_replicas();
+    let selects_replicas = describes_replicas || options.restores || apps.store.is_some();
     let remembered = earlier.and_then(Place::url).filter(|_| !selects_replicas);
     let Some(url) = options.database.as_deref().or(deployed.as_deref()).or(remembered) else {
+        let has_both = earlier.and_then(Place::url).is_some() && apps.has_only_volumes();
         return match options.password_secret {
+            None if has_both && !describes_replicas => Err(Code::StoreOptions.refusal(format!(
+                "{name} has data in PostgreSQL and in kept volumes: choose the store for the backup with --store or \
+                 --replicas"
+            ))),
             None => Ok(Place::Replicas),
             Some(_) => {
                 Err(Code::StoreOptions.refusal("--store-password needs --store=postgres://…"))
             }
         };
     };
-    if apps.has_replicas() {
-        let first = if apps.store.is_some() { "" } else { "deploy it without --store, and " };
+    if apps.store.is_some() || apps.hosts.is_some() && deployed.is_none() {
         return Err(Code::DataElsewhere.refusal(format!(
-            "{name} has its data in replicas. To move it to PostgreSQL, {first}run `tepui actors` with `scale \
-             {name} 0`, `backup`, `restore --store=URL` and `remove --delete-data`. Otherwise leave out \
-             --store and {STORE_VARIABLE}"
+            "{name} has its data in replicas. To move it to PostgreSQL, run `tepui actors` with `scale {name} 0`, \
+             `backup {name} FILE` and `remove {name} --keep-data`, and then this command with --restore=FILE. \
+             Otherwise leave out --store and {STORE_VARIABLE}"
         )));
     }
     if describes_replicas {
@@ -97,67 +100,52 @@ pub(super) fn choose(
     }
 }
 
-/// Decides whether hosts may serve a store. `found`: `None` for a database that was not read.
+/// Decides whether the hosts of a database must refuse a new schema without entities.
+pub(super) fn needs_data(apps: &Apps, history: &History, options: &DeployOptions) -> bool {
+    let is_same = *history == History::Same;
+    match &apps.hosts {
+        _ if options.restores || options.allows_empty => false,
+        // These hosts may not have started yet. Another value would also restart hosts that have not changed.
+        Some(hosts) => is_same && settings_of(hosts).is_some_and(|settings| settings.needs_data),
+        None => is_same || apps.has_replicas(),
+    }
+}
+
+/// Decides whether hosts may serve replicas with these contents.
 pub(super) fn prepare(
     apps: &Apps,
     history: &History,
-    found: Option<Contents>,
+    found: Contents,
     options: &DeployOptions,
 ) -> Result<Preparation, Refusal> {
     let name = &apps.name;
     let text = match (history, found) {
         _ if options.restores => return Ok(Preparation::Restore),
-        (_, Some(Contents::Blank)) if options.allows_empty => return Ok(Preparation::Create),
-        (History::First, Some(Contents::Blank)) if !apps.is_for_backup() => {
-            return Ok(Preparation::Create);
+        (_, Contents::Blank) if options.allows_empty => return Ok(Preparation::Create),
+        (History::Moved(_), Contents::Blank | Contents::Empty)
+            if !options.allows_empty && !options.describes_replicas() =>
+        {
+            format!(
+                "{name} has its data in PostgreSQL, and its new replicas have no entities. To continue with the data, \
+                 delete them with `tepui actors remove {name} --delete-data`, and deploy again. Otherwise add \
+                 --restore=FILE, or --allow-empty to begin without entities"
+            )
         }
-        (History::First, Some(Contents::Blank)) => format!(
-            "the store of {name} waits for a backup, because a `deploy` with --restore has not finished: add \
-             --restore=FILE, or --allow-empty to begin without entities"
-        ),
-        (History::Same, Some(Contents::Blank)) if apps.hosts.is_some() => {
+        (_, Contents::Empty | Contents::Entities) => return Ok(Preparation::Nothing),
+        (History::Same, Contents::Blank) if apps.hosts.is_some() => {
             StoreState::Blank.trouble(name, apps.group.as_str()).unwrap_or_default()
         }
-        (History::Same, Some(Contents::Blank)) if options.database.is_some() => format!(
-            "the schema of {name} was replaced after its removal, and has no entities: add --restore=FILE, or \
-             --allow-empty to begin without entities"
-        ),
-        (History::Same, Some(Contents::Blank)) => format!(
+        (History::Same, Contents::Blank) => format!(
             "{name} was removed with --keep-data, but its volumes are missing or empty: see `tepui volumes`, and add \
              --restore=FILE, or --allow-empty to begin without entities"
         ),
-        (History::First | History::Same, _) | (_, Some(Contents::Entities)) => {
-            return Ok(Preparation::Nothing);
-        }
-        _ if options.allows_empty || found.is_none() && options.hosts.force => {
-            return Ok(Preparation::Nothing);
-        }
-        (History::Moved(earlier), _) => left_behind(apps, earlier, found.is_some()),
+        (_, Contents::Blank) if apps.is_for_backup() => format!(
+            "the store of {name} waits for a backup, because a `deploy` with --restore has not finished: add \
+             --restore=FILE, or --allow-empty to begin without entities"
+        ),
+        (_, Contents::Blank) => return Ok(Preparation::Create),
     };
     Err(Code::EmptyStore.refusal(text))
-}
-
-/// Explains that hosts would start without the data in `earlier`. `is_read`: the new store is known to be empty.
-fn left_behind(apps: &Apps, earlier: &Place, is_read: bool) -> String {
-    let name = &apps.name;
-    let (store, way_back) = match earlier {
-        Place::Replicas => ("replicas", "deploy without --store".to_owned()),
-        Place::Database(_) if apps.has_replicas() => (
-            "PostgreSQL",
-            format!(
-                "delete the new replicas with `tepui actors remove {name} --delete-data`, and deploy again"
-            ),
-        ),
-        Place::Database(url) => ("PostgreSQL", format!("deploy with --store='{url}'")),
-    };
-    let (problem, option) = match is_read {
-        true => ("has no entities", "--restore=FILE"),
-        false => ("could not be read", "--force if the new store has the data"),
-    };
-    format!(
-        "{name} has its data in {store}, and the new store {problem}. To continue with the data, {way_back}. \
-         Otherwise add {option}, or --allow-empty to begin without entities"
-    )
 }
 
 #[cfg(test)]
@@ -189,20 +177,44 @@ mod tests {
     }
 
     #[test]
-    fn store_without_the_earlier_data_is_served_only_on_request() {
-        let served = |history: &History, options: DeployOptions| {
-            [Some(Contents::Blank), Some(Contents::Empty), None, Some(Contents::Entities)]
-                .map(|found| prepare(&removed(), history, found, &options).is_ok())
+    fn kept_volumes_are_a_way_back_from_a_database() {
+        let (mut apps, database) = (removed(), Place::Database("a".to_owned()));
+        let volume = serde_json::json!({"id": "data", "app": "/bank/store"});
+        apps.volumes.push(serde_json::from_value(volume).unwrap());
+        let named = with(|options| options.database = Some("a".to_owned()));
+        assert_eq!(choose(&apps, Some(&Place::Replicas), &named).unwrap(), database);
+        assert!(needs_data(&apps, &History::Moved(Place::Replicas), &named));
+
+        let chosen = |options: DeployOptions| choose(&apps, Some(&database), &options);
+        assert_eq!(chosen(DeployOptions::default()).unwrap(), database);
+        assert_eq!(chosen(with(|options| options.replicas = Some(3))), Ok(Place::Replicas));
+        assert!(chosen(with(|options| options.restores = true)).is_err());
+    }
+
+    fn histories() -> [History; 3] {
+        [History::First, History::Same, History::Moved(Place::Database("a".to_owned()))]
+    }
+
+    #[test]
+    fn only_the_same_database_must_have_the_data() {
+        let needed = |options: DeployOptions| {
+            histories().map(|history| needs_data(&removed(), &history, &options))
         };
-        assert_eq!(served(&History::First, DeployOptions::default()), [true; 4]);
-        assert_eq!(served(&History::Same, DeployOptions::default()), [false, true, true, true]);
-        for moved in [Place::Replicas, Place::Database("a".to_owned())].map(History::Moved) {
-            assert_eq!(served(&moved, DeployOptions::default()), [false, false, false, true]);
-            assert_eq!(
-                served(&moved, with(|options| options.hosts.force = true)),
-                [false, false, true, true]
-            );
-            assert_eq!(served(&moved, with(|options| options.allows_empty = true)), [true; 4]);
-        }
+        assert_eq!(needed(DeployOptions::default()), [false, true, false]);
+        assert_eq!(needed(with(|options| options.hosts.force = true)), [false, true, false]);
+        assert_eq!(needed(with(|options| options.allows_empty = true)), [false; 3]);
+    }
+
+    #[test]
+    fn replicas_without_the_earlier_data_are_served_only_on_request() {
+        let served = |found, options: DeployOptions| {
+            histories().map(|history| prepare(&removed(), &history, found, &options).is_ok())
+        };
+        assert_eq!(served(Contents::Blank, DeployOptions::default()), [true, false, false]);
+        assert_eq!(served(Contents::Empty, DeployOptions::default()), [true, true, false]);
+        assert_eq!(served(Contents::Entities, DeployOptions::default()), [true; 3]);
+        let named = with(|options| options.replicas = Some(3));
+        assert_eq!(served(Contents::Blank, named), [true, false, true]);
+        assert_eq!(served(Contents::Blank, with(|options| options.allows_empty = true)), [true; 3]);
     }
 }

@@ -1,7 +1,7 @@
 //! Decides what a deployment changes. Pure.
 
 use actors::deployment::{
-    self, Build, Deployment, HostOptions, Invalid, RESTORE_LABEL, StoreShape,
+    self, Build, Deployment, HostOptions, Invalid, RESTORE_LABEL, STORE, StoreShape,
 };
 use actors::member::Protection;
 use anyhow::{Result, anyhow, bail};
@@ -51,6 +51,13 @@ pub struct DeployOptions {
     pub allows_empty: bool,
 }
 
+impl DeployOptions {
+    /// Returns true if an option applies only to replicas, and so selects them as the store.
+    pub(super) fn describes_replicas(&self) -> bool {
+        self.replicas.is_some() || self.store_size.is_some() || !self.store_constraints.is_empty()
+    }
+}
+
 /// The cluster before a deployment.
 pub(super) struct Facts {
     pub(super) apps: Apps,
@@ -93,12 +100,15 @@ impl<'a> Plan<'a> {
             }
             Some(earlier) => History::Moved(earlier),
         };
-        let continued = apps.shape_to_continue(options.replicas, options.hosts.force)?;
+        let continued = match place {
+            Place::Replicas => apps.shape_to_continue(options.replicas, options.hosts.force)?,
+            Place::Database(_) => None,
+        };
         let shape = StoreShape::new(continued, options.replicas, options.store_size);
         let shape = shape.map_err(|invalid| with_way_out(&invalid, apps))?;
         if place == Place::Replicas && !apps.has_replicas() {
             // New replicas will be blank, so a refusal need not wait for them.
-            place::prepare(apps, &history, Some(Contents::Blank), options)?;
+            place::prepare(apps, &history, Contents::Blank, options)?;
         }
         Ok(Plan { facts, options, place, history, shape })
     }
@@ -122,6 +132,22 @@ impl<'a> Plan<'a> {
             "warning: {name} {lacks}, because the cluster was not secured in this way at its first deployment: run \
              `tepui actors remove {name} --keep-data`, and deploy it again"
         ))
+    }
+
+    /// Names the data that the new hosts do not use. `None`: there is no such data.
+    pub(super) fn left_behind(&self) -> Option<String> {
+        let (apps, name) = (&self.facts.apps, &self.options.name);
+        match &self.history {
+            History::Moved(Place::Database(url)) if apps.hosts.is_none() => Some(format!(
+                "warning: {name} gets another store, and its earlier data stays in --store='{url}'"
+            )),
+            _ if self.place != Place::Replicas && apps.has_replicas() => Some(format!(
+                "tepui: the volumes of the earlier replicas are kept. To return to their data, remove {name}, and \
+                 deploy it with --replicas. `tepui services remove {}/{STORE} --delete-volumes` deletes them",
+                apps.group
+            )),
+            _ => None,
+        }
     }
 
     /// Returns the app of the store. `None`: it has all replicas, and the user has not changed it.
@@ -186,6 +212,8 @@ impl<'a> Plan<'a> {
         let mut options = self.options.hosts.clone();
         let secret = self.options.password_secret.clone().or_else(|| self.remembered_password());
         options.secrets.extend(secret.map(|name| (PASSWORD_VARIABLE.to_owned(), name)));
+        options.needs_data = self.place != Place::Replicas
+            && place::needs_data(&self.facts.apps, &self.history, self.options);
         options.store_size = self.place.url().map_or(self.shape.size, |_| ReplicaOptions::SIZE_MAX);
         let mut app =
             deployment.hosts(deployed.map(|view| definition(&view.app)), build, &options)?;

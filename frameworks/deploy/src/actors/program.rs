@@ -47,7 +47,7 @@ pub trait Program {
     /// Closes the connection to the store, if there is one.
     fn leave(&mut self) -> LocalBoxFuture<'_, ()>;
 
-    /// Inspects the store. Fails if it does not answer.
+    /// Inspects the replicas. Fails if they do not answer.
     fn contents(&self) -> LocalBoxFuture<'_, Result<Contents>>;
 
     /// Makes a blank store serve without entities.

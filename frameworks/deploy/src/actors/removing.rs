@@ -39,7 +39,7 @@ enum Plan {
 /// Decides about a removal. `recorded`: the store at an earlier removal.
 fn plan(apps: &Apps, recorded: Option<&Place>, has_key: bool, data: Option<Data>) -> Result<Plan> {
     let (name, deletes) = (&apps.name, data == Some(Data::Deleted));
-    if apps.is_unlabelled() {
+    if apps.is_unlabelled() && apps.database().is_none() {
         bail!(Code::OtherProject.refusal(format!(
             "{} has left volumes, and the scheduler has no record of their program: see `tepui volumes`, or deploy \
              {name} on them",
@@ -84,13 +84,14 @@ pub fn remove<'a>(
     data: Option<Data>,
 ) -> LocalBoxFuture<'a, Result<()>> {
     Box::pin(async move {
-        let apps = site.apps(name).await?;
+        let mut apps = site.apps(name).await?;
         let recorded = site.record(name).await?.map(|record| record.place);
         // Also refuses clients that may not act as the user of the program.
         let has_key = site.key(name).await?.is_some();
         let outcome = match plan(&apps, recorded.as_ref(), has_key, data)? {
             Plan::LeaveDatabase(url) => {
                 site.remember(&apps).await?;
+                apps.volumes.clear(); // those of earlier replicas are kept
                 end(site, &apps, Data::Deleted).await?;
                 format!(
                     "{name} has ended, and its data stays in PostgreSQL. To continue with it and a new token, deploy \
@@ -115,7 +116,7 @@ async fn delete(site: Site<'_>, apps: &Apps, recorded: Option<&Place>) -> Result
         bail!("nothing was removed: --keep-data keeps the data for the next `tepui actors deploy`");
     }
     match recorded {
-        // The replicas belong to a move that has not finished.
+        // The replicas are older than the database, or belong to a move that has not finished.
         Some(Place::Database(_)) if apps.hosts.is_none() => site.here.note(&format!(
             "tepui: the earlier data of {name} stays in PostgreSQL, and the next `deploy` continues with it"
         )),

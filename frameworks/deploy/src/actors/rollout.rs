@@ -137,6 +137,12 @@ impl Rollout {
     }
 }
 
+/// Returns true if a host has become ready, which shows that its store serves. `before`: `None` if the app is new.
+pub(super) fn has_new_host(before: Option<&AppView>, after: &AppView) -> bool {
+    let earlier = || before.iter().flat_map(|view| &view.tasks).filter(|task| task.ready);
+    after.tasks.iter().any(|task| task.ready && earlier().all(|old| old.id != task.id))
+}
+
 fn lacks_room(explanation: &Explanation) -> bool {
     let mut reasons = explanation.reasons.iter();
     let is_passing = reasons.any(|reason| PASSING.contains(&reason.code.as_str()));
@@ -223,6 +229,16 @@ pub(super) mod tests {
         assert_eq!(look(deploying(&both)), None);
         assert_eq!(look(ended(deploying(&mixed))), None, "the deployment was cancelled");
         assert_eq!(look(ended(deploying(&[(NEW, true), (NEW, false)]))), None);
+    }
+
+    #[test]
+    fn hosts_that_were_ready_before_are_not_new() {
+        let before = deploying(&[(OLD, true), (OLD, true)]);
+        assert!(has_new_host(None, &before));
+        assert!(has_new_host(Some(&before), &deploying(&[(NEW, true)])));
+        assert!(!has_new_host(Some(&before), &before));
+        assert!(!has_new_host(Some(&before), &deploying(&[(OLD, true)])), "scaled down");
+        assert!(!has_new_host(Some(&before), &deploying(&[(OLD, true), (NEW, false)])));
     }
 
     #[test]

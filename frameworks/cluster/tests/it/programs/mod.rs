@@ -72,6 +72,8 @@ struct User {
     stores: Stores,
     planted: Option<Planted>,
     expected: Expected,
+    /// The database of the last hosts. `None`: they had none.
+    database: Option<String>,
 }
 
 impl User {
@@ -138,7 +140,7 @@ impl User {
         Ok(())
     }
 
-    /// Checks the store of the hosts, and writes entities to it. Returns false if there are no hosts.
+    /// Checks the store of the hosts, and writes entities to it. Returns false if no host serves.
     async fn call(&mut self, command: &Command) -> Result<bool> {
         let allows_empty = matches!(command, Command::Deploy(options) if options.allows_empty);
         // The user has accepted the loss of the disks, even if the command has not started hosts.
@@ -151,9 +153,16 @@ impl User {
         let views = self.client.ask(List { group: "/bank/hosts".parse()? }).await.unwrap();
         let Some(hosts) = views.first() else { return Ok(false) };
         let database = settings_of(hosts).unwrap().database;
+        let is_named = matches!(command, Command::Deploy(options)
+            if options.database == database && (database.is_some() || options.replicas.is_some()));
+        let is_requested = allows_empty || is_named && database != self.database;
+        self.database.clone_from(&database);
+        if self.stores.is_refused_by(hosts) {
+            return Ok(false);
+        }
         match self.stores.read(database.as_deref()) {
             Contents::Entities => {}
-            Contents::Empty if allows_empty || self.expected == Expected::Nothing => {}
+            Contents::Empty if is_requested || self.expected == Expected::Nothing => {}
             found => bail!("hosts serve a store without the data: {database:?} is {found:?}"),
         }
         self.stores.write(database.as_deref(), Contents::Entities);
@@ -199,7 +208,7 @@ async fn sequence(cluster: Cluster, planted: Option<Planted>) -> Result<()> {
     let client = Client::start(&cluster, ROLE);
     cluster.sleep(30 * PAUSE).await;
     let stores = Stores { cluster, volumes: RefCell::default(), databases: RefCell::default() };
-    let mut user = User { client, stores, planted, expected: Expected::Nothing };
+    let mut user = User { client, stores, planted, expected: Expected::Nothing, database: None };
     let (mut command, mut was_served) = (Command::random(&mut rng, 0, false), false);
     for step in 1..if planted.is_some() { 400 } else { 80 } {
         let checked = Box::pin(user.step(&command, &mut rng)).await;
@@ -207,6 +216,9 @@ async fn sequence(cluster: Cluster, planted: Option<Planted>) -> Result<()> {
         was_served |= is_served;
         if user.stores.mounted().is_empty() && rng.random_bool(0.15) {
             user.stores.volumes.get_mut().clear(); // all disks are replaced
+        }
+        if !is_served && rng.random_bool(0.15) {
+            user.stores.databases.get_mut().clear(); // all schemas are created again
         }
         if rng.random_bool(0.8) {
             command = Command::random(&mut rng, step, is_served);

@@ -9,7 +9,7 @@ use anyhow::{Result, ensure};
 use api::master::AgentSummary;
 use api::programs::KEY_VARIABLE;
 use cluster_sim::Cluster;
-use deploy::actors::{Apps, Contents, DeployOptions, Program};
+use deploy::actors::{Apps, Contents, DeployOptions, Program, settings_of};
 use entities::CheckProgress;
 use futures_util::future::LocalBoxFuture;
 use sdk::uploads::Content;
@@ -50,6 +50,12 @@ impl Stores {
             Some(url) => self.databases.borrow().get(url).copied().unwrap_or(Contents::Empty),
             None => self.mounted().iter().find_map(of_volume).unwrap_or(Contents::Blank),
         }
+    }
+
+    /// Returns true if real hosts would exit, because their database is new.
+    pub(super) fn is_refused_by(&self, hosts: &AppView) -> bool {
+        let settings = settings_of(hosts).unwrap();
+        settings.needs_data && self.read(settings.database.as_deref()) == Contents::Empty
     }
 
     pub(super) fn write(&self, database: Option<&str>, contents: Contents) {
@@ -137,7 +143,14 @@ impl Program for Model<'_> {
         Box::pin(async { Some(CheckProgress::default()) })
     }
 
-    fn check_hosts<'a>(&'a self, _: &'a AppView, _: &'a Access) -> LocalBoxFuture<'a, Result<()>> {
-        Box::pin(self.delay())
+    fn check_hosts<'a>(
+        &'a self,
+        hosts: &'a AppView,
+        _: &'a Access,
+    ) -> LocalBoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            ensure!(!self.stores.is_refused_by(hosts), StoreError);
+            self.delay().await
+        })
     }
 }

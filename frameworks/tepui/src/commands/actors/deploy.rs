@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 use actors::deployment;
 use actors::durable::hosting::{STORE_VARIABLE, names_database};
 use anyhow::{Result, anyhow, bail, ensure};
-use api::problems::Health;
 use api::secrets::SecretName;
 use archives::Shown;
 use deploy::actors::{DeployOptions, Program as _, Ready, Stage};
@@ -145,33 +144,14 @@ pub(super) async fn run(args: &Args) -> Result<()> {
         signal = signals.next() => Err(signal),
     };
     program.leave().await;
-    let Ready { hosts, store, is_unchanged, .. } = ended.unwrap_or_else(|signal| {
+    let Ready { hosts, store, .. } = ended.unwrap_or_else(|signal| {
         let text = stage.interrupted(&name, &group, options.restores);
         Err(exit::error(exit::SIGNAL + signal.number(), text))
     })?;
-    if is_unchanged && store.is_none() {
-        check_health(&cluster, &name).await?;
-    }
     let parts = [counted(Some(&hosts), "host"), listed::stored_in(store.as_ref())];
     let parts: Vec<String> = parts.into_iter().chain(url(&hosts)).collect();
     output::line(&format!("{name} is ready: {}", parts.join(", ")))?;
     output::note(&format!("its page is {}", listed::page(&cluster.master, &cluster.role, &name)));
-    Ok(())
-}
-
-/// Fails if the master reports a program as down. Running hosts stay ready without their database.
-async fn check_health(cluster: &Cluster, name: &str) -> Result<()> {
-    let programs = cluster.master.problems().await?.programs;
-    let found =
-        programs.iter().find(|program| program.name == name && program.role == cluster.role);
-    if let Some(program) = found.filter(|program| program.health == Health::Down) {
-        bail!(
-            "{name} has this version already, but is down: {}\nHosts get changed secrets only after `tepui services \
-             restart {}/hosts`",
-            program.reasons.join("; "),
-            program.group
-        );
-    }
     Ok(())
 }
 

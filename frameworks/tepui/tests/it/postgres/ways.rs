@@ -169,21 +169,28 @@ impl Shop {
         Some(host)
     }
 
-    fn delete_data(&self) {
+    fn leave_store(&mut self) {
         match self.way {
             Way::File => std::fs::remove_file(self.path("shop.data")).unwrap(),
             Way::DatabaseAlone => drop(self.postgres.sql("DROP SCHEMA shop CASCADE")),
             Way::Replicas => {
                 let elsewhere = self.deploy(&format!("--store={}", self.postgres.url()));
                 assert_contains!(refused(elsewhere), "has its data in replicas");
-                self.actors("remove shop --delete-data");
+                self.actors("remove shop --keep-data");
             }
             Way::DatabaseOnCluster => {
                 assert_contains!(
                     refused(self.deploy("--store=postgres://bank:x@127.0.0.1:1/shop")),
                     "--store-password"
                 );
+                self.postgres.kill();
+                eventually("the outage is reported", || self.actors("list").contains("down"));
+                assert_contains!(refused(self.deploy("")), "but is down");
+                self.postgres.restart();
                 assert_contains!(self.actors("remove shop"), "PostgreSQL");
+                self.postgres.sql("DROP SCHEMA shop CASCADE");
+                self.own("--init");
+                assert_contains!(refused(self.deploy("")), "is new and empty", "replicas are kept");
             }
         }
     }
@@ -359,7 +366,7 @@ fn shop_has_all_features_in_each_store_and_keeps_its_data_between_them() {
             first = unpaid(&shop);
         }
         drop(host);
-        shop.delete_data();
+        shop.leave_store();
     }
 
     let _host = shop.start(Way::File);

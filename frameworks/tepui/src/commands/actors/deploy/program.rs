@@ -91,9 +91,7 @@ impl Program for BuiltProgram<'_> {
             match member.condition().await {
                 Condition::Blank => Ok(Contents::Blank),
                 Condition::Serving(_) if member.store.kinds().await?.is_empty() => {
-                    let Some(storage) = &member.database else { return Ok(Contents::Empty) };
-                    let has_served = storage.report().await?.is_deployed;
-                    Ok(if has_served { Contents::Empty } else { Contents::Blank })
+                    Ok(Contents::Empty)
                 }
                 Condition::Serving(_) => Ok(Contents::Entities),
                 other => Err(member.not_serving(&other)),
