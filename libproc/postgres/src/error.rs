@@ -31,6 +31,10 @@ pub enum PostgresError {
     )]
     NoSchema { program: String, place: String },
     #[error(
+        "the schema of {program} in {place} lacks {missing}: undo that change, or restore a backup into a new schema"
+    )]
+    Incomplete { program: String, place: String, missing: String },
+    #[error(
         "the schema of {program} in {place} belongs to the program {owner}: use another name, or another database"
     )]
     OtherProgram { program: String, owner: String, place: String },
@@ -68,11 +72,21 @@ fn tls_advice(why: &str) -> &'static str {
 /// Returns the text of an error, with its causes.
 pub(crate) fn text_of(error: &tokio_postgres::Error) -> String {
     if let Some(error) = error.as_db_error() {
-        return error.message().to_owned();
+        return match error.detail() {
+            Some(detail) => format!("{} ({})", error.message(), detail.trim_end_matches('.')),
+            None => error.message().to_owned(),
+        };
     }
     let first: &dyn std::error::Error = error;
     let chain = std::iter::successors(Some(first), |error| error.source());
     chain.map(ToString::to_string).collect::<Vec<_>>().join(": ")
+}
+
+/// Returns the reason of a refusal for its caller. Only the log has the detail, which can show other entities' states.
+pub(crate) fn log_refusal(error: &tokio_postgres::error::DbError) -> String {
+    let (reason, detail, hint) = (error.message(), error.detail(), error.hint());
+    tracing::warn!(reason, detail, hint, "the database refuses a commit");
+    reason.to_owned()
 }
 
 /// Returns the SQLSTATE of an error, or an empty text if the server has not reported it.

@@ -1,8 +1,8 @@
 //! A lane: one connection and its queue of requests. It sends all waiting requests of a kind as one statement.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use state::{Change, StorageError};
@@ -15,7 +15,7 @@ use crate::error::PostgresError;
 use crate::reading::Read;
 use crate::schema::Key;
 use crate::statement::{Executed, Failure, Parameters, Purpose, Statement};
-use crate::writing::{Counter, is_repeated};
+use crate::writing::{Counter, is_copy, is_repeated};
 
 /// Maximum number of requests in one statement.
 pub(crate) const BATCH_MAX: usize = 256;
@@ -52,6 +52,7 @@ pub(crate) struct Shared {
     failures: Mutex<BTreeMap<Purpose, (Instant, PostgresError)>>,
     /// [`Executed::overrides_setting`] of the last commit.
     overrides_setting: AtomicBool,
+    blocked: Mutex<BTreeSet<String>>,
 }
 
 impl Shared {
@@ -63,7 +64,18 @@ impl Shared {
             hangs: watch::Sender::new(()),
             failures: Mutex::default(),
             overrides_setting: AtomicBool::new(false),
+            blocked: Mutex::default(),
         }
+    }
+
+    /// Returns the names of the JSON copies whose last batch has timed out on a lock.
+    pub(crate) fn blocked(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.blocked.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns true if a commit must be sent alone, on the lane for [blocked](Shared::blocked) copies.
+    pub(crate) fn is_blocked(&self, changes: &[Change]) -> bool {
+        changes.iter().any(|change| is_copy(change) && self.blocked().contains(change.name()))
     }
 
     /// Returns the latest error from which the storage has not recovered.

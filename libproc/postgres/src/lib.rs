@@ -20,11 +20,13 @@
 //!
 //! # JSON
 //! A variable named `json/KIND/…` must contain the JSON array `[KEY, STATE]`. It is copied to the table `states`, for
-//! queries.
+//! queries. Reading `json/constraints` returns `true` if that table has constraints or triggers, and otherwise `false`.
+//! A commit that checks this variable is refused while it is `true`.
 
 #![cfg_attr(test, allow(clippy::unwrap_used, reason = "a test may panic"))]
 
 mod connecting;
+mod constraints;
 mod database;
 mod error;
 mod lane;

@@ -25,7 +25,8 @@ DO $migrate$ BEGIN
     $$;
     GRANT EXECUTE ON FUNCTION {schema}.row_key TO PUBLIC;
 
-    CREATE OR REPLACE FUNCTION {schema}.copy_state() RETURNS trigger LANGUAGE plpgsql AS $$
+    -- A row that a user has locked must not delay the other commits of a batch. Clients repeat them.
+    CREATE OR REPLACE FUNCTION {schema}.copy_state() RETURNS trigger LANGUAGE plpgsql SET lock_timeout = '100ms' AS $$
     DECLARE
         pair jsonb := convert_from(coalesce(NEW.value, OLD.value), 'UTF8');
         variable text := convert_from(coalesce(NEW.name, OLD.name), 'UTF8');

@@ -27,6 +27,15 @@ const BY_INDEX: &str = "SET plan_cache_mode = force_generic_plan SET enable_seqs
 const CHECK: Duration = Duration::from_secs(10);
 /// SQLSTATEs of a missing table and a missing schema.
 const MISSING: [&str; 2] = ["42P01", "3F000"];
+/// Returns a list of the objects that the schema `$1` lacks, or NULL.
+const LACKING: &str = "SELECT string_agg(object, ', ') FROM ( \
+    SELECT 'the table ' || name FROM unnest('{variables,variables_other,variables_json,variables_due,variables_work,\
+    writers,losses,states}'::text[]) name WHERE to_regclass($1 || '.' || name) IS NULL \
+    UNION ALL SELECT 'the function ' || name FROM unnest('{settle,commit_batch,read_batch}'::text[]) name \
+    WHERE to_regproc($1 || '.' || name) IS NULL \
+    UNION ALL SELECT 'the enabled trigger copy_state' WHERE NOT EXISTS (SELECT FROM pg_trigger \
+    WHERE tgrelid = to_regclass($1 || '.variables_json') AND tgname = 'copy_state' AND tgenabled <> 'D') \
+    ) lacking (object)";
 
 /// The random secret of a schema.
 pub(crate) type Key = [u8; 32];
@@ -99,6 +108,11 @@ impl Database {
         }
         transaction.commit().await.map_err(failed)?;
         self.check(&connection, true).await?;
+        let lacking = connection.client.query_typed_one(LACKING, &[(schema, Type::TEXT)]).await;
+        if let Some(missing) = lacking.map_err(failed)?.get::<_, Option<String>>(0) {
+            let (program, place) = (self.program.clone(), self.to_string());
+            return Err(PostgresError::Incomplete { program, place, missing });
+        }
         self.migrate_or_postpone(&connection).await;
         Ok(is_new)
     }

@@ -1,18 +1,20 @@
 //! Runs one statement with a time limit on the server and on the client, and classifies its failure.
 //!
-//! A pooler keeps no settings between transactions, so each statement has a transaction that sets its limit. All parts
-//! of it are sent at once, and take one round trip.
+//! A pooler keeps no settings between transactions. The frequent reads and commits find their rows by index, and limit
+//! their own waits for locks, so they are sent alone. Other statements have a transaction block that sets their limit,
+//! unless the pooler refuses blocks. Both forms take one round trip.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::{OptionFuture, join4};
 use tokio::time::timeout;
-use tokio_postgres::error::DbError;
+use tokio_postgres::error::{DbError, Severity};
 use tokio_postgres::types::{ToSql, Type};
-use tokio_postgres::{Error, Row, SimpleQueryMessage};
+use tokio_postgres::{Error, Row};
 
 use crate::database::{Connection, Database};
-use crate::error::{PostgresError, code_of, text_of};
+use crate::error::{PostgresError, code_of, log_refusal};
 
 /// Time by which the server's limit is shorter than the client's. A client that times out has thus found a server that
 /// hangs.
@@ -21,10 +23,12 @@ const MARGIN: Duration = Duration::from_secs(1);
 const OF_DATA: [&str; 4] = ["22", "23", "54", "P0"];
 /// Beginnings of SQLSTATEs that describe the state of the server, such as a deadlock, a full disk or a timeout.
 const OF_SERVER: [&str; 8] = ["08", "25", "40", "53", "55P03", "57", "58", "XX"];
+/// Classes of SQLSTATE that can also follow a successful commit: connection, intervention, system and internal errors.
+const INDEFINITE: [&str; 4] = ["08", "57", "58", "XX"];
 const CANCELLED: &str = "57014";
 pub(crate) const UNIQUE_VIOLATION: &str = "23505";
-/// Returns the settings that can lose a commit, and overrides the one that a transaction can change.
-const DURABLY: &str = "SELECT current_setting('fsync'), current_setting('synchronous_commit'), \
+/// Columns that return the settings that can lose a commit, and override the one that a transaction can change.
+const DURABLY: &str = "current_setting('fsync'), current_setting('synchronous_commit'), \
     set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true)";
 
 pub(crate) type Parameters<'a> = [(&'a (dyn ToSql + Sync), Type)];
@@ -41,7 +45,9 @@ pub(crate) enum Purpose {
 
 #[derive(Clone, Copy)]
 pub(crate) struct Statement<'a> {
+    /// For a commit, a `SELECT` of one value without further clauses.
     pub(crate) sql: &'a str,
+    /// A statement with parameters must set `lock_timeout` itself.
     pub(crate) parameters: &'a Parameters<'a>,
     pub(crate) purpose: Purpose,
     /// Timeout of the client.
@@ -76,6 +82,11 @@ impl Failure {
     }
 }
 
+/// Returns the time limit of the server in milliseconds, for this timeout of the client.
+pub(crate) fn limit_ms(patience: Duration) -> u128 {
+    patience.saturating_sub(MARGIN).as_millis()
+}
+
 impl<'a> Statement<'a> {
     pub(crate) fn query(sql: &'a str, patience: Duration) -> Statement<'a> {
         Statement { sql, parameters: &[], purpose: Purpose::Query, patience }
@@ -87,30 +98,53 @@ impl<'a> Statement<'a> {
         database: &Database,
         connection: &Connection,
     ) -> Result<Executed, Failure> {
+        let is_commit = self.purpose != Purpose::Query;
+        let sql = if is_commit { format!("{}, {DURABLY}", self.sql) } else { self.sql.to_owned() };
+        let needs_block = self.parameters.is_empty()
+            || self.purpose == Purpose::CommitWithCopies
+            || !connection.has_defaults;
+        let sent = async {
+            if needs_block && !database.refuses_blocks.load(Ordering::Relaxed) {
+                return self.run_in_block(&sql, database, connection).await;
+            }
+            let rows = connection.client.query_typed(&sql, self.parameters).await;
+            rows.map_err(|error| self.failure_without_block(database, &error))
+        };
+        let answer = tokio::select! {
+            biased;
+            answer = timeout(self.patience, sent) => answer.map_err(|_| database.timed_out()),
+            error = Box::pin(database.superseded(connection)) => Err(error),
+        };
+        let rows = answer.map_err(Failure::Unknown)??;
+        let is_off = |column: usize| is_commit && rows[0].get::<_, &str>(column) == "off";
+        match (is_off(1), is_off(2)) {
+            (true, _) => Err(Failure::Unknown(database.unsafe_setting("fsync"))),
+            (false, overrides_setting) => Ok(Executed { rows, overrides_setting }),
+        }
+    }
+
+    async fn run_in_block(
+        &self,
+        sql: &str,
+        database: &Database,
+        connection: &Connection,
+    ) -> Result<Vec<Row>, Failure> {
         let (client, begin) = (&connection.client, self.begin(&database.schema));
         // `COMMIT` would run deferred constraints without a time limit.
         let deferred = (self.purpose == Purpose::CommitWithCopies)
             .then(|| client.batch_execute("SET CONSTRAINTS ALL IMMEDIATE"));
         // Each future sends its request when it is first polled, and `join4` polls them in order.
         let transaction = join4(
-            client.simple_query(&begin),
-            client.query_typed(self.sql, self.parameters),
+            client.batch_execute(&begin),
+            client.query_typed(sql, self.parameters),
             OptionFuture::from(deferred),
             client.batch_execute("COMMIT"),
         );
-        let answers = tokio::select! {
-            biased;
-            answers = timeout(self.patience, transaction) => answers.map_err(|_| database.timed_out()),
-            error = Box::pin(database.superseded(connection)) => Err(error),
-        };
         // After an error, `COMMIT` rolls back.
-        match answers.map_err(Failure::Unknown)? {
-            (Ok(settings), Ok(rows), None | Some(Ok(())), Ok(())) => match is_off(&settings, 0) {
-                true => Err(Failure::Unknown(database.unsafe_setting("fsync"))),
-                false => Ok(Executed { rows, overrides_setting: is_off(&settings, 1) }),
-            },
-            (Ok(_), Ok(_), Some(Err(error)), Ok(())) => Err(self.failure(database, &error, true)),
-            (Err(error), Err(_), _, Ok(())) | (Ok(_), Err(error), _, Ok(())) => {
+        match transaction.await {
+            (Ok(()), Ok(rows), None | Some(Ok(())), Ok(())) => Ok(rows),
+            (Ok(()), Ok(_), Some(Err(error)), Ok(())) => Err(self.failure(database, &error, true)),
+            (Err(error), Err(_), _, Ok(())) | (Ok(()), Err(error), _, Ok(())) => {
                 Err(self.failure(database, &error, false))
             }
             (Err(error), ..) | (_, Err(error), ..) | (.., Err(error)) => {
@@ -121,38 +155,44 @@ impl<'a> Statement<'a> {
 
     /// Returns the statements that begin the transaction.
     fn begin(&self, schema: &str) -> String {
-        let limit_ms = self.patience.saturating_sub(MARGIN).as_millis();
+        let limit_ms = limit_ms(self.patience);
         let begin = format!(
             "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL statement_timeout = {limit_ms}; \
              SET LOCAL idle_in_transaction_session_timeout = {limit_ms}"
         );
         match self.purpose {
-            Purpose::Query => begin,
-            Purpose::Commit => format!("{begin}; {DURABLY}"),
+            Purpose::Query | Purpose::Commit => begin,
             // A batch that waits for the table must not yet hold rows that other lanes need.
             Purpose::CommitWithCopies => format!(
-                "{begin}; SET LOCAL lock_timeout = '3s'; LOCK {schema}.states IN ROW EXCLUSIVE MODE; {DURABLY}"
+                "{begin}; SET LOCAL lock_timeout = '3s'; LOCK {schema}.states IN ROW EXCLUSIVE MODE"
             ),
         }
+    }
+
+    /// Classifies the error of a statement that commits by itself.
+    fn failure_without_block(&self, database: &Database, error: &Error) -> Failure {
+        let abort = error.as_db_error().filter(|cause| {
+            cause.parsed_severity() == Some(Severity::Error)
+                && !INDEFINITE.iter().any(|class| code_of(error).starts_with(class))
+        });
+        let Some(cause) = abort else { return Failure::Unknown(database.failed(error)) };
+        // Deferred constraints and triggers run after the function has returned.
+        let is_outside = cause
+            .where_()
+            .map_or(cause.constraint().is_some(), |stack| !stack.contains("commit_batch("));
+        self.failure(database, error, is_outside && self.purpose == Purpose::CommitWithCopies)
     }
 
     /// Classifies the error of a transaction that has ended. `is_deferred`: a deferred constraint has reported it.
     fn failure(&self, database: &Database, error: &Error, is_deferred: bool) -> Failure {
         match error.as_db_error() {
             Some(cause) if self.purpose != Purpose::Query && is_refusal(cause, is_deferred) => {
-                Failure::Refused(text_of(error))
+                Failure::Refused(log_refusal(cause))
             }
             Some(_) => Failure::Aborted(code_of(error).to_owned(), database.failed(error)),
             None => Failure::Unknown(database.failed(error)),
         }
     }
-}
-
-/// Returns true if this column of [`DURABLY`] is `off`.
-fn is_off(settings: &[SimpleQueryMessage], column: usize) -> bool {
-    settings.iter().any(
-        |message| matches!(message, SimpleQueryMessage::Row(row) if row.get(column) == Some("off")),
-    )
 }
 
 /// Returns true if the content of a commit has caused an error, so that a repeat would fail again.

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, FutureExt as _, join_all};
 use futures_util::stream::StreamExt as _;
-use state::{Change, Entry, Extent, Page, Scan, Storage, StorageError};
+use state::{Change, Entry, Extent, Page, Scan, Storage, StorageError, Version};
 use tokio::sync::{mpsc, oneshot};
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
+use crate::constraints;
 use crate::database::Database;
 use crate::error::PostgresError;
 use crate::lane::{Lane, Request, Shared};
@@ -30,7 +31,7 @@ const LONG: Duration = Duration::from_secs(120);
 
 type Queue = mpsc::UnboundedSender<Request>;
 
-/// Keeps variables in PostgreSQL. Returned by [`Database::open`]. Clones share up to six connections, which open at
+/// Keeps variables in PostgreSQL. Returned by [`Database::open`]. Clones share up to seven connections, which open at
 /// their first use.
 #[derive(Clone)]
 pub struct PostgresStorage {
@@ -41,6 +42,8 @@ pub struct PostgresStorage {
     large: Queue,
     /// For commits with JSON copies, which wait whenever a user locks the table `states`.
     copies: Queue,
+    /// For the repeats of such commits after a lock timeout, so that a locked row does not delay other rows.
+    blocked: Queue,
     /// For statistics, which may read many rows.
     slow: Queue,
     urgent: Queue,
@@ -72,6 +75,7 @@ impl Database {
             writes: lane(self, USUAL),
             large: lane(self, LONG),
             copies: lane(self, USUAL),
+            blocked: lane(self, USUAL),
             slow: lane(self, LONG),
             urgent: lane(&urgent, URGENT),
             database: Arc::new(self.clone()),
@@ -108,9 +112,21 @@ impl PostgresStorage {
 
     /// Runs a statement that may take long. `{schema}` in it stands for the schema.
     pub(crate) async fn query(&self, sql: &str) -> Result<Vec<Row>, PostgresError> {
+        self.query_on(&self.slow, sql.replace("{schema}", &self.database.schema)).await
+    }
+
+    async fn query_on(&self, lane: &Queue, sql: String) -> Result<Vec<Row>, PostgresError> {
         let (reply, rows) = oneshot::channel();
-        drop(self.slow.send(Request::Query(sql.replace("{schema}", &self.database.schema), reply)));
+        drop(lane.send(Request::Query(sql, reply)));
         rows.await.unwrap_or_else(|_| Err(self.database.timed_out()))
+    }
+
+    /// Computes [`constraints::VARIABLE`].
+    async fn read_constraints(self) -> Result<Option<Entry>, StorageError> {
+        let sql = format!("SELECT {}::text", constraints::exist(&self.database.schema));
+        let rows = self.query_on(&self.reads, sql).await.map_err(not_read)?;
+        let (name, value) = (constraints::VARIABLE.to_owned(), rows[0].get::<_, String>(0).into());
+        Ok(Some(Entry { name, version: Version::fresh(), value }))
     }
 
     fn read(
@@ -130,6 +146,9 @@ impl PostgresStorage {
 
 impl Storage for PostgresStorage {
     fn get(&self, name: &str) -> BoxFuture<'static, Result<Option<Entry>, StorageError>> {
+        if name == constraints::VARIABLE {
+            return self.clone().read_constraints().boxed();
+        }
         self.read(Wanted::One(name.to_owned())).map(|read| Ok(read?.pop())).boxed()
     }
 
@@ -240,7 +259,11 @@ impl Storage for PostgresStorage {
     fn commit(&self, changes: Vec<Change>) -> BoxFuture<'static, Result<bool, StorageError>> {
         let bytes = changes.iter().map(Change::size).sum();
         let queue = if changes.iter().any(is_copy) {
-            self.copies.clone()
+            if self.shared.is_blocked(&changes) {
+                self.blocked.clone()
+            } else {
+                self.copies.clone()
+            }
         } else if bytes >= LARGE {
             self.large.clone()
         } else {

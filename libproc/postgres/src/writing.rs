@@ -16,6 +16,7 @@ use state::{Change, StorageError, Version};
 use tokio::time::Instant;
 use tokio_postgres::types::Type;
 
+use crate::constraints;
 use crate::lane::{BATCH_MAX, Commit, Lane};
 use crate::statement::{Failure, Purpose, Statement, UNIQUE_VIOLATION};
 
@@ -32,6 +33,7 @@ const OUT_OF_ORDER: &str = "TP001";
 /// SQLSTATEs of collisions: unique violation, serialization failure and deadlock.
 const COLLISIONS: [&str; 3] = [UNIQUE_VIOLATION, "40001", "40P01"];
 const DISK_FULL: &str = "53100";
+const LOCK_TIMEOUT: &str = "55P03";
 
 /// A lane's row in the table `writers`.
 pub(crate) struct Counter {
@@ -64,11 +66,15 @@ impl Counter {
 impl Lane {
     /// Writes the first commits that form a batch, and answers them.
     pub(crate) async fn write(&mut self, commits: &mut VecDeque<Commit>) {
-        let changes = commits.iter().take(BATCH_MAX).map(|(changes, _)| changes.as_slice());
+        let is_alone = commits.front().is_some_and(|(changes, _)| self.shared.is_blocked(changes));
+        let most = if is_alone { 1 } else { BATCH_MAX };
+        let changes = commits.iter().take(most).map(|(changes, _)| changes.as_slice());
         let length = first_group(changes, BATCH_BYTES);
         let mut batches = vec![commits.drain(..length).collect::<Vec<_>>()];
         while let Some(mut batch) = batches.pop().filter(|batch| !batch.is_empty()) {
-            let stale = match self.send(&batch).await {
+            let sent = self.send(&batch).await;
+            self.note_blocked(&batch, sent.as_ref().err());
+            let stale = match sent {
                 // One commit may be the cause, for example with a state that an index of the user refuses.
                 Err(Failure::Refused(_)) if batch.len() > 1 => {
                     let second = batch.split_off(batch.len() / 2);
@@ -84,12 +90,41 @@ impl Lane {
         }
     }
 
+    /// Chooses the lane for the next commits of the JSON copies in a batch. A copy changes its lane only when no earlier
+    /// attempt can still be applied.
+    fn note_blocked(&self, batch: &[Commit], failure: Option<&Failure>) {
+        let changes = batch.iter().flat_map(|(changes, _)| changes);
+        let names = changes.filter(|change| is_copy(change)).map(Change::name);
+        let mut blocked = self.shared.blocked();
+        match failure {
+            Some(Failure::Aborted(code, _))
+                if code == LOCK_TIMEOUT && !self.counter.is_in_doubt =>
+            {
+                blocked.extend(names.map(str::to_owned));
+            }
+            None | Some(Failure::Refused(_)) if !blocked.is_empty() => {
+                for name in names {
+                    blocked.remove(name);
+                }
+            }
+            _ => {}
+        }
+    }
+
     /// Sends a batch, again after a collision. Returns the numbers of the commits that have expected another version.
     async fn send(&mut self, batch: &[Commit]) -> Result<Vec<i32>, Failure> {
         let numbered = (0..).zip(batch);
         let mut changes: Vec<(i32, &Change)> = numbered
             .flat_map(|(number, (changes, _))| changes.iter().map(move |it| (number, it)))
             .collect();
+        let count = changes.len();
+        changes.retain(|(_, change)| !constraints::requires_none(change));
+        let schema = &self.database.schema;
+        let mut sql = format!("SELECT {schema}.commit_batch($1, $2, $3, $4, $5, $6, $7, $8)");
+        if changes.len() < count {
+            // A commit with copies locks the table first, so no constraint is added before it ends.
+            sql = format!("{sql} WHERE NOT {}", constraints::exist(schema));
+        }
         changes.sort_unstable_by_key(|(_, change)| change.name());
         let has_copies = changes.iter().any(|(_, change)| is_copy(change));
         let purpose = if has_copies { Purpose::CommitWithCopies } else { Purpose::Commit };
@@ -111,8 +146,6 @@ impl Lane {
             contents.push(entry.map(|entry| &entry.value[..]));
         }
         let (expected, versions) = (slices(&expected), slices(&versions));
-        let sql =
-            format!("SELECT {}.commit_batch($1, $2, $3, $4, $5, $6, $7, $8)", self.database.schema);
         let mut attempts = 0;
         loop {
             if self.counter.is_in_doubt || self.counter.confirmed == 0 {
@@ -133,6 +166,11 @@ impl Lane {
             attempts += 1;
             let statement = Statement { sql: &sql, parameters: &parameters, purpose, patience };
             match self.execute(statement).await {
+                Ok(rows) if rows.is_empty() => {
+                    let reason =
+                        "the table `states` has a new constraint, which must see each state";
+                    return Err(Failure::Refused(reason.to_owned()));
+                }
                 Ok(rows) => {
                     self.counter.confirmed += 1;
                     return Ok(rows[0].get(0));
@@ -225,7 +263,7 @@ fn slices(versions: &[Option<[u8; 16]>]) -> Vec<Option<&[u8]>> {
 
 /// Returns true for a change that a trigger copies to the table `states`.
 pub(crate) fn is_copy(change: &Change) -> bool {
-    change.name().starts_with("json/")
+    change.name().starts_with("json/") && !constraints::requires_none(change)
 }
 
 /// Returns true for an SQLSTATE after which a batch is sent again at once.

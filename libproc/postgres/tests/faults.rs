@@ -60,6 +60,9 @@ async fn unfit_database_is_refused_with_the_next_step() {
         "run `tepui actors init bank"
     );
     assert_eq!((usual().init().await.unwrap(), usual().init().await.unwrap()), (true, false));
+    postgres.sql("ALTER TABLE bank.states RENAME TO other");
+    assert_contains!(usual().init().await.unwrap_err().to_string(), "lacks the table states: ");
+    postgres.sql("ALTER TABLE bank.other RENAME TO states");
     for setting in ["fsync", "synchronous_commit"] {
         postgres.set(setting, "off");
         assert_contains!(error(usual()).await, &format!("{setting} is off"));
@@ -288,6 +291,10 @@ async fn refused_state_fails_only_its_own_commit_with_the_reason() {
         match reason {
             Some(reason) => {
                 assert_contains!(format!("{outcome:?}"), "InvalidInput", reason);
+                assert!(
+                    !format!("{outcome:?}").contains("Key ("),
+                    "the detail can show other rows"
+                );
             }
             None => assert!(outcome.unwrap()),
         }
@@ -301,6 +308,46 @@ async fn refused_state_fails_only_its_own_commit_with_the_reason() {
     );
     assert!(storage.commit(copy("last", "{}")).await.unwrap());
     assert_eq!(postgres.sql("SELECT setting FROM bank.states WHERE key = 'last'"), "on");
+}
+
+#[tokio::test]
+async fn commit_that_skips_states_is_refused_while_the_table_has_constraints() {
+    let Some(postgres) = Postgres::start() else { return };
+    let (storage, name) = (open(&postgres, &postgres.url()).await, "json/constraints");
+    let steps = [
+        ("CREATE INDEX ON states ((state ->> 'a'))", false),
+        ("CREATE UNIQUE INDEX one ON states ((state ->> 'a'))", true),
+        ("DROP INDEX one; ALTER TABLE states ADD CONSTRAINT c CHECK (key <> '')", true),
+        ("ALTER TABLE states DROP CONSTRAINT c, ADD a int GENERATED ALWAYS AS (1) STORED", true),
+        (
+            "ALTER TABLE states DROP a; CREATE TABLE t (a text, b text, FOREIGN KEY (a, b) REFERENCES states)",
+            true,
+        ),
+        ("DROP TABLE t", false),
+    ];
+    for (key, (sql, exist)) in steps.into_iter().enumerate() {
+        postgres.sql(&format!("SET search_path = bank; {sql}"));
+        assert_eq!(storage.get(name).await.unwrap().unwrap().value, exist.to_string(), "{sql}");
+        let mut changes = copy(&key.to_string(), "{}");
+        changes.push(Change::Check { name: name.to_owned(), expected: None });
+        let outcome = format!("{:?}", storage.commit(changes).await);
+        assert_contains!(outcome, if exist { "InvalidInput" } else { "Ok(true)" });
+    }
+}
+
+#[tokio::test]
+async fn locked_row_fails_other_commits_at_most_once() {
+    let Some(postgres) = Postgres::start() else { return };
+    let storage = open(&postgres, &postgres.url()).await;
+    let session = hold(&postgres, "INSERT INTO bank.states VALUES ('account', 'a', '1')");
+    let commit = |keys: [&str; 3]| join_all(keys.map(|key| storage.commit(copy(key, "2"))));
+    assert!(commit(["b", "a", "c"]).await[1].is_err());
+    for keys in [["b", "a", "c"], ["d", "a", "e"]] {
+        let outcomes = commit(keys).await;
+        assert!(matches!(outcomes[..], [Ok(_), Err(_), Ok(_)]), "{outcomes:?}");
+    }
+    drop(session);
+    assert!(retry_async("a commit succeeds", || storage.commit(copy("a", "2"))).await);
 }
 
 #[tokio::test]
@@ -318,10 +365,27 @@ async fn server_ends_statements_that_wait_for_a_lock_behind_a_pooler() {
     assert!(storage.trouble().is_none());
 
     let _session = hold(&postgres, "LOCK bank.variables");
-    assert!(storage.urgent().unwrap().get("a").await.is_err());
+    let read = storage.urgent().unwrap().get("a").await;
+    assert_contains!(format!("{read:?}"), "lock timeout");
     eventually("no statement waits", || {
         postgres.sql("SELECT count(*) FROM pg_locks WHERE NOT granted") == "0"
     });
+}
+
+#[tokio::test]
+async fn pooler_in_statement_mode_passes_reads_commits_and_refusals() {
+    let Some(mut postgres) = Postgres::start() else { return };
+    database(&postgres, &postgres.url()).init().await.unwrap();
+    postgres
+        .sql("ALTER TABLE bank.states ADD CONSTRAINT one_state UNIQUE (state) INITIALLY DEFERRED");
+    let url = postgres.start_bouncer_in("statement");
+    let storage = database(&postgres, &url).open().await.unwrap();
+    assert!(storage.commit(create("a", "")).await.unwrap());
+    assert!(storage.commit(copy("a", "1")).await.unwrap());
+    let refused = storage.commit(copy("b", "1")).await;
+    assert_contains!(format!("{refused:?}"), "InvalidInput", "one_state");
+    assert_eq!(storage.names().await.unwrap(), ["a", "json/account/a"]);
+    storage.report().await.unwrap();
 }
 
 #[tokio::test]

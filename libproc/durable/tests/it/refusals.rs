@@ -13,7 +13,7 @@ use futures_util::future::{BoxFuture, join_all};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use serde::{Deserialize, Serialize};
-use state::{Change, Entry, MemoryStorage, Storage, StorageError};
+use state::{Change, Entry, MemoryStorage, Storage, StorageError, Version};
 use tokio::time::sleep;
 
 const REASON: &str = "violates the constraint no_negatives";
@@ -26,6 +26,8 @@ struct Constrained {
     memory: MemoryStorage,
     chance: Arc<Mutex<StdRng>>,
     is_strict: Arc<AtomicBool>,
+    /// False if hosts notice the constraint only by its refusals, as they do while it is new.
+    is_reported: bool,
 }
 
 impl Constrained {
@@ -44,6 +46,11 @@ impl Constrained {
 
 impl Storage for Constrained {
     fn get(&self, name: &str) -> BoxFuture<'static, Result<Option<Entry>, StorageError>> {
+        if name == "json/constraints" {
+            let value = (self.is_reported && self.is_strict.load(SeqCst)).to_string().into();
+            let entry = Entry { name: name.to_owned(), version: Version::fresh(), value };
+            return Box::pin(async { Ok(Some(entry)) });
+        }
         self.memory.get(name)
     }
 
@@ -109,6 +116,21 @@ impl List {
         self.numbers.clone()
     }
 
+    pub fn replace(&mut self, number: i32) -> i32 {
+        self.numbers = vec![number];
+        number
+    }
+
+    pub fn start_slow_step(&self, cx: &Cx<Self>) {
+        cx.me().count_attempts().then(cx.me().fetched());
+    }
+
+    #[step]
+    async fn count_attempts(step: Step) -> io::Result<i32> {
+        sleep(Duration::from_secs(5)).await;
+        Ok(step.attempt().cast_signed())
+    }
+
     pub fn clear(&mut self) {
         self.numbers.clear();
     }
@@ -136,6 +158,7 @@ fn run(seed: u64, test: impl AsyncFnOnce(Constrained)) {
         memory: MemoryStorage::default(),
         chance: Arc::new(Mutex::new(StdRng::seed_from_u64(seed))),
         is_strict: Arc::new(AtomicBool::new(true)),
+        is_reported: seed.is_multiple_of(2),
     };
     let simulated = async {
         tokio::time::pause();
@@ -151,7 +174,7 @@ fn run(seed: u64, test: impl AsyncFnOnce(Constrained)) {
 async fn add(storage: &Constrained, lists: &Client, number: i32) -> bool {
     let key = || storage.below(2).to_string();
     let list = lists.get::<List>(key());
-    // The second burst arrives when the entities no longer isolate their messages.
+    // The second burst arrives when the first refusals no longer isolate messages.
     sleep(Duration::from_millis(storage.below(2) * 20_000 + storage.below(60))).await;
     match storage.below(4) {
         0 => list.by_post(key(), number).await.unwrap(),
@@ -203,6 +226,56 @@ fn refusal_fails_only_its_own_call_post_timer_or_result() {
             assert_eq!(sorted_numbers(&lists).await, [invalid, valid].concat(), "seed {seed}");
         });
     }
+}
+
+#[test]
+fn state_is_refused_although_the_next_message_replaces_it() {
+    for seed in 0..4 {
+        run(seed, async |storage| {
+            let lists = storage.host::<List>().await;
+            let (list, numbers) = (lists.get::<List>("0"), [1, 2, -3, 4, -5, 6]);
+            let outcomes = join_all(numbers.map(|number| list.replace(number).into_future())).await;
+            let expected = numbers.map(|number| number > 0);
+            assert!(outcomes.iter().map(Result::is_ok).eq(expected), "seed {seed}: {outcomes:?}");
+        });
+    }
+}
+
+#[test]
+fn refusal_does_not_repeat_a_running_step() {
+    for (seed, numbers) in [(0, &[-1, -2, -3][..]), (1, &[-1][..])] {
+        run(seed, async |storage| {
+            storage.is_strict.store(false, SeqCst);
+            let lists = storage.host::<List>().await;
+            let list = lists.get::<List>("0");
+            list.start_slow_step().await.unwrap();
+            storage.is_strict.store(true, SeqCst);
+            sleep(Duration::from_secs(2)).await;
+            join_all(numbers.iter().map(|number| list.push(*number).into_future())).await;
+            sleep(QUIET).await;
+            assert_eq!(list.numbers().await.unwrap(), [1], "seed {seed}");
+        });
+    }
+}
+
+#[test]
+fn only_an_accepted_deletion_erases_stored_replies() {
+    run(0, async |storage| {
+        let lists = storage.host::<List>().await;
+        let list = lists.get::<List>("0");
+        let replace = |number: i32| list.replace(number).key(number.to_string());
+        for number in 0..20 {
+            replace(number).await.unwrap();
+        }
+        for is_refused in [true, false] {
+            storage.is_strict.store(is_refused, SeqCst);
+            assert_eq!(list.erase().await.is_err(), is_refused);
+            for number in 0..20 {
+                assert_eq!(replace(number).await.ok(), is_refused.then_some(number));
+            }
+        }
+        assert!(list.numbers().await.unwrap().is_empty());
+    });
 }
 
 #[test]

@@ -137,12 +137,11 @@ impl Store {
                 sleep(AGAIN).await;
                 continue;
             }
-            Erase::All.in_batches(&*store.storage, &names).await?;
             let changes = store.deletion(&names, &mut record).await?;
             // A host may change a note about failed starts at any time, which must not fail the commit.
             let (notes, changes): (Vec<_>, Vec<_>) =
                 changes.into_iter().partition(|change| change.name().starts_with(STUCK));
-            if store.remove(&names, &record, entry.version, &changes).await? {
+            if store.remove(&names, &record, entry.version, &changes, Some(Erase::All)).await? {
                 followers::report(self.node(), kind, &escape(key));
                 // Hosts remove outdated notes too.
                 for note in notes {

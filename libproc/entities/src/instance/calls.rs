@@ -180,7 +180,7 @@ impl<A: Entity> Shell<A> {
             }
             reply
         };
-        let trial = self.begin_trial();
+        let trial = self.begin_trial(Some(M::NAME));
         let entered = {
             let _counts = crate::node::meters::CountsUnwinding(meter.as_deref());
             self.enter(ctx, respond)

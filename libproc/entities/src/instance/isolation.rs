@@ -1,10 +1,12 @@
 //! Finds the message whose changes the store refuses, for example because of a unique index, and fails only that one.
 //!
-//! A write usually contains several messages. If it is refused, the instance ends, and all of them are repeated. The
-//! next instance *isolates* its messages for a while: each one has a write of its own, and is undone if that is
-//! refused. Constraints apply to JSON copies, so kinds without [`Entity::SQL`] skip this at compile time.
+//! While the store has [constraints](Constraints), an entity *isolates* its messages: each one has a write of its own,
+//! and is undone if that is refused. Otherwise messages share writes. If a shared write is refused, for example because
+//! a constraint is new, the instance ends, and the next one isolates the repeated messages. Constraints apply to JSON
+//! copies, so kinds without [`Entity::SQL`] skip this at compile time.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
 use libproc::prelude::*;
@@ -23,14 +25,20 @@ use crate::instance::transaction::{checkpoint, restore};
 use crate::instance::writing::fail_held;
 use crate::node::background::run_in_background;
 use crate::storage::commit::refusal;
+use crate::storage::constraints::{Constraints, require_none};
 use crate::storage::journal::{Journal, Write};
 
 /// Time after a refusal for which messages are isolated. Callers and hosts repeat their messages within it.
 const ISOLATED: Duration = Duration::from_secs(10);
 
-/// The state of an instance that has started after a refusal.
+/// The state of an instance whose writes can be refused.
 pub(crate) struct Isolation<A: Entity> {
-    until: Instant,
+    /// `None`: the store does not report constraints.
+    constraints: Option<Arc<Constraints>>,
+    /// Time of the last refusal. `None`: no write was refused.
+    refused: Option<Instant>,
+    /// Number of handlers that have changed the state during the current write, and so share the next one.
+    unwritten: usize,
     /// The message that is being written. `None`: no write has a single message as its cause.
     trial: Option<Box<Trial>>,
     /// Calls, posts, timers and continuations that wait for the current write.
@@ -51,12 +59,22 @@ pub(crate) struct Trial {
 }
 
 impl<A: Entity> Isolation<A> {
-    pub(crate) fn new() -> Isolation<A> {
-        Isolation { until: Instant::now() + ISOLATED, trial: None, waiting: VecDeque::new() }
+    pub(crate) fn new(
+        constraints: Option<Arc<Constraints>>,
+        was_refused: bool,
+    ) -> Option<Box<Self>> {
+        (constraints.is_some() || was_refused).then(|| {
+            let (refused, waiting) = (was_refused.then(Instant::now), VecDeque::new());
+            Box::new(Isolation { constraints, refused, unwritten: 0, trial: None, waiting })
+        })
+    }
+
+    fn follows_refusal(&self) -> bool {
+        self.refused.is_some_and(|at| at.elapsed() < ISOLATED)
     }
 
     fn is_active(&self) -> bool {
-        self.trial.is_some() || Instant::now() < self.until
+        self.constraints.as_deref().is_some_and(Constraints::exist) || self.follows_refusal()
     }
 }
 
@@ -93,6 +111,22 @@ impl<A: Entity> Inner<A> {
         self.isolation.as_mut().filter(|_| waits).map(|isolation| &mut isolation.waiting)
     }
 
+    /// Called after each handler, which may have seen or replaced a state that the store has not accepted yet.
+    pub(crate) fn share_write(&mut self, has_succeeded: bool) {
+        let Some(isolation) = &mut self.isolation else { return };
+        // Timers in memory and continuations of `entity!` do not wait, and would be refused at each attempt.
+        if !self.journal.is_writing() || A::METHODS.is_none() && isolation.is_active() {
+            return;
+        }
+        isolation.trial = None;
+        if has_succeeded && isolation.constraints.is_some() && self.journal.has_changed_state() {
+            isolation.unwritten += 1;
+            if isolation.unwritten == 2 {
+                self.journal.attach(require_none());
+            }
+        }
+    }
+
     /// Called after the handler of a trial. `has_reply`: the caller holds back its reply next.
     pub(crate) fn await_verdict(&mut self, mut trial: Box<Trial>, has_reply: bool) {
         if let Some(isolation) = &mut self.isolation
@@ -108,7 +142,8 @@ impl<A: Entity> Inner<A> {
     #[cold]
     pub(crate) fn give_up(&mut self, write: &Write, reason: String, ctx: &Context<Shell<A>>) {
         self.site.store().note_refusal(A::KIND, self.site.key());
-        let error = if self.is_isolating() || self.handler.is_async() {
+        let is_repeat = self.isolation.as_deref().is_some_and(Isolation::follows_refusal);
+        let error = if is_repeat || self.handler.is_async() {
             self.fail_only_post(write, reason.clone(), ctx);
             AskError::InvalidValue(Box::new(reason))
         } else {
@@ -140,11 +175,19 @@ impl<A: Entity> Inner<A> {
 }
 
 impl<A: Entity> Shell<A> {
-    /// Called before the handler of a message. `None`: the message is not isolated.
+    /// Called before the handler of this message, or of a reminder. Returns `None` if it will not be undone alone.
     #[inline]
-    pub(crate) fn begin_trial(&mut self) -> Option<Box<Trial>> {
+    pub(crate) fn begin_trial(&mut self, message: Option<&str>) -> Option<Box<Trial>> {
         let inner = &mut self.inner;
-        if !A::SQL || !inner.is_isolating() || inner.journal.is_writing() {
+        if !A::SQL || inner.isolation.is_none() || inner.journal.is_writing() {
+            return None;
+        }
+        // A method has a trial without isolation too, so that a new constraint need not end the instance.
+        let is_needless = match A::METHODS {
+            Some(methods) => methods.iter().any(|it| it.is_read && Some(it.message) == message),
+            None => !inner.is_isolating(),
+        };
+        if is_needless {
             return None;
         }
         Some(Box::new(Trial {
@@ -164,9 +207,10 @@ impl<A: Entity> Shell<A> {
         ctx: &mut Context<Self>,
     ) -> bool {
         let Some(isolation) = &mut self.inner.isolation else { return false };
+        isolation.unwritten = 0;
         let reason = outcome.as_ref().err().and_then(refusal);
         let Some((trial, reason)) = isolation.trial.take().zip(reason) else { return false };
-        isolation.until = Instant::now() + ISOLATED;
+        isolation.refused = Some(Instant::now());
         self.undo_trial(*trial, reason, ctx);
         true
     }

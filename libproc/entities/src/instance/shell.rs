@@ -57,7 +57,7 @@ pub(crate) struct Inner<A: Entity> {
     pub(crate) activity: Activity,
     pub(crate) inbox: Inbox,
     pub(crate) schedule: Schedule<A>,
-    /// `None`: the store has not refused a write of the previous instance.
+    /// `None`: no constraints can apply, and the store has not refused a write of the previous instance.
     pub(crate) isolation: Option<Box<Isolation<A>>>,
 }
 
@@ -106,7 +106,7 @@ impl<A: Entity> Inner<A> {
 
 impl<A: Entity> Shell<A> {
     pub(crate) fn new(seed: Seed) -> Shell<A> {
-        let Opened { journal, past, was_refused, .. } = seed.opened;
+        let Opened { journal, past, was_refused, constraints, .. } = seed.opened;
         Shell {
             state: None,
             past: Some(past),
@@ -119,7 +119,7 @@ impl<A: Entity> Shell<A> {
                 activity: Activity::new(seed.seat),
                 inbox: Inbox::default(),
                 schedule: Schedule::new(),
-                isolation: was_refused.then(|| Box::new(Isolation::new())),
+                isolation: Isolation::new(constraints, was_refused),
             },
         }
     }
@@ -170,6 +170,9 @@ impl<A: Entity> Shell<A> {
             act(state, &mut Scope { inner, ctx });
             inner.handler.audit().finish(state);
         }));
+        if A::SQL && self.inner.isolation.is_some() {
+            self.inner.share_write(acted.is_ok());
+        }
         match acted {
             Ok(()) => {
                 self.inner.handler.set_origin(None);
@@ -309,6 +312,9 @@ impl<A: Entity> Actor for Shell<A> {
                 self.inner.site.report(Report::Unreadable(why.clone()));
                 return ctx.fail(why);
             }
+        }
+        if A::SQL {
+            self.inner.site.store().watch_constraints(ctx.node());
         }
         if self.inner.journal.is_unfinished() {
             tracing::info!(upid = %ctx.upid(), "the last instance of an entity ended with work in progress");

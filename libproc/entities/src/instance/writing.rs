@@ -159,13 +159,8 @@ fn store(
         }
         let stored = match write.removes.as_deref() {
             Some((names, record, erase)) => {
-                Box::pin(async {
-                    if record.batches_until_ms > 0 {
-                        erase.in_batches(storage, names).await?;
-                    }
-                    entity_store.remove(names, record, write.was, &write.changes).await
-                })
-                .await
+                let erase = (record.batches_until_ms > 0).then_some(*erase);
+                Box::pin(entity_store.remove(names, record, write.was, &write.changes, erase)).await
             }
             None => {
                 let versions = (Some(write.was), Some(write.becomes));

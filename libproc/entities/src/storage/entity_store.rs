@@ -16,6 +16,7 @@ use crate::node::meters::Meters;
 use crate::node::passivation::Residents;
 use crate::routing::followers::Watched;
 use crate::routing::router::Router;
+use crate::storage::constraints::Constraints;
 use crate::storage::lease::Sightings;
 use crate::storage::opening::Removed;
 
@@ -46,6 +47,8 @@ pub(crate) struct EntityStore {
     pub(crate) removed: Mutex<BTreeMap<String, Removed>>,
     /// Names of the records with a [refusal](EntityStore::note_refusal).
     pub(crate) refused: Mutex<BTreeSet<String>>,
+    /// See [`EntityStore::read_constraints`].
+    pub(crate) constraints: OnceLock<Option<Arc<Constraints>>>,
     /// Kinds whose version this node has [noted](EntityStore::note_version) in the store.
     pub(crate) noted: Mutex<BTreeSet<&'static str>>,
     /// The changes that the last successful check has accepted, by kind.
@@ -78,6 +81,7 @@ impl EntityStore {
             routers: Mutex::default(),
             removed: Mutex::default(),
             refused: Mutex::default(),
+            constraints: OnceLock::new(),
             noted: Mutex::default(),
             accepted: Mutex::default(),
             counted_post: tokio::sync::Mutex::default(),

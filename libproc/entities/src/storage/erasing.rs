@@ -2,14 +2,17 @@
 //! remain, so a repeat is not handled again.
 
 use futures_util::future::try_join_all;
-use state::{Storage, StorageError, Version};
+use state::{Change, Storage, StorageError, Version};
 
 use crate::forms::record::{Names, Replied, decode, encode_replies, set};
+use crate::storage::entity_store::EntityStore;
 
 /// Stored in place of a value. MessagePack never uses this byte, so earlier releases fail to decode it.
 pub(crate) const ERASED: &[u8] = &[0xc1];
-/// Number of batches that are read at once.
+/// Number of batches that are read or written at once.
 const PAGE: usize = 256;
+/// Maximum number of batches in the commit that deletes their entity. Bounds its duration.
+const ATOMIC_MAX: usize = 4096;
 
 /// The replies whose values are erased.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,36 +34,51 @@ impl Erase {
         let covered = replies.filter(|replied| self.covers(replied));
         covered.map(|replied| replied.reply = ERASED.to_vec().into()).count() > 0
     }
+}
 
-    /// Erases values in the stored batches of an entity. Called before the commit that deletes it.
-    pub(crate) async fn in_batches(
-        self,
-        storage: &dyn Storage,
+impl EntityStore {
+    /// Erases values in the stored batches of an entity, before the commit that deletes it. If the storage can refuse
+    /// that `deletion`, adds the changes to it instead, and returns those that must follow it because they do not fit.
+    pub(crate) async fn erase_batches(
+        &self,
+        erase: Erase,
         names: &Names,
-    ) -> Result<(), StorageError> {
-        let mut after = String::new();
-        loop {
-            let page = storage.page(&names.batches, &after, PAGE).await?;
-            let mut erased = Vec::new();
+        deletion: &mut Vec<Change>,
+    ) -> Result<Vec<Change>, StorageError> {
+        let has_copy = deletion.iter().any(|change| change.name().starts_with("json/"));
+        let can_be_refused = has_copy && self.read_constraints().await?.is_some();
+        let (mut next, mut erased) = (Some(String::new()), Vec::new());
+        while let Some(after) = next {
+            let page = self.storage.page(&names.batches, &after, PAGE).await?;
             for entry in page.entries {
                 let damaged = |_| StorageError::Damaged(entry.name.clone());
                 let mut replies: Vec<Replied> = decode(&entry.value).map_err(damaged)?;
-                if self.apply(replies.iter_mut()) {
-                    // Fails only if the batch has expired and was removed.
-                    let change = set(
-                        &entry.name,
-                        Version::fresh(),
-                        encode_replies(&replies),
-                        Some(entry.version),
-                    );
-                    erased.push(storage.commit(vec![change]));
+                if erase.apply(replies.iter_mut()) {
+                    let value = encode_replies(&replies);
+                    erased.push(set(&entry.name, Version::fresh(), value, Some(entry.version)));
                 }
             }
-            try_join_all(erased).await?;
-            match page.next {
-                Some(next) => after = next,
-                None => return Ok(()),
+            if !can_be_refused {
+                commit_each(&*self.storage, &erased).await?;
+                erased.clear();
             }
+            next = page.next;
         }
+        // The remaining batches expire first.
+        deletion.extend(erased.split_off(erased.len().saturating_sub(ATOMIC_MAX)));
+        Ok(erased)
     }
+}
+
+/// Commits erased batches separately. A commit has no effect if its batch has expired and was removed.
+pub(crate) async fn commit_each(
+    storage: &dyn Storage,
+    erased: &[Change],
+) -> Result<(), StorageError> {
+    for page in erased.chunks(PAGE) {
+        let commits: Vec<_> =
+            page.iter().map(|change| storage.commit(vec![change.clone()])).collect();
+        try_join_all(commits).await?;
+    }
+    Ok(())
 }

@@ -3,6 +3,7 @@
 pub(crate) mod builds;
 pub(crate) mod checked_builds;
 pub(crate) mod commit;
+pub(crate) mod constraints;
 pub(crate) mod entity_store;
 pub(crate) mod erasing;
 pub(crate) mod error;

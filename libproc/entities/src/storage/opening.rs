@@ -2,6 +2,7 @@
 //! previous owner, and then reads its state.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,7 +16,9 @@ use crate::forms::record::{Names, Owner, Record, decode, encode, read, set};
 use crate::forms::schema::{Schema, Schemas};
 use crate::forms::stored_state::{Readable, StoredState};
 use crate::storage::commit::commit;
+use crate::storage::constraints::Constraints;
 use crate::storage::entity_store::EntityStore;
+use crate::storage::erasing::{Erase, commit_each};
 use crate::storage::journal::{Journal, Sizes, Stored};
 use crate::storage::lease::{Lease, is_over};
 use crate::storage::replies::{self, MARGIN_MS, Replies};
@@ -44,6 +47,8 @@ pub(crate) struct Opened {
     pub(crate) taken_over_ms: Option<u64>,
     /// True if the store has refused a write of its previous instance on this node.
     pub(crate) was_refused: bool,
+    /// `None`: it has no JSON copy, or the storage does not support constraints.
+    pub(crate) constraints: Option<Arc<Constraints>>,
 }
 
 /// The state of an entity, and the versions of its snapshot and its archives.
@@ -66,6 +71,7 @@ impl EntityStore {
         readable: &Readable,
     ) -> Result<Opening, StorageError> {
         self.note_serving(&lease.id).await?;
+        let constraints = if readable.has_json { self.read_constraints().await? } else { None };
         let (mut record, version, is_taken_over, is_new) = loop {
             let found = self.storage.get(&names.record).await?;
             let was = found.as_ref().map(|entry| entry.version);
@@ -163,6 +169,7 @@ impl EntityStore {
             past,
             taken_over_ms: is_taken_over.then(|| self.now_ms()),
             was_refused,
+            constraints,
         })))
     }
 
@@ -274,7 +281,7 @@ impl EntityStore {
             let released = match record.is_blank() {
                 true => {
                     let batches = replies.move_all(names, &mut record);
-                    self.remove(names, &record, was, &batches).await?
+                    self.remove(names, &record, was, &batches, None).await?
                 }
                 false => {
                     record.format = record.format.max(self.level().format(Level::One));
@@ -292,17 +299,23 @@ impl EntityStore {
     }
 
     /// Removes the record of an entity, together with `others`. Returns `false` if the record is not at
-    /// version `was`.
+    /// version `was`. `erase`: `None` leaves its batches of replies unchanged.
     pub(crate) async fn remove(
         &self,
         names: &Names,
         record: &Record,
         was: Version,
         others: &[Change],
+        mut erase: Option<Erase>,
     ) -> Result<bool, StorageError> {
         loop {
+            let (mut changes, mut later) = (others.to_vec(), Vec::new());
+            if let Some(replies) = erase {
+                later = Box::pin(self.erase_batches(replies, names, &mut changes)).await?;
+                // Batches in the commit may expire before it, so another attempt reads them again.
+                erase = erase.filter(|_| changes.len() > others.len());
+            }
             let removed = self.removed(names).await?;
-            let mut changes = others.to_vec();
             changes.push(Change::Expunge { name: names.record.clone(), expected: was });
             let raised = Removed {
                 epoch: record.epoch.max(removed.epoch),
@@ -326,6 +339,7 @@ impl EntityStore {
                 if is_raised {
                     self.removed.lock().insert(names.removed(), raised);
                 }
+                commit_each(&*self.storage, &later).await?;
                 return Ok(true);
             }
             self.removed.lock().remove(&names.removed());
@@ -373,8 +387,6 @@ impl EntityStore {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use super::*;
     use state::MemoryStorage;
 

@@ -39,7 +39,7 @@ impl<A: Entity> Shell<A> {
         ctx: &mut Context<Self>,
     ) -> Result<(), AskError> {
         self.inner.handler.set_origin(Some(Origin::Reminder { name: name.clone(), failures }));
-        let trial = self.begin_trial();
+        let trial = self.begin_trial(None);
         let outcome = self.run(ctx, |state, scope| {
             let inner = &mut *scope.inner;
             if inner.schedule.open_mut().extend((&name, failures), &mut inner.journal, now_ms) {
