@@ -90,8 +90,8 @@ impl Lane {
         }
     }
 
-    /// Chooses the lane for the next commits of the JSON copies in a batch. A copy changes its lane only when no earlier
-    /// attempt can still be applied.
+    /// Chooses the lane for the next commits of the JSON copies in a batch. A copy changes its lane only when no
+    /// earlier attempt can still be applied.
     fn note_blocked(&self, batch: &[Commit], failure: Option<&Failure>) {
         let changes = batch.iter().flat_map(|(changes, _)| changes);
         let names = changes.filter(|change| is_copy(change)).map(Change::name);
