@@ -55,7 +55,7 @@ pub(crate) struct Url {
     pub(crate) passfile: Option<PathBuf>,
     /// True if the string itself contains the password.
     pub(crate) has_password: bool,
-    /// Variables that libpq would apply, but which could change a URL of 0.1.6.
+    /// Variables and files that libpq would apply, but which could change a URL of 0.1.6.
     pub(crate) ignored: Vec<&'static str>,
     /// Hosts and name of the database, for messages.
     pub(crate) place: String,
@@ -125,8 +125,6 @@ pub(crate) enum Authorities {
     System,
     File(PathBuf),
     SystemAndFile(PathBuf),
-    /// The file is skipped if it is unreadable, and does not relax the checks for authorities of the system.
-    SystemAndOptional(PathBuf),
 }
 
 impl Url {
@@ -152,7 +150,7 @@ impl Url {
             config: config(&settings, timeout.unwrap_or(CONNECTING)),
             servers,
             logins: logins(&settings, &written, environment),
-            tls: tls(&settings, &written, environment)?,
+            tls: tls(&settings, environment)?,
             session: match settings.get("target_session_attrs") {
                 Some("read-write") => Session::ReadWrite,
                 Some("read-only") => Session::ReadOnly,
@@ -309,7 +307,7 @@ fn logins(settings: &Settings, written: &Written, environment: &Environment) -> 
     logins
 }
 
-fn tls(settings: &Settings, written: &Written, environment: &Environment) -> Result<Tls> {
+fn tls(settings: &Settings, environment: &Environment) -> Result<Tls> {
     let path = |name: &str| settings.get(name).map(PathBuf::from);
     let mut revocations: Vec<PathBuf> =
         path("sslcrl").into_iter().chain(path("sslcrldir")).collect();
@@ -324,12 +322,9 @@ fn tls(settings: &Settings, written: &Written, environment: &Environment) -> Res
             _ => Verification::Full,
         },
         authorities: match settings.get("sslrootcert") {
-            Some("system") => Authorities::System,
-            Some(file) if !settings.is_released => Authorities::File(file.into()),
-            Some(file) if written.has("sslrootcert") => Authorities::SystemAndFile(file.into()),
-            _ => path("sslrootcert")
-                .or(environment.in_home(".postgresql/root.crt"))
-                .map_or(Authorities::System, Authorities::SystemAndOptional),
+            None | Some("system") => Authorities::System,
+            Some(file) if settings.is_released => Authorities::SystemAndFile(file.into()),
+            Some(file) => Authorities::File(file.into()),
         },
         named_certificate: path("sslcert"),
         key: path("sslkey").or(environment.in_home(".postgresql/postgresql.key")),

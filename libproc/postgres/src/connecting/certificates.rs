@@ -37,9 +37,11 @@ pub(super) fn is_trusted(
             break;
         }
         let issuer = authorities.iter().chain(&chain).find(|issuer| {
-            // Version 1 cannot mark an authority, so the user must have named it.
-            let is_old_root =
-                issuer.tbs_certificate.version == Version::V1 && authorities.contains(issuer);
+            // Version 1 cannot mark an authority, so it must be a root that the user has named.
+            let content = &issuer.tbs_certificate;
+            let is_old_root = content.version == Version::V1
+                && content.issuer == content.subject
+                && authorities.contains(issuer);
             (is_old_root || may_issue(issuer, depth))
                 && is_usable(issuer, now)
                 && has_issued(issuer, last, algorithms)
@@ -47,7 +49,16 @@ pub(super) fn is_trusted(
         let Some(issuer) = issuer else { return false };
         last = issuer;
     }
-    authorities.contains(last) && is_usable(leaf, now)
+    authorities.contains(last) && is_usable(leaf, now) && may_serve(leaf)
+}
+
+/// Returns true if the key of a certificate may be used in a TLS handshake.
+fn may_serve(certificate: &Certificate) -> bool {
+    certificate.tbs_certificate.get::<KeyUsage>().is_ok_and(|usage| {
+        usage.is_none_or(|(_, usage)| {
+            usage.digital_signature() || usage.key_encipherment() || usage.key_agreement()
+        })
+    })
 }
 
 /// Returns true if a certificate is valid now and for servers, and has no restriction that this module cannot check.

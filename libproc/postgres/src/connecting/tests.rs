@@ -26,7 +26,10 @@ const TABLE: &str = r"
 = | PGHOST=127.0.0.1 PGPORT=PORT PGUSER=admin PGDATABASE=shop PGSSLMODE=disable | postgres://
 = | PGSERVICEFILE=DIR/services PGUSER=other | service=shop dbname=postgres
 - | PGSERVICEFILE=DIR/services | PAIRS service=other
-= | PGSSLMODE=verify-full PGSSLROOTCERT=DIR/ca.pem | URL
+= | PGSSLMODE=verify-full PGSSLROOTCERT=DIR/ca.pem | PAIRS
+= | HOME=DIR/home | PAIRS sslmode=verify-full
+ignores PGSSLROOTCERT | PGSSLROOTCERT=DIR/ca.pem | URL?sslmode=verify-full
+ignores ~/.postgresql/root.crt | HOME=DIR/home | URL?sslmode=verify-ca
 = | | URL?ssl=true&gssencmode=disable&target_session_attrs=primary&sslrootcert=DIR/ca.pem
 = | | postgres://admin@127.0.0.1:HUNG/other?port=PORT&dbname=shop&sslmode=disable
 = | | postgres://admin@:PORT/shop?host=DIR
@@ -57,18 +60,22 @@ old
 - | | NAMED sslrootcert=DIR/twin.crt
 expired
 - | | NAMED
+signer
+- | | NAMED
 forged
 - | | NAMED
+- | | NAMED sslrootcert=DIR/holder.crt
 = | | PAIRS sslmode=prefer
 ";
 
 /// Creates the files of the table. `own` signs itself, `old` has version 1 and an intermediate authority, `twin` has
-/// only the name of the authority, and the issuer of `forged` is not an authority.
+/// only the name of the authority, `signer` may only issue, and the issuer of `forged` is not an authority.
 const FILES: &str = r#"
 new() { n=$1 s=$2; shift 2; openssl req -new -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256 \
     -keyout $n.key -subj /CN=$s "$@"; }
 issue() { new $1 $2 | openssl x509 -req -CA $3.crt -CAkey $3.key -days $4 | cat - $3.crt > $1.crt; }
-cp ca.pem ca.crt
+cp ca.pem ca.crt; install -D ca.pem home/.postgresql/root.crt
+new signer db -x509 -CA ca.crt -CAkey ca.key -addext keyUsage=keyCertSign -out signer.crt
 new own db -x509 -out own.crt
 new twin authority -x509 -out twin.crt
 new middle middle -x509 -CA ca.crt -CAkey ca.key -out middle.crt
@@ -140,8 +147,8 @@ async fn strings_mean_the_same_as_in_psql() {
         psql.env_clear().envs(&variables).args(["-XwAt", "-c", SESSION]).arg(expand(text));
         let theirs = psql.output().unwrap();
         let environment = Environment {
+            home: Some(variables["HOME"].clone().into()),
             variables,
-            home: Some(home.clone()),
             sockets: "/nonexistent",
             read: |file| fs::read_to_string(file),
         };

@@ -100,12 +100,6 @@ fn own_authorities(authorities: &Authorities) -> Result<Certificates, Refusal> {
         Authorities::SystemAndFile(file) => {
             read(Path::new(&file.to_string_lossy().replace('+', " "))).or_else(|_| read(file))
         }
-        Authorities::SystemAndOptional(file) => {
-            let Ok(mut own) = read(file) else { return Ok(Vec::new()) };
-            let system = system_authorities();
-            own.retain(|authority| !system.contains(authority));
-            Ok(own)
-        }
     }
 }
 

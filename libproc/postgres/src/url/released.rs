@@ -51,7 +51,8 @@ pub(super) fn overrides(written: &Written) -> Option<Vec<(&'static str, String)>
 /// after the server has refused the login without them.
 pub(super) fn takes_variable(written: &Written, name: &str, value: &str) -> bool {
     match name {
-        "password" | "passfile" | "application_name" | "sslrootcert" | "sslcert" | "sslkey" => true,
+        "password" | "passfile" | "application_name" | "sslcert" | "sslkey" => true,
+        "sslrootcert" => value == "system",
         "user" => written.has("dbname"), // which defaults to the user
         "sslmode" => ["require", "verify-full"].contains(&value),
         "port" => value == "5432",

@@ -16,7 +16,7 @@ pub(crate) struct Environment {
     pub(crate) home: Option<PathBuf>,
     /// Directory of the socket that is used without a host.
     pub(crate) sockets: &'static str,
-    /// Reads a service file.
+    /// Reads a file.
     pub(crate) read: fn(&Path) -> io::Result<String>,
 }
 
@@ -46,7 +46,7 @@ pub(super) struct Settings {
     values: BTreeMap<&'static str, Vec<u8>>,
     /// True if 0.1.6 accepted the string: see [`released`].
     pub(super) is_released: bool,
-    /// Variables that libpq would apply, but which could change a released URL.
+    /// Variables and files that libpq would apply, but which could change a released URL.
     pub(super) ignored: Vec<&'static str>,
 }
 
@@ -70,7 +70,7 @@ impl Settings {
         Ok(settings)
     }
 
-    /// Adds the settings of the service and of the variables.
+    /// Adds the settings of the service and of the variables, and the default file with authorities.
     pub(super) fn complete(&mut self, written: &Written, environment: &Environment) -> Result<()> {
         let service = self.get("service").or(environment.variable("PGSERVICE")).map(str::to_owned);
         if let Some(service) = service.filter(|_| !self.is_released) {
@@ -84,6 +84,17 @@ impl Settings {
                 self.fill(name, value.as_bytes(), variable)?;
             } else if !self.values.contains_key(name) {
                 self.ignored.push(variable);
+            }
+        }
+        if self.get("sslrootcert").is_none()
+            && self.get("sslmode") != Some("disable")
+            && let Some(file) = environment.in_home(".postgresql/root.crt")
+            && (environment.read)(&file).is_ok()
+        {
+            if self.is_released {
+                self.ignored.push("~/.postgresql/root.crt");
+            } else {
+                self.values.insert("sslrootcert", file.into_os_string().into_encoded_bytes());
             }
         }
         Ok(())

@@ -36,13 +36,10 @@ fn released_url_keeps_its_target_and_strength_under_any_variable() {
             (place, verification, Session::Any)
         );
         let encryption = if verification == Off { SslMode::Disable } else { SslMode::Require };
-        // Variables may add credentials, an authority, and logins after the first.
+        // Variables may add credentials, and logins after the first.
         let essence = |mut url: Url| {
             assert!(url.logins.iter().all(|login| login.encryption == encryption), "{text}");
             assert!(!matches!(url.tls.authorities, Authorities::File(_)), "{text}");
-            if let Authorities::SystemAndOptional(_) = url.tls.authorities {
-                url.tls.authorities = Authorities::System;
-            }
             url.logins.truncate(1);
             url.tls.named_certificate = None;
             url.config.password("").application_name("");
@@ -52,8 +49,12 @@ fn released_url_keeps_its_target_and_strength_under_any_variable() {
         for variable in KEYWORDS.iter().map(|keyword| keyword.1).filter(|name| !name.is_empty()) {
             for value in values.split(' ') {
                 let variables = [(variable.to_owned(), value.to_owned())].into();
-                let environment =
-                    Environment { variables, home: Some("/home".into()), ..Environment::empty() };
+                let environment = Environment {
+                    variables,
+                    home: Some("/home".into()),
+                    read: |_| Ok(String::new()),
+                    ..Environment::empty()
+                };
                 let url = Url::parse(text, &environment).unwrap();
                 assert_eq!(essence(url), essence(alone.clone()), "{variable}={value} {text}");
             }
