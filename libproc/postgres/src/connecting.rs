@@ -9,10 +9,11 @@ mod tls;
 
 use std::collections::HashMap;
 use std::net::IpAddr;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join};
 use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 use tokio_postgres::{Client, SimpleQueryMessage};
@@ -20,7 +21,7 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 
 use self::race::{STEP, race};
 use crate::database::Database;
-use crate::error::{PostgresError, text_of};
+use crate::error::{PostgresError, code_of, text_of};
 use crate::url::Session;
 
 /// Time for which a server has precedence over later ones at the first connection. If two accept writes, their order
@@ -48,6 +49,8 @@ pub(crate) struct Connection {
     tls: MakeRustlsConnect,
     /// Time that connecting and logging in took.
     login: Duration,
+    /// True if the session has PostgreSQL's default isolation level and statement timeout.
+    pub(crate) has_defaults: bool,
 }
 
 impl Connection {
@@ -288,17 +291,39 @@ impl<'a> Search<'a> {
         })
     }
 
+    /// Logs in, and tests for a pooler in statement mode, which closes a connection that begins a transaction block.
+    async fn log_in(&self, endpoint: Endpoint) -> Result<Connection, Refusal> {
+        loop {
+            let connection = login::log_in(self.database, endpoint).await?;
+            if self.database.refuses_blocks.load(Ordering::Relaxed) {
+                return Ok(connection);
+            }
+            let client = &connection.client;
+            let (begun, ended) =
+                join(client.batch_execute("BEGIN"), client.batch_execute("COMMIT")).await;
+            let Err(error) = begun.and(ended) else { return Ok(connection) };
+            // Pgbouncer has one SQLSTATE for all its errors.
+            if code_of(&error) != "08P01" || !text_of(&error).contains("not allowed") {
+                return Err(Refusal::new(Stage::Connection, text_of(&error)));
+            }
+            self.database.refuses_blocks.store(true, Ordering::Relaxed);
+        }
+    }
+
     /// Returns a connection if the server has the required role.
     async fn ask(&self, endpoint: Endpoint) -> Result<Connection, Refusal> {
         let open = self.unfit.lock().await.remove(&endpoint);
-        let connection = match open {
+        let mut connection = match open {
             Some(connection) => connection,
-            None => login::log_in(self.database, endpoint).await?,
+            None => self.log_in(endpoint).await?,
         };
-        let sql = "SELECT pg_catalog.pg_is_in_recovery(), pg_catalog.current_setting('transaction_read_only')";
+        let sql = "SELECT pg_catalog.pg_is_in_recovery(), pg_catalog.current_setting('transaction_read_only'), \
+            pg_catalog.current_setting('transaction_isolation'), pg_catalog.current_setting('statement_timeout')";
         let answer = connection.client.simple_query(sql).await;
         let answer = answer.map_err(|error| Refusal::new(Stage::Connection, text_of(&error)))?;
         let (is_standby, is_read_only) = (has_value(&answer, 0, "t"), has_value(&answer, 1, "on"));
+        connection.has_defaults =
+            has_value(&answer, 2, "read committed") && has_value(&answer, 3, "0");
         let only_reads = self.database.is_read_only();
         let session = if only_reads { self.database.url.session } else { Session::ReadWrite };
         let why = match session {

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use tokio::sync::watch;
 
@@ -31,6 +32,8 @@ pub struct Database {
     is_read_only: bool,
     /// The address that the last connection has chosen, shared by all clones. `None`: none is preferred.
     pub(crate) current: watch::Sender<Option<Endpoint>>,
+    /// True once a pooler has refused a transaction block. Shared by all clones.
+    pub(crate) refuses_blocks: Arc<AtomicBool>,
     pub(crate) program: String,
     /// Quoted name of the schema.
     pub(crate) schema: String,
@@ -104,6 +107,7 @@ impl Database {
             password: None,
             is_read_only: false,
             current: watch::Sender::new(None),
+            refuses_blocks: Arc::default(),
             program: program.to_owned(),
         };
         let (text, file) = (variable(PASSWORD_VARIABLE), variable(PASSWORD_FILE_VARIABLE));
@@ -155,7 +159,12 @@ impl Database {
     /// Returns the same database with the URL for urgent requests.
     pub(crate) fn urgent(&self) -> Database {
         match self.urgent_url.clone() {
-            Some(url) => Database { url, current: watch::Sender::new(None), ..self.clone() },
+            Some(url) => Database {
+                url,
+                current: watch::Sender::new(None),
+                refuses_blocks: Arc::default(),
+                ..self.clone()
+            },
             None => self.clone(),
         }
     }

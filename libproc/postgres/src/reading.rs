@@ -9,7 +9,7 @@ use tokio_postgres::types::Type;
 
 use crate::error::PostgresError;
 use crate::lane::{Lane, Reply};
-use crate::statement::Failure;
+use crate::statement::{Failure, limit_ms};
 
 /// Time for which reads wait until the outcome of all batches is definite.
 const SETTLING: Duration = Duration::from_secs(2);
@@ -158,7 +158,13 @@ impl Lane {
                 }
             }
         }
-        let sql = format!("SELECT * FROM {}.read_batch($1, $2, $3, $4, $5)", self.database.schema);
+        // The server evaluates the arguments before the function locks its table.
+        let sql = format!(
+            "SELECT * FROM {}.read_batch(CASE WHEN set_config('lock_timeout', '{}', true) IS NOT NULL THEN $1 END, \
+             $2, $3, $4, $5)",
+            self.database.schema,
+            limit_ms(self.patience)
+        );
         let sql = bounded(sql, reads);
         let parameters = [
             (&names as _, Type::BYTEA_ARRAY),

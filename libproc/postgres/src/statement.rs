@@ -45,7 +45,7 @@ pub(crate) enum Purpose {
 
 #[derive(Clone, Copy)]
 pub(crate) struct Statement<'a> {
-    /// For a commit, a `SELECT` of one value without further clauses.
+    /// For a commit, a `SELECT` of one column.
     pub(crate) sql: &'a str,
     /// A statement with parameters must set `lock_timeout` itself.
     pub(crate) parameters: &'a Parameters<'a>,
@@ -99,7 +99,11 @@ impl<'a> Statement<'a> {
         connection: &Connection,
     ) -> Result<Executed, Failure> {
         let is_commit = self.purpose != Purpose::Query;
-        let sql = if is_commit { format!("{}, {DURABLY}", self.sql) } else { self.sql.to_owned() };
+        let sql = if is_commit {
+            format!("SELECT *, {DURABLY} FROM ({}) result", self.sql)
+        } else {
+            self.sql.to_owned()
+        };
         let needs_block = self.parameters.is_empty()
             || self.purpose == Purpose::CommitWithCopies
             || !connection.has_defaults;
@@ -116,7 +120,8 @@ impl<'a> Statement<'a> {
             error = Box::pin(database.superseded(connection)) => Err(error),
         };
         let rows = answer.map_err(Failure::Unknown)??;
-        let is_off = |column: usize| is_commit && rows[0].get::<_, &str>(column) == "off";
+        let is_off =
+            |column: usize| is_commit && rows.iter().any(|row| row.get::<_, &str>(column) == "off");
         match (is_off(1), is_off(2)) {
             (true, _) => Err(Failure::Unknown(database.unsafe_setting("fsync"))),
             (false, overrides_setting) => Ok(Executed { rows, overrides_setting }),

@@ -234,13 +234,18 @@ impl Postgres {
 
     /// Starts pgbouncer in transaction mode, with TLS on both sides and two connections to the server. Returns its URL.
     pub fn start_bouncer(&mut self) -> String {
+        self.start_bouncer_in("transaction")
+    }
+
+    /// Like [`start_bouncer`](Postgres::start_bouncer), with this `pool_mode`.
+    pub fn start_bouncer_in(&mut self, mode: &str) -> String {
         let ([port], ip) = (ports::free(), &self.ip);
         self.write("users", &format!("\"bank\" \"{PASSWORD}\"\n"));
         self.write(
             "bouncer.ini",
             &format!(
                 "[databases]\nshop = host={ip} port={}\n[pgbouncer]\nlisten_addr = {ip}\nlisten_port = {port}\n\
-                 unix_socket_dir =\npool_mode = transaction\ndefault_pool_size = 2\nauth_type = scram-sha-256\n\
+                 unix_socket_dir =\npool_mode = {mode}\ndefault_pool_size = 2\nauth_type = scram-sha-256\n\
                  auth_file = users\nclient_tls_sslmode = require\nclient_tls_key_file = data/server.key\n\
                  client_tls_cert_file = data/server.crt\nserver_tls_sslmode = require\nlogfile = bouncer.log\n",
                 self.port

@@ -34,7 +34,14 @@ pub(super) async fn log_in(database: &Database, endpoint: Endpoint) -> Result<Co
             Ok((client, connection)) => {
                 // An error of the connection also reaches its statements.
                 let task = tokio::spawn(async move { drop(connection.await) });
-                return Ok(Connection { client, task, endpoint, tls, login: began.elapsed() });
+                return Ok(Connection {
+                    client,
+                    task,
+                    endpoint,
+                    tls,
+                    login: began.elapsed(),
+                    has_defaults: false,
+                });
             }
             Err(error) => error,
         };
