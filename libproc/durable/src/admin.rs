@@ -33,6 +33,7 @@ pub use error::AdminError;
 pub use host::Host;
 pub use protocol::{EntityName, Raised, Reply, Report, Request};
 pub use socket::Socket;
+pub(crate) use terminal::NO_LINES;
 pub use terminal::{Console, Detail, Terminal};
 pub use waiting::{Decision, Resolved, Row, Rows, Scope, Selection};
 

@@ -26,6 +26,9 @@ use options::{Action, Options};
 
 pub use beside_main::{OwnEntities, host_beside_main, options_instead_of_main};
 
+/// Exit code of `--status` if the program has a problem, as of `tepui status`.
+const HAS_PROBLEM: i32 = 3;
+
 fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.trim().is_empty())
 }
@@ -38,6 +41,7 @@ pub fn run(app: App, arguments: impl Iterator<Item = OsString>) -> Result {
     let options = Options::parse(&app.name, arguments, variable).map_err(Error::new)?;
     app.kinds.check()?;
     log::install();
+    let mut has_problem = false;
     libproc::run_main(async {
         match &options.action {
             Action::Help => {
@@ -49,9 +53,16 @@ pub fn run(app: App, arguments: impl Iterator<Item = OsString>) -> Result {
             Action::Init => Box::pin(tasks::init(&app, &options.store)).await,
             Action::Backup(file) => Box::pin(tasks::backup(&app, &options, file)).await,
             Action::Restore(file) => Box::pin(tasks::restore(&app, &options.store, file)).await,
-            Action::Admin(task) => Box::pin(admin::run(&app, &options.store, task)).await,
+            Action::Admin(task) => {
+                has_problem = Box::pin(admin::run(&app, &options.store, task)).await?;
+                Ok(())
+            }
         }
-    })
+    })?;
+    if has_problem {
+        std::process::exit(HAS_PROBLEM);
+    }
+    Ok(())
 }
 
 /// Starts a node that no other process can use: the HTTP port is the only way in.

@@ -19,6 +19,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::admin::AdminError;
 use crate::error::{Error, Result};
 use partition::{Host, Partition, Role, SETTLED, Standing};
 use ping::Pings;
@@ -223,10 +224,7 @@ impl Peers {
         search.publish(BTreeMap::new()); // a lease without a note would count as one of 0.1.6
         search.join(name).await?;
         if store.is_blank().await? {
-            return Err(Error::new(format!(
-                "a backup of {name} is being restored, or that was cut off: wait for `tepui actors restore`, or repeat \
-                 it"
-            )));
+            return Err(AdminError::Blank(name.to_owned()).into());
         }
         Ok(Peers { store: store.clone(), following: tokio::spawn(search.follow()) })
     }

@@ -60,8 +60,9 @@ impl fmt::Display for AdminError {
             AdminError::Store(why) => f.write_str(why),
             AdminError::Blank(name) => write!(
                 f,
-                "a backup of {name} is being restored, or that was cut off: repeat the restore. To continue without \
-                 data, run `tepui actors restore {name} --empty`"
+                "a backup of {name} is being restored, or that was cut off: wait for it, or repeat `{name} --tepui \
+                 --restore=FILE` or `tepui actors restore`. To continue without data, remove its file or its schema, \
+                 or run `tepui actors restore {name} --empty`"
             ),
             AdminError::OtherProgram(name) => write!(f, "this file belongs to the program {name}: check --store"),
             AdminError::NoEntity { program, entity } => write!(
@@ -79,7 +80,7 @@ impl fmt::Display for AdminError {
                  build the program, and replace all its hosts first"
             ),
             AdminError::NoRow(id) => {
-                write!(f, "no listed work has the id {id:?}: it may have ended. --waiting lists the ids")
+                write!(f, "no listed work has the id {id:?}: it may have ended. See --status or `tepui actors show`")
             }
             AdminError::Changed(rows) => {
                 write!(f, "{rows} of the rows have changed meanwhile, and were skipped: run this command again")

@@ -1,11 +1,12 @@
 //! The commands of `tepui actors` and of the program's own options: they send requests, confirm, and print.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use entities::{Level, Work};
 use serde_json::{Value, json};
 
-use super::text::{NOTHING, counted, one_line, table};
+use super::text::{NOTHING, counted, one_line, table, table_of_failed_posts};
 use super::{
     AdminError, Answer, Answers, DatabaseReport, Decision, EntityName, Raised, Report, Request,
     Resolved, Row, Rows, Scope, Selection, TOKEN_VARIABLE, ask,
@@ -16,6 +17,8 @@ use crate::health::state_of;
 const KEYS: usize = 1000;
 /// Time after which all hosts have read a new token. They read it every five seconds.
 const ADOPTION: Duration = Duration::from_secs(6);
+/// The output of [`Terminal::waiting_lines`] if no work waits.
+pub(crate) const NO_LINES: &str = "nothing has failed or is late";
 
 /// The streams of a command.
 pub trait Console {
@@ -72,7 +75,10 @@ impl<'a, C: Console> Terminal<'a, C> {
                 for name in keys.iter().map(|key| format!("{kind}/{key}")) {
                     match as_json {
                         true => all.push(Value::String(name)),
-                        false => self.console.line(&one_line(&name))?,
+                        false => {
+                            let parts: Vec<String> = name.split('\t').map(one_line).collect();
+                            self.console.line(&parts.join("\t"))?;
+                        }
                     }
                 }
                 next = keys.pop();
@@ -113,22 +119,30 @@ impl<'a, C: Console> Terminal<'a, C> {
                 false => String::new(),
             };
             self.console
-                .line(&format!("store  {usage}\nlevel  {level}{advice}\nkinds  {kinds}"))?;
+                .line(&format!("store  {usage}\nkinds  {kinds}\nlevel  {level}{advice}"))?;
         }
         let warnings = report.database.as_ref().map(DatabaseReport::warnings).unwrap_or_default();
         for trouble in report.health.reasons().iter().chain(&warnings) {
             self.console.line(&format!("! {}", one_line(trouble)))?;
         }
         let Rows { mut rows, more } = self.rows_for(report, Scope::Work(None), most).await?;
-        rows.retain(|row| row.is_problem);
+        rows.retain(|row| row.is_problem && row.work != Work::FailedPost);
+        let print = |table: String, more: usize, advice: &str| {
+            let more = if more > 0 { "There are more rows. " } else { "" };
+            self.console.line(&format!("\n{table}\n\n{more}{advice}"))
+        };
+        if !rows.is_empty() {
+            print(table(&rows), more, "--waiting lists this work, and can retry or drop it")?;
+        }
+        let Rows { rows, more } = self.rows_for(report, Scope::FailedPosts(None), most).await?;
         if rows.is_empty() {
             return Ok(());
         }
-        let more = if more > 0 { "There are more rows. " } else { "" };
-        self.console.line(&format!(
-            "\n{}\n\n{more}--waiting lists this work, and can --retry or --drop it",
-            table(&rows)
-        ))
+        print(
+            table_of_failed_posts(&rows),
+            more,
+            "--retry posts them again, and --drop deletes them",
+        )
     }
 
     /// Adds the [summary](Terminal::summary) to a JSON object, and prints that.
@@ -182,7 +196,33 @@ impl<'a, C: Console> Terminal<'a, C> {
         })
     }
 
-    /// Retries work, or drops it after a confirmation. Fails if some of it has changed meanwhile.
+    /// Applies a decision without a confirmation, and prints one line for each row, also for those that it omits.
+    pub(crate) async fn waiting_lines(
+        &self,
+        selection: Selection,
+        decision: Option<Decision>,
+    ) -> Result<(), C::Error> {
+        let mut done = BTreeSet::new();
+        let Rows { rows, .. } = self.rows(&selection).await?;
+        if rows.is_empty() {
+            return self.console.line(NO_LINES);
+        }
+        if let Some(decision) = decision {
+            let chosen = rows.iter().filter(|row| selection.covers(row, decision));
+            let chosen: Vec<Row> = chosen.cloned().collect();
+            done.extend(self.apply(selection, &chosen, decision).await?.into_iter().map(Row::id));
+        }
+        rows.iter().try_for_each(|row| {
+            let outcome = match decision.filter(|_| done.contains(&row.id())) {
+                Some(Decision::Retry) => " (runs again at the next start)",
+                Some(Decision::Drop) => " (dropped by the next start)",
+                None => "",
+            };
+            self.console.line(&(row.line() + outcome))
+        })
+    }
+
+    /// Retries work, or drops it after a confirmation. With [`Detail::Rows`], fails if some has changed meanwhile.
     pub async fn resolve(
         &self,
         selection: Selection,
@@ -190,22 +230,33 @@ impl<'a, C: Console> Terminal<'a, C> {
         detail: Detail,
     ) -> Result<(), C::Error> {
         let chosen = self.choose(&selection, decision).await?;
-        let mut results = Vec::new();
-        if !chosen.is_empty() {
-            if decision == Decision::Drop {
-                self.confirm(&format!("{}\n\nThis deletes these rows for good.", table(&chosen)))?;
-            }
-            let rows = chosen.iter().map(Row::id).collect();
-            results =
-                ask!(self.program, Request::Resolve { selection, rows, decision } => Resolved)?;
+        if decision == Decision::Drop && !chosen.is_empty() {
+            self.confirm(&format!("{}\n\nThis deletes these rows for good.", table(&chosen)))?;
         }
-        let done = chosen.iter().zip(results).filter(|(_, result)| *result == Resolved::Done);
-        let done: Vec<&Row> = done.map(|(row, _)| row).collect();
+        let done = self.apply(selection, &chosen, decision).await?;
         self.console.line(&described(&done, decision, detail))?;
-        match chosen.len() - done.len() {
-            0 => Ok(()),
-            changed => Err(AdminError::Changed(changed).into()),
+        match (chosen.len() - done.len(), detail) {
+            (0, _) => {}
+            (changed, Detail::Counts) => {
+                self.console.note(&AdminError::Changed(changed).to_string())
+            }
+            (changed, Detail::Rows) => return Err(AdminError::Changed(changed).into()),
         }
+        Ok(())
+    }
+
+    /// Applies a decision, and returns the rows that had not changed meanwhile.
+    async fn apply<'r>(
+        &self,
+        selection: Selection,
+        chosen: &'r [Row],
+        decision: Decision,
+    ) -> Answer<Vec<&'r Row>> {
+        let rows = chosen.iter().map(Row::id).collect();
+        let results =
+            ask!(self.program, Request::Resolve { selection, rows, decision } => Resolved)?;
+        let done = chosen.iter().zip(results).filter(|(_, result)| *result == Resolved::Done);
+        Ok(done.map(|(row, _)| row).collect())
     }
 
     /// Returns the rows to which a decision applies, and explains why it omits others.
@@ -315,7 +366,7 @@ fn described(done: &[&Row], decision: Decision, detail: Detail) -> String {
         Detail::Rows => done.iter().map(|row| one_line(&line(row))).collect::<Vec<_>>().join("\n"),
         Detail::Counts => {
             let counts = [Work::FailedPost, Work::Step, Work::Timer].into_iter().filter_map(count);
-            format!("{verb} {}", counts.collect::<Vec<_>>().join(", "))
+            counts.map(|count| format!("{verb} {count}")).collect::<Vec<_>>().join("\n")
         }
     }
 }

@@ -99,12 +99,22 @@ fn decisions_apply_only_to_the_selected_and_confirmed_rows() {
 
         assert_eq!(
             resolve(&all, Decision::Retry, false).await.unwrap(),
-            "retried 1 failed post, 1 step"
+            "retried 1 failed post\nretried 1 step"
         );
         test.pass(Duration::from_secs(20)).await;
         let posts = Selection::new(Scope::FailedPosts(None), 10);
         assert_eq!(resolve(&posts, Decision::Drop, true).await.unwrap(), "deleted 1 failed post");
         assert_eq!(rows().await.iter().map(Row::described).collect::<Vec<_>>(), ["step Charge"]);
+
+        let attempts = rows().await[0].attempts;
+        let own = Terminal::new("office", &program, Screen { last: &last, agrees: false });
+        own.waiting_lines(all.clone(), Some(Decision::Drop)).await.unwrap();
+        let line = last.take();
+        assert!(
+            line.starts_with(&format!("desk/ada step Charge: {attempts} attempts, ")),
+            "{line}"
+        );
+        assert!(line.ends_with(" (dropped by the next start)"), "{line}");
         Ok(())
     });
 }

@@ -2,12 +2,15 @@
 
 use std::time::Duration;
 
+use entities::Work;
 use serde_json::{Value, json};
 
 use super::{Report, Row};
 
 /// Stands for a missing value.
 pub(super) const NOTHING: &str = "-";
+/// Maximum width to which errors are padded, in characters, so that a long one does not widen all lines.
+const ERROR_WIDTH: usize = 60;
 
 /// Formats a time in its largest unit: `12s`, `3m`.
 pub(super) fn elapsed(time: Duration) -> String {
@@ -35,36 +38,65 @@ pub(super) fn one_line(text: &str) -> String {
     line
 }
 
+fn or_nothing(text: Option<String>) -> String {
+    text.unwrap_or_else(|| NOTHING.to_owned())
+}
+
 pub(super) fn table(rows: &[Row]) -> String {
-    let or_nothing = |text: Option<String>| text.unwrap_or_else(|| NOTHING.to_owned());
-    let mut lines =
-        vec![["ENTITY", "WORK", "FROM", "AGE", "ATTEMPTS", "ID", "ERROR"].map(str::to_owned)];
-    for row in rows {
-        let cells = [
+    aligned(["ENTITY", "WORK", "FROM", "AGE", "ATTEMPTS", "ERROR"], rows, |row| {
+        [
             row.entity.to_string(),
             row.described(),
             or_nothing(row.from.clone()),
             or_nothing(row.age_ms.map(Duration::from_millis).map(elapsed)),
             row.attempts.to_string(),
-            row.id(),
             or_nothing(row.error.clone()),
-        ];
-        lines.push(cells.map(|cell| one_line(&cell)));
-    }
-    let widths: [usize; 6] = std::array::from_fn(|column| {
-        lines.iter().map(|cells| cells[column].chars().count()).max().unwrap_or(0)
+        ]
+    })
+}
+
+pub(super) fn table_of_failed_posts(rows: &[Row]) -> String {
+    aligned(["FAILED POST", "TO", "FROM", "ERROR"], rows, |row| {
+        [
+            row.name.clone(),
+            row.entity.to_string(),
+            or_nothing(row.from.clone()),
+            or_nothing(row.error.clone()),
+        ]
+    })
+}
+
+/// Aligns columns that end with the error. The id follows them, because scripts rely on their positions.
+fn aligned<const N: usize>(
+    headings: [&str; N],
+    rows: &[Row],
+    cells: fn(&Row) -> [String; N],
+) -> String {
+    let mut lines = vec![(headings.map(str::to_owned), "ID".to_owned())];
+    lines.extend(rows.iter().map(|row| (cells(row).map(|cell| one_line(&cell)), row.id())));
+    let mut widths: [usize; N] = std::array::from_fn(|column| {
+        lines.iter().map(|(cells, _)| cells[column].chars().count()).max().unwrap_or(0)
     });
-    let line = |[cells @ .., error]: &[String; 7]| {
-        let padded = cells
-            .iter()
-            .zip(widths)
-            .map(|(cell, width)| cell.clone() + &" ".repeat(width + 2 - cell.chars().count()));
-        padded.collect::<String>() + error
+    widths[N - 1] = widths[N - 1].min(ERROR_WIDTH);
+    let line = |(cells, id): &([String; N], String)| {
+        let padded = cells.iter().zip(widths).map(|(cell, width)| {
+            cell.clone() + &" ".repeat(width.saturating_sub(cell.chars().count()) + 2)
+        });
+        padded.collect::<String>() + id.as_str()
     };
     lines.iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
 impl Row {
+    /// Returns the line of a program's own `--waiting`. Scripts parse it, so it must not change.
+    pub(super) fn line(&self) -> String {
+        let Row { entity, work, name, attempts, .. } = self;
+        let work = if *work == Work::Timer { "reminder".to_owned() } else { work.to_string() };
+        let error = self.error.as_deref().unwrap_or("it runs at the next start");
+        let (kind, key) = (&entity.kind, entity.key.escape_debug());
+        one_line(&format!("{kind}/{key} {work} {name}: {attempts} attempts, {error}"))
+    }
+
     /// Describes the work without its entity: `post Deposit`, `start`.
     pub(super) fn described(&self) -> String {
         format!("{} {}", self.work, self.name).trim_end().to_owned()

@@ -3,10 +3,12 @@
 use std::io::{self, IsTerminal as _, Write as _};
 use std::time::Duration;
 
+use program_health::Health;
 use serde_json::Value;
 
 use crate::admin::{
-    self, Admin, Answers, Console, Decision, Detail, EntityName, Scope, Selection, Socket, Terminal,
+    self, Admin, Answers, Console, Decision, EntityName, NO_LINES, Scope, Selection, Socket,
+    Terminal,
 };
 use crate::app::App;
 use crate::error::{Error, Result};
@@ -44,7 +46,8 @@ pub(super) async fn reach(app: &App, place: &Place, purpose: Purpose) -> Result<
     Ok(Box::new(Admin::of_opened(&app.name, &store, &opened).checking(app.kinds.for_check())))
 }
 
-pub(super) async fn run(app: &App, place: &Place, task: &Task) -> Result {
+/// Carries out a task. Returns true if `--status` has found a problem.
+pub(super) async fn run(app: &App, place: &Place, task: &Task) -> Result<bool> {
     let purpose = match task {
         Task::Status
         | Task::Keys(_)
@@ -57,32 +60,30 @@ pub(super) async fn run(app: &App, place: &Place, task: &Task) -> Result {
         *place == Place::Memory || matches!(place, Place::File(path) if !path.try_exists()?);
     // Scripts may run these options before each start, also before the first.
     if is_new && matches!(task, Task::Waiting { row: None, .. }) {
-        return Streams
-            .line(&format!("no work waits, because {} has no data in {place}", app.name));
+        return Streams.line(NO_LINES).map(|()| false);
     }
     let program = Box::pin(reach(app, place, purpose)).await?;
     let terminal = Terminal::new(&app.name, &*program, Streams);
-    match task {
+    let done = match task {
         Task::Status => {
             let report = admin::report(&*program).await?;
             Streams.line(&report.heading())?;
-            terminal.summary(&report, STATUS_ROWS).await
+            terminal.summary(&report, STATUS_ROWS).await?;
+            return Ok(matches!(report.health.health, Health::Degraded | Health::Down));
         }
         Task::Keys(kind) => terminal.keys(kind.as_deref(), false).await,
         Task::Waiting { decision, row } => {
             let selection =
                 Selection { scope: Scope::Work(None), most: usize::MAX, row: row.clone() };
-            match decision {
-                Some(decision) => terminal.resolve(selection, *decision, Detail::Rows).await,
-                None => terminal.waiting(&selection, false).await,
-            }
+            terminal.waiting_lines(selection, *decision).await
         }
         Task::Export(entity) => terminal.export(entity).await,
         Task::Delete(entity) => terminal.delete(entity).await,
         Task::RaiseLevel => terminal.raise_level().await,
         Task::Token => terminal.token(None).await,
         Task::RotateToken(overlap) => terminal.token(Some(*overlap)).await,
-    }
+    };
+    done.map(|()| false)
 }
 
 struct Streams;

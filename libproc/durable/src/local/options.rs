@@ -68,7 +68,7 @@ Options:
 
 Tasks, after which the process exits. In a program with a `main` of its own, they follow the argument {SEPARATOR}:
   --init              Create the schema in PostgreSQL, unless it exists
-  --status            Show the health, the hosts and the size of the store
+  --status            Show the health, the hosts and the size of the store. Exits with 3 if degraded or down
   --keys[=KIND]       List the entities
   --token             Print the header that HTTP clients must send
   --rotate            Replace the token, and print it. The previous one lasts for --overlap=DURATION (default: 10m)
@@ -76,7 +76,7 @@ Tasks, after which the process exits. In a program with a `main` of its own, the
   --restore=FILE      Load a backup of any store into one without entities. - is standard input
   --check=BACKUP      Check that this version can read a backup
   --waiting           List the stored posts and steps that have failed or are late
-  --retry, --drop     Repeat or discard those that have failed, or only --row=ID
+  --retry, --drop     Repeat or discard those that have failed, or only --row=ID. --status shows the IDs
   --export=KIND/KEY   Print what an entity has stored, as JSON, even if this version cannot read it
   --delete=KIND/KEY   Delete an entity that is not running
   --raise-level       Raise the level of the store, so that it can hold all values, and refuses earlier builds

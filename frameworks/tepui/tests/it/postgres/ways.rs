@@ -255,7 +255,9 @@ impl Shop {
         let health = if self.has_failed_post { "degraded" } else { "healthy" };
         eventually(health, || self.actors("list").contains(health));
         if !CLUSTER.contains(&self.way) {
-            assert_contains!(self.own("--status"), health);
+            let status = finish(self.executable("--status"));
+            assert_contains!(status.text(), health);
+            assert_eq!(status.code, Some(if self.has_failed_post { 3 } else { 0 }));
         }
     }
 
@@ -375,6 +377,8 @@ fn shop_has_all_features_in_each_store_and_keeps_its_data_between_them() {
     assert_eq!(unpaid(&shop), first);
     shop.await_stock(1);
     assert_contains!(shop.own("--waiting"), "deliverable");
+    assert_contains!(shop.actors("show shop"), "FAILED POST");
+    assert_eq!(finish(shop.executable("--status")).code, Some(3));
     shop.own("--retry");
     shop.await_stock(2);
 }
