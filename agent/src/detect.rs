@@ -57,15 +57,13 @@ pub fn hostname() -> io::Result<String> {
     gethostname()?.into_string().map_err(|_| io::Error::other("the host name is not valid UTF-8"))
 }
 
-/// Returns the used part of the disk with `directory`, in millionths. Space reserved for root
-/// counts as used.
+/// Returns the used part of the disk with `directory`, in millionths. As in `df`, reserved space
+/// counts as neither used nor free.
 ///
 /// # Errors
 /// The directory does not exist.
 pub fn disk_usage_ppm(directory: &Path) -> io::Result<u32> {
-    let Disk { total, available } = disk(directory)?;
-    let used = u128::from(total.saturating_sub(available));
-    Ok((used * 1_000_000 / u128::from(total.max(1))) as u32)
+    Ok(disk(directory)?.usage_ppm())
 }
 
 /// Returns the free space of the disk with `directory` in bytes.
@@ -79,13 +77,22 @@ pub(crate) fn disk_available(directory: &Path) -> io::Result<u64> {
 /// Disk sizes in bytes.
 struct Disk {
     total: u64,
+    used: u64,
     available: u64,
+}
+
+impl Disk {
+    fn usage_ppm(&self) -> u32 {
+        let usable = u128::from(self.used) + u128::from(self.available);
+        (u128::from(self.used) * 1_000_000 / usable.max(1)) as u32
+    }
 }
 
 fn disk(directory: &Path) -> io::Result<Disk> {
     let status = statvfs(directory)?;
     let bytes = |blocks: u64| blocks.saturating_mul(status.fragment_size());
-    Ok(Disk { total: bytes(status.blocks()), available: bytes(status.blocks_available()) })
+    let used = bytes(status.blocks().saturating_sub(status.blocks_free()));
+    Ok(Disk { total: bytes(status.blocks()), used, available: bytes(status.blocks_available()) })
 }
 
 /// Subtracts the part reserved for the system: `kept`, or half of the total on a small machine.
@@ -134,6 +141,13 @@ mod tests {
         }
         assert_eq!(keep(10 * 1024, DISK_KEPT_MIB), 5 * 1024);
         assert_eq!(keep(8 * 1024, DISK_KEPT_MIB), 4 * 1024);
+    }
+
+    #[test]
+    fn reserved_space_is_neither_used_nor_free() {
+        for (used, available, ppm) in [(60, 20, 750_000), (60, 0, 1_000_000), (0, 0, 0)] {
+            assert_eq!(Disk { total: 250, used, available }.usage_ppm(), ppm);
+        }
     }
 
     #[test]

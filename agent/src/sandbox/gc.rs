@@ -1,7 +1,8 @@
 //! Decides which unused sandboxes to remove, by their age and the free disk space.
 //!
 //! The maximum age is `delay × max(0, 1 − headroom − usage)`, as in Apache Mesos. On an empty disk,
-//! it is nearly the whole delay; if only the headroom is free, it is zero.
+//! it is nearly the whole delay; if only the headroom is free, it is zero. Unlike Mesos, the agent
+//! keeps sandboxes for a few minutes even then.
 
 use std::{
     collections::BTreeMap,
@@ -13,6 +14,8 @@ use types::small_code::SortIndirect;
 
 /// The whole disk, in millionths.
 const WHOLE_PPM: u32 = 1_000_000;
+/// Minimum retention unless the delay is shorter, so that users can read the output of a task that has just ended.
+const AGE_MIN: Duration = Duration::from_secs(5 * 60);
 
 /// Rules for unused directories.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,6 +42,7 @@ impl Policy {
             (nanoseconds / 1_000_000_000) as u64, // at most the seconds in `delay`
             (nanoseconds % 1_000_000_000) as u32,
         )
+        .max(AGE_MIN.min(self.delay))
     }
 }
 
@@ -109,14 +113,20 @@ mod tests {
 
     #[test]
     fn fuller_disk_shortens_sandbox_retention() {
-        for (usage_ppm, hours) in
-            [(0, 9), (400_000, 5), (800_000, 1), (900_000, 0), (1_000_000, 0), (u32::MAX, 0)]
-        {
+        for (usage_ppm, hours) in [(0, 9), (400_000, 5), (800_000, 1)] {
             assert_eq!(policy().age_max(usage_ppm), hours * HOUR, "{usage_ppm}");
         }
-        assert_eq!(Policy { headroom_ppm: u32::MAX, ..policy() }.age_max(0), Duration::ZERO);
         let longest = Policy { delay: Duration::MAX, headroom_ppm: 0 };
         assert_eq!(longest.age_max(0), Duration::MAX);
+    }
+
+    #[test]
+    fn recent_sandboxes_are_kept_without_headroom() {
+        for usage_ppm in [899_999, 900_000, 1_000_000, u32::MAX] {
+            assert_eq!(policy().age_max(usage_ppm), AGE_MIN, "{usage_ppm}");
+        }
+        assert_eq!(Policy { headroom_ppm: u32::MAX, ..policy() }.age_max(0), AGE_MIN);
+        assert_eq!(Policy { delay: Duration::ZERO, ..policy() }.age_max(0), Duration::ZERO);
     }
 
     #[test]
