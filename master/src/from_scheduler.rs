@@ -161,7 +161,7 @@ impl MasterProcess {
         }
     }
 
-    /// Sends a kill to the agent of a task, now or when it reregisters. Tells the framework the
+    /// Sends a kill to the agent of a task, now and whenever it reregisters. Tells the framework the
     /// state of a task that has ended or is unknown.
     pub(crate) fn kill(
         &mut self,
@@ -199,14 +199,12 @@ impl MasterProcess {
             return;
         };
         let agent = self.cluster.agent(&task.agent_id);
-        match agent.filter(|agent| agent.connected) {
-            Some(agent) => {
-                let kill =
-                    agent::KillTask { framework_id: framework_id.clone(), task_id, kill_policy };
-                ctx.tell(&agent.pid, kill);
-            }
-            None => self.cluster.kill_later(framework_id, &task_id, kill_policy),
+        if let Some(agent) = agent.filter(|agent| agent.connected) {
+            let (framework_id, task_id) = (framework_id.clone(), task_id.clone());
+            ctx.tell(&agent.pid, agent::KillTask { framework_id, task_id, kill_policy });
         }
+        // The connection may break before the message arrives.
+        self.cluster.kill_later(framework_id, &task_id, kill_policy);
     }
 
     pub(crate) fn acknowledge(

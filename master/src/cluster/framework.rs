@@ -66,7 +66,7 @@ pub(crate) struct Framework {
     pub(super) offers: OrdSet<OfferId>,
     pub(super) unreachable: UnreachableTasks,
     pub(super) completed: EndedTasks,
-    /// Kills that wait until the agent of the task reregisters.
+    /// Kills of tasks that may still run. They are sent whenever the agent of the task reregisters.
     pub(super) kills: imbl::OrdMap<TaskId, Option<KillPolicy>>,
 }
 

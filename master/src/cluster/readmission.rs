@@ -125,7 +125,7 @@ impl Intake {
         }
         let told = status.map(|status| (of.framework_id.clone(), status));
         result.told.extend(told);
-        match framework.kills.remove(&of.task_id) {
+        match framework.kills.get(&of.task_id).copied() {
             Some(policy) if alive => result.kill.push((of.clone(), policy)),
             None if alive && given_up => result.kill.push((of.clone(), None)),
             Some(_) | None => {}

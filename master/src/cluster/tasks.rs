@@ -96,7 +96,9 @@ impl ClusterState {
         }
         agent.tasks.insert(of);
         let entry = TaskEntry::new(task, self.sequence);
-        framework.unreachable.remove(&entry.task.task_id);
+        if framework.unreachable.remove(&entry.task.task_id).is_some() {
+            framework.kills.remove(&entry.task.task_id); // meant for the earlier task with this id
+        }
         let before = framework.work.insert_task(entry);
         assert!(before.is_none(), "a task is added once");
     }

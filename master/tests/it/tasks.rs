@@ -190,6 +190,20 @@ fn kill_is_sent_when_disconnected_agent_returns() {
 }
 
 #[test]
+fn kill_is_repeated_whenever_the_agent_reports_the_task() {
+    world(|world| async move {
+        let mut running = Running::new(&world).await;
+        running.scheduler.say(&world.master, kill(&running, "t"));
+        running.agent.expect::<KillTask>().await;
+        for _ in 0..2 {
+            let report = running.report(framework_info("framework"), TaskState::Running);
+            world.reregister(&running.agent, &running.agent_id, report);
+            assert_eq!(running.agent.skip_to::<KillTask>().await.task_id.as_str(), "t");
+        }
+    });
+}
+
+#[test]
 fn kill_needs_the_schedulers_address() {
     world(|world| async move {
         let mut running = Running::new(&world).await;
