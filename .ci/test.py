@@ -24,6 +24,8 @@ ROOT = Path(__file__).resolve().parents[1]
 MOST_REPEATED = 20
 # Number of tests that run in addition to one per core: the four clusters of .config/nextest.toml, and one that waits.
 WAITING_TESTS = 5
+# Maximum number of lines, and of characters in each, that the summary prints of a failure.
+CAUSE_LINES, CAUSE_WIDTH = 10, 300
 # Exit code of nextest if tests have run, and some have failed.
 TESTS_FAILED = 100
 # nextest cannot run the tests of the documentation, so they have one time limit together.
@@ -40,9 +42,22 @@ class Test(NamedTuple):
     failed: bool
     not_tried: list[str]
     """Reasons why the test has skipped all or some of its checks."""
+    cause: str
+    """Indented lines that explain a failure. Empty if the test has passed."""
 
     def __str__(self) -> str:
         return f"{self.program} {self.name}"
+
+
+def cause_of(output: str) -> str:
+    r"""Returns the first panic in the output of a test, or else its last lines. Each line follows a line break.
+
+    >>> cause_of("noise\nthread 'a' (7) panicked at a.rs:1:\nwrong\n\nstack backtrace:\n 0: main").split()
+    ['panicked', 'at', 'a.rs:1:', 'wrong']
+    """
+    panic = re.search(r"panicked at .*?(?=^stack backtrace:|^note: run with|\Z)", output, re.DOTALL | re.MULTILINE)
+    lines = [line for line in (panic[0] if panic else output).splitlines() if line.strip()]
+    return "".join(f"\n        {it[:CAUSE_WIDTH]}" for it in (lines[:CAUSE_LINES] if panic else lines[-CAUSE_LINES:]))
 
 
 def parse(report: str) -> list[Test]:
@@ -51,16 +66,18 @@ def parse(report: str) -> list[Test]:
     >>> for test in parse('''<testsuites><testsuite>
     ...     <testcase classname="a" name="b" time="1.5"><system-err>\uffff\nNOT TRIED: no root</system-err></testcase>
     ...     <testcase classname="a" name="c" time="2"><failure type="test timeout"/></testcase>
-    ...     </testsuite></testsuites>'''): print(*test)
-    a b 1.5 False ['no root']
-    a c 2.0 True []
+    ...     </testsuite></testsuites>'''): print(*test[:-1], test.cause.split())
+    a b 1.5 False ['no root'] []
+    a c 2.0 True [] ['test', 'timeout']
     """
     tests = []
     # Tests can print characters that XML does not allow.
     for case in ElementTree.fromstring(re.sub("[\0-\x08\x0b-\x1f\ufffe\uffff]", "", report)).iter("testcase"):
-        failed = any(child.tag in ("failure", "error") for child in case)
+        failures = [child.get("type", "") for child in case if child.tag in ("failure", "error")]
+        cause = cause_of("\n".join([case.findtext("system-err", ""), *failures])) if failures else ""
         reasons = sorted(set(re.findall("NOT TRIED: (.*)", "\n".join(case.itertext()))))
-        tests.append(Test(case.attrib["classname"], case.attrib["name"], float(case.attrib["time"]), failed, reasons))
+        seconds = float(case.attrib["time"])
+        tests.append(Test(case.attrib["classname"], case.attrib["name"], seconds, bool(failures), reasons, cause))
     return tests
 
 
@@ -131,7 +148,8 @@ def main() -> None:
     for test in failed:
         alone = [f"--filterset=binary_id(={test.program}) & test(={test.name})", *common]
         repeats = (not run(alone, report)[0].failed for _ in range(2))
-        (flaky if len(failed) <= MOST_REPEATED and not has_stopped and all(repeats) else broken).append(str(test))
+        is_flaky = len(failed) <= MOST_REPEATED and not has_stopped and all(repeats)
+        (flaky if is_flaky else broken).append(f"{test}{test.cause}")
 
     skipped = [f"{test}: {'; '.join(test.not_tried)}" for test in tests if test.not_tried and not test.failed]
     summary = (

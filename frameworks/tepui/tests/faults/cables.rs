@@ -151,7 +151,7 @@ impl Run {
         let mut others = Vec::new();
         while found.len() < tasks {
             let event = tokio::time::timeout(PATIENCE, self.events.recv()).await;
-            let event = event.unwrap_or_else(|_| panic!("no {state} after {others:?}")).unwrap();
+            let Ok(Some(event)) = event else { panic!("no {state} after {others:?}") };
             let text = |key: &str| event[key].as_str().unwrap_or_default().to_owned();
             match text("state") == state {
                 true => drop(found.insert(text("id"), text("agent"))),

@@ -121,6 +121,8 @@ const journeys = {
     const before = await page.evaluate(() => document.querySelector('.terminal').innerText);
     await page.setViewport(PHONE);
     await page.waitForFunction(() => document.querySelector('.terminal').clientWidth < 400);
+    // The terminal sends its new size at the end of the next frame.
+    await page.evaluate(() => new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done))));
     await page.keyboard.type('clear; stty size');
     await page.keyboard.press('Enter');
     const sizes = /^\d+ \d+$/gm;
@@ -317,6 +319,8 @@ try {
 } catch (error) {
   if (process.env.PICTURES) await page.screenshot({ path: `${process.env.PICTURES}/${journey}.png` });
   console.error(error.stack);
+  // The test panics with this line.
+  console.log(`failed at ${error.stack.match(/\w+\.mjs:\d+/g)}: ${error.message.replaceAll('\n', ' | ')}`);
   process.exitCode = 1;
 } finally {
   await browser.close();

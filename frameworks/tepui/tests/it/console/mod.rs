@@ -106,7 +106,9 @@ impl Journey {
     /// end.
     fn line(&self) -> String {
         let line = self.lines.recv_timeout(PATIENCE);
-        line.expect("the journey goes on: what stopped it is above")
+        let line = line.expect("the browser test prints its next step");
+        assert!(!line.starts_with("failed at "), "{line}");
+        line
     }
 
     /// Lets the browser test continue.
