@@ -4,8 +4,8 @@
 use std::net::IpAddr;
 
 use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, UnixTime};
-use x509_cert::der::oid::AssociatedOid as _;
 use x509_cert::der::oid::db::{rfc4519::CN, rfc5280::ID_KP_SERVER_AUTH};
+use x509_cert::der::oid::{AssociatedOid as _, ObjectIdentifier};
 use x509_cert::der::{Decode as _, Encode as _, EncodeValue as _};
 use x509_cert::ext::pkix::name::GeneralName;
 use x509_cert::ext::pkix::{
@@ -16,6 +16,9 @@ use x509_cert::{Certificate, Version};
 
 /// Maximum number of intermediate authorities. Bounds the signatures that a server can make the client verify.
 const CHAIN_MAX: u8 = 6;
+/// The extension `nsCertType`, with which older authorities restrict a certificate to clients, and its bit for servers.
+const NETSCAPE_TYPE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.113730.1.1");
+const NETSCAPE_SERVER: u8 = 0x40;
 
 pub(super) fn parse(certificate: &CertificateDer<'_>) -> Option<Certificate> {
     Certificate::from_der(certificate).ok()
@@ -52,13 +55,19 @@ pub(super) fn is_trusted(
     authorities.contains(last) && is_usable(leaf, now) && may_serve(leaf)
 }
 
-/// Returns true if the key of a certificate may be used in a TLS handshake.
+/// Returns true if the key of a certificate may be used by a TLS server.
 fn may_serve(certificate: &Certificate) -> bool {
-    certificate.tbs_certificate.get::<KeyUsage>().is_ok_and(|usage| {
-        usage.is_none_or(|(_, usage)| {
-            usage.digital_signature() || usage.key_encipherment() || usage.key_agreement()
+    let content = &certificate.tbs_certificate;
+    let has_type = content.extensions.iter().flatten().all(|extension| {
+        extension.extn_id != NETSCAPE_TYPE
+            || matches!(extension.extn_value.as_bytes(), [_, _, _, bits] if bits & NETSCAPE_SERVER != 0)
+    });
+    has_type
+        && content.get::<KeyUsage>().is_ok_and(|usage| {
+            usage.is_none_or(|(_, usage)| {
+                usage.digital_signature() || usage.key_encipherment() || usage.key_agreement()
+            })
         })
-    })
 }
 
 /// Returns true if a certificate is valid now and for servers, and has no restriction that this module cannot check.

@@ -62,6 +62,8 @@ expired
 - | | NAMED
 signer
 - | | NAMED
+client
+- | | NAMED
 forged
 - | | NAMED
 - | | NAMED sslrootcert=DIR/holder.crt
@@ -76,7 +78,8 @@ new() { n=$1 s=$2; shift 2; openssl req -new -nodes -newkey ec -pkeyopt ec_param
 issue() { new $1 $2 | openssl x509 -req -CA $3.crt -CAkey $3.key -days $4 | cat - $3.crt > $1.crt; }
 cp ca.pem ca.crt; install -D ca.pem home/.postgresql/root.crt
 new signer db -x509 -CA ca.crt -CAkey ca.key -addext keyUsage=keyCertSign -out signer.crt
-new own db -x509 -out own.crt
+new client db -x509 -CA ca.crt -CAkey ca.key -addext nsCertType=client -out client.crt
+new own db -x509 -addext nsCertType=server -out own.crt
 new twin authority -x509 -out twin.crt
 new middle middle -x509 -CA ca.crt -CAkey ca.key -out middle.crt
 issue holder holder ca 2; issue old db middle 2; issue expired db ca 0; issue forged db holder 2
