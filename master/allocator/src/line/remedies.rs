@@ -117,6 +117,7 @@ impl Trial<'_> {
         prepare: impl FnOnce(&mut Walk<'_>),
     ) -> (Plan, Vec<AgentId>) {
         let (mut changes, asks) = self.all.begin_with(&[self.subject]);
+        changes.delays_stops = !is_due;
         if is_due {
             self.all.line.bookings.iter_mut().for_each(|it| it.checked_ms = 0);
             for memo in changes.asks.iter_mut().map(|it| &mut it.memo) {
@@ -143,10 +144,7 @@ impl Trial<'_> {
     /// A changed request waits before it stops tasks. Meanwhile, other requests can take or book the room.
     fn starts(&mut self, prepare: impl Fn(&mut Walk<'_>)) -> Option<(AgentId, usize)> {
         let (bookings, mut taken) = (self.all.line.bookings.clone(), Vec::new());
-        let (mut plan, _) = self.round(&mut taken, false, |walk| {
-            walk.changes.delays_stops = true;
-            prepare(walk);
-        });
+        let (mut plan, _) = self.round(&mut taken, false, &prepare);
         if plan.is_empty() && self.all.line.stoppable > 0 {
             (plan, _) = self.round(&mut taken, true, prepare);
         }
@@ -159,26 +157,31 @@ impl Trial<'_> {
     /// task has a booking, where it then starts without stopping them. Otherwise the result would depend on the moments
     /// of the ends.
     fn starts_after(&mut self, tasks: &[(AgentIndex, Task)]) -> bool {
-        let step = tasks.len().div_ceil(STEPS_MAX).max(1);
-        let counts = (1..tasks.len()).step_by(step).chain([tasks.len()]);
-        // Bookings can search again in the round that an end causes, or in one between two ends.
-        let at_ends: Vec<_> = counts.clone().map(|ended| (ended, true)).collect();
-        let mut between: Vec<_> = counts.flat_map(|it| [(it, false), (it, true)]).collect();
-        between.pop();
-        self.starts_in(tasks, &at_ends) && self.starts_in(tasks, &between)
+        // Searches can be due in the round that an end causes, or only in the next one.
+        self.starts_in(tasks, &[true]) && self.starts_in(tasks, &[false, true])
     }
 
-    /// Tries one timing of the ends. `rounds`: the number of tasks that have ended before each round, and whether
-    /// bookings are due for a search then, in which they may move.
-    fn starts_in(&mut self, tasks: &[(AgentIndex, Task)], rounds: &[(usize, bool)]) -> bool {
+    /// Tries one timing of the ends. `timing`: for each round that follows an end, whether the searches for earlier
+    /// room and for victims are due.
+    fn starts_in(&mut self, tasks: &[(AgentIndex, Task)], timing: &[bool]) -> bool {
+        let step = tasks.len().div_ceil(STEPS_MAX).max(1);
+        let counts = (1..tasks.len()).step_by(step).chain([tasks.len()]);
+        let mut rounds = counts.flat_map(|ended| (0..timing.len()).map(move |it| (ended, it)));
         let (bookings, mut taken) = (self.all.line.bookings.clone(), Vec::new());
         let mut booked = BTreeSet::new();
-        let starts = rounds.iter().find_map(|&(ended, is_due)| {
-            let taken_before = taken.len();
+        let starts = rounds.find_map(|(ended, round)| {
+            let (taken_before, is_due) = (taken.len(), timing[round]);
             let (Plan { now, later, .. }, agents) = self.round(&mut taken, is_due, |walk| {
                 tasks[..ended].iter().for_each(|(on, task)| walk.end(*on, task));
                 walk.forget_siblings(&tasks[..ended]);
+                if let Some(ask) = walk.changes.subject.filter(|_| !is_due) {
+                    walk.changes.asks[ask].memo.stops_ms = walk.all.now_ms + 1;
+                }
             });
+            // After the last end, only delayed stops cause a further round.
+            if ended == tasks.len() && round > 0 && later.is_empty() {
+                return Some(false);
+            }
             let stops_others = !later.is_empty() && taken_before > 0;
             let starts_on: BTreeSet<_> = now.into_iter().chain(later).map(|it| it.0).collect();
             if !starts_on.is_empty() {

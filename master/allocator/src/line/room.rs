@@ -232,7 +232,10 @@ impl<'a> Walk<'a> {
                     then.add(task);
                 }
             }
-            self.binding(claim, index).for_each(|booking| then.subtract_seats(booking, index));
+            // Later victims were not added, so the seats that they free are not subtracted.
+            let is_stopping = booking.is_stopping(self.all.now_ms);
+            let is_due = |it: &&Booking| !is_stopping || it.stopping_ms <= booking.stopping_ms;
+            self.binding(claim, index).filter(is_due).for_each(|it| then.subtract_seats(it, index));
             room = room.min(self.count(claim.ask, &then));
         }
         room
@@ -243,10 +246,11 @@ impl<'a> Walk<'a> {
     ///
     /// After its victims are chosen, a booking counts only on tasks that are being stopped. If it counted on others,
     /// the room of the first victim would be offered again before the last one has ended, and the stops would repeat
-    /// for ever.
+    /// for ever. Victims of other bookings do not count if they may end later than its own.
     pub(super) fn counts_on(&self, booking: &Booking, task: &Task, ends_in_time: bool) -> bool {
         if booking.is_stopping(self.all.now_ms) {
-            return task.is_stopping && task.ends_ms > self.all.now_ms;
+            return task.is_stopping
+                && (self.all.now_ms + 1..=booking.stopping_ms).contains(&task.ends_ms);
         }
         ends_in_time || self.may_stop(&booking.rank(), task)
     }

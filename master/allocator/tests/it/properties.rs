@@ -323,40 +323,48 @@ fn plan_is_what_happens_and_stops_only_what_is_necessary() {
     });
 }
 
+/// Checks that a job starts when its victims have ended. Returns false if it waits for none.
+fn check_room_of_stops(seed: u64) -> bool {
+    // No other request has a rank with which it could take the room.
+    let mut random = Random { graces: &[4, 4, 120, 3_600], ..Random::new(2 * seed) };
+    let (guarantee, limit) = [(0, None), (8, None), (0, Some(8))][seed as usize / 3 % 3];
+    random.cluster.quota("a", guarantee, limit);
+    for _ in 0..6 {
+        let (other, cpus) = (random.job(), random.random.random_range(1..4));
+        let small = other.with(|it| it.need = format!("cpus:{cpus}").parse().unwrap());
+        let small = if small.tasks.gang { small } else { small.array(8) };
+        random.cluster.submit(small.low()).run(10);
+    }
+    let (cpus, tasks) = *[(2, 3), (2, 4), (4, 1), (4, 2)].choose(&mut random.random).unwrap();
+    let (job, cluster) = (job("first", "a", cpus, 600), &mut random.cluster);
+    let job = if random.random.random_bool(0.7) { job.gang(tasks) } else { job.array(tasks) };
+    let job = if guarantee == 0 { job.urgent() } else { job };
+    cluster.submit(job).run(1);
+    let Some(place) = cluster.waiting.iter().position(|it| it.tasks.name == "first") else {
+        return false;
+    };
+    let starts = |cluster: &Cluster| {
+        cluster.started.iter().filter(|it| it.job.tasks.name == "first").count()
+    };
+    let seats: u32 = cluster.outlooks()[place].stopping.iter().map(|(_, tasks)| tasks).sum();
+    let due = starts(cluster) + seats as usize;
+    let last_ms = cluster.running.iter().filter_map(|run| run.exits_ms).max().unwrap_or(0);
+    while cluster.now_ms < last_ms {
+        cluster.step(last_ms);
+    }
+    assert!(starts(cluster) >= due, "{due} tasks are due: {}", cluster.history());
+    seats > 0
+}
+
+#[test]
+fn job_does_not_wait_for_a_later_victim_of_another_job() {
+    assert!(check_room_of_stops(900_010_792));
+}
+
 #[test]
 fn room_that_stops_free_is_kept_until_the_last_victim_has_ended() {
-    let checked = std::cell::Cell::new(0);
-    for_seeds(150, |seed| {
-        // No other request has a rank with which it could take the room.
-        let mut random = Random { graces: &[4, 4, 120, 3_600], ..Random::new(2 * seed) };
-        let (guarantee, limit) = [(0, None), (8, None), (0, Some(8))][seed as usize / 3 % 3];
-        random.cluster.quota("a", guarantee, limit);
-        for _ in 0..6 {
-            let (other, cpus) = (random.job(), random.random.random_range(1..4));
-            let small = other.with(|it| it.need = format!("cpus:{cpus}").parse().unwrap());
-            let small = if small.tasks.gang { small } else { small.array(8) };
-            random.cluster.submit(small.low()).run(10);
-        }
-        let (cpus, tasks) = *[(2, 3), (2, 4), (4, 1), (4, 2)].choose(&mut random.random).unwrap();
-        let (job, cluster) = (job("first", "a", cpus, 600), &mut random.cluster);
-        let job = if random.random.random_bool(0.7) { job.gang(tasks) } else { job.array(tasks) };
-        let job = if guarantee == 0 { job.urgent() } else { job };
-        cluster.submit(job).run(1);
-        let Some(place) = cluster.waiting.iter().position(|it| it.tasks.name == "first") else {
-            return;
-        };
-        let starts = |cluster: &Cluster| {
-            cluster.started.iter().filter(|it| it.job.tasks.name == "first").count()
-        };
-        let seats: u32 = cluster.outlooks()[place].stopping.iter().map(|(_, tasks)| tasks).sum();
-        let due = starts(cluster) + seats as usize;
-        let last_ms = cluster.running.iter().filter_map(|run| run.exits_ms).max().unwrap_or(0);
-        while cluster.now_ms < last_ms {
-            cluster.step(last_ms);
-        }
-        assert!(starts(cluster) >= due, "{due} tasks are due: {}", cluster.history());
-        checked.set(checked.get() + u32::from(seats > 0));
-    });
+    let checked = Cell::new(0);
+    for_seeds(150, |seed| checked.set(checked.get() + u32::from(check_room_of_stops(seed))));
     assert!(checked.get() >= 30 || std::env::var("TEPUI_SEED").is_ok(), "{checked:?}");
 }
 
@@ -472,6 +480,11 @@ fn waiting_helps_although_a_booking_moves_between_two_ends() {
 #[test]
 fn waiting_helps_although_an_urgent_job_takes_the_room_of_stops() {
     check_remedies(900_007_639);
+}
+
+#[test]
+fn waiting_helps_before_the_job_searches_for_victims_again() {
+    check_remedies(900_011_093);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use allocator::{Command, FrameworkEntry, Remedy};
 
-use crate::cluster::{Cluster, FOR_EVER, job};
+use crate::cluster::{Cluster, FOR_EVER, Job, job};
 use crate::helpers::*;
 
 #[test]
@@ -166,4 +166,17 @@ fn scavengers_keep_their_guarantee_against_other_roles() {
     cluster.submit(job("colleague", "a", 4, FOR_EVER)).run(300);
     let used = |name: &str| cluster.used(|run| run.job.tasks.name == name);
     assert_eq!(["scavenger", "other", "colleague"].map(used), [4, 8, 4]);
+}
+
+#[test]
+fn overlapping_stops_on_an_agent_take_one_victim_for_each_job() {
+    let mut cluster = Cluster::new(&[8]);
+    let low = job("low", "a", 1, FOR_EVER).array(8).low();
+    cluster.submit(Job { grace: Some(120), ..low });
+    for count in 1..=5 {
+        cluster.submit(job(&format!("urgent {count}"), "a", 1, FOR_EVER).urgent()).run(2);
+        assert_eq!(cluster.victims().len(), count, "{}", cluster.history());
+    }
+    assert_eq!(cluster.run(120).used(|run| run.job.tasks.name != "low"), 5);
+    assert_eq!(cluster.victims().len(), 5);
 }
