@@ -267,16 +267,19 @@ async fn ask_scheduler(
         Some(SocketAddr::new(ip, *ProgramTask::new(task, "", ip).ports.get(HTTP_PORT)?))
     };
     let work = answer.iter().flat_map(|report| &report.work);
-    let databases = work.clone().filter_map(|work| {
-        let name = &work.store.as_ref().filter(|store| store.replicas == 0)?.program;
-        let role = cluster.framework(&id)?.info.roles.first().cloned().unwrap_or_else(Role::any);
-        let program =
-            programs.iter().find(|program| program.name == *name && program.role == role)?;
-        let (tasks, is_tls) = (program.tasks(cluster), node.security().is_tls());
-        Some(
-            async move { (work.id.clone(), ask_hosts(&program.key, is_tls, &tasks, ANSWER).await) },
-        )
-    });
+    let hosts =
+        work.clone().filter_map(|work| {
+            let store = work.store.as_ref()?;
+            let (name, for_store) = (&store.program, (store.replicas == 0).then_some(ANSWER));
+            let role =
+                cluster.framework(&id)?.info.roles.first().cloned().unwrap_or_else(Role::any);
+            let program =
+                programs.iter().find(|program| program.name == *name && program.role == role)?;
+            let (tasks, is_tls) = (program.tasks(cluster), node.security().is_tls());
+            Some(async move {
+                (work.id.clone(), ask_hosts(&program.key, is_tls, &tasks, for_store).await)
+            })
+        });
     let stores = work.filter_map(|work| {
         let replicas = work.store.as_ref()?.tasks.iter().filter_map(address);
         let asked: Vec<_> =
@@ -284,9 +287,9 @@ async fn ask_scheduler(
         let first = (!asked.is_empty()).then(|| timeout(ANSWER, select_ok(asked)))?;
         Some(async { Some((work.id.clone(), first.await.ok()?.ok()?.0)) })
     });
-    let (mut stores, databases) = tokio::join!(join_all(stores), join_all(databases));
+    let (mut stores, hosts) = tokio::join!(join_all(stores), join_all(hosts));
     let mut report = SchedulerReport::new(id, name, answer);
-    for (service, (hosts, store)) in databases {
+    for (service, (hosts, store)) in hosts {
         stores.push(store.map(|store| (service.clone(), store)));
         report.hosts.insert(service, hosts);
     }

@@ -25,12 +25,12 @@ pub(crate) async fn ask_replica(address: SocketAddr) -> Option<StoreReport> {
     get(address, &Security::none(), "/").await
 }
 
-/// Returns the reports of the hosts that answer within this time, and that of one of them about the store.
+/// Returns the reports of the hosts that answer. With a time limit `for_store`, also asks one about the store.
 pub(crate) async fn ask_hosts(
     key: &ProgramKey,
     is_tls: bool,
     tasks: &[ProgramTask],
-    within: Duration,
+    for_store: Option<Duration>,
 ) -> (BTreeMap<SocketAddr, HostFacts>, Option<StoreReport>) {
     let began = Instant::now();
     let nodes = tasks.iter().map(|task| SocketAddr::new(task.ip, task.ports[0]));
@@ -40,7 +40,8 @@ pub(crate) async fn ask_hosts(
     let hosts: BTreeMap<SocketAddr, HostFacts> =
         join_all(asked).await.into_iter().flatten().collect();
     let working = hosts.iter().filter(|(_, host)| !host.has_lost_lease);
-    let Some((&node, _)) = working.min_by_key(|(_, host)| host.store_error.is_some()) else {
+    let best = working.min_by_key(|(_, host)| host.store_error.is_some());
+    let Some(((&node, _), within)) = best.zip(for_store) else {
         return (hosts, None);
     };
     let store = timeout_at(began + within, Box::pin(ask(key, is_tls, node, "store"))).await;

@@ -2,6 +2,7 @@
 //! of seeds. Each host also publishes there which others it reaches, and `partition` decides which hosts serve.
 
 mod credentials;
+mod links;
 mod partition;
 mod ping;
 mod trust;
@@ -26,6 +27,7 @@ use ping::Pings;
 use trust::Trust;
 
 pub use credentials::Credentials;
+pub(crate) use links::report_links;
 
 /// Interval at which a starting host looks for the others, and at which a running one does.
 const STARTING: Duration = Duration::from_millis(100);

@@ -23,7 +23,7 @@ use crate::error::{Error, Result};
 use crate::gateway::{Capacity, OwnNames, Port, Routes, Served, Server};
 use crate::log;
 use crate::member::{Instance, Settings, variable};
-use crate::peers::{Contact, Credentials, Peers};
+use crate::peers::{Contact, Credentials, Peers, report_links};
 use crate::place::Purpose;
 use crate::tokens::Tokens;
 pub(crate) use crate::version_check::Check;
@@ -202,9 +202,10 @@ impl Resident {
         let (mut linger, mut outcome) = (Duration::ZERO, Ok(()));
         if let Some(Ok(server)) = &server {
             ready();
-            let Served { tokens, store, is_deployed, .. } = &self.served;
+            let Served { node, tokens, store, is_deployed, contact, .. } = &self.served;
             tokio::select! {
                 ended = Box::pin(self.host_until(stop)) => outcome = ended,
+                ended = Box::pin(report_links(node, store, contact)), if store.has_replicas() => outcome = ended,
                 () = tokens.follow(store) => {}
             }
             if self.database.is_some() && !is_deployed {

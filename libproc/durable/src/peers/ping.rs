@@ -18,7 +18,7 @@ const ANSWER: Duration = Duration::from_secs(3);
 const PROMPT: Duration = Duration::from_millis(100);
 
 protocol! {
-    /// Messages between the hosts of a database.
+    /// Messages between the hosts of a program.
     protocol Pinging {
         /// Has no effect.
         message Ping {} -> ();
