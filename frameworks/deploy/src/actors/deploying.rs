@@ -175,6 +175,12 @@ async fn open_key(site: Site<'_>, apps: &Apps, run_as: Option<&str>) -> Result<O
 async fn check_health(site: Site<'_>, name: &str) -> Result<()> {
     let programs = site.master.problems().await?.programs;
     let found = programs.iter().find(|program| program.name == name && program.role == *site.role);
+    if found.is_none_or(|program| program.health == Health::Unknown) {
+        site.here.note(&format!(
+            "warning: no host was replaced, and the master could not check whether the database serves: see `tepui \
+             actors show {name}`"
+        ));
+    }
     if let Some(program) = found.filter(|program| program.health == Health::Down) {
         bail!(
             "{name} has this version already, but is down: {}\nHosts get changed secrets only after `tepui services \
