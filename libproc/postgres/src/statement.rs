@@ -208,8 +208,13 @@ fn is_refusal(error: &DbError, is_deferred: bool) -> bool {
     if is_deferred || stack.contains("copy_state()") {
         // A user's trigger can raise any SQLSTATE. One that exceeds the time limit would block its lane at each repeat.
         let own_functions = if is_deferred { 0 } else { 2 };
-        let is_slow = code == CANCELLED && stack.matches("PL/pgSQL").count() > own_functions;
-        !is_in(&OF_SERVER) || error.routine() == Some("exec_stmt_raise") || is_slow
+        let is_in_trigger = stack.matches("PL/pgSQL").count() > own_functions;
+        match error.routine() {
+            Some("exec_stmt_raise") => true,
+            // A missing privilege on the table fails every state. Row security has the same SQLSTATE.
+            Some("aclcheck_error") => is_in_trigger,
+            _ => !is_in(&OF_SERVER) || (code == CANCELLED && is_in_trigger),
+        }
     } else {
         // Two batches that create the same variable only collide.
         is_in(&OF_DATA) && code != UNIQUE_VIOLATION

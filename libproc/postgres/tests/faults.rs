@@ -308,6 +308,10 @@ async fn refused_state_fails_only_its_own_commit_with_the_reason() {
     );
     assert!(storage.commit(copy("last", "{}")).await.unwrap());
     assert_eq!(postgres.sql("SELECT setting FROM bank.states WHERE key = 'last'"), "on");
+
+    postgres.sql("REVOKE INSERT ON bank.states FROM bank");
+    assert!(storage.commit(copy("denied", "{}")).await.is_err());
+    assert_contains!(format!("{:?}", storage.trouble()), "permission denied");
 }
 
 #[tokio::test]
