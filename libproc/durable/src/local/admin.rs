@@ -3,7 +3,6 @@
 use std::io::{self, IsTerminal as _, Write as _};
 use std::time::Duration;
 
-use program_health::Health;
 use serde_json::Value;
 
 use crate::admin::{
@@ -69,7 +68,7 @@ pub(super) async fn run(app: &App, place: &Place, task: &Task) -> Result<bool> {
             let report = admin::report(&*program).await?;
             Streams.line(&report.heading())?;
             terminal.summary(&report, STATUS_ROWS).await?;
-            return Ok(matches!(report.health.health, Health::Degraded | Health::Down));
+            return Ok(report.health.findings.iter().any(|finding| !finding.code.is_notice()));
         }
         Task::Keys(kind) => terminal.keys(kind.as_deref(), false).await,
         Task::Waiting { decision, row } => {

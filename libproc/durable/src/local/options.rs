@@ -68,7 +68,7 @@ Options:
 
 Tasks, after which the process exits. In a program with a `main` of its own, they follow the argument {SEPARATOR}:
   --init              Create the schema in PostgreSQL, unless it exists
-  --status            Show the health, the hosts and the size of the store. Exits with 3 if degraded or down
+  --status            Show the health, the hosts and the size of the store. Exits with 3 if it finds a problem
   --keys[=KIND]       List the entities
   --token             Print the header that HTTP clients must send
   --rotate            Replace the token, and print it. The previous one lasts for --overlap=DURATION (default: 10m)
