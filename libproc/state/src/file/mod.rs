@@ -2,11 +2,15 @@
 //!
 //! Only one process can have the file open. A commit returns once it is on disk. If the disk
 //! rejects writes, for example because it is full, commits wait until it accepts them again, and
-//! [`Storage::trouble`] returns the error. [`Storage::check_room`] avoids that wait.
+//! [`Storage::trouble`] returns the error. [`Storage::check_room`] avoids that wait. Once the
+//! file has been deleted or replaced, commits fail, and reads still work.
 
 mod opening;
 mod room;
 
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -44,6 +48,8 @@ pub struct FileStorage {
 struct Database {
     file: redb::Database,
     entries: Entries,
+    /// The same file, for its metadata.
+    handle: File,
 }
 
 impl Database {
@@ -72,13 +78,24 @@ struct Shared {
     /// `None` after a disk error: redb rejects all further use of a database after an I/O error, so
     /// the next operation reopens it.
     database: RwLock<Option<Database>>,
-    /// Disk error because of which a commit is waiting.
+    /// The reason for which commits wait or fail.
     trouble: Mutex<Option<StorageError>>,
     /// True if the last request was rejected because it did not fit on the disk.
     lacks_room: AtomicBool,
 }
 
 impl Shared {
+    /// Returns the error for commits to a deleted file, and logs it once.
+    fn note_deleted(&self) -> StorageError {
+        let why = "the open file was deleted or replaced. A backup of the running process still has its data";
+        let error =
+            StorageError::failed(format!("write {}", self.path.display()), io::Error::other(why));
+        if self.trouble.lock().replace(error.clone()).is_none() {
+            tracing::error!("{error}: {why}");
+        }
+        error
+    }
+
     /// Logs when requests begin to be rejected with `error`, and when that ends.
     fn note_room(&self, error: Option<&StorageError>) {
         if self.lacks_room.swap(error.is_some(), Relaxed) != error.is_some() {
@@ -255,6 +272,8 @@ enum Attempt {
     Refused,
     /// The disk has no room.
     Full,
+    /// The file has no name any more, so its content ends with this process.
+    Deleted,
     /// The stored entry with this name cannot be decoded.
     Damaged(String),
 }
@@ -268,6 +287,9 @@ fn write(
     again: bool,
 ) -> Result<Attempt, redb::Error> {
     let write = database.begin_write()?;
+    if database.handle.metadata()?.nlink() == 0 {
+        return Ok(Attempt::Deleted);
+    }
     {
         let mut table = write.open_table(database.entries)?;
         if again && are_applied(&table, changes)? {
@@ -403,7 +425,8 @@ impl Storage for FileStorage {
                         return match attempt {
                             Attempt::Made => Ok(true),
                             Attempt::Refused => Ok(false),
-Attempt::Full => Err(StorageError::Full),
+                            Attempt::Full => Err(StorageError::Full),
+                            Attempt::Deleted => Err(this.shared.note_deleted()),
                             Attempt::Damaged(name) => Err(StorageError::Damaged(name)),
                         };
                     }

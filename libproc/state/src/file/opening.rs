@@ -53,7 +53,11 @@ pub(super) fn open(path: &Path) -> Result<Database, redb::Error> {
             .open(path)?;
         // Opening does not verify checksums. Repairs restore the last committed state.
         database.check_integrity()?;
-        Ok(Database { entries: find_entries(&database)?, file: database })
+        Ok(Database {
+            entries: find_entries(&database)?,
+            file: database,
+            handle: File::open(path)?,
+        })
     })
 }
 

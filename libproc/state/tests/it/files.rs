@@ -48,6 +48,28 @@ async fn file_of_earlier_release_is_read_and_written() {
 }
 
 #[tokio::test]
+async fn commits_fail_once_the_open_file_has_no_name() {
+    for is_replaced in [false, true] {
+        let directory = tempfile::tempdir().unwrap();
+        let [path, moved] = ["state", "moved"].map(|name| directory.path().join(name));
+        let storage = FileStorage::open(&path).unwrap();
+        let state = State::new(storage.clone());
+        let store = async |value: u64| state.store(state.fetch("n").await?.mutate(value)).await;
+        std::fs::rename(&path, &moved).unwrap();
+        store(1).await.unwrap().unwrap();
+        if is_replaced {
+            std::fs::copy(&moved, &path).unwrap();
+            std::fs::rename(&path, &moved).unwrap();
+        } else {
+            std::fs::remove_file(&moved).unwrap();
+        }
+        assert!(store(2).await.is_err());
+        assert!(format!("{:?}", storage.trouble()).contains("deleted or replaced"));
+        assert_eq!(state.fetch::<u64>("n").await.unwrap().into_value(), Some(1));
+    }
+}
+
+#[tokio::test]
 async fn damaged_file_is_rejected_or_keeps_its_variables() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("state");
