@@ -41,8 +41,8 @@ fn of_store(facts: &Facts) -> Vec<(Code, String)> {
     let outage = match (state, replica_group) {
         (Some(state), Some(group)) if state.usage().is_none() => state.trouble(name, group),
         (Some(StoreState::Blank), None) => Some(format!(
-            "a backup of {name} is being restored, or that was cut off: run `tepui actors restore {name}` again, with \
-             the file or with --empty"
+            "a backup of {name} is being restored, or that was cut off: wait for it, or repeat `{name} --tepui \
+             --restore=FILE` or `tepui actors restore {name}`, which also has --empty"
         )),
         _ if facts.has_only_stale_leases => {
             let unknown = "they have crashed, or cannot write to the database. See their logs";
