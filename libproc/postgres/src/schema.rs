@@ -36,6 +36,13 @@ const LACKING: &str = "SELECT string_agg(object, ', ') FROM ( \
     UNION ALL SELECT 'the enabled trigger copy_state' WHERE NOT EXISTS (SELECT FROM pg_trigger \
     WHERE tgrelid = to_regclass($1 || '.variables_json') AND tgname = 'copy_state' AND tgenabled <> 'D') \
     ) lacking (object)";
+/// Returns the object without which the table `variables` seems to have fewer rows, or NULL.
+const HIDING: &str = "CASE \
+    WHEN (SELECT count(*) FROM pg_inherits WHERE inhparent = to_regclass('{schema}.variables')) < 4 \
+    THEN 'a partition of the table variables' \
+    WHEN row_security_active(to_regclass('{schema}.variables')) AND NOT EXISTS (SELECT FROM pg_policy \
+    WHERE polrelid = to_regclass('{schema}.variables') AND pg_get_expr(polqual, polrelid) = 'true') \
+    THEN 'a policy USING (true) for the table variables, which now has row-level security' END";
 
 /// The random secret of a schema.
 pub(crate) type Key = [u8; 32];
@@ -171,9 +178,9 @@ impl Database {
         let (program, place) = (self.program.clone(), self.to_string());
         let sql = format!(
             "SELECT program, oldest_format, key, current_setting('fsync') AS fsync, \
-             current_setting('synchronous_commit') AS synchronous_commit FROM {}.meta",
-            self.schema
+             current_setting('synchronous_commit') AS synchronous_commit, {HIDING} AS missing FROM {{schema}}.meta"
         );
+        let sql = sql.replace("{schema}", &self.schema);
         let row = match Statement::query(&sql, CHECK).run(self, connection).await {
             Ok(mut executed) => executed.rows.pop(),
             Err(Failure::Aborted(code, _)) if MISSING.contains(&code.as_str()) => None,
@@ -186,6 +193,9 @@ impl Database {
         }
         if oldest > FORMAT {
             return Err(PostgresError::LaterFormat { program, place, oldest, own: FORMAT });
+        }
+        if let Some(missing) = row.get("missing") {
+            return Err(PostgresError::Incomplete { program, place, missing });
         }
         for (name, is_needed) in [("fsync", true), ("synchronous_commit", is_first)] {
             if is_needed && !self.is_read_only() && row.get::<_, &str>(name) == "off" {

@@ -63,6 +63,13 @@ async fn unfit_database_is_refused_with_the_next_step() {
     postgres.sql("ALTER TABLE bank.states RENAME TO other");
     assert_contains!(usual().init().await.unwrap_err().to_string(), "lacks the table states: ");
     postgres.sql("ALTER TABLE bank.other RENAME TO states");
+    postgres.sql("ALTER TABLE bank.variables DETACH PARTITION bank.variables_other");
+    assert_contains!(error(usual()).await, "lacks a partition");
+    postgres.sql("ALTER TABLE bank.variables ATTACH PARTITION bank.variables_other DEFAULT");
+    postgres.sql("ALTER TABLE bank.variables ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY");
+    assert_contains!(error(usual()).await, "lacks a policy USING (true)");
+    postgres.sql("CREATE POLICY hosts ON bank.variables USING (true)");
+    usual().open().await.unwrap();
     for setting in ["fsync", "synchronous_commit"] {
         postgres.set(setting, "off");
         assert_contains!(error(usual()).await, &format!("{setting} is off"));
