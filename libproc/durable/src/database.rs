@@ -62,11 +62,6 @@ mod available {
             Ok(self.0.refuse_earlier_releases().await?)
         }
 
-        /// Returns true if the last host of this schema was deployed on a cluster.
-        pub(crate) async fn is_deployed(&self) -> Result<bool> {
-            Ok(self.0.report().await?.is_deployed)
-        }
-
         /// Records for commands whether the hosts use that key.
         pub(crate) async fn set_deployed(&self, is_deployed: bool) -> Result {
             Ok(self.0.set_deployed(is_deployed).await?)
@@ -117,10 +112,6 @@ mod available {
         }
 
         pub(crate) async fn refuse_earlier_releases(&self) -> Result {
-            match *self {}
-        }
-
-        pub(crate) async fn is_deployed(&self) -> Result<bool> {
             match *self {}
         }
 

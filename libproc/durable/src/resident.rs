@@ -85,9 +85,9 @@ pub fn run(app: App) -> ! {
     }
 }
 
-/// Fails if the schema is new. One that deployed hosts have served may have no entities.
+/// Fails if the schema is new or was emptied. One that hosts have served may have no entities.
 async fn check_data(name: &str, store: &Store, database: &Database) -> Result {
-    if store.kinds().await?.is_empty() && !database.is_deployed().await? {
+    if store.is_unused().await? {
         return Err(Error::new(format!(
             "{name} was deployed before, but its schema in {database} is new and empty: deploy with --store=URL and \
              --restore=FILE, or with --allow-empty to begin without entities"

@@ -91,6 +91,14 @@ impl Store {
         checked
     }
 
+    /// Returns true if the store has no entities, and no record that a host has served it.
+    #[doc(hidden)]
+    pub async fn is_unused(&self) -> Result<bool, StorageError> {
+        let prefix = crate::storage::builds::served_of("");
+        let served = self.entity_store().storage.names_after(&prefix, "", 1).await?;
+        Ok(served.is_empty() && self.kinds().await?.is_empty())
+    }
+
     /// Identifies the build of this node to other hosts. Call this before it has a lease, also if it skips the check.
     #[doc(hidden)]
     pub fn set_build(&self, kinds: &Kinds, digest: &str) {
