@@ -310,8 +310,14 @@ async fn refused_state_fails_only_its_own_commit_with_the_reason() {
     assert!(storage.trouble().is_none());
 
     postgres.set("synchronous_commit", "off");
+    // The setting counts at the end of the transaction, when deferred triggers run.
     postgres.sql(
-        "ALTER TABLE bank.states ADD setting text DEFAULT current_setting('synchronous_commit')",
+        "ALTER TABLE bank.states ADD setting text; \
+         CREATE FUNCTION bank.note() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN \
+         UPDATE bank.states SET setting = current_setting('synchronous_commit') WHERE key = NEW.key; \
+         RETURN NULL; END $$; \
+         CREATE CONSTRAINT TRIGGER note AFTER INSERT ON bank.states INITIALLY DEFERRED \
+         FOR EACH ROW EXECUTE FUNCTION bank.note()",
     );
     assert!(storage.commit(copy("last", "{}")).await.unwrap());
     assert_eq!(postgres.sql("SELECT setting FROM bank.states WHERE key = 'last'"), "on");
