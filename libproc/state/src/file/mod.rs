@@ -4,24 +4,31 @@
 //! rejects writes, for example because it is full, commits wait until it accepts them again, and
 //! [`Storage::trouble`] returns the error. [`Storage::check_room`] avoids that wait. Once the
 //! file has been deleted or replaced, commits fail, and reads still work.
+//!
+//! Concurrent commits share a transaction, and concurrent reads share a thread.
 
+mod batch;
 mod opening;
 mod room;
+#[cfg(test)]
+mod tests;
+mod writing;
 
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::time::Duration;
 
 use futures_util::future::{BoxFuture, FutureExt as _};
 use parking_lot::{MappedRwLockReadGuard, Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use redb::{
     Durability, ReadableDatabase as _, ReadableTable as _, TableDefinition, TableHandle as _,
 };
+use tokio::sync::oneshot;
 
+use self::batch::Batches;
+use self::writing::{Commit, Writer};
 use crate::{Change, Entry, Page, Storage, StorageError};
 
 /// Maps names to encoded entries.
@@ -31,10 +38,11 @@ type Entries = TableDefinition<'static, &'static str, &'static [u8]>;
 const FORMAT_1: Entries = TableDefinition::new("entries");
 const FORMAT_2: Entries = TableDefinition::new("entries, file format version 2");
 
-/// Maximum size of a value in bytes. A fetched value is held in memory.
-const VALUE_MAX: usize = 1 << 30;
-/// Pause before a failed write to disk is retried.
-const AGAIN: Duration = Duration::from_secs(1);
+/// Maximum number of entries for a read that shares its thread. A longer read would delay the others.
+const SHORT_READ: usize = 1024;
+
+/// Reads from the file, and sends the result to its caller.
+type Read = Box<dyn FnOnce(&Shared) + Send>;
 
 /// Keeps variables in a local file. Clones share the open file.
 #[derive(Clone)]
@@ -78,6 +86,10 @@ struct Shared {
     /// `None` after a disk error: redb rejects all further use of a database after an I/O error, so
     /// the next operation reopens it.
     database: RwLock<Option<Database>>,
+    /// Locked before `database`.
+    writer: Mutex<Writer>,
+    commits: Batches<Arc<Commit>>,
+    reads: Batches<Read>,
     /// The reason for which commits wait or fail.
     trouble: Mutex<Option<StorageError>>,
     /// True if the last request was rejected because it did not fit on the disk.
@@ -85,6 +97,54 @@ struct Shared {
 }
 
 impl Shared {
+    /// Runs `work` on the open database. Closes the database after a disk error.
+    fn with<T>(
+        &self,
+        work: impl FnOnce(&Database) -> Result<T, redb::Error>,
+    ) -> Result<T, redb::Error> {
+        let done = self.opened().and_then(|database| work(&database));
+        if done.as_ref().is_err_and(opening::is_of_the_disk) {
+            *self.database.write() = None;
+        }
+        done
+    }
+
+    fn opened(&self) -> Result<MappedRwLockReadGuard<'_, Database>, redb::Error> {
+        let open = self.database.read();
+        if let Ok(database) = RwLockReadGuard::try_map(open, Option::as_ref) {
+            return Ok(database);
+        }
+        let mut closed = self.database.write();
+        if closed.is_none() {
+            *closed = Some(opening::open(&self.path)?);
+        }
+        let open = RwLockWriteGuard::downgrade(closed);
+        let opened = RwLockReadGuard::try_map(open, Option::as_ref);
+        Ok(opened.unwrap_or_else(|_| unreachable!("it was opened above")))
+    }
+
+    fn error(&self, doing: &str, error: redb::Error) -> StorageError {
+        error_of(&self.path, doing, error)
+    }
+
+    /// Runs `work`, which reads up to `most` entries, on a thread for blocking tasks.
+    async fn read<T: Send + 'static>(
+        self: Arc<Self>,
+        most: usize,
+        work: impl FnOnce(&Database) -> Result<T, redb::Error> + Send + 'static,
+    ) -> Result<T, StorageError> {
+        let work = move |file: &Shared| file.with(work).map_err(|error| file.error("read", error));
+        if most > SHORT_READ {
+            return run_blocking(move || work(&self)).await;
+        }
+        let (sender, result) = oneshot::channel();
+        let batch = self.reads.add(Box::new(move |file: &Shared| drop(sender.send(work(file)))));
+        tokio::task::yield_now().await; // lets the other ready tasks add their reads
+        let done = batch.run(move |batch| batch.close().into_iter().for_each(|read| read(&self)));
+        done.await.map_err(|error| StorageError::failed("use the file", error))?;
+        result.await.map_err(|error| StorageError::failed("use the file", error))?
+    }
+
     /// Returns the error for commits to a deleted file, and logs it once.
     fn note_deleted(&self) -> StorageError {
         let why = "the open file was deleted or replaced. A backup of the running process still has its data";
@@ -124,6 +184,9 @@ impl FileStorage {
         let shared = Shared {
             path: path.to_owned(),
             database: RwLock::new(Some(database)),
+            writer: Mutex::default(),
+            commits: Batches::new(),
+            reads: Batches::new(),
             trouble: Mutex::default(),
             lacks_room: AtomicBool::default(),
         };
@@ -137,57 +200,16 @@ impl FileStorage {
         FileStorage { refuses_when_full: true, ..self }
     }
 
-    /// Returns false if a new commit must be refused.
-    fn admits(&self, changes: &[Change]) -> bool {
-        if !self.refuses_when_full {
-            return true;
-        }
-        let fits = room::fits(&self.shared.path, changes);
-        self.shared.note_room((!fits).then_some(&StorageError::Full));
-        fits
-    }
-
-    /// Runs `work` on the open database. Closes the database after a disk error.
-    fn with<T>(
-        &self,
-        work: impl FnOnce(&Database) -> Result<T, redb::Error>,
-    ) -> Result<T, redb::Error> {
-        let done = self.opened().and_then(|database| work(&database));
-        if done.as_ref().is_err_and(opening::is_of_the_disk) {
-            *self.shared.database.write() = None;
-        }
-        done
-    }
-
-    fn opened(&self) -> Result<MappedRwLockReadGuard<'_, Database>, redb::Error> {
-        let open = self.shared.database.read();
-        if let Ok(database) = RwLockReadGuard::try_map(open, Option::as_ref) {
-            return Ok(database);
-        }
-        let mut closed = self.shared.database.write();
-        if closed.is_none() {
-            *closed = Some(opening::open(&self.shared.path)?);
-        }
-        let open = RwLockWriteGuard::downgrade(closed);
-        let opened = RwLockReadGuard::try_map(open, Option::as_ref);
-        Ok(opened.unwrap_or_else(|_| unreachable!("it was opened above")))
-    }
-
     fn entries_after(
         &self,
         prefix: &str,
         after: &str,
         most: usize,
-    ) -> impl Future<Output = Result<Vec<Entry>, StorageError>> + use<> {
-        let (this, prefix, after) = (self.clone(), prefix.to_owned(), after.to_owned());
-        run_blocking(move || {
-            let read = this.with(|database| entries(database, &prefix, &after, most));
-            read.map_err(|error| this.error("read", error))?.map_err(StorageError::Damaged)
-        })
-    }
-
-    fn error(&self, doing: &str, error: redb::Error) -> StorageError {
-        error_of(&self.shared.path, doing, error)
+    ) -> BoxFuture<'static, Result<Vec<Entry>, StorageError>> {
+        let (prefix, after) = (prefix.to_owned(), after.to_owned());
+        let work = move |database: &Database| entries(database, &prefix, &after, most);
+        let read = Arc::clone(&self.shared).read(most, work);
+        read.map(|read| read?.map_err(StorageError::Damaged)).boxed()
     }
 }
 
@@ -211,10 +233,12 @@ fn error_of(path: &Path, doing: &str, error: redb::Error) -> StorageError {
     }
 }
 
-fn read(database: &Database, name: &str) -> Result<Option<Vec<u8>>, redb::Error> {
+/// Returns the entry with this name, or the name if the entry cannot be decoded.
+fn entry(database: &Database, name: String) -> Result<Result<Option<Entry>, String>, redb::Error> {
     let table = database.file.begin_read()?.open_table(database.entries)?;
-    let record = table.get(name)?;
-    Ok(record.map(|record| record.value().to_owned()))
+    let record = table.get(name.as_str())?;
+    let entry = record.map(|record| Entry::from_record(&name, record.value()));
+    Ok(entry.map(|entry| entry.ok_or(name)).transpose())
 }
 
 fn names(database: &Database) -> Result<Vec<String>, redb::Error> {
@@ -265,84 +289,6 @@ fn entries(
     Ok(Ok(entries))
 }
 
-/// Outcome of a write transaction.
-enum Attempt {
-    Made,
-    /// A variable is not at its expected version.
-    Refused,
-    /// The disk has no room.
-    Full,
-    /// The file has no name any more, so its content ends with this process.
-    Deleted,
-    /// The stored entry with this name cannot be decoded.
-    Damaged(String),
-}
-
-/// Applies the changes if all expected versions match. With `again`, first checks whether the
-/// previous attempt, which ended with an error, was committed after all.
-fn write(
-    storage: &FileStorage,
-    database: &Database,
-    changes: &[Change],
-    again: bool,
-) -> Result<Attempt, redb::Error> {
-    let write = database.begin_write()?;
-    if database.handle.metadata()?.nlink() == 0 {
-        return Ok(Attempt::Deleted);
-    }
-    {
-        let mut table = write.open_table(database.entries)?;
-        if again && are_applied(&table, changes)? {
-            return Ok(Attempt::Made);
-        }
-        for change in changes {
-            let name = change.name();
-            let record = table.get(name)?.map(|record| record.value().to_owned());
-            let entry = record.map(|record| Entry::from_record(name, &record).ok_or(()));
-            let Ok(entry) = entry.transpose() else {
-                return Ok(Attempt::Damaged(name.to_owned()));
-            };
-            if entry.map(|entry| entry.version) != change.expected() {
-                return Ok(Attempt::Refused);
-            }
-        }
-        if !again && !storage.admits(changes) {
-            return Ok(Attempt::Full);
-        }
-        for change in changes {
-            match change {
-                Change::Set { entry, .. } => {
-                    table.insert(entry.name.as_str(), entry.to_record().as_slice())?;
-                }
-                Change::Expunge { name, .. } => drop(table.remove(name.as_str())?),
-                Change::Check { .. } => {}
-            }
-        }
-    }
-    write.commit()?;
-    Ok(Attempt::Made)
-}
-
-/// Returns true if the file already contains the result of these changes. Versions are unique, so a
-/// matching version proves that this commit wrote it.
-fn are_applied(
-    table: &redb::Table<'_, &'static str, &'static [u8]>,
-    changes: &[Change],
-) -> Result<bool, redb::Error> {
-    for change in changes {
-        let record = table.get(change.name())?;
-        let made = match (change, &record) {
-            (Change::Set { entry, .. }, Some(record)) => entry.to_record() == record.value(),
-            (Change::Set { .. }, None) | (Change::Expunge { .. }, Some(_)) => false,
-            (Change::Expunge { .. }, None) | (Change::Check { .. }, _) => true,
-        };
-        if !made {
-            return Ok(false);
-        }
-    }
-    Ok(changes.iter().any(|change| !matches!(change, Change::Check { .. })))
-}
-
 /// Runs blocking work on a thread for blocking tasks.
 async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, StorageError> + Send + 'static,
@@ -353,20 +299,13 @@ async fn run_blocking<T: Send + 'static>(
 
 impl Storage for FileStorage {
     fn get(&self, name: &str) -> BoxFuture<'static, Result<Option<Entry>, StorageError>> {
-        let (this, name) = (self.clone(), name.to_owned());
-        let work = move || {
-            let record = this.with(|database| read(database, &name));
-            let record = record.map_err(|error| this.error("read", error))?;
-            let entry = record.map(|record| Entry::from_record(&name, &record).ok_or(()));
-            entry.transpose().map_err(|()| StorageError::Damaged(name))
-        };
-        run_blocking(work).boxed()
+        let name = name.to_owned();
+        let read = Arc::clone(&self.shared).read(1, move |database| entry(database, name));
+        read.map(|read| read?.map_err(StorageError::Damaged)).boxed()
     }
 
     fn names(&self) -> BoxFuture<'static, Result<Vec<String>, StorageError>> {
-        let this = self.clone();
-        let work = move || this.with(names).map_err(|error| this.error("read", error));
-        run_blocking(work).boxed()
+        Arc::clone(&self.shared).read(usize::MAX, names).boxed()
     }
 
     fn names_after(
@@ -375,12 +314,9 @@ impl Storage for FileStorage {
         after: &str,
         most: usize,
     ) -> BoxFuture<'static, Result<Vec<String>, StorageError>> {
-        let (this, prefix, after) = (self.clone(), prefix.to_owned(), after.to_owned());
-        let work = move || {
-            let names = this.with(|database| names_after(database, &prefix, &after, most));
-            names.map_err(|error| this.error("read", error))
-        };
-        run_blocking(work).boxed()
+        let (prefix, after) = (prefix.to_owned(), after.to_owned());
+        let work = move |database: &Database| names_after(database, &prefix, &after, most);
+        Arc::clone(&self.shared).read(most, work).boxed()
     }
 
     fn entries(&self) -> BoxFuture<'_, Result<Vec<Entry>, StorageError>> {
@@ -388,7 +324,7 @@ impl Storage for FileStorage {
     }
 
     fn entries_of(&self, prefix: &str) -> BoxFuture<'_, Result<Vec<Entry>, StorageError>> {
-        self.entries_after(prefix, "", usize::MAX).boxed()
+        self.entries_after(prefix, "", usize::MAX)
     }
 
     fn page<'a>(
@@ -401,62 +337,25 @@ impl Storage for FileStorage {
     }
 
     fn commit(&self, changes: Vec<Change>) -> BoxFuture<'static, Result<bool, StorageError>> {
-        let this = self.clone();
-        async move {
-            let values = changes.iter().filter_map(|change| match change {
-                Change::Set { entry, .. } => Some(entry.value.len()),
-                Change::Expunge { .. } | Change::Check { .. } => None,
-            });
-            if let Some(bytes) = values.max().filter(|bytes| *bytes > VALUE_MAX) {
-                let limit = VALUE_MAX;
-                return Err(StorageError::TooLarge { bytes, limit });
-            }
-            let (changes, mut again) = (Arc::new(changes), false);
-            loop {
-                let (storage, wanted) = (this.clone(), Arc::clone(&changes));
-                let work = move || Ok(storage.with(|database| write(&storage, database, &wanted, again)));
-                let path = this.shared.path.display();
-                match run_blocking(work).await? {
-                    Ok(attempt) => {
-                        if again {
-                            *this.shared.trouble.lock() = None;
-                            tracing::info!(%path, "the disk accepts writes again");
-                        }
-                        return match attempt {
-                            Attempt::Made => Ok(true),
-                            Attempt::Refused => Ok(false),
-                            Attempt::Full => Err(StorageError::Full),
-                            Attempt::Deleted => Err(this.shared.note_deleted()),
-                            Attempt::Damaged(name) => Err(StorageError::Damaged(name)),
-                        };
-                    }
-                    Err(error) if opening::is_of_the_disk(&error) => {
-                        if !again {
-                            tracing::error!(%path, %error, "cannot write to disk: free some space if it is full, retrying");
-                            let trouble = room::trouble(&this.shared.path, error);
-                            *this.shared.trouble.lock() = Some(trouble);
-                        }
-                        again = true;
-                    }
-                    Err(error) => {
-                        *this.shared.trouble.lock() = None;
-                        return Err(this.error("write", error));
-                    }
-                }
-                tokio::time::sleep(AGAIN).await;
-            }
-        }
-        .boxed()
+        writing::commit(Arc::clone(&self.shared), changes.into(), self.refuses_when_full).boxed()
+    }
+
+    fn commit_shared<'a>(
+        &'a self,
+        changes: &'a Arc<[Change]>,
+    ) -> BoxFuture<'a, Result<bool, StorageError>> {
+        let shared = Arc::clone(&self.shared);
+        writing::commit(shared, Arc::clone(changes), self.refuses_when_full).boxed()
     }
 
     fn raise_format(&self) -> BoxFuture<'static, Result<(), StorageError>> {
-        let this = self.clone();
+        let shared = Arc::clone(&self.shared);
         let work = move || {
             // After an error the file stays closed, so the next operation reads its format again.
-            let mut open = this.shared.database.write();
-            let database = open.take().map_or_else(|| opening::open(&this.shared.path), Ok);
-            let mut database = database.map_err(|error| this.error("open", error))?;
-            database.raise_format().map_err(|error| this.error("write", error))?;
+            let mut open = shared.database.write();
+            let database = open.take().map_or_else(|| opening::open(&shared.path), Ok);
+            let mut database = database.map_err(|error| shared.error("open", error))?;
+            database.raise_format().map_err(|error| shared.error("write", error))?;
             *open = Some(database);
             Ok(())
         };

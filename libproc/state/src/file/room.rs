@@ -18,8 +18,8 @@ const PAGES: usize = 64 << 10;
 const COPIES: usize = 2;
 /// Size of the page that each change rewrites, in bytes.
 const LEAF: usize = 4 << 10;
-/// Bytes that [`fits`] leaves for index pages, for removals, and for closing the file.
-const RESERVE: usize = 1 << 20;
+/// Bytes that [`free`] leaves for index pages, for removals, and for closing the file.
+const RESERVE: u64 = 1 << 20;
 
 /// Checks that values of this size can be stored in a file. Respects quotas and read-only disks.
 pub(super) fn check(path: &Path, bytes: usize) -> Result<(), StorageError> {
@@ -31,14 +31,18 @@ pub(super) fn check(path: &Path, bytes: usize) -> Result<(), StorageError> {
     })
 }
 
-/// Returns false if the disk of a file reports too little free space for these changes. Quicker than [`check`], but
-/// does not notice quotas. Removals always fit, because they reuse pages of the file.
-pub(super) fn fits(path: &Path, changes: &[Change]) -> bool {
-    let stored = changes.iter().filter(|change| matches!(change, Change::Set { .. }));
-    let needed: usize = stored.map(|change| LEAF + COPIES * change.size()).sum();
+/// Returns the bytes that commits may use on the disk of a file. Quicker than [`check`], but does not notice quotas.
+pub(super) fn free(path: &Path) -> u64 {
     // Some file systems report no size.
-    let disk = statvfs(path).ok().filter(|disk| disk.f_blocks > 0 && needed > 0);
-    disk.is_none_or(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) >= (RESERVE + needed) as u64)
+    let disk = statvfs(path).ok().filter(|disk| disk.f_blocks > 0);
+    let free = disk.map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize));
+    free.saturating_sub(RESERVE)
+}
+
+/// Returns the free bytes that changes need. Removals need none, because they reuse pages of the file.
+pub(super) fn needed(changes: &[Change]) -> u64 {
+    let stored = changes.iter().filter(|change| matches!(change, Change::Set { .. }));
+    stored.map(|change| (LEAF + COPIES * change.size()) as u64).sum()
 }
 
 /// Logs that changes are rejected because of an error, or that they are accepted again.
@@ -108,16 +112,5 @@ mod tests {
         assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0);
         let error = check(&file, 1 << 60).unwrap_err();
         assert!(matches!(error, StorageError::Disk { .. }), "{error:?}");
-    }
-
-    #[test]
-    fn commit_fits_unless_it_exceeds_the_free_space() {
-        let directory = tempfile::tempdir().unwrap();
-        let value = vec![0; 1 << 30].into(); // shared by all changes, and never touched
-        let entry = crate::Entry { name: "a".to_owned(), version: crate::Version::fresh(), value };
-        let small = crate::Entry { value: vec![0].into(), ..entry.clone() };
-        let set = |entry| Change::Set { entry, expected: None };
-        assert!(fits(directory.path(), &[set(small)]));
-        assert!(!fits(directory.path(), &vec![set(entry); 100_000]));
     }
 }
