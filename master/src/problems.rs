@@ -295,6 +295,7 @@ async fn ask_scheduler(
     }
     for (service, store) in stores.into_iter().flatten() {
         report.backlogs.extend(store.backlog.map(|backlog| (service.clone(), backlog)));
+        report.reply_bytes.extend(store.reply_bytes.map(|bytes| (service.clone(), bytes)));
         report.stores.insert(service, store.state);
     }
     report

@@ -47,6 +47,7 @@ async function figures({ summary, may_read }) {
   return [facts([
     ['Entities', census ? kinds && whole(Object.values(kinds).reduce((a, b) => a + b, 0)) : 'counting…'],
     ['Store', usage && [bytes(usage.bytes), usage.limit && h('span.quiet', {}, ` of ${bytes(usage.limit)}`)]],
+    ['Idempotency keys', usage?.reply_bytes ? `about ${bytes(usage.reply_bytes)}` : null],
     ['Hosts', ready(summary?.hosts)],
     ['Replicas', summary?.has_database ? 'none: PostgreSQL' : ready(summary?.replicas)],
     ['Waiting work', waiting && h(failed ? 'a.error' : 'a', { href: address('waiting') },

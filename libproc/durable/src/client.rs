@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use crate::Methods;
 use crate::entity_kinds::EntityKinds;
 use crate::failure::{Failure, Result};
+use crate::health::failure_of;
 use crate::shared::{self, Shared, Values};
 
 /// Calls and watches the entities of a program, wherever they run. Cheap to clone.
@@ -154,9 +155,11 @@ impl Target {
                             .await
                     }
                 };
-                result(
-                    reply.map_err(|error: EntityError| Failure::of_request(error, A::KIND, key))?,
-                )
+                let error: EntityError = match reply {
+                    Ok(reply) => return result(reply),
+                    Err(error) => error,
+                };
+                Err(failure_of(&target.client.0.store, error, A::KIND, key).await)
             })
         };
         Call { send: Box::new(send), request: None }

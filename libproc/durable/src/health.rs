@@ -3,14 +3,16 @@
 use std::time::Duration;
 
 use entities::__private::OtherLease;
-use entities::{Condition, StorageError, Store};
+use entities::{Condition, EntityError, StorageError, Store};
+use libproc::AskError;
 use program_health::{Backlog, Facts, Instances, StoreReport, StoreState};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+use crate::failure::Failure;
 use crate::peers::{Note, store_error};
 
 /// Maximum time for reading the facts. Shorter than the time for which the master waits.
-const READING: Duration = Duration::from_secs(4);
+pub(crate) const READING: Duration = Duration::from_secs(4);
 /// Maximum time for a command, which must first log in to the database several times.
 const READING_BY_COMMAND: Duration = Duration::from_secs(20);
 /// Time without a renewal after which a host stops its entities.
@@ -35,6 +37,30 @@ pub fn state_of(condition: &Condition) -> StoreState {
     }
 }
 
+/// Like [`state_of`], with the size of the replies.
+pub(crate) fn report_of(condition: &Condition, backlog: Option<Backlog>) -> StoreReport {
+    StoreReport::new(state_of(condition), backlog).with_reply_bytes(match condition {
+        Condition::Serving(usage) => usage.reply_bytes,
+        _ => None,
+    })
+}
+
+/// Like [`Failure::of_request`], and names idempotency keys if they have filled the store.
+pub(crate) async fn failure_of(
+    store: &Store,
+    error: EntityError,
+    kind: &str,
+    key: &str,
+) -> Failure {
+    if matches!(error, EntityError::Ask(AskError::StoreFull))
+        && let Ok(Some(usage)) = Box::pin(timeout(READING, store.usage_of_replicas())).await
+        && let Some(text) = report_of(&Condition::Serving(usage), None).excess_of_keys()
+    {
+        return Failure::new(507, format!("the store is full, with many idempotency keys: {text}"));
+    }
+    Failure::of_request(error, kind, key)
+}
+
 /// Returns the state of a store and its waiting work, within about four seconds.
 pub async fn store_report(store: &Store) -> StoreReport {
     store_report_until(store, Instant::now() + READING).await
@@ -49,7 +75,7 @@ async fn store_report_until(store: &Store, until: Instant) -> StoreReport {
         Condition::Serving(_) => timeout_at(until, backlog(store)).await.ok().and_then(Result::ok),
         _ => None,
     };
-    StoreReport::new(state_of(&condition), backlog)
+    report_of(&condition, backlog)
 }
 
 /// Counts the work that has failed or is overdue.

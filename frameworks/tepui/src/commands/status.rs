@@ -102,7 +102,7 @@ fn programs(programs: &[ProgramSummary]) -> String {
             or_nothing((!program.has_database).then(|| ready(program.replicas))),
             match program.has_database {
                 true => "PostgreSQL".to_owned(),
-                false => or_nothing(program.store.and_then(|store| store.usage())),
+                false => or_nothing(program.usage()),
             },
         ]);
     }

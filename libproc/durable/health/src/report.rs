@@ -18,6 +18,9 @@ pub struct Report {
     pub store: Option<StoreState>,
     /// `None`: the waiting work was not counted.
     pub backlog: Option<Backlog>,
+    /// See [`StoreReport::reply_bytes`](crate::StoreReport::reply_bytes).
+    #[serde(default)]
+    pub reply_bytes: Option<u64>,
 }
 
 impl Report {
@@ -48,6 +51,8 @@ pub enum Code {
     StoreFailing,
     /// The data or the posts are near their limit.
     StoreNearlyFull,
+    /// Idempotency keys take more of the store than is free.
+    KeysFillStore,
     /// Posts, timers or starts of entities have failed.
     #[serde(rename = "entity-work-failed")]
     WorkFailed,
@@ -74,6 +79,7 @@ impl Code {
             Code::StoreNotServing => "store-not-serving",
             Code::StoreFailing => "store-failing",
             Code::StoreNearlyFull => "store-nearly-full",
+            Code::KeysFillStore => "keys-fill-store",
             Code::WorkFailed => "entity-work-failed",
             Code::WorkOverdue => "entity-work-overdue",
             Code::HostBlocked => "host-blocked",

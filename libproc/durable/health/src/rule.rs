@@ -12,7 +12,8 @@ pub fn judge(facts: &Facts) -> Report {
     let found = of_store(facts).into_iter().chain(of_hosts(facts)).chain(of_work);
     let findings: Vec<_> = found.map(|(code, text)| Finding { code, text }).collect();
     let store = facts.store.map(|store| store.state);
-    Report { health: health(facts, &findings), findings, store, backlog }
+    let reply_bytes = facts.store.and_then(|store| store.reply_bytes);
+    Report { health: health(facts, &findings), findings, store, backlog, reply_bytes }
 }
 
 fn health(Facts { tasks, store, .. }: &Facts, findings: &[Finding]) -> Health {
@@ -64,7 +65,10 @@ fn of_store(facts: &Facts) -> Vec<(Code, String)> {
     let full = state.filter(|_| !is_unavailable).and_then(|state| state.trouble(name, ""));
     let full = full.map(|text| (Code::StoreNearlyFull, text));
     let unchecked = unchecked(facts).map(|text| (Code::StoreUnchecked, text));
-    failing.or(unchecked).into_iter().chain(full).collect()
+    let keys = facts.store.and_then(|store| store.excess_of_keys()).map(|text| {
+        (Code::KeysFillStore, format!("idempotency keys are filling the store of {name}: {text}"))
+    });
+    failing.or(unchecked).into_iter().chain(keys).chain(full).collect()
 }
 
 fn unchecked(Facts { name, store, replica_group, hosts, .. }: &Facts) -> Option<String> {

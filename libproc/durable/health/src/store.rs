@@ -14,12 +14,49 @@ pub struct StoreReport {
     /// `None`: the replica has not counted the waiting work in time, or has an earlier version.
     #[serde(default)]
     pub backlog: Option<Backlog>,
+    /// Estimated size of the idempotency keys with their replies, in bytes. `None`: they were not counted.
+    #[serde(default)]
+    pub reply_bytes: Option<u64>,
 }
 
 impl StoreReport {
     /// Creates a report.
     pub fn new(state: StoreState, backlog: Option<Backlog>) -> StoreReport {
-        StoreReport { state, backlog }
+        StoreReport { state, backlog, reply_bytes: None }
+    }
+
+    /// Sets [`reply_bytes`](StoreReport::reply_bytes).
+    #[must_use]
+    pub fn with_reply_bytes(self, reply_bytes: Option<u64>) -> StoreReport {
+        StoreReport { reply_bytes, ..self }
+    }
+
+    /// Like [`StoreState::usage`], with the share of idempotency keys.
+    pub fn usage(&self) -> Option<String> {
+        let keys = self.reply_bytes.filter(|bytes| *bytes > 0);
+        let keys = keys.map(|bytes| format!(" and {} of idempotency keys", size(bytes)));
+        Some(format!("{}{}", self.state.usage()?, keys.unwrap_or_default()))
+    }
+
+    /// Returns the sizes and the remedy if idempotency keys are a quarter of the data, and twice as many would not fit.
+    ///
+    /// Stored keys cannot be removed early, so this applies long before the store is nearly full. At a steady rate,
+    /// the remaining room lasts as long as the keys took to reach this size.
+    pub fn excess_of_keys(&self) -> Option<String> {
+        let StoreState::Serving { bytes, limit, .. } = self.state else { return None };
+        let (keys, limit) = self.reply_bytes.zip(limit)?;
+        let free = limit.saturating_sub(bytes);
+        (keys >= free && keys >= bytes / 4).then(|| {
+            format!(
+                "they take {} of {} with their replies, and {} are free. Shorten their lifetime with \
+                 `const NAMED_REPLIES: Duration` in the entity (default: a day), or `REPLIES` for calls from Rust without a \
+                 key (10 minutes). Stored keys keep their lifetime: for room now, run `tepui actors deploy` with a larger \
+                 --store-size",
+                size(keys),
+                size(limit),
+                size(free)
+            )
+        })
     }
 }
 

@@ -168,9 +168,12 @@ impl Admin {
             database,
             hosts,
         };
-        if let Condition::Serving(_) = report.condition {
+        if let Condition::Serving(usage) = &mut report.condition {
             report.level = Some(store.read_level().await?.number());
             report.kinds = store.kinds().await?;
+            // The report of a very large store lacks this figure. Its page has it.
+            let counted = Box::pin(store.count_replies(&report.kinds, usage));
+            let _ = tokio::time::timeout(crate::health::READING, counted).await;
         }
         match &self.backing {
             Backing::Replicas => {}

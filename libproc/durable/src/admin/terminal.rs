@@ -11,7 +11,7 @@ use super::{
     AdminError, Answer, Answers, DatabaseReport, Decision, EntityName, Raised, Report, Request,
     Resolved, Row, Rows, Scope, Selection, TOKEN_VARIABLE, ask,
 };
-use crate::health::state_of;
+use crate::health::{report_of, state_of};
 
 /// Number of keys that are read at once.
 const KEYS: usize = 1000;
@@ -105,7 +105,7 @@ impl<'a, C: Console> Terminal<'a, C> {
 
     /// Prints the store, the reasons for the health, and up to `most` rows of work that has failed or is overdue.
     pub async fn summary(&self, report: &Report, most: usize) -> Result<(), C::Error> {
-        if let Some((usage, level)) = state_of(&report.condition).usage().zip(report.level) {
+        if let Some((usage, level)) = report_of(&report.condition, None).usage().zip(report.level) {
             let kinds = if report.kinds.is_empty() {
                 NOTHING.to_owned()
             } else {
@@ -158,6 +158,7 @@ impl<'a, C: Console> Terminal<'a, C> {
             json["warnings"] = json!(database.warnings());
         }
         json["store"] = json!(state_of(&report.condition));
+        json["reply_bytes"] = json!(report_of(&report.condition, None).reply_bytes);
         json["level"] = json!(report.level);
         json["kinds"] = json!(report.kinds);
         json["failed_posts"] = failed.rows.iter().map(Row::json_of_failed_post).collect();

@@ -4,6 +4,7 @@
 //! the two formats write differently, such as addresses and maps with numbers as keys.
 
 use std::panic::AssertUnwindSafe;
+use std::rc::Rc;
 
 use bytes::Bytes;
 use entities::__private::Method;
@@ -15,6 +16,7 @@ use serde_json::{Value, json};
 
 use super::arguments::{self, Argument};
 use crate::failure::Failure;
+use crate::health::failure_of;
 use crate::inspector::Outcome;
 
 type Answer = LocalBoxFuture<'static, Outcome>;
@@ -39,7 +41,11 @@ struct Public {
 
 impl Calls {
     pub(crate) fn of<A: Entity>(node: &Node, store: &Store) -> Calls {
-        let mut collector = Collector::<A> { entities: Entities::of(node), messages: Vec::new() };
+        let mut collector = Collector::<A> {
+            entities: Entities::of(node),
+            store: Rc::new(store.clone()),
+            messages: Vec::new(),
+        };
         A::Protocol::visit_messages(&mut collector);
         let store = store.clone();
         Calls {
@@ -89,6 +95,7 @@ impl Calls {
 
 struct Collector<A: Entity> {
     entities: Entities<A>,
+    store: Rc<Store>,
     messages: Vec<Public>,
 }
 
@@ -102,15 +109,18 @@ impl<A: Entity> MessageVisitor<A::Protocol> for Collector<A> {
             None => Some(Method::new(M::NAME, M::NAME).public(true)),
         };
         let Some(method) = method.filter(|method| method.is_public) else { return };
-        let entities = self.entities.clone();
+        let (entities, store) = (self.entities.clone(), self.store.clone());
         let send: Sender = Box::new(move |key, request, body| {
-            let entities = entities.clone();
+            let (entities, store) = (entities.clone(), store.clone());
             Box::pin(async move {
                 let json = object(method.name, body)?;
                 let message = parse::<M>(method.name, &json)?;
                 let reply =
                     entities.ask_from_json(&key, (message, json), request, method.is_read).await;
-                let reply = reply.map_err(|error| Failure::of_request(error, A::KIND, &key))?;
+                let reply = match reply {
+                    Ok(reply) => reply,
+                    Err(error) => return Err(failure_of(&store, error, A::KIND, &key).await),
+                };
                 let json = values::write_json(&reply).map_err(|error| {
                     Failure::internal(format!(
                         "the message was handled, but its reply cannot be written as JSON: {error}"

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use libproc::metrics::Families;
-use program_health::{Facts, Health, HostFacts, Report, StoreReport, judge};
+use program_health::{Facts, Health, HostFacts, Report, StoreReport, StoreState, judge};
 use serde_json::json;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -120,6 +120,25 @@ impl Gateway {
         let counts = counts.map(|(state, count)| (labels("state", state), f64::from(count)));
         let help = "Posts, timers and starts of the program that have failed or are overdue";
         families.gauges("entities_backlog", help, counts.collect());
+        if let Some(StoreState::Serving { bytes, limit, mail_bytes, .. }) = report.store {
+            let keys = match self.served.store.has_replicas() {
+                true => report.reply_bytes,
+                false => self.stored.reply_bytes().await,
+            };
+            for (name, help, size) in [
+                ("entities_store_bytes", "Size of the store", Some(bytes)),
+                ("entities_store_limit_bytes", "Limit of the store", limit),
+                ("entities_store_post_bytes", "Size of the stored posts", Some(mail_bytes)),
+                (
+                    "entities_store_reply_bytes",
+                    "Estimated size of the idempotency keys with their replies",
+                    keys,
+                ),
+            ] {
+                let labels = vec![("program", self.served.name.clone())];
+                families.gauges(name, help, Vec::from_iter(size.map(|size| (labels, size as f64))));
+            }
+        }
         families.text()
     }
 }

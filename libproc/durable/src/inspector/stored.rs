@@ -7,7 +7,8 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use entities::{Condition, Store};
+use entities::{Condition, Store, Usage};
+use serde::Deserialize as _;
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
 
@@ -26,14 +27,16 @@ const ROWS_OF_ENTITY: usize = 10_000;
 /// all keys.
 const PAUSE: Duration = Duration::from_secs(1);
 const PAUSE_FACTOR: u32 = 20;
+/// Replaces that factor for metrics, which are read from every host and at all times.
+const METRICS_FACTOR: u32 = 500;
 /// Time for which a request waits for a new count, before it gets the previous one.
 const COUNTING: Duration = Duration::from_millis(200);
 
 pub(crate) struct Stored {
     store: Store,
     pub(crate) admin: Admin,
-    /// The last count, and the earliest time for the next one. `None`: the first one has not ended.
-    census: RefCell<Option<(Outcome, Instant)>>,
+    /// The last count, with its end and its duration. `None`: the first one has not ended.
+    census: RefCell<Option<(Outcome, Instant, Duration)>>,
     is_counting: Cell<bool>,
 }
 
@@ -45,7 +48,7 @@ impl Stored {
     pub(crate) async fn answer(self: &Rc<Self>, question: &Question) -> Outcome {
         match (question.method.as_str(), question.path.as_str()) {
             ("GET", "ping") => outcome(&Value::Null),
-            ("GET", "store/census") => self.census().await,
+            ("GET", "store/census") => self.census(PAUSE_FACTOR).await,
             ("GET", "store/keys") => self.keys(question).await,
             ("GET", "store/waiting") => self.waiting(question).await,
             ("POST", "store/retry") => self.resolve(question, Decision::Retry).await,
@@ -54,9 +57,20 @@ impl Stored {
         }
     }
 
+    /// Returns the size of the replies at the last count, in bytes. `None`: it has failed, or not ended.
+    pub(crate) async fn reply_bytes(self: &Rc<Self>) -> Option<u64> {
+        let census: Value =
+            serde_json::from_slice(&self.census(METRICS_FACTOR).await.ok()?).ok()?;
+        Usage::deserialize(&census["usage"]).ok()?.reply_bytes
+    }
+
     /// Returns the size of the store and the number of entities of each kind, or `null` until they have been counted.
-    async fn census(self: &Rc<Self>) -> Outcome {
-        let is_due = self.census.borrow().as_ref().is_none_or(|(_, next)| *next <= Instant::now());
+    async fn census(self: &Rc<Self>, pause_factor: u32) -> Outcome {
+        let is_due = self
+            .census
+            .borrow()
+            .as_ref()
+            .is_none_or(|(_, ended, work)| ended.elapsed() >= PAUSE.max(*work * pause_factor));
         if is_due && !self.is_counting.replace(true) {
             let stored = Rc::clone(self);
             let counting = tokio::task::spawn_local(async move {
@@ -64,14 +78,13 @@ impl Stored {
                 let census = count(&stored.store).await;
                 // A store that does not answer takes long without any work.
                 let work = if census.is_ok() { began.elapsed() } else { Duration::ZERO };
-                let next = Instant::now() + PAUSE.max(work * PAUSE_FACTOR);
-                stored.census.replace(Some((census, next)));
+                stored.census.replace(Some((census, Instant::now(), work)));
                 stored.is_counting.set(false);
             });
             let _ = timeout(COUNTING, counting).await; // the count continues
         }
         let census = self.census.borrow();
-        census.as_ref().map_or_else(|| outcome(&Value::Null), |(census, _)| census.clone())
+        census.as_ref().map_or_else(|| outcome(&Value::Null), |(census, ..)| census.clone())
     }
 
     async fn keys(&self, question: &Question) -> Outcome {
@@ -115,11 +128,13 @@ impl Stored {
 }
 
 async fn count(store: &Store) -> Outcome {
-    let Condition::Serving(usage) = store.condition().await else {
+    let Condition::Serving(mut usage) = store.condition().await else {
         return Err(Failure::unavailable("the store does not serve"));
     };
     let mut kinds = serde_json::Map::new();
-    for kind in store.kinds().await.map_err(Failure::unavailable)? {
+    let names = store.kinds().await.map_err(Failure::unavailable)?;
+    store.count_replies(&names, &mut usage).await;
+    for kind in names {
         let count = store.count(&kind).await.map_err(Failure::unavailable)?;
         kinds.insert(kind, count.into());
     }

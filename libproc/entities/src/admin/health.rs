@@ -7,8 +7,10 @@ use state::StorageError;
 
 use crate::admin::waiting::Waiting;
 use crate::host::store::Store;
+use crate::replicated::usage::Usage;
 use crate::storage::lease::LEASES;
 use crate::storage::leases::{LIST, OtherLease};
+use crate::storage::reply_share;
 
 /// Age from which work is a problem although it has not failed.
 const OVERDUE: Duration = Duration::from_secs(60);
@@ -29,6 +31,21 @@ impl Store {
     #[must_use]
     pub fn has_replicas(&self) -> bool {
         self.remote().is_some()
+    }
+
+    /// Returns the usage that the leader has in memory. `None`: the store has no replicas, or they do not answer.
+    #[doc(hidden)]
+    pub async fn usage_of_replicas(&self) -> Option<Usage> {
+        Some(self.remote()?.measure().await.ok()?.usage)
+    }
+
+    /// Sets [`Usage::reply_bytes`] for a store without replicas, if it can be read. Takes time in proportion to its size.
+    #[doc(hidden)]
+    pub async fn count_replies(&self, kinds: &[String], usage: &mut Usage) {
+        if !self.has_replicas() {
+            let counted = reply_share::of_storage(&*self.entity_store().storage, kinds).await;
+            usage.reply_bytes = counted.ok().map(|bytes| bytes.min(usage.bytes));
+        }
     }
 
     /// Publishes a text in the lease of this node, from its next renewal on.

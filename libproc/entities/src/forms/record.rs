@@ -26,6 +26,8 @@ pub(crate) const FORMAT: u32 = Level::LATEST.number();
 
 /// Beginning of the names of all records.
 pub(crate) const RECORDS: &str = "entities/";
+/// Beginning of the names of all batches of replies.
+pub(crate) const BATCHES: &str = "replies/";
 
 /// Names of the variables of one entity.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -74,7 +76,7 @@ impl Names {
 
     /// Returns the beginning of the names of all batches of replies of a kind.
     pub(crate) fn batches_of(kind: &str) -> String {
-        format!("replies/{kind}/")
+        format!("{BATCHES}{kind}/")
     }
 
     pub(crate) fn new(kind: &str, key: &str) -> Names {

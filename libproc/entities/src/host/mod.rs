@@ -406,7 +406,9 @@ impl Actor for Host {
         self.check_entities(ctx);
         ctx.after(DUE_SEARCH, |host, ctx| host.start_due(String::new(), ctx));
         ctx.after(LOOK, |host, ctx| host.find_work("", ctx));
-        ctx.after(work::SWEEP, |host, ctx| host.sweep_replies(String::new(), ctx));
+        for sweep in [work::Sweep::Batches, work::Sweep::Records] {
+            ctx.after(work::SWEEP, move |host, ctx| host.sweep_replies(sweep, String::new(), ctx));
+        }
         if self.kind.is_stored {
             self.note_served(ctx);
             Self::await_search(ctx);

@@ -26,6 +26,15 @@ const REVIEWED: usize = 100;
 /// Pause after a host has looked at all stored replies, and after a page of which few had expired.
 pub(super) const SWEEP: Duration = Duration::from_secs(60);
 const NEXT_SWEPT: Duration = Duration::from_secs(1);
+/// Pause after a host has looked at all records. Longer, because it reads their values.
+const SWEEP_RECORDS: Duration = Duration::from_secs(600);
+
+/// The variables from which a sweep removes expired replies.
+#[derive(Clone, Copy)]
+pub(super) enum Sweep {
+    Batches,
+    Records,
+}
 
 impl Host {
     /// Starts the entities that have posts or are unfinished, from the position `after`.
@@ -156,27 +165,37 @@ impl Host {
     }
 
     /// Removes the expired replies of the entities that belong to this host, from the position `after`.
-    pub(super) fn sweep_replies(&mut self, after: String, ctx: &mut Context<Self>) {
+    pub(super) fn sweep_replies(&mut self, sweep: Sweep, after: String, ctx: &mut Context<Self>) {
         let (entity_store, kind) = (self.entity_store.clone(), self.kind.name);
         let (is_own, is_shared) =
             (self.placement.owned_by(ctx.node().address()), self.kind.is_stored);
-        let position = after.clone();
+        let (position, readable) = (after.clone(), self.kind.readable.clone());
+        let pause_at_end = match sweep {
+            Sweep::Batches => SWEEP,
+            Sweep::Records => SWEEP_RECORDS,
+        };
         let swept = async move {
             let is_own = |key: &str| !is_shared || is_own(key);
-            replies::sweep(&*entity_store.storage, (kind, &position), entity_store.now_ms(), is_own)
-                .await
+            let (storage, from) = (&*entity_store.storage, (kind, position.as_str()));
+            let now_ms = entity_store.now_ms();
+            match sweep {
+                Sweep::Batches => replies::sweep(storage, from, now_ms, is_own).await,
+                Sweep::Records => {
+                    replies::sweep_records(storage, from, now_ms, is_own, &readable).await
+                }
+            }
         };
-        ctx.defer_movable(swept, |_, swept, ctx| {
+        ctx.defer_movable(swept, move |_, swept, ctx| {
             let (pause, after) = match swept {
                 Ok(Swept { next: Some(next), was_worthwhile: true }) => (Duration::ZERO, next),
                 Ok(Swept { next: Some(next), was_worthwhile: false }) => (NEXT_SWEPT, next),
-                Ok(Swept { next: None, .. }) => (SWEEP, String::new()),
+                Ok(Swept { next: None, .. }) => (pause_at_end, String::new()),
                 Err(error) => {
                     tracing::debug!(%error, "cannot remove expired replies, retrying");
                     (SWEEP, after)
                 }
             };
-            ctx.after(pause, |host, ctx| host.sweep_replies(after, ctx));
+            ctx.after(pause, move |host, ctx| host.sweep_replies(sweep, after, ctx));
         });
     }
 }

@@ -43,7 +43,8 @@ pub trait Entity: Default + Serialize + DeserializeOwned + Send + Unpin + 'stati
     const REPLIES: Duration = Duration::from_secs(600);
 
     /// Time for which the reply to a request with a [name](crate::RequestId::named) is kept. A name has no age, so
-    /// a later repeat is handled as a new request. Each reply takes 64 bytes of the store in addition to its value.
+    /// a later repeat is handled as a new request. Each reply takes about 100 bytes of the store in addition to its
+    /// value. A change applies only to new replies. A time below [`REPLIES`](Entity::REPLIES) counts as that time.
     const NAMED_REPLIES: Duration = Duration::from_secs(24 * 3600);
 
     /// Time after which an `async` handler is cancelled, and the entity is started again. Its ask fails with

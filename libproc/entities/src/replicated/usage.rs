@@ -17,6 +17,10 @@ pub struct Usage {
     pub limit: Option<u64>,
     /// Size of the posts that wait or have failed, in bytes. They may take a quarter of the limit.
     pub mail_bytes: u64,
+    /// Estimated size of the ids and replies of requests that are handled once, in bytes. `None`: they were not
+    /// counted yet, the store has no limit, or its replicas are of an earlier release.
+    #[serde(default)]
+    pub reply_bytes: Option<u64>,
 }
 
 impl Usage {

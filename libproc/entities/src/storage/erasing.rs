@@ -70,7 +70,7 @@ impl EntityStore {
     }
 }
 
-/// Commits erased batches separately. A commit has no effect if its batch has expired and was removed.
+/// Commits each change separately. A commit has no effect if its variable was changed or removed meanwhile.
 pub(crate) async fn commit_each(
     storage: &dyn Storage,
     erased: &[Change],

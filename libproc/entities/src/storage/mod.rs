@@ -14,5 +14,6 @@ pub(crate) mod loading;
 pub(crate) mod opening;
 pub(crate) mod raising;
 pub(crate) mod replies;
+pub(crate) mod reply_share;
 pub(crate) mod stuck;
 pub(crate) mod timer_index;

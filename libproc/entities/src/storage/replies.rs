@@ -1,4 +1,4 @@
-//! The replies to requests that are handled once. Performs no I/O, except for [`read`] and [`sweep`].
+//! The replies to requests that are handled once. Performs no I/O, except for [`read`] and the sweeps.
 //!
 //! The latest replies are in the record of their entity. Earlier ones, and those of a deleted entity, move to
 //! batches: variables named `replies/KIND/KEY/UNTIL-…` that never change. Hosts remove them after that time.
@@ -15,8 +15,9 @@ use state::{Change, Storage, StorageError, Version};
 
 use crate::forms::fingerprint::Fingerprint;
 use crate::forms::record::{Names, Record, Replied, decode, encode_replies, set};
+use crate::forms::stored_state::Readable;
 use crate::node::passivation::EXPANSION;
-use crate::storage::erasing::ERASED;
+use crate::storage::erasing::{ERASED, commit_each};
 
 /// Time for which a reply is kept after its id has become too old, in milliseconds. Allows for the different
 /// clocks of two hosts.
@@ -361,6 +362,42 @@ pub(crate) async fn sweep(
         storage.commit(changes).await?;
     }
     Ok(Swept { next, was_worthwhile })
+}
+
+/// Like [`sweep`], for the replies in the records of entities that are not running.
+pub(crate) async fn sweep_records(
+    storage: &dyn Storage,
+    (kind, after): (&str, &str),
+    now_ms: u64,
+    is_own: impl Fn(&str) -> bool,
+    readable: &Readable,
+) -> Result<Swept, StorageError> {
+    let page = storage.bounded_page(&Names::record(kind, ""), after, READS).await?;
+    let (replies, mut entries) = (Replies::new(readable.replies_ms, Vec::new()), page.entries);
+    entries.retain(|entry| is_own(crate::forms::post::key_of(&entry.name)));
+    let (mut changes, mut live_leases) = (Vec::new(), Vec::new());
+    for entry in &entries {
+        let Ok(mut record) = Record::from_bytes(&entry.value) else { continue };
+        let count = record.replies.len();
+        record.replies.retain(|replied| replies.end_of(replied) >= now_ms);
+        if record.replies.len() == count || readable.refuses(&record).is_some() {
+            continue;
+        }
+        // A new version of the record would fail the next write of a running entity.
+        if let Some(owner) = &record.owner {
+            if live_leases.contains(&owner.lease) {
+                continue;
+            }
+            if storage.get(&owner.lease).await?.is_some() {
+                live_leases.push(owner.lease.clone());
+                continue;
+            }
+        }
+        changes.push(set(&entry.name, Version::fresh(), record.to_bytes(), Some(entry.version)));
+    }
+    commit_each(storage, &changes).await?;
+    let was_worthwhile = !changes.is_empty() && 4 * changes.len() >= entries.len();
+    Ok(Swept { next: page.next, was_worthwhile })
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use entities::{Entity, EntityError, On, Scope};
+use entities::{Condition, Entity, EntityError, On, RequestId, Scope};
 use futures_util::future::join_all;
 use libproc::AskError;
 use libproc::prelude::*;
@@ -29,6 +29,7 @@ struct Account {
 
 impl Entity for Account {
     const KIND: &'static str = "account";
+    const NAMED_REPLIES: Duration = Duration::from_secs(900);
     type Protocol = Accounts;
     type Event = u64;
     fn apply(&mut self, amount: u64) {
@@ -124,6 +125,30 @@ fn timer_runs_after_a_time_longer_than_idle_time() {
         // The entity stops when the timer has run and no message arrives.
         assert_eq!(node.exit_of(account.upid()).await, ExitReason::Stopped);
         assert_eq!(accounts.ask("a", Total {}).await, Ok(7));
+    });
+}
+
+#[test]
+fn expired_replies_leave_the_records_of_stopped_entities() {
+    run(async |node, store, _, _| {
+        let accounts = store.host::<Account>().unwrap();
+        let reply_bytes = async || {
+            let Condition::Serving(mut usage) = store.condition().await else { panic!() };
+            store.count_replies(&["account".to_owned()], &mut usage).await;
+            usage.reply_bytes.unwrap()
+        };
+        for key in ["stopped", "running"] {
+            accounts.ask_once(key, RequestId::named("a"), Deposit { amount: 1 }).await.unwrap();
+        }
+        accounts.ask("running", DepositLater { amount: 1, after_s: 10_000 }).await.unwrap();
+        let (running, both) = (accounts.whereis("running").await.unwrap(), reply_bytes().await);
+        assert!(both > 100, "{both}");
+        for expected in [both, both / 2] {
+            tokio::time::sleep(Account::NAMED_REPLIES).await;
+            assert_eq!(reply_bytes().await, expected);
+        }
+        assert_eq!(node.ask(&running, Deposit { amount: 1 }).await, Ok(2));
+        assert_eq!(accounts.ask("stopped", Total {}).await, Ok(1));
     });
 }
 

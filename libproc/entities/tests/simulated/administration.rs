@@ -35,6 +35,24 @@ async fn notes(it: &Deployment, key: &str) -> usize {
 }
 
 #[test]
+fn replies_are_counted_in_records_and_in_batches() {
+    check(1, SMALL, async |it| {
+        let it = it.open().await;
+        it.purses.ask("large", Note { bytes: 10_000 }).await.unwrap();
+        for (purses, expected) in [(20, 2500..3500), (1, 6000..7500)] {
+            for number in 0..40 {
+                let request = RequestId::named(&format!("{purses}-{number}"));
+                let key = (number % purses).to_string();
+                it.purses.ask_once(&key, request, Note { bytes: 1 }).await.unwrap();
+            }
+            it.world.sleep(2 * SECOND).await;
+            let usage = usage(&it).await;
+            assert!(expected.contains(&usage.reply_bytes.unwrap()), "{usage:?}");
+        }
+    });
+}
+
+#[test]
 fn full_store_refuses_growth_and_keeps_working() {
     check(3, SMALL, async |it| {
         let it = it.open().await;

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use types::small_code::SortIndirect;
 use types::{FrameworkId, Role};
 
-use super::{Facts, Problem, SchedulerReport, Severity, StoreState};
+use super::{Facts, Problem, SchedulerReport, Severity, StoreReport, StoreState};
 use crate::programs::HOSTS;
 use crate::work::{Store, WorkStatus, kind, state};
 
@@ -31,6 +31,9 @@ pub struct ProgramSummary {
     pub replicas: Instances,
     /// `None`: no replica or host has answered.
     pub store: Option<StoreState>,
+    /// See [`StoreReport::reply_bytes`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reply_bytes: Option<u64>,
     /// True if its data is in PostgreSQL. It then has no replicas.
     #[serde(default)]
     pub has_database: bool,
@@ -40,6 +43,11 @@ impl ProgramSummary {
     /// Returns the path of its page at the master.
     pub fn page(&self) -> String {
         crate::programs::page(&self.role, &self.name)
+    }
+
+    /// Describes how full its store is. `None`: the store does not serve, or has not answered.
+    pub fn usage(&self) -> Option<String> {
+        StoreReport::new(self.store?, None).with_reply_bytes(self.reply_bytes).usage()
     }
 
     /// Describes it without its name: `degraded, 2 of 3 hosts, 3 replicas`.
@@ -103,6 +111,7 @@ impl Reported<'_> {
             hosts,
             replicas: facts.tasks.replicas.unwrap_or_default(),
             store,
+            reply_bytes: facts.store.and_then(|store| store.reply_bytes),
         }
     }
 }

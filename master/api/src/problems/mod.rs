@@ -141,6 +141,8 @@ pub struct SchedulerReport {
     pub stores: BTreeMap<String, StoreState>,
     /// Work that waits in those of these stores that have counted it.
     pub backlogs: BTreeMap<String, Backlog>,
+    /// Size of the idempotency keys in bytes, in those of these stores that have counted them.
+    pub reply_bytes: BTreeMap<String, u64>,
     /// Reports of the hosts of programs without replicas, by the id of their service.
     pub hosts: BTreeMap<String, BTreeMap<SocketAddr, HostFacts>>,
 }
@@ -159,6 +161,7 @@ impl SchedulerReport {
             answer,
             stores: BTreeMap::new(),
             backlogs: BTreeMap::new(),
+            reply_bytes: BTreeMap::new(),
             hosts: BTreeMap::new(),
         }
     }

@@ -12,7 +12,8 @@ impl SchedulerReport {
         let (group, _) = service.rsplit_once('/').unwrap_or_default();
         facts.replica_group = (store.replicas > 0).then(|| group.to_owned());
         let backlog = self.backlogs.get(service).copied();
-        facts.store = self.stores.get(service).map(|state| StoreReport::new(*state, backlog));
+        let report = self.stores.get(service).map(|state| StoreReport::new(*state, backlog));
+        facts.store = report.map(|it| it.with_reply_bytes(self.reply_bytes.get(service).copied()));
         facts.hosts = self.hosts.get(service).cloned().unwrap_or_default();
         facts
     }
@@ -34,7 +35,9 @@ impl Facts {
             for Finding { code, text, .. } in judge(&facts).findings {
                 let impact = match code {
                     Code::StoreNotServing => group::DOWN,
-                    Code::StoreNearlyFull | Code::StoreUnchecked => group::OTHER,
+                    Code::StoreNearlyFull | Code::KeysFillStore | Code::StoreUnchecked => {
+                        group::OTHER
+                    }
                     _ => group::DEGRADED,
                 };
                 if !code.is_notice() {
@@ -115,6 +118,26 @@ mod tests {
         assert!(lines(3, &[], Some(StoreState::Blank))[0].contains("restore bank FILE"));
         assert!(lines(3, &[], Some(StoreState::MajorityLost))[0].contains("--from-remaining"));
         assert!(lines(3, &[], None)[0].starts_with("- the store of bank was not checked"));
+    }
+
+    #[test]
+    fn keys_are_a_problem_if_twice_as_many_would_not_fit() {
+        for (bytes, keys, limit, is_problem) in [
+            (49, Some(49), Some(100), false),
+            (50, Some(50), Some(100), true),
+            (70, Some(29), Some(100), false),
+            (70, Some(30), Some(100), true),
+            (105, Some(90), Some(100), true),
+            (100, Some(24), Some(100), false),
+            (100, None, Some(100), false),
+            (100, Some(100), None, false),
+        ] {
+            let state = StoreState::Serving { bytes, limit, mail_bytes: 0, is_nearly_full: false };
+            let mut facts = program_health::Facts::new("bank");
+            facts.store = Some(StoreReport::new(state, None).with_reply_bytes(keys));
+            let found = judge(&facts).findings.iter().any(|it| it.code == Code::KeysFillStore);
+            assert_eq!(found, is_problem, "{facts:?}");
+        }
     }
 
     #[test]

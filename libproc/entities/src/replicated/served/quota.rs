@@ -125,8 +125,8 @@ impl Quota {
         self.commits == 0
     }
 
-    pub(super) fn usage(&self, bytes: u64) -> Usage {
-        Usage { bytes, limit: self.limit, mail_bytes: self.posts }
+    pub(super) fn usage(&self, bytes: u64, reply_bytes: Option<u64>) -> Usage {
+        Usage { bytes, limit: self.limit, mail_bytes: self.posts, reply_bytes }
     }
 }
 
@@ -212,7 +212,7 @@ mod tests {
         quota.settle(first, true);
         quota.settle(second, false);
         assert!(quota.is_idle());
-        assert_eq!(quota.usage(0).mail_bytes, 10_000 + 64 + POST.len() as u64);
+        assert_eq!(quota.usage(0, None).mail_bytes, 10_000 + 64 + POST.len() as u64);
         assert!(quota.admit(0, &new(POST), none).is_some());
         assert!(quota.admit(0, &new("snapshots/cart/a"), none).is_some());
     }

@@ -37,7 +37,8 @@ pub(super) fn relays(node: &Node) -> Vec<SocketAddr> {
 /// Measures a storage that is not a replicated log.
 pub(crate) async fn measure(storage: &dyn Storage) -> Result<Measured, StorageError> {
     let is_blank = loading::is_blank(storage.get(STAGE).await?.as_ref(), false);
-    let mut usage = Usage { bytes: storage.extent("").await?.bytes, limit: None, mail_bytes: 0 };
+    let bytes = storage.extent("").await?.bytes;
+    let mut usage = Usage { bytes, limit: None, mail_bytes: 0, reply_bytes: None };
     for prefix in POSTS {
         usage.mail_bytes += storage.extent(prefix).await?.bytes;
     }

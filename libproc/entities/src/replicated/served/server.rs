@@ -26,6 +26,7 @@ use crate::forms::level::{self, LEVEL};
 use crate::forms::record::{decode, encode};
 use crate::storage::lease::{self, LEASES};
 use crate::storage::loading::{self, NotEmpty, POSTS};
+use crate::storage::reply_share;
 
 /// Pause before a replica that did not respond is asked again.
 const AGAIN: Duration = Duration::from_millis(100);
@@ -38,6 +39,9 @@ pub(super) const READ_BYTES: u64 = 1 << 20;
 
 /// Interval at which a follower reads the new entries of the log.
 const FOLLOW: Duration = Duration::from_secs(1);
+
+/// Size of the store in bytes for which the leader pauses another second between two counts of the replies.
+const COUNTED_PER_SECOND: u64 = 8 << 20;
 
 /// Starts the store of a replica. Returns its process and its variables.
 ///
@@ -55,6 +59,7 @@ pub(crate) fn serve(
         storage: storage.clone(),
         limit,
         quota: Quota::new(limit, 0),
+        reply_bytes: None,
         waiting: Vec::new(),
         scans: Scans::default(),
         leader: None,
@@ -69,6 +74,8 @@ struct Server {
     storage: LogStorage,
     limit: Option<u64>,
     quota: Quota,
+    /// Size of the stored replies in bytes. `None`: this leader has not counted them yet.
+    reply_bytes: Option<u64>,
     /// Commits for the next group. It is written after the messages already in the mailbox are handled.
     waiting: Vec<Admitted>,
     scans: Scans,
@@ -180,6 +187,22 @@ impl Server {
             }
             ctx.after(FOLLOW, Self::follow);
         });
+    }
+
+    /// Counts the replies whenever the store no longer has the size `counted`, in bytes.
+    fn count_replies(&mut self, counted: u64, ctx: &mut Context<Self>) {
+        let (storage, bytes) = (self.storage.clone(), self.storage.weight());
+        let pause = Duration::from_secs(1 + bytes / COUNTED_PER_SECOND);
+        if self.phase != Phase::Leads {
+            self.reply_bytes = None;
+        } else if bytes != counted || self.reply_bytes.is_none() {
+            let count = libproc::blocking(move || reply_share::of_replica(&storage));
+            return ctx.defer(count, move |server, reply_bytes, ctx| {
+                server.reply_bytes = Some(reply_bytes);
+                ctx.after(pause, move |server, ctx| server.count_replies(bytes, ctx));
+            });
+        }
+        ctx.after(FOLLOW, move |server, ctx| server.count_replies(bytes, ctx));
     }
 
     fn end_idle_scans(&mut self, ctx: &mut Context<Self>) {
@@ -318,6 +341,7 @@ impl Actor for Server {
         self.watch_leadership(None, ctx);
         if self.limit.is_some() {
             self.follow(ctx);
+            self.count_replies(0, ctx);
         }
     }
 }
@@ -476,7 +500,9 @@ impl Handler<Measure> for Server {
         Reply(match self.check_phase(ctx) {
             Err(reason) if !is_blank => Err(reason),
             Ok(()) | Err(_) => {
-                Ok(Measured { usage: self.quota.usage(self.storage.weight()), is_blank })
+                let bytes = self.storage.weight();
+                let usage = self.quota.usage(bytes, self.reply_bytes.map(|it| it.min(bytes)));
+                Ok(Measured { usage, is_blank })
             }
         })
     }
