@@ -49,9 +49,9 @@ impl StoreReport {
         (keys >= free && keys >= bytes / 4).then(|| {
             format!(
                 "they take {} of {} with their replies, and {} are free. Shorten their lifetime with \
-                 `const NAMED_REPLIES: Duration` in the entity (default: a day), or `REPLIES` for calls from Rust without a \
-                 key (10 minutes). Stored keys keep their lifetime: for room now, run `tepui actors deploy` with a larger \
-                 --store-size",
+                 `const NAMED_REPLIES: Duration` in the entity (default: a day), or `REPLIES` for calls from Rust \
+                 without a key (10 minutes). Stored keys keep their lifetime: for room now, run \
+                 `tepui actors deploy` with a larger --store-size",
                 size(keys),
                 size(limit),
                 size(free)

@@ -39,7 +39,7 @@ impl Store {
         Some(self.remote()?.measure().await.ok()?.usage)
     }
 
-    /// Sets [`Usage::reply_bytes`] for a store without replicas, if it can be read. Takes time in proportion to its size.
+    /// Sets [`Usage::reply_bytes`] for a store without replicas, if it can be read. Slow for a large store.
     #[doc(hidden)]
     pub async fn count_replies(&self, kinds: &[String], usage: &mut Usage) {
         if !self.has_replicas() {
