@@ -278,7 +278,7 @@ pub struct Post<'a, R> {
 pub struct NoReply;
 
 impl<'a, R> Post<'a, R> {
-    /// Delays the post or the step, by up to years. It survives restarts, and may be five seconds late.
+    /// Delays the post or the step, by up to years. It survives restarts and upgrades.
     pub fn after(self, delay: Duration) -> Self {
         self.handle.change(|outgoing| outgoing.delay = Some(delay));
         self

@@ -126,6 +126,22 @@ fn timers_are_replaced_and_cancelled_by_name() {
     });
 }
 
+#[test]
+fn timers_of_unloaded_entities_are_on_time() {
+    clocks(&IsDown::default()).test(async |test| {
+        for seconds in 700..705 {
+            let (began, delay) = (tokio::time::Instant::now(), seconds * SECOND);
+            test.get::<Clock>("a").set("x".into(), "x".into(), delay).await?;
+            // The entity unloads at the second check for idleness.
+            test.pass(delay / 2).await;
+            test.pass(delay / 2).await;
+            assert!(began.elapsed() < delay + SECOND / 20, "{:?}", began.elapsed());
+        }
+        assert_eq!(rung_after(&test, Duration::ZERO).await.len(), 5);
+        Ok(())
+    });
+}
+
 fn words(text: &str) -> Vec<String> {
     text.split_whitespace().map(str::to_owned).collect()
 }

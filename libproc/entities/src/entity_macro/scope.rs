@@ -131,7 +131,7 @@ impl<A: Entity> Scope<'_, A> {
     /// earlier reminder with the same name.
     ///
     /// The reminder is stored with the events. It survives restarts and lost nodes, and starts the
-    /// entity if it is not running. It may then be some seconds late.
+    /// entity in time if it is not running.
     pub fn remind(&mut self, name: &str, after: Duration) {
         const {
             // Otherwise the type has no values, like `Never`.

@@ -73,8 +73,7 @@ impl Host {
 
     /// Called when a request in progress on a closing node looks for an entity.
     pub(super) fn needed(&mut self, key: &str, ctx: &Context<Self>) {
-        let own = ctx.node().address();
-        let is_last = self.placement.hosts().iter().all(|host| *host == own);
+        let is_last = self.placement.is_alone(ctx.node().address());
         let is_running = matches!(self.entities.get(key), Some(Entity::Running(_)));
         if self.closing.has_begun() && is_last && !is_running {
             self.closing.needed.insert(key.to_owned());

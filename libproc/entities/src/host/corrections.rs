@@ -31,13 +31,14 @@ impl Corrections {
 
 impl Host {
     /// Notifies the running entities if the clock was corrected since the last call.
-    pub(super) fn check_clock(&mut self) {
+    pub(super) fn check_clock(&mut self, ctx: &mut Context<Self>) {
         let now_ms = self.entity_store.now_ms();
         let last = std::mem::replace(&mut self.corrections.last, Reading::new(now_ms));
         if last.uncorrected_ms().abs_diff(now_ms) <= CORRECTION_MS {
             return;
         }
         self.corrections.request_search();
+        self.search_again(ctx);
         for entity in self.entities.values() {
             if let Entity::Running(running) = entity {
                 (running.controls.follow_clock)();

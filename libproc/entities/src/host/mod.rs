@@ -2,16 +2,19 @@
 //! those that belong to another node.
 //!
 //! This file has the lifecycle of entities: starting, running, leaving. `requests` answers clients, and
-//! `unasked` and `work` start entities that need no message. `placement` knows the other hosts, `pauses`
+//! `timers`, `unasked` and `work` start entities that need no message. `placement` knows the other hosts, `pauses`
 //! decides when an entity that has failed may start again, and `closing` stops the host.
 
+mod agenda;
 mod closing;
 mod corrections;
 pub(crate) mod in_memory;
 mod pauses;
 mod placement;
 mod requests;
+mod searches;
 pub(crate) mod store;
+mod timers;
 mod unasked;
 mod work;
 
@@ -43,7 +46,8 @@ use closing::Closing;
 use corrections::Corrections;
 use pauses::Pauses;
 use placement::Placement;
-use unasked::DUE_SEARCH;
+use searches::Searches;
+use timers::Timers;
 
 /// Interval at which a host checks for expired leases, entities that belong to other hosts, and
 /// entities that must always run.
@@ -77,6 +81,8 @@ pub(crate) struct Host {
     placement: Placement,
     closing: Closing,
     corrections: Corrections,
+    searches: Searches,
+    timers: Timers,
     /// Keys of entities that run even if no message is sent to them.
     always: BTreeSet<String>,
 }
@@ -107,8 +113,8 @@ struct Running {
     controls: Controls,
     /// True if it was notified of posts, so that it may leave some behind.
     was_woken: bool,
-    /// True if it ends although a timer is due.
-    leaves_timer: bool,
+    /// Time of its next timer, in milliseconds since 1970. `None`: it has no timer, or is not exiting.
+    due_ms: Option<u64>,
 }
 
 impl Host {
@@ -127,6 +133,8 @@ impl Host {
             pauses: Pauses::default(),
             placement: Placement::new(),
             closing: Closing::default(),
+            searches: Searches::default(),
+            timers: Timers::default(),
             always: BTreeSet::new(),
         }
     }
@@ -247,10 +255,10 @@ impl Host {
         }
     }
 
-    /// Called by an entity with a due timer, before it exits. It is then started again.
-    fn leaves_timer(&mut self, key: &str) {
+    /// Called by an entity with a timer, before it exits. It is started again in time.
+    fn leaves_timer(&mut self, key: &str, due_ms: u64) {
         if let Some(Entity::Running(running)) = self.entities.get_mut(key) {
-            running.leaves_timer = true;
+            running.due_ms = Some(due_ms);
         }
     }
 
@@ -281,7 +289,7 @@ impl Host {
                 lease,
                 controls,
                 was_woken: false,
-                leaves_timer: false,
+                due_ms: None,
             });
             self.pauses.started(key);
             tell(waiting, &Ok(address));
@@ -293,8 +301,10 @@ impl Host {
         let Some(entity) = self.entities.get_mut(&key) else {
             return;
         };
-        let was_woken = matches!(entity, Entity::Running(running) if running.was_woken);
-        let leaves_timer = matches!(entity, Entity::Running(running) if running.leaves_timer);
+        let (work, has_lapsed) = match entity {
+            Entity::Running(it) => ((it.due_ms, it.was_woken), !it.lease.is_valid()),
+            Entity::Starting { .. } | Entity::Leaving { .. } => ((None, false), false),
+        };
         let (epoch, failed) = match entity {
             Entity::Starting { epoch, waiting, unreadable, .. } => {
                 let why = unreadable.take().map_or(why, NotStarted::Unreadable);
@@ -321,11 +331,10 @@ impl Host {
             if let (Err(error), true) = (released, has_lease) {
                 tracing::warn!(key, %error, "cannot release an entity after its exit: other nodes must wait until the lease expires");
             }
-            if leaves_timer && !host.closing.has_begun() {
-                Host::notify(&ctx.local(), key.clone());
-            } else if was_woken {
-                host.wake_for_remaining_posts(key.clone(), ctx);
+            if has_lapsed {
+                host.search_again(ctx); // it has ended without reporting its timer
             }
+            host.continue_work(&key, work, ctx);
             host.left(key, ctx);
         });
     }
@@ -365,7 +374,7 @@ impl Host {
 
     fn check_entities(&mut self, ctx: &mut Context<Self>) {
         self.end_outdated(ctx);
-        self.check_clock();
+        self.check_clock(ctx);
         self.move_away(ctx);
         self.start_always(ctx);
         ctx.after(LOOK, Self::check_entities);
@@ -386,7 +395,7 @@ impl Supervisor for Local<Host> {
             }
             Report::Unreadable(why) => host.is_unreadable(&key, why),
             Report::Answered => host.answered(&key),
-            Report::LeavesTimer => host.leaves_timer(&key),
+            Report::LeavesTimer(due_ms) => host.leaves_timer(&key, due_ms),
         });
     }
 
@@ -404,8 +413,7 @@ impl Actor for Host {
             return ctx.fail(error.to_string());
         }
         self.check_entities(ctx);
-        ctx.after(DUE_SEARCH, |host, ctx| host.start_due(String::new(), ctx));
-        ctx.after(LOOK, |host, ctx| host.find_work("", ctx));
+        self.search_again(ctx);
         for sweep in [work::Sweep::Batches, work::Sweep::Records] {
             ctx.after(work::SWEEP, move |host, ctx| host.sweep_replies(sweep, String::new(), ctx));
         }
@@ -424,12 +432,13 @@ impl Process for Host {
 
 impl Handler<GroupEvent> for Host {
     type Result = ();
-    fn handle(&mut self, event: GroupEvent, _: &mut Context<Self>) {
+    fn handle(&mut self, event: GroupEvent, ctx: &mut Context<Self>) {
         let (address, is_host) = match event {
             GroupEvent::Joined { upid, .. } => (upid.address(), true),
             GroupEvent::Left { upid, .. } => (upid.address(), false),
         };
         self.placement.changed(address, is_host);
+        self.search_again(ctx);
         if !is_host {
             self.corrections.request_search(); // its clock may have been ahead
         }

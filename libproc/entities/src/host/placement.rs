@@ -41,6 +41,11 @@ impl Placement {
         &self.hosts
     }
 
+    /// Returns true if no other host than that at `own` is known.
+    pub(super) fn is_alone(&self, own: SocketAddr) -> bool {
+        self.hosts.iter().all(|host| *host == own)
+    }
+
     /// Returns the host to which an entity belongs. `refused` are hosts that cannot run it.
     pub(super) fn home_of(&self, key: &str, refused: &[SocketAddr]) -> Option<SocketAddr> {
         let hosts = self.hosts.iter().filter(|host| !refused.contains(host));

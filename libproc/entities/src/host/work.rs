@@ -6,6 +6,8 @@ use std::time::Duration;
 use libproc::prelude::*;
 use state::StorageError;
 
+use super::searches::Series;
+use super::timers::AHEAD_MS;
 use super::{Entity, Host};
 use crate::forms::post;
 use crate::routing::protocol::Wake;
@@ -13,8 +15,6 @@ use crate::routing::{rendezvous, router};
 use crate::storage::replies::{self, Swept};
 use crate::storage::stuck::{STUCK, Work};
 
-/// Interval at which a host looks for work.
-const SEARCH: Duration = Duration::from_secs(5);
 /// Number of names that are listed at once, and the pause before the next ones. Bounds the load on the store.
 const PAGE: usize = 1000;
 const NEXT_PAGE: Duration = Duration::from_millis(500);
@@ -38,13 +38,13 @@ pub(super) enum Sweep {
 
 impl Host {
     /// Starts the entities that have posts or are unfinished, from the position `after`.
-    pub(super) fn find_work(&mut self, after: &str, ctx: &mut Context<Self>) {
-        if self.closing.has_begun() || !self.kind.is_stored {
+    pub(super) fn find_work(&mut self, series: Series, after: &str, ctx: &mut Context<Self>) {
+        if !self.is_searching(series) || !self.kind.is_stored {
             return;
         }
         let prefix = post::work_of(self.kind.name);
         let names = self.entity_store.storage.names_after(&prefix, after, PAGE);
-        ctx.defer_movable(names, |host, names, ctx| {
+        ctx.defer_movable(names, move |host, names, ctx| {
             let names = names.unwrap_or_else(|error| {
                 tracing::debug!(%error, "cannot list the work of entities, retrying");
                 Vec::new()
@@ -54,9 +54,9 @@ impl Host {
             }
             let (pause, after) = match names.get(PAGE - 1) {
                 Some(last) => (NEXT_PAGE, post::after_key(host.kind.name, post::key_of(last))),
-                None => (SEARCH, String::new()),
+                None => (series.interval(), String::new()),
             };
-            ctx.after(pause, move |host, ctx| host.find_work(&after, ctx));
+            ctx.after(pause, move |host, ctx| host.find_work(series, &after, ctx));
         });
     }
 
@@ -94,11 +94,30 @@ impl Host {
         true
     }
 
-    /// Starts an entity again that has ended, if it has left posts behind.
-    pub(super) fn wake_for_remaining_posts(&self, key: String, ctx: &mut Context<Self>) {
-        if self.closing.has_begun() {
+    /// Continues the work of an entity that has stopped and was released. `due_ms` is the time of its next timer, if it
+    /// has one. If it `was_woken`, it may have left posts.
+    pub(super) fn continue_work(
+        &mut self,
+        key: &str,
+        (due_ms, was_woken): (Option<u64>, bool),
+        ctx: &mut Context<Self>,
+    ) {
+        if self.closing.has_begun() && self.placement.is_alone(ctx.node().address()) {
             return;
         }
+        if was_woken {
+            self.wake_for_remaining_posts(key.to_owned(), ctx);
+        }
+        match due_ms.filter(|due_ms| *due_ms <= self.entity_store.now_ms() + AHEAD_MS) {
+            // This host cannot wait for the time, so the next one starts the entity now.
+            Some(_) if self.closing.has_begun() => self.start_anywhere(key.to_owned(), ctx),
+            Some(due_ms) => self.plan_restart(key.to_owned(), due_ms, ctx),
+            None => {}
+        }
+    }
+
+    /// Starts an entity again that has ended, if it has left posts behind.
+    fn wake_for_remaining_posts(&self, key: String, ctx: &mut Context<Self>) {
         let prefix = post::posts_to(self.kind.name, &key);
         let posts = self.entity_store.storage.names_after(&prefix, "", 1);
         let router = self.entity_store.router(ctx.node(), self.kind.name);

@@ -26,8 +26,8 @@ pub(crate) enum Report {
     Unreadable(String),
     /// The entity has answered its requests, and no longer delays a host that stops.
     Answered,
-    /// The entity exits although a timer is due, and must be started again.
-    LeavesTimer,
+    /// The entity exits, and must run again at this time, in milliseconds since 1970.
+    LeavesTimer(u64),
 }
 
 /// Functions with which a host controls a running entity.

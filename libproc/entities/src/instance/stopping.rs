@@ -19,7 +19,7 @@ const COUNTING_MS: u64 = 6000;
 
 impl<A: Entity> Shell<A> {
     pub(crate) fn close_if_idle(&mut self, ctx: &mut Context<Self>) {
-        if self.inner.activity.check_idle() {
+        if self.inner.activity.check_idle() && !self.inner.has_imminent_timer() {
             self.close(ctx);
         }
         ctx.after(A::IDLE, Self::close_if_idle);
@@ -95,7 +95,7 @@ impl<A: Entity> Shell<A> {
                 self.write(ctx);
             }
             Action::Exit(panic) => {
-                self.inner.report_due_timer();
+                self.inner.report_next_timer();
                 match panic {
                     Some(panic) => std::panic::resume_unwind(panic),
                     None => ctx.terminate(),

@@ -2,7 +2,7 @@
 //! not running could not notice that a timer is due.
 //!
 //! An entity with timers has one variable `due/KIND/TIME/KEY`, with the time of the next one. It changes in
-//! the same commit as the record, which has the timers themselves. Hosts list these names up to the present time.
+//! the same commit as the record, which has the timers themselves. Hosts list these names some seconds ahead.
 
 pub(crate) mod earlier;
 
@@ -12,6 +12,8 @@ use state::{Change, Storage, StorageError};
 use crate::forms::record::{self, Names, Record, decode, due_name, due_prefix, encode};
 use crate::forms::timing::is_set_back;
 
+/// Time before its timer at which an entity is started, in milliseconds.
+pub(crate) const LEAD_MS: u64 = 500;
 /// Number of entries that are listed at once.
 const PAGE: usize = 256;
 /// Time after which an entry is compared with the record of its entity, in milliseconds. A host of a release that does
@@ -55,28 +57,34 @@ async fn list(
     Ok(entries.take_while(|(time_ms, _)| *time_ms <= now_ms).collect())
 }
 
-/// Returns entities that must be running now and for which `is_own` returns true, from a position in the index. Also
-/// returns the next position, or `None` if no other entity is due.
+/// Returns the times and keys of entities that must run by `until_ms` and for which `is_own` returns true, from a
+/// position in the index. Also returns the next position, or `None` if no other entity is due by then.
 pub(crate) async fn due(
     storage: &dyn Storage,
     (kind, after): (&str, &str),
-    now_ms: u64,
+    (now_ms, until_ms): (u64, u64),
     is_own: impl Fn(&str) -> bool,
-) -> Result<(Vec<String>, Option<String>), StorageError> {
-    let mut entries = list(storage, (kind, after), now_ms, PAGE).await?;
+) -> Result<(Vec<(u64, String)>, Option<String>), StorageError> {
+    let mut entries = list(storage, (kind, after), until_ms, PAGE).await?;
     let next = entries.get(PAGE - 1).map(|(time_ms, key)| due_name(kind, *time_ms, key));
     entries.retain(|(_, key)| is_own(key));
     let checked = entries.into_iter().map(async |(time_ms, key)| {
         let is_overdue = time_ms.saturating_add(OVERDUE_MS) <= now_ms;
         let is_outdated =
             is_overdue && remove_if_outdated(storage, &Names::new(kind, &key), time_ms).await?;
-        Ok::<_, StorageError>((!is_outdated).then_some(key))
+        Ok::<_, StorageError>((!is_outdated).then_some((time_ms, key)))
     });
-    let mut keys: Vec<String> = try_join_all(checked).await?.into_iter().flatten().collect();
+    let mut found: Vec<_> = try_join_all(checked).await?.into_iter().flatten().collect();
     if after.is_empty() {
-        keys.extend(earlier::due(storage, kind, now_ms, &is_own).await?);
+        found.extend(earlier::due(storage, kind, (now_ms, until_ms), &is_own).await?);
     }
-    Ok((keys, next))
+    Ok((found, next))
+}
+
+/// Returns true if the record of an entity has a timer, or cannot be read.
+pub(crate) async fn may_have_timer(storage: &dyn Storage, kind: &str, key: &str) -> bool {
+    let record = storage.get(&Names::record(kind, key)).await.and_then(record::read);
+    record.ok().is_none_or(|record| record.next_due_ms().is_some())
 }
 
 /// Removes an entry, and returns true, if the record of its entity has another time. A damaged record keeps its entry.
@@ -136,7 +144,8 @@ mod tests {
     }
 
     async fn due_at(storage: &MemoryStorage, now_ms: u64) -> Vec<String> {
-        due(storage, ("order", ""), now_ms, |_| true).await.unwrap().0
+        let (found, _) = due(storage, ("order", ""), (now_ms, now_ms), |_| true).await.unwrap();
+        found.into_iter().map(|(_, key)| key).collect()
     }
 
     #[tokio::test]

@@ -141,6 +141,23 @@ fn reminder_follows_a_paused_clock() {
 }
 
 #[test]
+fn reminders_that_are_due_at_once_run_on_a_host_with_little_memory() {
+    run(async |node, _, _, storage| {
+        let store = Store::exclusive(&node, storage.clone()).await.unwrap().memory(1 << 20);
+        let lists = store.host::<List>().unwrap();
+        tokio::time::advance(3600 * SECOND).await; // ahead of the real clock, which hosts would follow
+        for key in 0..600 {
+            lists.ask(&key.to_string(), Remind { number: 7 }).await.unwrap();
+        }
+        let waiting = async || storage.names_after("due/", "", usize::MAX).await.unwrap().len();
+        tokio::time::advance(3590 * SECOND).await;
+        assert_eq!(waiting().await, 600);
+        sleep(10 * SECOND + SECOND / 2).await;
+        assert_eq!(waiting().await, 0);
+    });
+}
+
+#[test]
 fn reminder_follows_a_paused_clock_on_another_node() {
     run(async |_, store, _, storage| {
         let lists = store.host::<List>().unwrap();

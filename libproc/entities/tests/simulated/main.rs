@@ -12,6 +12,7 @@ mod deployment;
 mod faults;
 mod hosts;
 mod in_memory;
+mod lateness;
 mod limits;
 mod moving;
 mod planted;

@@ -24,6 +24,7 @@ use crate::node::background::run_in_background;
 use crate::node::clock::Reading;
 use crate::storage::journal::DueTimer;
 use crate::storage::stuck::{Stuck, Work};
+use crate::storage::timer_index::LEAD_MS;
 
 /// Maximum number of methods that a batch runs before it waits for the store. Bounds the size of a commit.
 const METHODS_MAX: usize = 64;
@@ -122,12 +123,16 @@ impl<A: Entity> Inner<A> {
         self.schedule.alarm.batch().map(|batch| &mut batch.calls)
     }
 
-    /// Asks the host to start the entity again if it ends although a timer for one of its methods is due.
-    pub(crate) fn report_due_timer(&self) {
-        let due = self.journal.due_timers(self.site.now_ms());
-        if !self.journal.is_deleted() && due.iter().any(|timer| self.is_own_timer(timer)) {
-            self.site.report(Report::LeavesTimer);
+    /// Asks the host to start the entity again for its next timer.
+    pub(crate) fn report_next_timer(&self) {
+        if let Some(due_ms) = self.journal.next_due_ms().filter(|_| !self.journal.is_deleted()) {
+            self.site.report(Report::LeavesTimer(due_ms));
         }
+    }
+
+    /// Returns true if the next timer is so close that the host would already start the entity for it.
+    pub(crate) fn has_imminent_timer(&self) -> bool {
+        matches!(self.schedule.alarm, Alarm::Set { due_ms, .. } if due_ms <= self.site.now_ms() + LEAD_MS)
     }
 
     fn is_own_timer(&self, timer: &DueTimer) -> bool {

@@ -73,13 +73,13 @@ async fn replace(
     commit(storage, &changes, name, (was, Some(version)), PATIENCE).await
 }
 
-/// Returns the entities that must be running now, from the maps for whose names `is_own` returns true.
+/// Returns the times and keys of entities that must run by `until_ms`, from the maps whose names `is_own` accepts.
 pub(super) async fn due(
     storage: &dyn Storage,
     kind: &str,
-    now_ms: u64,
+    (now_ms, until_ms): (u64, u64),
     is_own: &impl Fn(&str) -> bool,
-) -> Result<Vec<String>, StorageError> {
+) -> Result<Vec<(u64, String)>, StorageError> {
     let mut keys = Vec::new();
     for name in storage.names_after(&prefix_of(kind), "", MAPS).await? {
         if !is_own(&name) {
@@ -88,11 +88,11 @@ pub(super) async fn due(
         let Some(entry) = storage.get(&name).await? else { continue };
         let mut map = map_of(&entry)?;
         let length = map.len();
-        for (key, time_ms) in map.clone().into_iter().filter(|(_, time_ms)| *time_ms <= now_ms) {
+        for (key, time_ms) in map.clone().into_iter().filter(|(_, time_ms)| *time_ms <= until_ms) {
             match time_ms + OVERDUE_MS > now_ms
                 || is_needed(storage, &Names::new(kind, &key)).await?
             {
-                true => keys.push(key),
+                true => keys.push((time_ms, key)),
                 false => drop(map.remove(&key)),
             }
         }
