@@ -1,11 +1,14 @@
 //! Reports the changes of entities to the processes that follow their kind.
 
+use std::any::TypeId;
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use libproc::prelude::*;
 use parking_lot::Mutex;
 use tokio::sync::watch;
+
+use crate::forms::stored_state::StoredState;
 
 protocol! {
     /// Messages from entities to those who follow their kind.
@@ -29,9 +32,27 @@ pub(crate) fn report(node: &Node, kind: &str, key: &str) {
     }
 }
 
-/// Notifies the watchers of each escaped key.
-pub(crate) type Keys = Arc<Mutex<HashMap<String, watch::Sender<()>>>>;
+/// A stored state, or the reason why this program would misread it.
+pub(crate) type Latest = Result<Arc<StoredState>, String>;
 
-/// The watched keys of each kind. A kind has a follower from its first watcher on.
+/// Connects the watchers of an entity to their common reader, which ends when this is dropped.
+pub(crate) struct Feed {
+    /// Number of requests for a read. Each report and each new watcher adds one.
+    pub(crate) requested: watch::Sender<u64>,
+    /// Value of `requested` before the last successful read began.
+    pub(crate) served: watch::Receiver<u64>,
+    pub(crate) latest: watch::Receiver<Latest>,
+}
+
+impl Feed {
+    pub(crate) fn request_read(&self) {
+        self.requested.send_modify(|requests| *requests += 1);
+    }
+}
+
+/// The feed of each escaped key.
+pub(crate) type Keys = Arc<Mutex<HashMap<String, Weak<Feed>>>>;
+
+/// The follower and the watched keys of each type of entities, from its first watcher on.
 #[derive(Default)]
-pub(crate) struct Watched(pub(crate) Mutex<HashMap<&'static str, Keys>>);
+pub(crate) struct Watched(pub(crate) Mutex<HashMap<TypeId, (Pid<Following>, Keys)>>);

@@ -14,3 +14,4 @@ mod released;
 mod replies;
 mod serving;
 mod stopping;
+mod watching;
