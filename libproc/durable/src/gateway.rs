@@ -5,12 +5,13 @@
 //!
 //! This file checks and routes requests. `calls` converts between JSON and the types of a kind, `headers` checks what
 //! HTTP lets a client demand, and `page` serves the page of the program. `server` accepts connections up to its
-//! `capacity`, and each `connection` watches its `socket` for `stalls`.
+//! `capacity`, and each `connection` watches its `socket` for `stalls`. `events` sends server-sent events.
 
 mod arguments;
 mod calls;
 mod capacity;
 mod connection;
+mod events;
 mod headers;
 mod health;
 mod page;

@@ -1,9 +1,21 @@
 //! How many connections a host serves, derived from its memory and its limit of open files.
+//!
+//! A *stream* is a connection that hyper has given up: server-sent events, or a WebSocket.
+
+use std::cell::Cell;
+use std::sync::Arc;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Memory of the host for each connection, in bytes. An idle one uses about 20 KB, and entities need the rest.
 const MEMORY: usize = 128 << 10;
+/// Number of streams that count as one connection.
+const STREAMS_PER_CONNECTION: usize = 6;
+/// Percentage of the real memory from which streams do not grow in number. Routes decide how much each one needs.
+const STREAMS_PERCENT: usize = 70;
+/// Number of streams that are served however short the memory is, and of further ones for each reading of it.
+const STREAMS_MIN: usize = 256;
+const STREAMS_PER_READING: usize = 16;
 /// Number of connections that are served with any memory. Leaves 1,024 for routes.
 const SERVED_MIN: usize = 1100;
 /// Maximum number of connections that only get 503 and health checks.
@@ -12,7 +24,7 @@ const EXCESS_MAX: usize = 256;
 const OTHER_FILES: usize = 64;
 
 /// The requests that a connection may send.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Admitted {
     All,
     /// Routes need no token and can stream without an end, so they do not get the last connections.
@@ -22,10 +34,12 @@ pub(super) enum Admitted {
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Capacity {
-    /// Maximum number of connections whose requests are handled.
+    /// Maximum number of connections that the memory allows, without any stream.
     pub(crate) served: usize,
+    /// Maximum number of connections and streams that the limit of open files allows.
+    sockets: usize,
     /// Maximum number of further connections.
-    pub(super) excess: usize,
+    excess: usize,
 }
 
 impl Capacity {
@@ -40,35 +54,112 @@ impl Capacity {
     fn new(memory: usize, files: usize) -> Capacity {
         let sockets = files - (files / 16).max(OTHER_FILES).min(files / 2);
         let excess = (sockets / 8).min(EXCESS_MAX);
-        Capacity { served: (memory / MEMORY).max(SERVED_MIN).min(sockets - excess), excess }
+        Capacity { served: (memory / MEMORY).max(SERVED_MIN), sockets: sockets - excess, excess }
+    }
+}
+
+/// Counts a socket until it is dropped.
+pub(super) type Ticket = Arc<()>;
+
+fn count(tickets: &Ticket) -> usize {
+    Arc::strong_count(tickets) - 1
+}
+
+/// The open sockets of a port. Each has a clone of one of the tickets.
+pub(super) struct Occupancy {
+    capacity: Capacity,
+    served: Ticket,
+    streams: Ticket,
+    excess: Ticket,
+    /// Number of streams for which there was memory. Never shrinks, because the allocator keeps freed memory for reuse.
+    affordable: Cell<usize>,
+}
+
+impl Occupancy {
+    pub(super) fn new(capacity: Capacity) -> Occupancy {
+        let (served, streams, excess) = Default::default();
+        Occupancy { capacity, served, streams, excess, affordable: Cell::new(STREAMS_MIN) }
     }
 
-    /// Decides about a new connection, while `served` others are served.
-    pub(super) fn admit(self, served: usize) -> Admitted {
-        match self.served.saturating_sub(served) {
+    /// Returns the number of served connections and streams.
+    pub(super) fn open(&self) -> usize {
+        count(&self.served) + count(&self.streams)
+    }
+
+    /// Returns the requests that a new connection may send.
+    pub(super) fn admit(&self) -> Admitted {
+        let within = |limit: usize, used: usize| match limit.saturating_sub(used) {
             0 => Admitted::OnlyHealth,
-            free if free <= self.served / 16 => Admitted::ExceptRoutes,
+            free if free <= limit / 16 => Admitted::ExceptRoutes,
             _ => Admitted::All,
+        };
+        let weight = count(&self.served) + count(&self.streams) / STREAMS_PER_CONNECTION;
+        within(self.capacity.served, weight).max(within(self.capacity.sockets, self.open()))
+    }
+
+    /// Counts a new connection. `None`: it must be closed.
+    pub(super) fn enter(&self) -> Option<(Admitted, Ticket)> {
+        match self.admit() {
+            Admitted::OnlyHealth if count(&self.excess) >= self.capacity.excess => None,
+            Admitted::OnlyHealth => Some((Admitted::OnlyHealth, self.excess.clone())),
+            admitted => Some((admitted, self.served.clone())),
         }
+    }
+
+    /// Returns true if a connection may become a stream. Streams leave an eighth of the capacity to other requests.
+    pub(super) fn admits_stream(&self, memory_percent: fn() -> Option<usize>) -> bool {
+        let most = (self.capacity.served * STREAMS_PER_CONNECTION).min(self.capacity.sockets);
+        let streams = count(&self.streams);
+        if streams >= self.affordable.get()
+            && memory_percent().is_none_or(|it| it < STREAMS_PERCENT)
+        {
+            self.affordable.set(streams + STREAMS_PER_READING);
+        }
+        streams < self.affordable.get().min(most - most / 8)
+    }
+
+    pub(super) fn stream_ticket(&self) -> Ticket {
+        self.streams.clone()
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::iter::from_fn;
+
     use super::*;
 
+    fn streams(port: &Occupancy, memory: fn() -> Option<usize>) -> Vec<Ticket> {
+        from_fn(|| port.admits_stream(memory).then(|| port.stream_ticket())).collect()
+    }
+
+    /// Returns how many further connections get each admission.
+    fn connections(port: &Occupancy) -> [usize; 3] {
+        let open: Vec<_> = from_fn(|| port.enter()).collect();
+        [Admitted::All, Admitted::ExceptRoutes, Admitted::OnlyHealth]
+            .map(|admitted| open.iter().filter(|it| it.0 == admitted).count())
+    }
+
     #[test]
-    fn scarcer_resource_limits_connections() {
-        for (mib, files, expected) in [
-            (256, 1 << 20, (2048, 256)),
-            (2048, usize::MAX, (16_384, 256)),
-            (2048, 1024, (840, 120)),
-            (2048, 64, (28, 4)),
+    fn scarcer_resource_limits_connections_and_streams_leave_room() {
+        for (mib, files, alone, most, beside) in [
+            (256, usize::MAX, [1920, 128, 256], 10_752, [128, 128, 256]),
+            (16, 1 << 20, [1032, 68, 256], 5775, [70, 68, 256]),
+            (2048, 1024, [788, 52, 120], 735, [53, 52, 120]),
+            (2048, 64, [27, 1, 4], 25, [2, 1, 4]),
         ] {
-            let Capacity { served, excess } = Capacity::new(mib << 20, files);
-            assert_eq!((served, excess), expected);
+            let port = Occupancy::new(Capacity::new(mib << 20, files));
+            assert_eq!(connections(&port), alone);
+            let open = streams(&port, || None);
+            assert_eq!((open.len(), connections(&port)), (most, beside));
         }
-        let admitted = [1023, 1099, 1100].map(|open| Capacity::new(16 << 20, 4096).admit(open));
-        assert_eq!(admitted, [Admitted::All, Admitted::ExceptRoutes, Admitted::OnlyHealth]);
+    }
+
+    #[test]
+    fn streams_are_only_replaced_while_memory_is_short() {
+        let port = Occupancy::new(Capacity::new(256 << 20, usize::MAX));
+        assert_eq!(streams(&port, || Some(70)).len(), STREAMS_MIN);
+        assert_eq!(streams(&port, || Some(69)).len(), 10_752);
+        assert_eq!(streams(&port, || Some(70)).len(), 10_752);
     }
 }

@@ -1,24 +1,27 @@
 //! One connection of the gateway: its requests, and the time limits of its client.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
 use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
 use std::rc::Rc;
+use std::task::Poll;
 use std::time::Duration;
 
 use axum::extract::ConnectInfo;
+use axum_core::body::Body;
 use axum_core::response::{IntoResponse as _, Response};
 use bytes::{Bytes, BytesMut};
+use entities::__private::memory_percent;
 use futures_util::FutureExt as _;
 use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Incoming};
 use hyper::header::{self, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
-use hyper::{Request, StatusCode};
+use hyper::{Method, Request, StatusCode, Version};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::Notify;
@@ -28,7 +31,7 @@ use super::capacity::Admitted;
 use super::server::{Listening, Phase};
 use super::socket::Socket;
 use super::stalls::{Awaited, CHECK, Stalls};
-use super::{REPLY, Route};
+use super::{REPLY, Route, Routes, events};
 use crate::failure::Failure;
 
 /// Maximum size of a request body, in bytes.
@@ -62,21 +65,31 @@ pub(super) struct Connection {
     is_handling: Cell<bool>,
     /// Ends the request whose body has stalled.
     body_stalled: Notify,
-}
-
-impl Drop for Connection {
-    fn drop(&mut self) {
-        self.port.served.update(|served| served - usize::from(self.is_served()));
-    }
+    /// Server-sent events that follow when hyper has sent their head. `None`: there are none.
+    events: RefCell<Option<Body>>,
+    /// True once a stream was refused. The connection then ends, to leave room for calls.
+    is_stream_refused: Cell<bool>,
 }
 
 impl Connection {
-    pub(super) fn new(port: Rc<Listening>, socket: Socket, client: SocketAddr) -> Connection {
-        let (admitted, (requests, is_handling, body_stalled)) = (port.admit(), Default::default());
-        let new =
-            Connection { port, socket, client, admitted, requests, is_handling, body_stalled };
-        new.port.served.update(|served| served + usize::from(new.is_served()));
-        new
+    pub(super) fn new(
+        port: Rc<Listening>,
+        socket: Socket,
+        client: SocketAddr,
+        admitted: Admitted,
+    ) -> Connection {
+        let (requests, is_handling, body_stalled, events, is_stream_refused) = Default::default();
+        Connection {
+            port,
+            socket,
+            client,
+            admitted,
+            requests,
+            is_handling,
+            body_stalled,
+            events,
+            is_stream_refused,
+        }
     }
 
     fn is_served(&self) -> bool {
@@ -84,6 +97,22 @@ impl Connection {
     }
 
     pub(super) async fn serve(self) {
+        tokio::select! {
+            biased; // the others look at what was just sent and received
+            () = async {
+                // Boxed, so that a stream does not keep this memory.
+                let body = Box::pin(self.serve_requests()).await;
+                if let Some(body) = body {
+                    let _ = events::send(body, self.socket.clone()).await; // concerns only the client
+                }
+            } => {}
+            () = self.stalled() => {}
+            () = self.abandoned() => {}
+        }
+    }
+
+    /// Answers requests. Returns the events that remain to be sent, if the last response has any.
+    async fn serve_requests(&self) -> Option<Body> {
         let service = service_fn(|request| self.respond(request).map(Ok::<_, Infallible>));
         let mut http = http1::Builder::new();
         // With `half_close`, hyper reads only when it needs a request or a body.
@@ -99,18 +128,17 @@ impl Connection {
                 connection.as_mut().graceful_shutdown();
             }
             self.socket.traffic().is_read_pending = false; // a route may have dropped its body
-            connection.as_mut().poll(cx)
+            let served = connection.as_mut().poll(cx);
+            let is_head_sent =
+                self.events.borrow().is_some() && !self.socket.traffic().is_write_pending;
+            if served.is_pending() && is_head_sent { Poll::Ready(Ok(())) } else { served }
         });
-        let served = tokio::select! {
-            biased; // the others look at what hyper has just done
-            served = served => served,
-            () = self.stalled() => return,
-            () = self.abandoned() => return,
-        };
+        let Err(error) = served.await else { return self.events.take() };
         // Other errors concern only the client.
-        if served.is_err_and(|error| error.is_parse_version_h2()) {
+        if error.is_parse_version_h2() {
             let _ = timeout(EXCESS_IDLE, refuse_http_2(self.socket.clone())).await;
         }
+        None
     }
 
     /// Completes when the client is too slow.
@@ -123,7 +151,8 @@ impl Connection {
             let output = traffic.is_write_pending.then_some(Awaited::Reading);
             let awaited = output.or(traffic.is_read_pending.then_some(input));
             let wait = awaited.map(|awaited| (awaited, self.requests.get()));
-            if stalls.is_stalled(wait, traffic.bytes, self.port.admit() != Admitted::All) {
+            if stalls.is_stalled(wait, traffic.bytes, self.port.occupancy.admit() != Admitted::All)
+            {
                 match awaited {
                     Some(Awaited::Body) => self.body_stalled.notify_waiters(),
                     _ => return,
@@ -154,14 +183,14 @@ impl Connection {
     /// Returns true if the client may have more success with a new connection.
     fn is_refused(&self, response: &Response) -> bool {
         match self.admitted {
-            Admitted::All => false,
+            Admitted::All => self.is_stream_refused.get(),
             Admitted::ExceptRoutes => response.status() == StatusCode::SERVICE_UNAVAILABLE,
             Admitted::OnlyHealth => true,
         }
     }
 
     fn crowded(&self) -> Failure {
-        let served = self.port.served.get();
+        let served = self.port.occupancy.open();
         Failure::unavailable(format_args!(
             "this host has {served} connections, and lacks memory or open files for more"
         ))
@@ -192,7 +221,7 @@ impl Connection {
     }
 
     async fn answer(&self, request: Request<Incoming>) -> Result<Response, Failure> {
-        let (mut head, body) = request.into_parts();
+        let (head, body) = request.into_parts();
         let route = self.port.gateway.route(&head)?;
         let body = match route {
             Route::Health if self.is_ending() => {
@@ -201,17 +230,13 @@ impl Connection {
             Route::Health => Bytes::new(),
             _ if !self.is_served() => return Err(self.crowded()),
             Route::Own(_)
-                if self.admitted != Admitted::All && self.port.admit() != Admitted::All =>
+                if self.admitted != Admitted::All
+                    && self.port.occupancy.admit() != Admitted::All =>
             {
                 return Err(self.crowded());
             }
             Route::Own(routes) => {
-                let _running = (!self.is_ending()).then(|| self.port.routes.subscribe());
-                head.extensions.insert(ConnectInfo(self.client));
-                let response =
-                    AssertUnwindSafe(routes(Request::from_parts(head, body))).catch_unwind();
-                let text = "the route has panicked: see the log of the hosts";
-                return self.receive(response).await?.map_err(|_| Failure::internal(text));
+                return self.run_route(routes, Request::from_parts(head, body)).await;
             }
             Route::Kinds | Route::Metrics(_) | Route::Fixed(_) | Route::State(..) => Bytes::new(),
             Route::Message(..) | Route::Page(_) => {
@@ -224,6 +249,41 @@ impl Connection {
             }
         };
         self.port.gateway.answer(route, body).await
+    }
+
+    async fn run_route(
+        &self,
+        routes: &Routes,
+        mut request: Request<Incoming>,
+    ) -> Result<Response, Failure> {
+        let _running = (!self.is_ending()).then(|| self.port.routes.subscribe());
+        let upgrade = request.headers().get(header::UPGRADE);
+        if upgrade.is_some_and(|it| it.as_bytes().eq_ignore_ascii_case(b"websocket")) {
+            self.admit_stream()?;
+        }
+        // Events are refused after their route has run, so the request must be safe to repeat.
+        let may_stream = request.method() == Method::GET
+            && request.version() == Version::HTTP_11
+            && request.body().is_end_stream();
+        request.extensions_mut().insert(ConnectInfo(self.client));
+        let response = AssertUnwindSafe(routes(request)).catch_unwind();
+        let text = "the route has panicked: see the log of the hosts";
+        let mut response = self.receive(response).await?.map_err(|_| Failure::internal(text))?;
+        let has_events = may_stream && events::is_stream(&response);
+        if has_events {
+            self.admit_stream()?;
+            self.events.replace(Some(events::take(&mut response)));
+        }
+        if has_events || response.status() == StatusCode::SWITCHING_PROTOCOLS {
+            self.socket.become_stream(self.port.occupancy.stream_ticket());
+        }
+        Ok(response)
+    }
+
+    fn admit_stream(&self) -> Result<(), Failure> {
+        let is_admitted = self.port.occupancy.admits_stream(memory_percent);
+        self.is_stream_refused.set(!is_admitted);
+        if is_admitted { Ok(()) } else { Err(self.crowded()) }
     }
 }
 

@@ -1,6 +1,5 @@
 //! The port of the gateway. It has a thread of its own, so that clients cannot delay the lease of the host.
 
-use std::cell::Cell;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::rc::Rc;
@@ -12,7 +11,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::{JoinSet, spawn_local};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::capacity::{Admitted, Capacity};
+use super::capacity::Occupancy;
 use super::connection::Connection;
 use super::socket::Socket;
 use super::{Gateway, REPLY, Routes, Served};
@@ -78,6 +77,7 @@ impl Server {
         thread.stack_size(STACK).spawn(move || {
             let served = libproc::run_alone(async {
                 let listener = TcpListener::from_std(listener)?;
+                let occupancy = Occupancy::new(served.capacity);
                 let gateway = Rc::new(Gateway::new(served, routes));
                 let inspected = Rc::clone(&gateway);
                 spawn_local(Rc::clone(&gateway).sample_activity());
@@ -90,8 +90,7 @@ impl Server {
                         }
                     }
                 }));
-                let port =
-                    Listening { gateway, phase: phases, routes: running, served: Cell::new(0) };
+                let port = Listening { gateway, phase: phases, routes: running, occupancy };
                 accept(listener, Rc::new(port)).await;
                 Ok(())
             });
@@ -128,16 +127,10 @@ pub(super) struct Listening {
     pub(super) phase: watch::Receiver<Phase>,
     /// Has a receiver for each running route that has begun before the end was announced.
     pub(super) routes: watch::Sender<()>,
-    /// Number of connections that count towards [`Capacity::served`].
-    pub(super) served: Cell<usize>,
+    pub(super) occupancy: Occupancy,
 }
 
 impl Listening {
-    /// Returns the requests that a new connection may send.
-    pub(super) fn admit(&self) -> Admitted {
-        self.gateway.served.capacity.admit(self.served.get())
-    }
-
     /// Completes when the port has to be closed.
     pub(super) async fn closed(&self) {
         // Fails if the server was dropped.
@@ -147,13 +140,13 @@ impl Listening {
 
 /// Serves connections until the port is closed and all of them have ended.
 async fn accept(listener: TcpListener, port: Rc<Listening>) {
-    let Capacity { served, excess } = port.gateway.served.capacity;
     let mut connections = JoinSet::new();
     let mut start = |(stream, client)| {
         while connections.try_join_next().is_some() {}
-        if connections.len() < served + excess {
+        if let Some((admitted, ticket)) = port.occupancy.enter() {
+            let socket = Socket::new(stream, ticket);
             connections
-                .spawn_local(Connection::new(port.clone(), Socket::new(stream), client).serve());
+                .spawn_local(Connection::new(port.clone(), socket, client, admitted).serve());
         }
     };
     let (mut closed, mut next_warning) = (pin!(port.closed()), Instant::now());

@@ -11,9 +11,15 @@ use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
+use super::capacity::Ticket;
+
+/// Number of unsent bytes from which a stream waits. By default, the kernel keeps megabytes for each slow client.
+#[cfg(target_os = "linux")]
+const UNSENT_MAX: u32 = 4 << 10;
+
 /// Clones share the socket, and must be polled by the same task.
 #[derive(Clone)]
-pub(super) struct Socket(Arc<Mutex<(TcpStream, Traffic)>>);
+pub(super) struct Socket(Arc<Mutex<(TcpStream, Traffic, Ticket)>>);
 
 #[derive(Default)]
 pub(super) struct Traffic {
@@ -25,13 +31,22 @@ pub(super) struct Traffic {
 }
 
 impl Socket {
-    pub(super) fn new(stream: TcpStream) -> Socket {
+    pub(super) fn new(stream: TcpStream, ticket: Ticket) -> Socket {
         let _ = stream.set_nodelay(true); // fails only if the client has disconnected
-        Socket(Arc::new(Mutex::new((stream, Traffic::default()))))
+        Socket(Arc::new(Mutex::new((stream, Traffic::default(), ticket))))
+    }
+
+    /// Replaces the ticket by that of a stream.
+    pub(super) fn become_stream(&self, ticket: Ticket) {
+        let mut shared = self.0.lock();
+        shared.2 = ticket;
+        // The stream also works without this option.
+        #[cfg(target_os = "linux")]
+        let _ = socket2::SockRef::from(&shared.0).set_tcp_notsent_lowat(UNSENT_MAX);
     }
 
     pub(super) fn traffic(&self) -> MappedMutexGuard<'_, Traffic> {
-        MutexGuard::map(self.0.lock(), |(_, traffic)| traffic)
+        MutexGuard::map(self.0.lock(), |(_, traffic, _)| traffic)
     }
 
     /// Completes when the client has closed its side, and all its data was read.
@@ -50,7 +65,7 @@ impl AsyncRead for Socket {
         cx: &mut Context<'_>,
         to: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let (stream, traffic) = &mut *self.0.lock();
+        let (stream, traffic, _) = &mut *self.0.lock();
         let before = to.filled().len();
         let read = Pin::new(stream).poll_read(cx, to);
         traffic.bytes += to.filled().len() - before;
@@ -73,7 +88,7 @@ impl AsyncWrite for Socket {
         cx: &mut Context<'_>,
         data: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let (stream, traffic) = &mut *self.0.lock();
+        let (stream, traffic, _) = &mut *self.0.lock();
         let written = Pin::new(stream).poll_write_vectored(cx, data);
         if let Poll::Ready(Ok(bytes)) = written {
             traffic.bytes += bytes;

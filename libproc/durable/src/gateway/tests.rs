@@ -18,6 +18,7 @@ use crate::resident::tests::{
 use crate::tokens::{OPERATOR_HEADER, rotate_token};
 
 const FIVE: &str = r#"{"amount": 5}"#;
+const EVENTS: [(&str, &str); 1] = [("content-type", "text/event-stream")];
 
 #[test]
 fn requests_get_their_reply_or_the_reason() {
@@ -174,6 +175,86 @@ fn too_many_connections_are_refused_and_the_host_stays_healthy() {
             total = send(&host, "POST /account/ada/Total", "").await;
         }
         assert_eq!(total, (200, "0".to_owned()));
+        host.stop().await;
+        Ok(())
+    });
+}
+
+#[test]
+fn streams_and_websockets_leave_room_for_calls_and_routes() {
+    let events = async || {
+        let silent = futures_util::stream::pending::<std::io::Result<String>>();
+        (EVENTS, axum::body::Body::from_stream(silent))
+    };
+    let upgrade = async |request: axum::extract::Request| {
+        tokio::spawn(async {
+            let upgraded = hyper::upgrade::on(request).await.unwrap();
+            hyper_util::rt::TokioIo::new(upgraded).read_u8().await
+        });
+        hyper::StatusCode::SWITCHING_PROTOCOLS
+    };
+    let router = axum::Router::new()
+        .route("/events", get(events))
+        .route("/socket", get(upgrade))
+        .route("/short", get(async || "short"));
+    let kinds = [
+        ("GET /events HTTP/1.1\r\nHost: bank\r\n\r\n", b"200"),
+        ("GET /socket HTTP/1.1\r\nHost: bank\r\nUpgrade: websocket\r\n\r\n", b"101"),
+    ];
+    run_test(async {
+        let app = App::new("bank").entity::<Account>().routes(|_| router);
+        let host = Deployment::new(Protection::None).start_app(app).await?;
+        let open = async |(request, status): (&str, &[u8; 3])| {
+            let (mut stream, mut line) = (TcpStream::connect(host.http).await.unwrap(), [0; 12]);
+            stream.write_all(request.as_bytes()).await.unwrap();
+            stream.read_exact(&mut line).await.unwrap();
+            line.ends_with(status).then_some(stream)
+        };
+        let mut streams = Vec::new();
+        while streams.len() < CONNECTIONS_MAX * 6 * 7 / 8 {
+            streams.extend(open(kinds[streams.len() % 2]).await);
+        }
+        for kind in kinds {
+            assert!(open(kind).await.is_none());
+            streams.remove(0);
+            let before = streams.len();
+            while streams.len() == before {
+                streams.extend(open(kind).await);
+            }
+        }
+        // Refused connections may still count.
+        for head in ["GET /short", "POST /account/ada/Total"] {
+            while send(&host, head, "").await.0 != 200 {}
+        }
+        drop(streams);
+        host.stop().await;
+        Ok(())
+    });
+}
+
+#[test]
+fn events_have_a_last_chunk_unless_they_fail() {
+    let events = |last: Result<&'static str, &'static str>| {
+        let parts = futures_util::stream::iter([Ok("data: 123\n\n"), Ok(""), last]);
+        (EVENTS, axum::body::Body::from_stream(parts))
+    };
+    let router = axum::Router::new()
+        .route("/whole", get(async move || events(Ok(":\n"))))
+        .route("/broken", get(async move || events(Err("broken"))));
+    run_test(async {
+        let app = App::new("bank").entity::<Account>().routes(|_| router);
+        let host = Deployment::new(Protection::None).start_app(app).await?;
+        for (line, expected) in [
+            ("GET /whole HTTP/1.1", "B\r\ndata: 123\n\n\r\n2\r\n:\n\r\n0\r\n\r\n"),
+            ("GET /broken HTTP/1.1", "B\r\ndata: 123\n\n\r\n"),
+            ("GET /whole HTTP/1.0", "data: 123\n\n:\n"),
+            ("HEAD /whole HTTP/1.1\r\nConnection: close", ""),
+        ] {
+            let (mut stream, mut response) = (TcpStream::connect(host.http).await?, String::new());
+            stream.write_all(format!("{line}\r\nHost: bank\r\n\r\n").as_bytes()).await?;
+            stream.read_to_string(&mut response).await?;
+            assert_eq!(response.split_once("\r\n\r\n").unwrap().1, expected, "{line}");
+        }
         host.stop().await;
         Ok(())
     });

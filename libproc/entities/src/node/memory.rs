@@ -14,10 +14,15 @@ pub(crate) fn limit() -> usize {
     limits.chain(bytes_in("/proc/meminfo", "MemTotal:")).min().unwrap_or(usize::MAX)
 }
 
-/// Returns the percentage of its limit that this process uses, if it is nearly reached. Mapped files do not count.
-pub(crate) fn shortage() -> Option<usize> {
+/// Returns the percentage of its memory limit that this process uses. Mapped files do not count. `None`: unknown.
+#[must_use]
+pub fn memory_percent() -> Option<usize> {
     Some(bytes_in("/proc/self/status", "RssAnon:")? / (limit() / 100).max(1))
-        .filter(|used| *used >= SHORT_PERCENT)
+}
+
+/// Returns [`memory_percent`] if the limit is nearly reached.
+pub(crate) fn shortage() -> Option<usize> {
+    memory_percent().filter(|used| *used >= SHORT_PERCENT)
 }
 
 fn bytes_in(file: &str, label: &str) -> Option<usize> {
