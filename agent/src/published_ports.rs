@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::agent::TaskOf;
+use api::programs;
 use api::services::{
     self, DRAIN, ListenOn, PortOfMachines, PortReport, PortState, READY, Routes, SERVICE, Service,
     ServicePort, TARGET, has_proxy_header,
@@ -250,6 +251,12 @@ impl ReadyTasks {
 pub(crate) fn serves(task: &Task) -> bool {
     let discovery = task.discovery.as_ref();
     discovery.is_some_and(|discovery| discovery.labels.get(SERVICE).is_some())
+}
+
+/// Returns whether a task is a host of a deployed program with a published port.
+pub(crate) fn is_host(task: &Task) -> bool {
+    let has = |label: &str| task.labels.get(label).is_some();
+    serves(task) && has(programs::LABEL) && !has(programs::REPLICAS_LABEL)
 }
 
 /// Returns the maximum time to wait for the connections of a task before it is ended.

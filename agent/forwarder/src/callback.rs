@@ -136,7 +136,7 @@ async fn ask(
     ports: &[u16],
 ) -> Option<Vec<u16>> {
     let connect = Connect { call_back: ports.to_vec(), ..Connect::probe(own, helper) };
-    let mut link = shared.peers.open(helper, &connect).await.ok()?;
+    let (mut link, _) = shared.peers.open(helper, &connect).await.ok()?;
     let from = SocketAddr::new(helper.ip(), link.read_u16().await.ok()?);
     *shared.probing_from.write() = Some(from);
     link.write_u8(1).await.ok()?;

@@ -122,6 +122,8 @@ pub enum Command {
     SetNames(Vec<NamedService>),
     /// Replaces the containers whose queries and connections the forwarder receives inside their networks.
     SetContainers(Vec<ContainerNetwork>),
+    /// Replaces the ids of the instances on this machine that are hosts of deployed programs.
+    SetHosts(Vec<Arc<str>>),
 }
 
 /// A report of a forwarder.

@@ -1,9 +1,9 @@
 //! Recognizes the moments between two requests on an HTTP/1 connection. When an instance ends, its connections move to
 //! another instance at such a moment, and clients do not notice.
 //!
-//! Connections are followed only while their instance is ending, so this costs nothing otherwise, and can begin between
-//! any two messages. Everything that is not clearly a sequence of simple requests and responses counts as something
-//! else, and such connections never move.
+//! Connections to hosts are always followed. Others are followed only while their instance is ending, which can begin
+//! between any two messages. Everything that is not clearly a sequence of simple requests and responses counts as
+//! something else, and such connections never move.
 
 /// Longest method name that is recognized, in bytes.
 const METHOD_MAX: usize = 16;
@@ -12,6 +12,8 @@ const METHOD_MAX: usize = 16;
 #[derive(Debug, Default)]
 pub(crate) struct Exchanges {
     phase: Phase,
+    /// True after [`Exchanges::resume_once`].
+    has_resumed: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -41,6 +43,23 @@ enum Body {
 }
 
 impl Exchanges {
+    /// Follows an HTTP connection from its first byte.
+    pub(crate) fn from_start() -> Exchanges {
+        Exchanges { phase: Phase::Between, has_resumed: false }
+    }
+
+    /// Forgets that a message was not understood. Only the first call has an effect.
+    pub(crate) fn resume_once(&mut self) {
+        if !std::mem::replace(&mut self.has_resumed, true) && self.phase == Phase::Other {
+            self.phase = Phase::New;
+        }
+    }
+
+    /// Follows the end of the client's data.
+    pub(crate) fn client_ended(&mut self) {
+        self.phase = Phase::Other;
+    }
+
     /// Returns whether the last response is complete, and no other request was sent.
     pub(crate) fn is_between(&self) -> bool {
         self.phase == Phase::Between
@@ -173,10 +192,10 @@ fn body(header: &str) -> Option<Body> {
 
 /// Returns the value of a header field.
 fn field<'a>(header: &'a str, name: &str) -> Option<&'a str> {
-    let lines = header.split("\r\n").skip(1);
-    let mut fields = lines.filter_map(|line| line.split_once(':'));
-    let found = fields.find(|(field, _)| field.eq_ignore_ascii_case(name));
-    found.map(|(_, value)| value.trim())
+    header.lines().skip(1).find_map(|line| {
+        let (field, rest) = line.split_at_checked(name.len())?;
+        rest.strip_prefix(':').filter(|_| field.eq_ignore_ascii_case(name)).map(str::trim)
+    })
 }
 
 #[cfg(test)]

@@ -12,6 +12,9 @@
 //! Before an instance ends, its forwarder refuses new connections to it, and reports when the others have ended. HTTP/1
 //! connections move to another instance between two requests.
 //!
+//! *Hosts* of deployed programs speak HTTP/1, and each can answer any request. So a forwarder prefers those of its own
+//! machine, and their connections also move after a crash, or the loss of a machine.
+//!
 //! The forwarder is also the name server of containers, through sockets in their networks: see [`ContainerNetwork`].
 //!
 //! The agent starts the process with [`Forwarder::start`]. When the agent ends, the process continues. The next agent
@@ -29,6 +32,7 @@ mod handover;
 mod http;
 mod instances;
 mod listeners;
+mod load;
 mod names;
 mod peers;
 mod process;

@@ -54,14 +54,18 @@ impl Peers {
         Peers { security, idle: Mutex::default() }
     }
 
-    /// Asks a forwarder to connect to one of its instances.
-    pub(crate) async fn open(&self, to: SocketAddr, connect: &Connect) -> Result<Link, Failure> {
+    /// Asks a forwarder to connect to one of its instances. Also returns whether that is a host.
+    pub(crate) async fn open(
+        &self,
+        to: SocketAddr,
+        connect: &Connect,
+    ) -> Result<(Link, bool), Failure> {
         while let Some(mut stream) = self.take_idle(to) {
             // The other side may have closed it meanwhile.
-            match timeout(ANSWER, request::ask(&mut stream, connect, &[], &self.security)).await {
+            match timeout(CONNECT, request::ask(&mut stream, connect, &[], &self.security)).await {
                 Ok(Ok(answer)) => return self.answered(answer, Stream::Tls(stream), to),
                 Ok(Err(_)) => {}
-                Err(_) => return Err(Failure::Unreachable(io::ErrorKind::TimedOut.into())),
+                Err(_) => break, // a new connection shows whether the machine is slow or lost
             }
         }
         let asked = timeout(ANSWER, self.ask(to, connect)).await;
@@ -99,10 +103,18 @@ impl Peers {
         Ok((answer, Stream::Tcp(stream)))
     }
 
-    fn answered(&self, answer: Answer, stream: Stream, to: SocketAddr) -> Result<Link, Failure> {
-        match (answer, stream) {
-            (Answer::Connected, Stream::Tcp(stream)) => Ok(Link::Tcp(stream)),
-            (Answer::Connected, Stream::Tls(stream)) => Ok(Link::Tls(Framed::new(stream))),
+    fn answered(
+        &self,
+        answer: Answer,
+        stream: Stream,
+        to: SocketAddr,
+    ) -> Result<(Link, bool), Failure> {
+        let is_host = answer == Answer::ConnectedToHost;
+        match (if is_host { Answer::Connected } else { answer }, stream) {
+            (Answer::Connected, Stream::Tcp(stream)) => Ok((Link::Tcp(stream), is_host)),
+            (Answer::Connected, Stream::Tls(stream)) => {
+                Ok((Link::Tls(Framed::new(stream)), is_host))
+            }
             (answer, Stream::Tls(stream)) => {
                 self.keep(to, stream);
                 Err(Failure::Refused(answer))

@@ -4,16 +4,20 @@
 //! until it answers. Only a probe that keeps failing is reported, so a restart or a busy moment is not.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind::{HostUnreachable, NetworkUnreachable, TimedOut};
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, sleep_until};
 
+use crate::peers::{CONNECT, dial};
 use crate::relay::now_ms;
 use crate::session::Shared;
+use crate::targets::Target;
 
 /// Pause between two rounds of probes.
 const ROUND: Duration = Duration::from_secs(2);
@@ -26,6 +30,8 @@ const SUSPECTS_MAX: usize = 16;
 const FAILURES_MIN: u32 = 3;
 /// Minimum time from the first failed probe to the last before a machine is reported, in milliseconds.
 const FAILING_MIN_MS: u64 = 9_000;
+/// Pause between two checks of the machine of a host.
+const MONITOR: Duration = Duration::from_millis(500);
 
 /// A forwarder of another machine that does not accept the connections of this one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -125,6 +131,9 @@ pub(crate) async fn probe_peers(shared: Arc<Shared>, report: impl Fn(Vec<Unreach
             let shared = shared.clone();
             probes.spawn(async move {
                 let result = shared.peers.probe(own.unwrap_or(peer), peer).await;
+                if result == Err(PeerFailure::NoAnswer) {
+                    shared.targets.unreachable(peer, now_ms());
+                }
                 shared.reachability.lock().record(peer, result, now_ms());
             });
         }
@@ -135,6 +144,39 @@ pub(crate) async fn probe_peers(shared: Arc<Shared>, report: impl Fn(Vec<Unreach
             report(unreachable);
         }
     }
+}
+
+/// Checks the machine of a remote host while connections lead to it. TCP would report its loss only after a minute.
+pub(crate) async fn monitor(host: Weak<Target>) {
+    loop {
+        sleep(MONITOR).await;
+        let Some(host) = host.upgrade() else { return };
+        if host.load(now_ms()).open == 0 && !host.is_lost.load(Relaxed) {
+            continue;
+        }
+        let forwarder = host.backend.forwarder;
+        let mut is_lost = is_silent(forwarder).await;
+        if is_lost {
+            is_lost = is_silent(forwarder).await; // a single packet may have been dropped
+        }
+        host.is_lost.store(is_lost, Relaxed);
+        if is_lost {
+            host.avoid_as_unreachable(now_ms());
+            host.losses.notify_waiters();
+        }
+    }
+}
+
+/// Returns true, after [`CONNECT`], if a machine neither accepts nor refuses a connection. The kernel of an overloaded
+/// machine still does.
+async fn is_silent(forwarder: SocketAddr) -> bool {
+    let end = Instant::now() + CONNECT;
+    let error = dial(forwarder).await.err().map(|error| error.kind());
+    let is_silent = matches!(error, Some(TimedOut | HostUnreachable | NetworkUnreachable));
+    if is_silent {
+        sleep_until(end).await;
+    }
+    is_silent
 }
 
 #[cfg(test)]

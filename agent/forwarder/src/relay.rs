@@ -4,7 +4,7 @@
 //! from one socket to the other, without copying them to this process (`splice`).
 
 use std::cell::RefCell;
-use std::future::poll_fn;
+use std::future::{pending, poll_fn};
 use std::io;
 use std::pin::Pin;
 use std::sync::LazyLock;
@@ -22,6 +22,7 @@ use tokio_rustls::TlsStream;
 use crate::frames::Framed;
 use crate::http::Exchanges;
 use crate::instances::Open;
+use crate::targets::Chosen;
 
 /// Size of the buffer of each thread, in bytes.
 const BUFFER: usize = 64 << 10;
@@ -61,9 +62,9 @@ pub(crate) enum Link {
 pub(crate) enum Stop {
     /// One of the sides has failed.
     Failed,
-    /// The instance is ending, and the client has sent this new request, which another instance can answer.
+    /// The instance is ending or lost, and the client has sent this new request, which another instance can answer.
     Moved(Vec<u8>),
-    /// The ending instance has closed the connection between two requests. The client does not know that.
+    /// A host or an ending instance has closed the connection between two requests. The client does not know that.
     Closed,
 }
 
@@ -80,24 +81,63 @@ enum Sender {
     Server,
 }
 
-/// Follows a connection to an instance on this machine.
-#[derive(Debug)]
+/// Follows a connection to an instance.
+#[derive(Debug, Default)]
 pub(crate) struct Watch {
-    /// `None`: the instance is on another machine, which follows the connection.
-    pub(crate) open: Option<Open>,
+    /// `None`: the instance is on another machine.
+    open: Option<Open>,
+    /// `None`: another forwarder has chosen the instance.
+    pub(crate) chosen: Option<Chosen>,
+    /// Whether the instance is a host of a deployed program.
+    pub(crate) is_host: bool,
     exchanges: Mutex<Exchanges>,
 }
 
 impl Watch {
-    pub(crate) fn new(open: Option<Open>) -> Watch {
-        Watch { open, exchanges: Mutex::default() }
+    pub(crate) fn new(open: Option<Open>, is_host: bool) -> Watch {
+        let exchanges = if is_host { Exchanges::from_start() } else { Exchanges::default() };
+        Watch { open, chosen: None, is_host, exchanges: Mutex::new(exchanges) }
+    }
+
+    fn is_draining(&self) -> bool {
+        self.open.as_ref().is_some_and(Open::is_draining)
+    }
+
+    /// Returns whether this data of the client begins a request that another instance has to answer.
+    fn must_move(&self, exchanges: &Exchanges, data: &[u8]) -> bool {
+        if !self.is_host {
+            return exchanges.is_next_request(data);
+        }
+        let is_outdated = self.chosen.as_ref().is_some_and(|it| it.target.is_outdated());
+        exchanges.is_between() && (is_outdated || self.is_draining())
+    }
+
+    /// Follows the request with which the connection has moved to this instance.
+    pub(crate) fn begin_with(&self, request: &[u8]) {
+        if self.is_host {
+            self.exchanges.lock().client(request);
+        }
+    }
+
+    /// Completes when the client waits for a host whose machine is lost.
+    async fn lost(&self) {
+        let is_monitored = self.is_host && self.open.is_none();
+        let Some(chosen) = self.chosen.as_ref().filter(|_| is_monitored) else {
+            return pending().await;
+        };
+        loop {
+            chosen.target.losses.notified().await;
+            if !self.exchanges.lock().is_between() {
+                return;
+            }
+        }
     }
 
     /// Follows data that was received, before it is sent on.
     fn received(&self, from: Sender, data: &[u8]) -> Result<(), Stop> {
-        self.follow(|exchanges| {
+        self.follow(from, |exchanges| {
             match from {
-                Sender::Client if exchanges.is_next_request(data) => {
+                Sender::Client if self.must_move(exchanges, data) => {
                     return Err(Stop::Moved(data.to_vec()));
                 }
                 Sender::Client => exchanges.client(data),
@@ -109,7 +149,7 @@ impl Watch {
 
     /// Follows data that the kernel has moved.
     fn moved(&self, from: Sender, count: usize) -> Result<(), Stop> {
-        self.follow(|exchanges| {
+        self.follow(from, |exchanges| {
             match from {
                 Sender::Client => exchanges.client_bytes(count as u64),
                 Sender::Server => exchanges.server_bytes(count as u64),
@@ -118,25 +158,39 @@ impl Watch {
         })
     }
 
-    fn follow(&self, see: impl FnOnce(&mut Exchanges) -> Result<(), Stop>) -> Result<(), Stop> {
-        let Some(open) = &self.open else {
-            return Ok(());
-        };
-        if !open.is_draining() {
-            open.touch(now_ms(), false);
+    fn follow(
+        &self,
+        from: Sender,
+        see: impl FnOnce(&mut Exchanges) -> Result<(), Stop>,
+    ) -> Result<(), Stop> {
+        if self.open.is_none() && !self.is_host {
             return Ok(());
         }
-        let mut exchanges = self.exchanges.lock();
-        see(&mut exchanges)?;
-        open.touch(now_ms(), exchanges.is_between());
+        let (now_ms, is_draining, mut is_between) = (now_ms(), self.is_draining(), false);
+        if self.is_host || is_draining {
+            let mut exchanges = self.exchanges.lock();
+            if is_draining {
+                exchanges.resume_once();
+            }
+            see(&mut exchanges)?;
+            is_between = exchanges.is_between();
+        }
+        if let Some(open) = &self.open {
+            open.touch(now_ms, is_between);
+        }
+        if let (Some(chosen), Sender::Client) = (&self.chosen, from) {
+            chosen.touch(now_ms);
+        }
         Ok(())
     }
 
     /// Follows the end of the data from one side.
     fn ended(&self, from: Sender) -> Result<(), Stop> {
-        let draining = self.open.as_ref().is_some_and(Open::is_draining);
-        if from == Sender::Server && draining && self.exchanges.lock().is_between() {
-            return Err(Stop::Closed);
+        let mut exchanges = self.exchanges.lock();
+        match from {
+            Sender::Client => exchanges.client_ended(),
+            Sender::Server if exchanges.is_between() => return Err(Stop::Closed),
+            Sender::Server => {}
         }
         Ok(())
     }
@@ -182,7 +236,11 @@ where
         copied.map(|()| *server_is_complete = true)
     };
     let responses = async {
-        let copied = copy(from_server, to_client, Sender::Server, watch).await;
+        let copied = tokio::select! {
+            biased;
+            copied = copy(from_server, to_client, Sender::Server, watch) => copied,
+            () = watch.lost() => Err(Stop::Failed),
+        };
         copied.map(|()| *client_is_complete = true)
     };
     tokio::try_join!(requests, responses).map(drop)

@@ -42,6 +42,9 @@ pub(crate) struct Connect {
     /// Ports of the requesting machine to which the other forwarder connects, instead of to an instance.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) call_back: Vec<u16>,
+    /// Whether the sender understands [`Answer::ConnectedToHost`]. Earlier versions do not.
+    #[serde(default)]
+    pub(crate) supports_hosts: bool,
 }
 
 impl Connect {
@@ -55,6 +58,7 @@ impl Connect {
             client: from,
             server: to,
             readiness: Readiness::Required,
+            supports_hosts: false,
             call_back: Vec::new(),
         }
     }
@@ -88,6 +92,8 @@ pub(crate) enum Answer {
     Refused = 5,
     /// The request is not signed with the secret of the cluster.
     Denied = 6,
+    /// Like `Connected`, for a host of a deployed program.
+    ConnectedToHost = 7,
 }
 
 impl Answer {
@@ -99,6 +105,7 @@ impl Answer {
             Answer::Draining,
             Answer::Refused,
             Answer::Denied,
+            Answer::ConnectedToHost,
         ];
         all.into_iter().find(|answer| *answer as u8 == byte)
     }
@@ -215,6 +222,7 @@ mod tests {
             client: ([10, 0, 0, 1], 40_000).into(),
             server: ([10, 0, 0, 2], 8_000).into(),
             readiness: Readiness::Waived,
+            supports_hosts: true,
             call_back: Vec::new(),
         };
         let (mut one, mut other) = tokio::io::duplex(1 << 10);

@@ -223,6 +223,7 @@ impl Process {
                 self.shared.targets.change(added, &removed)
             }
             Command::SetInstances(instances) => self.shared.instances.set(instances),
+            Command::SetHosts(hosts) => self.shared.targets.set_hosts(hosts),
             Command::Ping => {
                 let (workers, inputs) = (self.workers.clone(), inputs.clone());
                 tokio::spawn(async move {

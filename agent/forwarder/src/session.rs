@@ -22,10 +22,10 @@ use crate::frames::Framed;
 use crate::instances::Instances;
 use crate::names::{Directory, MachineServers};
 use crate::peers::{Failure, Peers};
-use crate::reachability::Reachability;
+use crate::reachability::{Reachability, monitor};
 use crate::relay::{Link, Stop, Tls, Watch, next_data, now_ms, relay};
 use crate::request::{self, Answer, Connect, Readiness};
-use crate::targets::{Chosen, Target, Targets};
+use crate::targets::{Target, Targets};
 use crate::{Backend, Program, Protocol, proxy};
 
 /// Maximum time that a client waits until an instance is ready.
@@ -34,6 +34,8 @@ const WAIT: Duration = Duration::from_secs(5);
 const RETRY: Duration = Duration::from_millis(50);
 /// Maximum time for a new connection of another forwarder to send its request.
 const REQUEST: Duration = Duration::from_secs(5);
+/// Time for which an idle connection stays open after its host has closed it. Hosts wait as long for a request.
+const DETACHED: Duration = Duration::from_secs(120);
 
 /// State that all connections share.
 #[derive(Debug)]
@@ -97,9 +99,6 @@ pub(crate) struct Server {
     watch: Watch,
     /// Address of its forwarder. `None`: the instance is on this machine.
     peer: Option<SocketAddr>,
-    /// Counts the connection, for the choice of the next instance.
-    #[expect(dead_code, reason = "counts until it is dropped")]
-    chosen: Option<Chosen>,
 }
 
 impl Shared {
@@ -163,7 +162,7 @@ impl Shared {
         match program.connect(client).await {
             Ok(server) => {
                 let (mut client, mut server) = (Link::Tcp(stream), Link::Tcp(server));
-                let _ = relay(&mut client, &mut server, &Watch::new(None)).await; // either side can fail
+                let _ = relay(&mut client, &mut server, &Watch::default()).await; // either side can fail
             }
             Err(error) => tracing::debug!(%error, "a program does not accept connections"),
         }
@@ -176,7 +175,10 @@ impl Shared {
         let mut attempt = self.next_attempt(wanted, now_ms());
         loop {
             let (began_ms, random) = (now_ms(), fastrand::u64(..));
-            for target in self.targets.candidates(wanted.service, began_ms, random) {
+            for target in self.targets.local_first(wanted.service, began_ms, random) {
+                if target.was_unreachable_after(began_ms) {
+                    continue; // each instance of a lost machine would take a second
+                }
                 if let Some(server) = self.connect_to(&target, attempt).await {
                     return Some(server);
                 }
@@ -200,9 +202,16 @@ impl Shared {
 
     /// Connects to this instance. `None`: it refuses or is unreachable, and others are tried first for some time.
     pub(crate) async fn connect_to(&self, target: &Arc<Target>, wanted: Wanted) -> Option<Server> {
-        let chosen = Some(target.choose());
+        let chosen = Some(target.choose(now_ms()));
         match self.reach(&target.backend, wanted).await {
-            Ok(server) => Some(Server { chosen, ..server }),
+            Ok(mut server) => {
+                let is_remote_host = server.watch.is_host && server.peer.is_some();
+                if is_remote_host && !target.is_monitored.swap(true, Relaxed) {
+                    tokio::spawn(monitor(Arc::downgrade(target)));
+                }
+                server.watch.chosen = chosen;
+                Some(server)
+            }
             Err(failure) => {
                 self.avoid(target, &failure);
                 None
@@ -221,6 +230,7 @@ impl Shared {
             server: wanted.server,
             readiness: wanted.readiness,
             call_back: Vec::new(),
+            supports_hosts: true,
         };
         let forwarder = backend.forwarder;
         let is_own = *self.own.lock() == Some(forwarder);
@@ -229,8 +239,8 @@ impl Shared {
             return server.map_err(Failure::Refused);
         }
         // Boxed, because the state of a TLS handshake would make the task of every connection several times as large.
-        let link = Box::pin(self.peers.open(forwarder, &connect)).await?;
-        Ok(Server { link, watch: Watch::new(None), peer: Some(forwarder), chosen: None })
+        let (link, is_host) = Box::pin(self.peers.open(forwarder, &connect)).await?;
+        Ok(Server { link, watch: Watch::new(None, is_host), peer: Some(forwarder) })
     }
 
     /// Tries an instance last for some time, because it could not be reached.
@@ -273,7 +283,8 @@ impl Shared {
             }
             Protocol::Udp => (Link::Tunnel(tunnel_to(program, open)), None),
         };
-        Ok(Server { link, watch: Watch::new(open), peer: None, chosen: None })
+        let is_host = open.is_some() && self.targets.is_local_host(&connect.instance);
+        Ok(Server { link, watch: Watch::new(open, is_host), peer: None })
     }
 
     /// Forwards data until the connection ends. If the instance ends before, another one takes over between two
@@ -291,11 +302,13 @@ impl Shared {
                 Err(Stop::Failed) => return None,
                 Err(Stop::Moved(request)) => request,
                 Err(Stop::Closed) => {
+                    let limit = if server.watch.is_host { DETACHED } else { Duration::MAX };
                     drop(server); // the instance may end
-                    next_data(&mut client).await?
+                    timeout(limit, next_data(&mut client)).await.ok()??
                 }
             };
             server = self.connect(wanted).await?;
+            server.watch.begin_with(&request);
             server.link.write_all(&request).await.ok()?;
             server.link.flush().await.ok()?;
         }
@@ -366,9 +379,12 @@ impl Shared {
             *self.last_prober.lock() = Some(connect.client);
         }
         let connected = self.connect_here(connect).await;
-        let answer = connected.as_ref().err().copied();
-        let told = request::answer(stream, answer.unwrap_or(Answer::Connected)).await;
-        told.ok()?;
+        let answer = match &connected {
+            Ok(server) if server.watch.is_host && connect.supports_hosts => Answer::ConnectedToHost,
+            Ok(_) => Answer::Connected,
+            Err(refusal) => *refusal,
+        };
+        request::answer(stream, answer).await.ok()?;
         let wanted = Wanted {
             service: connect.service,
             protocol: connect.protocol,

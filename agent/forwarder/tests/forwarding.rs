@@ -217,6 +217,46 @@ async fn connections_leave_an_instance_before_it_ends() {
 }
 
 #[tokio::test]
+async fn idle_connection_survives_its_host() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut machine = Machine::start([127, 83, 0, 1], directory.path(), Security::none()).await;
+    let a = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    machine.has(&[("a", true, a.local_addr().unwrap()), ("b", true, program("b").await)]);
+    machine.forwarder.send(Command::SetHosts(vec!["a".into()]));
+    machine.forwarder.send(Command::SetBackends(vec![machine.backend("a"), machine.backend("b")]));
+    machine.publish().await;
+    let mut client = machine.connect().await;
+    let answer_and_end = async move {
+        let (mut stream, _) = a.accept().await.unwrap();
+        stream.read_u8().await.unwrap();
+        stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\na").await.unwrap();
+        stream.shutdown().await.unwrap();
+        stream.read_to_end(&mut Vec::new()).await.unwrap();
+    };
+    let (answer, ended) = tokio::join!(ask(&mut client), timeout(PATIENCE, answer_and_end));
+    ended.unwrap();
+    assert_eq!([answer, ask(&mut client).await], ['a', 'b']);
+}
+
+#[tokio::test]
+async fn connection_leaves_a_remote_host_that_the_routes_lack() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut near = Machine::start([127, 84, 0, 1], directory.path(), Security::none()).await;
+    let far = Machine::start([127, 84, 0, 2], directory.path(), Security::none()).await;
+    far.forwarder.send(Command::SetHosts(vec!["a".into()]));
+    far.has(&[("a", true, program("a").await)]);
+    near.has(&[("b", true, program("b").await)]);
+    near.forwarder.send(Command::SetBackends(vec![far.backend("a")]));
+    near.publish().await;
+    let mut client = near.connect().await;
+    assert_eq!(ask(&mut client).await, 'a');
+    near.forwarder.send(Command::SetBackends(vec![near.backend("b")]));
+    near.forwarder.send(Command::Ping);
+    near.wait(|event| *event == Event::Pong).await;
+    assert_eq!(ask(&mut client).await, 'b');
+}
+
+#[tokio::test]
 async fn program_receives_the_address_of_the_client() {
     let directory = tempfile::tempdir().unwrap();
     let mut near = Machine::start([127, 77, 0, 1], directory.path(), Security::none()).await;

@@ -28,7 +28,7 @@ use super::names::{ServiceNames, service_of, with_name_server};
 use crate::ForwarderOptions;
 use crate::agent_state::{AgentState, Executor};
 use crate::published_ports::{
-    PortOfMachine, ReadyTasks, at_entry, at_names, backend, drain_limit, instance_of,
+    PortOfMachine, ReadyTasks, at_entry, at_names, backend, drain_limit, instance_of, is_host,
     is_needed_inside, opened, published, published_by, report, serves,
 };
 use crate::service_names::named;
@@ -59,6 +59,8 @@ pub(crate) struct Forwarding {
     opening: Vec<Opening>,
     ready: ReadyTasks,
     instances: Vec<Instance>,
+    /// Ids of the instances that are hosts of deployed programs.
+    hosts: Vec<Arc<str>>,
     /// Containers for which the forwarder is the name server.
     containers: Vec<ContainerNetwork>,
     /// Tasks that are ended when their connections have ended.
@@ -197,6 +199,7 @@ impl Forwarding {
         self.send(Command::Ping);
         self.send(Command::SetAddress(address));
         self.instances.clear();
+        self.hosts.clear();
         self.update_instances(state, address.ip());
         let backends = self.routes.backends().iter().map(backend);
         self.send(Command::SetBackends(backends.collect()));
@@ -433,7 +436,15 @@ impl Forwarding {
             let tasks = executor.tasks.values();
             tasks.map(|task| (&**task, executor.network.as_ref()))
         });
+        let mut hosts = Vec::new();
+        let tasks = tasks.inspect(|&(task, _)| {
+            hosts.extend(is_host(task).then(|| instance_of(&TaskOf::from(task))));
+        });
         let instances = self.ready.instances(tasks, ip);
+        if hosts != self.hosts {
+            self.hosts.clone_from(&hosts);
+            self.send(Command::SetHosts(hosts));
+        }
         if instances != self.instances {
             self.instances.clone_from(&instances);
             self.send(Command::SetInstances(instances));
