@@ -9,6 +9,7 @@ pub(crate) mod tests;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::process::exit;
+use std::thread::available_parallelism;
 use std::time::Duration;
 
 use entities::{AdminError, Level, Store};
@@ -41,6 +42,8 @@ const ROUTES: Duration = Duration::from_secs(3);
 const LAST_ENTITIES: Duration = Duration::from_secs(15);
 /// Maximum time for which requests delay a host that yields. They may wait for hosts that it cannot reach.
 const YIELDING: Duration = Duration::from_secs(1);
+/// Maximum number of workers of a deployed host, unless it reserves more CPUs. Each costs memory and health checks.
+const WORKERS_MAX: usize = 8;
 pub(crate) const MIB: f64 = (1 << 20) as f64;
 
 /// Runs a deployed host until it receives SIGTERM, and exits. If it cannot start, the reason is the last line of
@@ -56,7 +59,7 @@ pub fn run(app: App) -> ! {
             variable::<f64>("MARATHON_APP_RESOURCE_MEM").map_or(u64::MAX, |mib| (mib * MIB) as u64);
         let opened = instance.settings.place().open(&app.name, Purpose::Serve).await?;
         let database = opened.database().cloned();
-        let workers = cpus.ceil().max(1.0) as usize;
+        let workers = worker_count(cpus, available_parallelism().map_or(1, usize::from));
         let builder = Node::builder().workers(1 + workers).substitute_workers();
         let node = instance.bind_with(builder).await?;
         let check = match instance.settings.force {
@@ -83,6 +86,12 @@ pub fn run(app: App) -> ! {
             exit(1)
         }
     }
+}
+
+/// Returns the number of workers of a host that has reserved `cpus`, and that its affinity and control group limit to
+/// `cores`. A reservation is a minimum share, so the host may also use idle cores.
+fn worker_count(cpus: f64, cores: usize) -> usize {
+    cores.min(WORKERS_MAX).max(cpus.ceil() as usize)
 }
 
 /// Fails if the schema is new or was emptied. One that hosts have served may have no entities.

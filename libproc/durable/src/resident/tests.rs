@@ -335,6 +335,13 @@ fn blocked_handler_fails_only_the_health_check() {
 }
 
 #[test]
+fn host_has_workers_for_its_cores_and_its_reservation() {
+    for (cpus, cores, workers) in [(0.25, 1, 1), (0.25, 2, 2), (0.25, 96, 8), (11.5, 11, 12)] {
+        assert_eq!(super::worker_count(cpus, cores), workers, "{cpus} of {cores}");
+    }
+}
+
+#[test]
 fn executable_that_does_not_fit_the_deployment_is_rejected() {
     let settings = Settings::new("bank", Protection::None);
     let check = |name, kinds| format!("{:?}", check_program(name, &settings, &kinds));
