@@ -165,6 +165,7 @@ impl Handler<UpdateStatus> for MasterProcess {
             return self.drop_message("UpdateStatus", "unknown framework", ctx);
         }
         let agent_id = message.agent_id.clone();
+        self.announce_exit(&message, ctx);
         self.take_in_update(message, ctx);
         self.look_after_drain(&agent_id, ctx);
         self.debug_check_invariants();

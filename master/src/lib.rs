@@ -68,6 +68,7 @@ mod pages;
 mod preemption;
 mod problems;
 mod process;
+mod program_exits;
 mod program_health;
 mod programs;
 mod queries;

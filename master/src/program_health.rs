@@ -11,7 +11,7 @@ use http_body_util::{BodyExt as _, Limited};
 use hyper_util::rt::TokioIo;
 use libproc::__private::derive_security;
 use libproc::Security;
-use libproc::http::{Body, connect, header};
+use libproc::http::{Body, Method, connect, header};
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout_at};
 
@@ -22,7 +22,7 @@ const BYTES_MAX: usize = 16 << 10;
 
 /// Asks a replica for the condition of its store. `None`: it does not answer with one.
 pub(crate) async fn ask_replica(address: SocketAddr) -> Option<StoreReport> {
-    get(address, &Security::none(), "/").await
+    request_json(address, &Security::none(), "/", None).await
 }
 
 /// Returns the reports of the hosts that answer. With a time limit `for_store`, also asks one about the store.
@@ -35,7 +35,8 @@ pub(crate) async fn ask_hosts(
     let began = Instant::now();
     let nodes = tasks.iter().map(|task| SocketAddr::new(task.ip, task.ports[0]));
     let asked = nodes.map(|node| async move {
-        Some((node, timeout_at(began + HOST, ask(key, is_tls, node, "host")).await.ok()??))
+        let facts = ask_host(key, is_tls, node, "health/host", None);
+        Some((node, timeout_at(began + HOST, facts).await.ok()??))
     });
     let hosts: BTreeMap<SocketAddr, HostFacts> =
         join_all(asked).await.into_iter().flatten().collect();
@@ -44,36 +45,40 @@ pub(crate) async fn ask_hosts(
     let Some(((&node, _), within)) = best.zip(for_store) else {
         return (hosts, None);
     };
-    let store = timeout_at(began + within, Box::pin(ask(key, is_tls, node, "store"))).await;
-    (hosts, store.ok().flatten())
+    let store = Box::pin(ask_host(key, is_tls, node, "health/store", None));
+    (hosts, timeout_at(began + within, store).await.ok().flatten())
 }
 
-/// `None`: the host is unreachable, is starting, or has an earlier version.
-async fn ask<T: DeserializeOwned>(
+/// Sends a request to the inspector of a host. `None`: the host is unreachable, is starting, or has an earlier version.
+pub(crate) async fn ask_host<T: DeserializeOwned>(
     key: &ProgramKey,
     is_tls: bool,
     node: SocketAddr,
-    subject: &str,
+    endpoint: &str,
+    body: Option<String>,
 ) -> Option<T> {
     let own_ip = is_tls.then(|| libproc::source_ip(node)).transpose().ok()?;
     let security = derive_security(key.as_ref(), own_ip).ok()?;
-    get(node, &security, &format!("/inspector/health/{subject}")).await
+    request_json(node, &security, &format!("/inspector/{endpoint}"), body).await
 }
 
-/// Requests a JSON value on a new connection.
-async fn get<T: DeserializeOwned>(
+/// Requests a JSON value on a new connection: with POST if there is a body, otherwise with GET.
+async fn request_json<T: DeserializeOwned>(
     address: SocketAddr,
     security: &Security,
     path: &str,
+    body: Option<String>,
 ) -> Option<T> {
     let stream = TokioIo::new(connect(address, security).await.ok()?);
     let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await.ok()?;
     tokio::spawn(connection); // ends with the response
-    let mut request = hyper::Request::get(path).header(header::HOST, address.to_string());
+    let method = if body.is_some() { Method::POST } else { Method::GET };
+    let mut request = hyper::Request::builder().method(method).uri(path);
+    request = request.header(header::HOST, address.to_string());
     if let Some(credentials) = security.http_authorization() {
         request = request.header(header::AUTHORIZATION, credentials);
     }
-    let request = request.body(Body::Full(bytes::Bytes::new())).ok()?;
+    let request = request.body(Body::Full(body.unwrap_or_default().into())).ok()?;
     let response = sender.send_request(request).await.ok();
     let body = response.filter(|response| response.status().is_success())?.into_body();
     serde_json::from_slice(&Limited::new(body, BYTES_MAX).collect().await.ok()?.to_bytes()).ok()

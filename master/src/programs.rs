@@ -3,7 +3,7 @@
 use api::authority::{Requester, owner_of};
 use api::master::{OpenProgram, RemoveProgram};
 use api::programs::{OpenedProgram, PROGRAM_TASKS_MAX, ProgramKey, ProgramRefusal, ProgramTask};
-use api::programs::{check_name, key_secret};
+use api::programs::{check_name, key_secret, program_of_secret};
 use api::secrets::{Sealed, SecretValue};
 use libproc::prelude::*;
 use libproc::security::LocalUser;
@@ -166,6 +166,18 @@ impl ProgramRecord {
         found.truncate(PROGRAM_TASKS_MAX);
         found
     }
+}
+
+/// Returns the programs whose keys a task has received.
+pub(crate) fn programs_of<'a>(
+    registry: &'a Registry,
+    framework: &Framework,
+    task: &Task,
+) -> Vec<&'a ProgramRecord> {
+    let (secrets, role) = (UsedSecrets::of_task(&task.opaque), role_of(framework, task));
+    let names = secrets.names().into_iter().filter_map(program_of_secret);
+    let records = names.filter_map(|name| registry.programs().get(&role, name));
+    records.filter(|record| record.user == user_of(framework, task)).collect()
 }
 
 /// Returns the key of a program for one of its tasks.

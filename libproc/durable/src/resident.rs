@@ -68,6 +68,12 @@ pub fn run(app: App) -> ! {
             false => Check::Deployed(variable("MARATHON_APP_VERSION").ok()),
         };
         let store = opened.store(&node).await?;
+        // The master reports the exit of this process under the same id.
+        if let [Ok(container), Ok(task)] =
+            ["TEPUI_CONTAINER_ID", "MESOS_TASK_ID"].map(std::env::var)
+        {
+            store.set_process(format!("{container}/{task}"));
+        }
         if let Some(database) = &database {
             if instance.settings.needs_data {
                 Box::pin(check_data(&app.name, &store, database)).await?;

@@ -115,6 +115,13 @@ impl Gateway {
             ("POST", admin::ENDPOINT) if self.served.is_deployed => {
                 Ok(self.stored.admin.serve_operator(&question.body).await)
             }
+            // The master sends this itself, and does not forward it for users.
+            ("POST", "exited") if self.served.is_deployed => {
+                let process = String::from_utf8_lossy(&question.body);
+                let removed = self.served.store.remove_leases_of(&process).await;
+                removed.map_err(Failure::unavailable)?;
+                outcome(&Value::Null)
+            }
             ("GET", "entities/kinds") => {
                 let described = self.kinds.iter().map(|(name, kind)| {
                     let described =

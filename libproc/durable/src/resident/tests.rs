@@ -20,6 +20,7 @@ use tokio::time::{sleep, timeout};
 use super::{
     App, Check, EntityKinds, Instance, Port, Resident, Result, Settings, Tokens, check_program,
 };
+use crate::inspector::Question;
 use crate::member::{Access, Protection};
 use crate::witness::{Hosted, hosted};
 
@@ -306,6 +307,32 @@ fn version_that_cannot_read_the_store_takes_no_entity() {
         assert_eq!(hosted(run, tasks, &names(&["cart"])).await, without);
         assert_eq!(hosted(run, &tasks[1..3], &[]).await, Hosted::Unknown);
         tokio::join!(old.stop(), forced.stop());
+        Ok(())
+    });
+}
+
+#[test]
+fn notice_of_an_exit_removes_only_the_lease_of_that_process() {
+    run_test(async {
+        let mut deployment = Deployment::new(Protection::None);
+        let host = deployment.start(kinds_of::<Account>()).await?;
+        // Both have the same address, as after a restart.
+        let node = Node::builder().workers(1).bind(HERE).await?;
+        let stores = ["a/hosts.1", "b/hosts.1"].map(|process| {
+            let store = Store::with(&node, deployment.storage.clone());
+            store.set_process(process.to_owned());
+            store.lease(Duration::from_secs(3600))
+        });
+        tokio::join!(stores[0].ready(), stores[1].ready());
+        node.shutdown().await;
+        for (process, left) in [("", 2), ("a/hosts.1", 1), ("a/hosts.1", 1), ("b/hosts.1", 0)] {
+            let (method, path) = (hyper::Method::POST, "exited".to_owned());
+            let notice = Question { method, path, query: String::new(), body: process.into() };
+            notice.ask(&host.node, host.node.address()).await.unwrap();
+            let leases = host.store.stored_leases().await?;
+            assert_eq!(leases.len(), 1 + left, "{process}");
+        }
+        host.stop().await;
         Ok(())
     });
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod backups;
 pub(crate) mod check;
+mod ended;
 pub(crate) mod exporting;
 pub(crate) mod failed_posts;
 mod health;

@@ -33,6 +33,8 @@ pub(crate) struct EntityStore {
     pub(crate) first_level: SharedLevel,
     /// See [`Store::set_certificate`](crate::Store::set_certificate).
     pub(crate) certificate: OnceLock<String>,
+    /// See [`Store::set_process`](crate::Store::set_process).
+    pub(crate) process: OnceLock<String>,
     /// See [`Store::set_build`](crate::Store::set_build). `None`: it was not called.
     pub(crate) build: Mutex<Option<u64>>,
     /// The last lease for which [`EntityStore::note_serving`] has succeeded.
@@ -72,6 +74,7 @@ impl EntityStore {
             needed_level: SharedLevel::default(),
             first_level: SharedLevel::default(),
             certificate: OnceLock::new(),
+            process: OnceLock::new(),
             build: Mutex::default(),
             noted_lease: tokio::sync::Mutex::default(),
             lease_note: Mutex::default(),

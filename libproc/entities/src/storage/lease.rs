@@ -102,6 +102,9 @@ pub(crate) struct LeaseContent {
     /// See [`Store::set_build`](crate::Store::set_build). `None`: the owner has not identified its build.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) build: Option<u64>,
+    /// See [`Store::set_process`](crate::Store::set_process). `None`: the exit of the owner is not reported.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) process: Option<String>,
 }
 
 impl LeaseContent {
@@ -142,6 +145,7 @@ pub(crate) async fn keep(
             certificate: entity_store.certificate.get().cloned(),
             note: entity_store.lease_note.lock().clone(),
             build: *entity_store.build.lock(),
+            process: entity_store.process.get().cloned(),
         })
     };
     while !tell.is_closed() {

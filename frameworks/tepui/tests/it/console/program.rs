@@ -101,6 +101,7 @@ fn page_of_a_deployed_program_follows_grants_and_health() {
         ("GET entities/state?kind=cart&key=none", [404, 403, 404]),
         ("POST entities/call?kind=stock&key=pear&method=restock", [400, 403, 404]),
         ("POST store/drop?kind=cart&key=none&id=none", [409, 403, 404]),
+        ("POST exited", [404, 404, 404]),
         // The master connects only to tasks of the program.
         (&format!("GET hosts/{}/metrics/snapshot", cluster.master), [502, 502, 404]),
     ] {
