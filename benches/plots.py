@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Draws the plots of docs/BENCHMARKS.md from the results in benches/results. benches/README.md explains how to measure them."""
+"""Draws the plot of docs/BENCHMARKS.md from the results in benches/results. benches/README.md explains how to measure them."""
 import json
 from dataclasses import dataclass
 from pathlib import Path
@@ -63,10 +63,6 @@ def main() -> None:
              for figure in results("peers.json")["figures"] if not figure["remote"] and figure["threads"] == 1}
     draw("messages.svg", "Time on one thread: shorter is better", " ns",
          [Panel(title, {name: local[pattern, peer] for peer, name in PEERS.items()}) for pattern, title in PATTERNS.items()])
-    draw("requests.svg", "Durable requests per second over HTTP: longer is better", "",
-         [Panel(f"{case['workload']}, {case['connections']} at a time",
-                {"tepui": case["tepui"]["rounds"], "Restate": case["restate"]["rounds"]})
-          for case in results("deploy.json")["requests"]])
 
 
 if __name__ == "__main__":

@@ -6,10 +6,9 @@
 pub mod agents;
 pub mod allocation;
 pub mod api;
+pub mod bank;
 pub mod containers;
 pub mod cron;
-pub mod deploy;
-pub mod entities;
 pub mod forwarding;
 pub mod jobs;
 pub mod log;

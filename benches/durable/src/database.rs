@@ -17,11 +17,12 @@ use state_postgres::{Database, PostgresStorage};
 
 use crate::Result;
 use crate::entities::{Add, WithEvents, WithMethods, rate};
-use crate::rates::{ROUNDS, calls, summary};
+use crate::rates::calls;
 
 /// Environment variable that makes this executable a host.
 pub(crate) const HOST: &str = "DURABLE_BENCH_HOST";
 const NAME: &str = "durable_bench";
+const ROUNDS: usize = 5;
 const FEW: usize = 10_000;
 /// Number of entities that are started one after the other, to fill the memory of the hosts. Several times as many as
 /// fit.
@@ -221,4 +222,11 @@ pub(crate) async fn run(url: &str, many: usize) -> Result {
     bench
         .sql(&format!("SET client_min_messages = warning; DROP SCHEMA {NAME} CASCADE"))
         .and(measured)
+}
+
+/// Returns the median of the values, and their range.
+fn summary(mut values: Vec<f64>, decimals: usize) -> String {
+    values.sort_by(f64::total_cmp);
+    let (median, low, high) = (values[values.len() / 2], values[0], values[values.len() - 1]);
+    format!("{median:.decimals$} ({low:.decimals$} to {high:.decimals$})")
 }

@@ -1,4 +1,4 @@
-//! Calls to entities: compared with `entity!`, with large states, and with many delayed posts.
+//! Calls to entities with large states, and with many delayed posts.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ use tempfile::TempDir;
 
 use crate::Result;
 
-/// Number of times that two variants take turns. The median counts.
+/// Number of times that a request is timed. The median counts.
 const ROUNDS: usize = 9;
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -109,26 +109,6 @@ pub(crate) async fn rate(
 fn median(mut values: Vec<f64>) -> f64 {
     values.sort_by(f64::total_cmp);
     values[values.len() / 2]
-}
-
-/// Compares a counter with methods and one with events. Each caller has its own entity.
-pub(crate) async fn calls() -> Result {
-    let (client, _nodes, _directory) = start().await?;
-    println!("calls at once\tentity! per s\t#[entity] per s\tratio of times");
-    for (at_once, count) in [(1, 500), (64, 5000), (512, 10_000)] {
-        let (mut events, mut methods) = (Vec::new(), Vec::new());
-        for _ in 0..ROUNDS {
-            let send =
-                |key: usize, _| client.send::<WithEvents, _>(key.to_string(), Add { amount: 1 });
-            events.push(rate(count, at_once, send).await?);
-            let call = |key: usize, _| client.get::<WithMethods>(key.to_string()).add(1);
-            methods.push(rate(count, at_once, call).await?);
-        }
-        let ratio =
-            median(events.iter().zip(&methods).map(|(events, methods)| events / methods).collect());
-        println!("{at_once}\t{:.0}\t{:.0}\t{ratio:.2}", median(events), median(methods));
-    }
-    Ok(())
 }
 
 /// Changes 16 entities whose states have one size.

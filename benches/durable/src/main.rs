@@ -1,5 +1,4 @@
-//! Measures what methods cost: `cargo run --release -p durable-bench [rates | calls | states | delays | page |
-//! values | instructions]`.
+//! Measures what methods cost: `cargo run --release -p durable-bench [states | delays | page | values | instructions]`.
 //!
 //! Entities use three replicas of the log in this process, with their files in a temporary directory.
 //! `durable-bench database URL [ENTITIES]` uses three hosts and PostgreSQL instead.
@@ -20,9 +19,7 @@ fn main() -> Result {
     }
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        [] => ["rates", "calls", "states", "delays", "page", "values", "instructions"]
-            .into_iter()
-            .try_for_each(run),
+        [] => ["states", "delays", "page", "values", "instructions"].into_iter().try_for_each(run),
         [name] => run(name),
         #[cfg(feature = "postgres")]
         ["database", url] => durable::libproc::run_main(database::run(url, 10_000_000)),
@@ -35,10 +32,7 @@ fn main() -> Result {
         [kind, count] => durable::libproc::run_main(rates::only(kind, count.parse()?)),
         // Run under callgrind by `instructions`.
         [written, pattern, count] => processes::send(written, pattern, count.parse()?),
-        _ => {
-            Err("expected one of rates, calls, states, delays, page, values and instructions"
-                .into())
-        }
+        _ => Err("expected one of states, delays, page, values and instructions".into()),
     }
 }
 
@@ -49,15 +43,14 @@ fn run(name: &str) -> Result {
         );
     }
     match name {
-        "rates" => durable::libproc::run_main(rates::compare()),
-        "calls" => durable::libproc::run_main(entities::calls()),
+        "rates" | "calls" => Err("`tepui bench bank` measures the rates of calls".into()),
         "states" => durable::libproc::run_main(entities::states()),
         "delays" => durable::libproc::run_main(entities::delays()),
         "page" => durable::libproc::run_main(entities::page()),
         "values" => encoding::run(),
-"instructions" => processes::instructions(),
+        "instructions" => processes::instructions(),
         _ => Err(format!(
-            "unknown benchmark `{name}`: expected rates, calls, states, delays, page, values or instructions"
+            "unknown benchmark `{name}`: expected states, delays, page, values or instructions"
         )
         .into()),
     }

@@ -12,7 +12,7 @@ pub use command::Benchmark;
 
 /// Names of the benchmarks that only the program `tepui-bench` has. `tepui` checks a name before it builds that
 /// program.
-pub const SEPARATE: [&str; 15] = [
+pub const SEPARATE: [&str; 16] = [
     "tasks",
     "agent",
     "containers",
@@ -21,6 +21,7 @@ pub const SEPARATE: [&str; 15] = [
     "forwarding",
     "cron",
     "spawn",
+    "bank",
     "entities",
     "deploy",
     "allocation",

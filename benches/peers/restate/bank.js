@@ -1,4 +1,4 @@
-// The accounts of `tepui bench deploy` as virtual objects of Restate. Usage: node bank.js PORT
+// The bank of the README as virtual objects of Restate. Usage: node bank.js PORT
 import { createServer } from 'node:http2';
 import * as restate from '@restatedev/restate-sdk';
 
@@ -10,13 +10,18 @@ const total = async (ctx) => (await ctx.get('total')) ?? 0;
 const account = restate.object({
   name: 'account',
   handlers: {
-    Total: total,
-    /** @type {(ctx: Context, message: {amount: number}) => Promise<void>} */
-    Deposit: async (ctx, { amount }) => ctx.set('total', (await total(ctx)) + amount),
+    /** @type {(ctx: Context, message: {amount: number}) => Promise<number>} */
+    deposit: async (ctx, { amount }) => {
+      const sum = (await total(ctx)) + amount;
+      ctx.set('total', sum);
+      return sum;
+    },
     /** @type {(ctx: Context, message: {amount: number, to: string}) => Promise<void>} */
-    Transfer: async (ctx, { amount, to }) => {
-      ctx.set('total', (await total(ctx)) - amount);
-      ctx.objectSendClient(account, to).Deposit({ amount });
+    transfer: async (ctx, { amount, to }) => {
+      const rest = (await total(ctx)) - amount;
+      if (rest < 0) throw new restate.TerminalError('not enough money', { errorCode: 409 });
+      ctx.set('total', rest);
+      ctx.objectSendClient(account, to).deposit({ amount });
     },
   },
 });

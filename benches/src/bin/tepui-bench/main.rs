@@ -15,8 +15,8 @@ use anyhow::{Context, Result};
 use benches::api::{calls, schedulers, state};
 use benches::measure::output::exit_code;
 use benches::{
-    agents, allocation, containers, cron, deploy, entities, forwarding, jobs, log, masters,
-    services, spawn, tasks,
+    agents, allocation, bank, containers, cron, forwarding, jobs, log, masters, services, spawn,
+    tasks,
 };
 use clap::Parser;
 use message_benches::Benchmark;
@@ -117,22 +117,24 @@ Examples:
   tepui bench spawn --actors=100000 --hosts=5
 ")]
     Spawn(spawn::Args),
-    /// Stored events and posted messages of entities, with three replicas that flush to disk
+    /// The bank of the README over HTTP, compared with axum and Restate; its failover, idle writes, timers, streams and
+    /// use of cores
     #[command(after_help = "\
 Examples:
-  tepui bench entities
-  tepui bench entities --workloads=transfer --once --hosts=3 --json
+  tepui bench bank
+  tepui bench bank --systems=deployed --parts=kill,machine,idle,timers,streams,cores --rounds=1
+  tepui bench bank --systems=deployed --restate=benches/peers/restate
+  tepui bench bank --tepui=old/tepui --bank=old/bank     # another version
 ")]
-    Entities(entities::Args),
-    /// A deployed program: the time from `tepui actors deploy` to its first answer, and requests over HTTP, optionally
-    /// compared with Restate
-    #[command(after_help = "\
-Examples:
-  tepui bench deploy
-  tepui bench deploy --seconds=0 --rounds=7          # only the time to the first answer
-  tepui bench deploy --restate=benches/peers/restate
-")]
-    Deploy(deploy::Args),
+    Bank(bank::Args),
+    /// `bank --built-in` with one deployed host, and more accounts and connections
+    #[command(mut_args = deployed(&[
+        ("rounds", "1"), ("seconds", "5"), ("hosts", "1"), ("keys", "10000"), ("connections", "1,512"),
+    ]))]
+    Entities(bank::Args),
+    /// `bank --built-in` with only the deployment. With --seconds=0, only the time to its first answer
+    #[command(mut_args = deployed(&[("rounds", "5"), ("seconds", "3")]))]
+    Deploy(bank::Args),
     /// Rounds of the allocator with and without quotas, sorting of frameworks, and arithmetic of resources, with the
     /// workloads of benchmarks of Apache Mesos
     #[command(after_help = "\
@@ -178,9 +180,20 @@ Examples:
     Simulate(simulate::Args),
 }
 
+/// Replaces defaults of `bank`, for the commands that measure only a deployment.
+fn deployed(defaults: &'static [(&str, &str)]) -> impl Fn(clap::Arg) -> clap::Arg {
+    move |arg| {
+        let common = [("systems", "deployed"), ("once", "false"), ("built_in", "true")];
+        match defaults.iter().chain(&common).find(|(id, _)| arg.get_id() == id) {
+            Some(&(_, value)) => arg.default_value(value),
+            None => arg,
+        }
+    }
+}
+
 fn main() -> ExitCode {
-    if deploy::is_host() {
-        return exit_code(deploy::host().map(|()| ExitCode::SUCCESS));
+    if let Some(served) = bank::serve() {
+        return exit_code(served.map(|()| ExitCode::SUCCESS));
     }
     exit_code(run(&Args::parse()))
 }
@@ -200,8 +213,8 @@ fn run(args: &Args) -> Result<ExitCode> {
         What::WebServer(args) => forwarding::serve(args)?,
         What::Cron(args) => cron::run(&tepui()?, args)?,
         What::Spawn(args) => spawn::run(&tepui()?, args)?,
-        What::Entities(args) => entities::run(args)?,
-        What::Deploy(args) => deploy::run(&tepui()?, args)?,
+        What::Bank(args) | What::Deploy(args) => bank::run(tepui(), args, false)?,
+        What::Entities(args) => bank::run(tepui(), args, true)?,
         What::State(args) => state::run(&tepui()?, args)?,
         What::Calls(args) => calls::run(&tepui()?, args)?,
         What::Failover(args) => masters::run(&tepui()?, args)?,
@@ -263,13 +276,43 @@ mod tests {
     }
 
     #[test]
-    fn totals_of_the_entities_benchmark_add_up() {
-        let line =
-            "tepui-bench entities --workloads=transfer --outstanding=8 --keys=20 --seconds=1";
-        let What::Entities(args) = Args::parse_from(line.split(' ')).what else {
+    fn totals_of_the_baseline_add_up() -> Result<()> {
+        // The benchmark starts this executable as its server.
+        if let Some(served) = bank::serve() {
+            return served;
+        }
+        let line = "bench bank --built-in --systems=axum-log --once --connections=2 --rounds=1 --seconds=1";
+        let What::Bank(args) = Args::parse_from(line.split(' ')).what else {
             panic!("another benchmark was parsed");
         };
-        entities::run(&args).expect("it checks the totals");
+        bank::run(Ok(env::current_exe()?), &args, false)
+    }
+
+    #[test]
+    fn bank_is_that_of_the_readme() {
+        let (_, code) =
+            include_str!("../../../../README.md").split_once("#[derive(").expect("a state");
+        let (account, _) = code.split_once("fn main").expect("a program");
+        assert!(include_str!("../../bank/programs/bank.rs").contains(account), "{account}");
+    }
+
+    #[test]
+    fn entities_and_deploy_keep_their_options_and_need_no_build() {
+        for (line, expected) in [
+            (
+                "entities --once --workloads=counter --outstanding=8 --dir=.",
+                "once: [true], connections: [8]",
+            ),
+            (
+                "deploy --replicas=1 --seconds=0 --restate=.",
+                "once: [false], connections: [1, 256], rounds: 5",
+            ),
+        ] {
+            let args = format!("{:?}", Args::parse_from(format!("bench {line}").split(' ')));
+            for field in [expected, "systems: [Deployed]", "built_in: true"] {
+                assert!(args.contains(field), "{args}");
+            }
+        }
     }
 
     #[test]
