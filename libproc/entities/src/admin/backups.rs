@@ -225,6 +225,15 @@ impl Store {
         let storage = &self.entity_store().storage;
         let mut found = storage.page(LEASES, "", usize::MAX).await?.entries;
         found.retain(|entry| entry.name != leases::LIST);
+        for entry in &mut found {
+            match lease::probe(&**storage, None, &entry.name).await? {
+                Some(read) if lease::LeaseContent::of(&read).is_ok_and(|it| it.is_quiet()) => {
+                    return Err(AdminError::InUse);
+                }
+                Some(read) => *entry = read,
+                None => {}
+            }
+        }
         let Some(expiry) = found.iter().map(lease::expiry_of).max() else { return Ok(()) };
         sleep(expiry).await;
         let removals = found

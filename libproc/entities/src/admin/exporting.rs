@@ -129,7 +129,7 @@ impl Store {
         while let Some(entry) = store.storage.get(&names.record).await? {
             let mut record = Record::from_bytes(&entry.value).unwrap_or_default();
             if let Some(owner) = &record.owner
-                && !is_over(&*store.storage, &store.sightings, &owner.lease).await?
+                && !is_over(store, &owner.lease).await?
             {
                 if Instant::now() >= until {
                     return Err(AdminError::Running { address: owner.address });

@@ -291,7 +291,7 @@ impl<A: Entity> AsyncScope<'_, A> {
     }
 
     pub(super) async fn check_lease(&self) {
-        let is_valid = self.inner.lock().site.lease().is_valid();
+        let is_valid = self.inner.lock().site.may_act();
         if !is_valid {
             self.end(LEASE_EXPIRED).await;
         }

@@ -177,6 +177,9 @@ impl Host {
                 Some(host) => Ok(Opening::Elsewhere(host)),
                 None => entity_store.open(names, &lease, &readable).await,
             };
+            if lease.is_suspended() && matches!(opened, Ok(Opening::Opened(_))) {
+                lease.resumed().await;
+            }
             Some((opened, lease, seat.into_seat()))
         };
         ctx.defer_movable(opening, |host, opening, ctx| match opening {
@@ -375,6 +378,7 @@ impl Host {
     fn check_entities(&mut self, ctx: &mut Context<Self>) {
         self.end_outdated(ctx);
         self.check_clock(ctx);
+        self.skip_lost_hosts(ctx);
         self.move_away(ctx);
         self.start_always(ctx);
         ctx.after(LOOK, Self::check_entities);
@@ -437,18 +441,7 @@ impl Handler<GroupEvent> for Host {
             GroupEvent::Joined { upid, .. } => (upid.address(), true),
             GroupEvent::Left { upid, .. } => (upid.address(), false),
         };
-        self.placement.changed(address, is_host);
-        self.search_again(ctx);
-        if !is_host {
-            self.corrections.request_search(); // its clock may have been ahead
-        }
-        for entity in self.entities.values_mut() {
-            if let Entity::Running(Running { refused, .. }) | Entity::Starting { refused, .. } =
-                entity
-            {
-                refused.retain(|host| *host != address);
-            }
-        }
+        self.host_changed(address, is_host, ctx);
     }
 }
 

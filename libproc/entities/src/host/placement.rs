@@ -9,7 +9,8 @@ use tokio::time::Instant;
 
 use super::{Entity, Host, REMEMBERED_MAX, Running};
 use crate::instance::site::CloseReason;
-use crate::routing::rendezvous;
+use crate::routing::protocol::{Hosting, host_id};
+use crate::routing::{lost, rendezvous};
 
 /// Time without changes to the set of hosts before entities move.
 const SETTLED: Duration = Duration::from_secs(2);
@@ -92,6 +93,38 @@ impl Placement {
 }
 
 impl Host {
+    /// Called when a host has joined or left.
+    pub(super) fn host_changed(
+        &mut self,
+        address: SocketAddr,
+        is_host: bool,
+        ctx: &mut Context<Self>,
+    ) {
+        self.placement.changed(address, is_host);
+        self.search_again(ctx);
+        if !is_host {
+            self.corrections.request_search(); // its clock may have been ahead
+        }
+        for entity in self.entities.values_mut() {
+            if let Entity::Running(Running { refused, .. }) | Entity::Starting { refused, .. } =
+                entity
+            {
+                refused.retain(|host| *host != address);
+            }
+        }
+    }
+
+    /// Treats other hosts as if they had left while they are announced as [`lost`].
+    pub(super) fn skip_lost_hosts(&mut self, ctx: &mut Context<Self>) {
+        for host in ctx.node().group::<Hosting>(&host_id(self.kind.name)) {
+            let address = host.upid().address();
+            let is_host = address == ctx.node().address() || !lost::is_lost(ctx.node(), address);
+            if self.kind.is_stored && is_host != self.placement.hosts.contains(&address) {
+                self.host_changed(address, is_host, ctx);
+            }
+        }
+    }
+
     /// Asks entities that belong to other hosts to stop, once the set of hosts is stable.
     pub(super) fn move_away(&mut self, ctx: &Context<Self>) {
         if !self.placement.may_be_wrong || !self.placement.is_settled() {

@@ -174,7 +174,16 @@ impl Store {
     /// stored something or sent an ask, or that replies with `as answer`, fails with `Interrupted` or `Lost` instead.
     #[must_use]
     pub fn of_members(node: &Node) -> Store {
-        Store::with_remote(node, Remote::of_members(node))
+        let store = Store::with_remote(node, Remote::of_members(node));
+        store.renew_by_reads();
+        store
+    }
+
+    /// Makes the lease of this node quiet from level 3 on. It is also short, whichever kinds are hosted so far.
+    #[doc(hidden)]
+    pub fn renew_by_reads(&self) {
+        self.entity_store.pinging_node.get_or_init(|| self.node.clone());
+        self.entity_store.needs_full_lease.store(false, Ordering::Relaxed);
     }
 
     /// Lets other nodes use the storage of this one, with [`of_members`](Store::of_members).
@@ -246,8 +255,12 @@ impl Store {
     /// Sets the duration of the node's lease. Default: 5 seconds; minimum: 0.5 seconds. If the node
     /// stops responding, other nodes take over its entities after 1.25 times this duration. Call
     /// this before the first kind is hosted.
+    ///
+    /// Without this call, a host with [`of_members`](Store::of_members) and only `#[entity]` kinds uses 1.5 seconds
+    /// while its renewals are punctual.
     #[must_use]
     pub fn lease(mut self, length: Duration) -> Store {
+        self.entity_store.needs_full_lease.store(true, Ordering::Relaxed);
         self.length = length.max(LENGTH_MIN);
         self
     }
@@ -339,6 +352,7 @@ impl Store {
         let kind =
             Kind { name: A::KIND, is_stored, readable: Arc::new(kind::readable::<A>()), make };
         self.need_level(kind::needed_level::<A>());
+        self.entity_store.needs_full_lease.fetch_or(A::METHODS.is_none(), Ordering::Relaxed);
         let host = Host::new(kind, self.entity_store.clone(), self.leased());
         let host = self.node.try_spawn(&host_id(A::KIND), host)?;
         self.local.lock().hosts.push(host);
@@ -481,7 +495,7 @@ impl Store {
                 }
                 tokio::select! {
                     biased;
-                    () = lease::keep(&entity_store, address, length, &tell) => {}
+                    () = lease::renewing::keep(&entity_store, address, length, &tell) => {}
                     () = entity_store.follow_level(length / lease::RENEWALS) => {}
                     () = leases::watch(&entity_store, &tell, address, length) => {}
                 }

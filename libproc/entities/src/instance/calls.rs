@@ -73,7 +73,7 @@ impl<A: Entity> Shell<A> {
             Some(stash) if !continues => stash,
             _ => match self.inner.calls_behind_timers(ctx) {
                 Some(calls) => calls,
-                None => match self.inner.isolated_calls() {
+                None => match self.inner.isolated_calls(ctx) {
                     Some(calls) => calls,
                     None if continues => return self.respond(message, request, ctx),
                     None => return self.respond_to_new(message, request, ctx),

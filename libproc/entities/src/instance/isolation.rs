@@ -4,6 +4,8 @@
 //! and is undone if that is refused. Otherwise messages share writes. If a shared write is refused, for example because
 //! a constraint is new, the instance ends, and the next one isolates the repeated messages. Constraints apply to JSON
 //! copies, so kinds without [`Entity::SQL`] skip this at compile time.
+//!
+//! Work waits in the same queue while the lease of the node is suspended.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -43,6 +45,8 @@ pub(crate) struct Isolation<A: Entity> {
     trial: Option<Box<Trial>>,
     /// Calls, posts, timers and continuations that wait for the current write.
     waiting: VecDeque<Stashed<A>>,
+    /// True while they wait for the lease. Unlike the lease itself, this does not change between two checks in a row.
+    awaits_lease: bool,
 }
 
 /// The data for undoing a message.
@@ -63,9 +67,18 @@ impl<A: Entity> Isolation<A> {
         constraints: Option<Arc<Constraints>>,
         was_refused: bool,
     ) -> Option<Box<Self>> {
-        (constraints.is_some() || was_refused).then(|| {
-            let (refused, waiting) = (was_refused.then(Instant::now), VecDeque::new());
-            Box::new(Isolation { constraints, refused, unwritten: 0, trial: None, waiting })
+        (constraints.is_some() || was_refused).then(|| Self::boxed(constraints, was_refused))
+    }
+
+    fn boxed(constraints: Option<Arc<Constraints>>, was_refused: bool) -> Box<Self> {
+        let (refused, waiting) = (was_refused.then(Instant::now), VecDeque::new());
+        Box::new(Isolation {
+            constraints,
+            refused,
+            unwritten: 0,
+            trial: None,
+            waiting,
+            awaits_lease: false,
         })
     }
 
@@ -83,10 +96,31 @@ impl<A: Entity> Inner<A> {
         self.isolation.as_ref().is_some_and(|isolation| isolation.is_active())
     }
 
-    /// Returns true if the next handler must [wait](Inner::await_write), because it would share a write.
+    /// Returns true if the next handler must [wait](Inner::await_write), because it would share a write, or the lease
+    /// is suspended.
     #[inline]
-    pub(crate) fn must_await_write(&self) -> bool {
-        A::SQL && self.is_isolating() && (!self.journal.is_settled() || self.handler.is_async())
+    pub(crate) fn must_await_write(&mut self, ctx: &mut Context<Shell<A>>) -> bool {
+        if self.site.lease().is_suspended() {
+            self.await_lease(ctx);
+        }
+        self.isolation.as_ref().is_some_and(|isolation| isolation.awaits_lease)
+            || A::SQL
+                && self.is_isolating()
+                && (!self.journal.is_settled() || self.handler.is_async())
+    }
+
+    #[cold]
+    fn await_lease(&mut self, ctx: &mut Context<Shell<A>>) {
+        let isolation = self.isolation.get_or_insert_with(|| Isolation::boxed(None, false));
+        if !std::mem::replace(&mut isolation.awaits_lease, true) {
+            let lease = self.site.lease().clone();
+            ctx.defer_movable(async move { lease.resumed().await }, |shell, (), ctx| {
+                if let Some(isolation) = &mut shell.inner.isolation {
+                    isolation.awaits_lease = false;
+                }
+                shell.run_isolated(ctx);
+            });
+        }
     }
 
     /// Runs `work` when the current write and the work that already waits for it are complete.
@@ -101,13 +135,16 @@ impl<A: Entity> Inner<A> {
 
     #[inline]
     pub(crate) fn has_isolated_work(&self) -> bool {
-        A::SQL && self.isolation.as_ref().is_some_and(|isolation| !isolation.waiting.is_empty())
+        self.isolation.as_ref().is_some_and(|isolation| !isolation.waiting.is_empty())
     }
 
     /// Returns the queue in which a call must wait for a write of its own. `None`: it can run now.
     #[inline]
-    pub(crate) fn isolated_calls(&mut self) -> Option<&mut VecDeque<Stashed<A>>> {
-        let waits = self.must_await_write() || self.has_isolated_work();
+    pub(crate) fn isolated_calls(
+        &mut self,
+        ctx: &mut Context<Shell<A>>,
+    ) -> Option<&mut VecDeque<Stashed<A>>> {
+        let waits = self.must_await_write(ctx) || self.has_isolated_work();
         self.isolation.as_mut().filter(|_| waits).map(|isolation| &mut isolation.waiting)
     }
 
@@ -247,7 +284,7 @@ impl<A: Entity> Shell<A> {
 
     /// Handles a call that has waited for something else, unless it must now wait for a write.
     pub(crate) fn unstash(&mut self, call: Stashed<A>, ctx: &mut Context<Self>) {
-        match self.inner.isolated_calls() {
+        match self.inner.isolated_calls(ctx) {
             Some(calls) => calls.push_back(call),
             None => call(self, ctx),
         }
@@ -255,7 +292,7 @@ impl<A: Entity> Shell<A> {
 
     /// Runs waiting work until it begins a write. An entity that closes leaves it to its next instance.
     pub(crate) fn run_isolated(&mut self, ctx: &mut Context<Self>) {
-        while !self.inner.must_await_write()
+        while !self.inner.must_await_write(ctx)
             && !self.inner.life.is_closing()
             && !self.inner.handler.is_async()
             && self.inner.backlog.queued().is_empty()

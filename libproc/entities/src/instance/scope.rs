@@ -53,7 +53,7 @@ impl<A: Entity> Scope<'_, A> {
                     shell.inner.activity.end_waits(1);
                     shell.resume(work, ctx, |state, scope| then(state, output, scope));
                 };
-                match shell.inner.must_await_write() {
+                match shell.inner.must_await_write(ctx) {
                     true => shell.inner.await_write(resume),
                     false => resume(shell, ctx),
                 }

@@ -57,7 +57,7 @@ pub(crate) struct Inner<A: Entity> {
     pub(crate) activity: Activity,
     pub(crate) inbox: Inbox,
     pub(crate) schedule: Schedule<A>,
-    /// `None`: no constraints can apply, and the store has not refused a write of the previous instance.
+    /// `None`: no constraints can apply, the previous instance had no refusal, and no work has awaited the lease.
     pub(crate) isolation: Option<Box<Isolation<A>>>,
 }
 
@@ -152,7 +152,7 @@ impl<A: Entity> Shell<A> {
         ctx: &mut Context<Self>,
         act: &mut dyn FnMut(&mut A, &mut Scope<'_, A>),
     ) -> Result<(), AskError> {
-        if !self.inner.site.lease().is_valid() {
+        if !self.inner.site.may_act() {
             ctx.fail(LEASE_EXPIRED);
             return Err(AskError::NoProcess);
         }

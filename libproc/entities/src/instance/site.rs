@@ -73,6 +73,8 @@ pub(crate) struct Site {
     unescaped_key: Arc<str>,
     store: Arc<EntityStore>,
     lease: Arc<Lease>,
+    /// True once [`may_act`](Site::may_act) has returned false.
+    has_lapsed: bool,
     host: Box<dyn Supervisor>,
     taken_over_ms: Option<u64>,
     last_start: LastStart,
@@ -87,7 +89,16 @@ impl Site {
         taken_over_ms: Option<u64>,
     ) -> Site {
         let (unescaped_key, last_start) = (unescape(&key).into(), LastStart::default());
-        Site { key, unescaped_key, store, lease, host, taken_over_ms, last_start }
+        Site {
+            key,
+            unescaped_key,
+            store,
+            lease,
+            has_lapsed: false,
+            host,
+            taken_over_ms,
+            last_start,
+        }
     }
 
     /// Returns the escaped key, as in the names of variables.
@@ -110,6 +121,17 @@ impl Site {
 
     pub(crate) fn lease(&self) -> &Arc<Lease> {
         &self.lease
+    }
+
+    /// Checks the lease before a handler. A failed check is final, because its work is dropped.
+    pub(crate) fn may_act(&mut self) -> bool {
+        self.has_lapsed |= !self.lease.may_act();
+        !self.has_lapsed
+    }
+
+    /// Returns true if the instance will run no further handler.
+    pub(crate) fn has_lost_lease(&self) -> bool {
+        self.has_lapsed || !self.lease.is_valid()
     }
 
     /// See [`Opened::taken_over_ms`](crate::storage::opening::Opened::taken_over_ms).

@@ -2,6 +2,7 @@
 
 pub(crate) mod error;
 pub(crate) mod followers;
+pub(crate) mod lost;
 pub(crate) mod protocol;
 pub(crate) mod rendezvous;
 pub(crate) mod router;

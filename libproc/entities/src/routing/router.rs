@@ -10,12 +10,12 @@ use futures_util::future::BoxFuture;
 use libproc::{AskError, Node, Pid, Upid};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::forms::key::{entity_id, unescape};
 use crate::routing::error::EntityError;
 use crate::routing::protocol::{Find, Hosting, ListKeys, NotStarted, Wake, host_id};
-use crate::routing::rendezvous;
+use crate::routing::{lost, rendezvous};
 
 /// Maximum number of cached locations.
 const KNOWN_MAX: usize = 65_536;
@@ -162,7 +162,10 @@ impl Router {
     /// Completes when the entity at `upid` runs on another node. Its lease expires before its connection times out.
     pub(crate) async fn taken_over(&self, key: &str, upid: &Upid) {
         loop {
-            sleep(WATCH).await;
+            sleep(lost::POLL).await; // most requests end before, and so need only one timer
+            let _ =
+                Box::pin(timeout(WATCH - lost::POLL, lost::announced(&self.node, upid.address())))
+                    .await;
             let found = Box::pin(self.find(key, Instant::now() + WATCH_FIND)).await;
             if found.is_ok_and(|found| found.address() != upid.address()) {
                 return;
@@ -205,7 +208,8 @@ impl Router {
             return Some(upid);
         }
         let hosts = self.node.group::<Hosting>(&self.group);
-        let hosts = hosts.iter().map(|host| host.upid().address()).collect();
+        let hosts = hosts.iter().map(|host| host.upid().address());
+        let hosts = hosts.filter(|host| !lost::is_lost(&self.node, *host)).collect();
         let is_usable = is_host(&hosts);
         known.hosts = Some((hosts, now));
         is_usable.then_some(upid)
@@ -275,19 +279,26 @@ impl Router {
         let id = entity_id(self.kind, key);
         Upid::new(&id, self.node.address()).map_err(invalid)?;
         let mut error = EntityError::NoHost(self.kind);
-        let mut said = None;
+        let (mut said, mut first_look) = (None, 0);
         let (mut refused, began) = (Vec::new(), Instant::now());
         for look in 0_u32.. {
             let hosts = self.node.group::<Hosting>(&self.group);
             let hosts = hosts.iter().map(|host| host.upid().address());
             let mut order = rendezvous::order(key, hosts);
+            if order.first().is_some_and(|home| lost::is_lost(&self.node, *home)) {
+                order.sort_by_cached_key(|host| lost::is_lost(&self.node, *host));
+            }
             if order.is_empty() && self.is_closing() {
                 order.push(self.node.address()); // the local host has left the group
             }
             // Ask the host that another host has named, otherwise each host in turn.
-            let next = order.get(look as usize % order.len().max(1)).copied();
+            let next = order.get((look - first_look) as usize % order.len().max(1)).copied();
             if let Some(host) = said.take().or(next) {
-                match self.ask(host, key, &refused, until).await {
+                let answer = self.ask(host, key, &refused, until).await;
+                if answer.is_err() && lost::is_lost(&self.node, host) {
+                    first_look = look + 1; // continues with the host to which the entity now belongs
+                }
+                match answer {
                     Ok(Ok(address)) if address == host => {
                         let found = Upid::new(&id, address).map_err(invalid)?;
                         self.remember(key, found.clone());
@@ -350,8 +361,11 @@ impl Router {
         let find =
             Find { key: key.to_owned(), refused: refused.to_owned(), continues: self.is_closing() };
         let until = until.min(Instant::now() + FIND);
-        let asked = timeout_at(until, self.node.ask(&host, find)).await;
-        asked.unwrap_or(Err(AskError::Timeout))
+        tokio::select! {
+            biased; // the same order in each run of a simulation
+            asked = timeout_at(until, self.node.ask(&host, find)) => asked.unwrap_or(Err(AskError::Timeout)),
+            () = lost::announced(&self.node, host.upid().address()) => Err(AskError::Timeout),
+        }
     }
 
     fn remember(&self, key: &str, upid: Upid) {

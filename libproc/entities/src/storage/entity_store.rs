@@ -42,6 +42,10 @@ pub(crate) struct EntityStore {
     /// See [`Store::set_lease_note`](crate::Store::set_lease_note).
     pub(crate) lease_note: Mutex<Option<String>>,
     pub(crate) residents: Arc<Residents>,
+    /// See [`Store::renew_by_reads`](crate::Store::renew_by_reads).
+    pub(crate) pinging_node: OnceLock<Node>,
+    /// True if the program has set the duration of its lease, or hosts a kind that cannot hold all its work.
+    pub(crate) needs_full_lease: AtomicBool,
     pub(crate) sightings: Mutex<Sightings>,
     /// Known locations of entities, by kind.
     routers: Mutex<BTreeMap<&'static str, Arc<Router>>>,
@@ -80,6 +84,8 @@ impl EntityStore {
             lease_note: Mutex::default(),
             residents: Arc::default(),
             storage,
+            pinging_node: OnceLock::new(),
+            needs_full_lease: AtomicBool::new(false),
             sightings: Mutex::default(),
             routers: Mutex::default(),
             removed: Mutex::default(),

@@ -1,19 +1,22 @@
 //! Leases: how long a node may run its entities, and when other nodes may take them over.
 
+mod delays;
+pub(crate) mod pings;
+pub(crate) mod renewing;
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use libproc::Node;
 use serde::{Deserialize, Serialize};
 use state::{Change, Entry, Storage, StorageError, Version};
-use tokio::sync::watch;
-use tokio::time::{Instant, sleep_until};
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
 
 use crate::forms::level::Level;
 use crate::forms::record::{decode, encode, set};
-use crate::storage::commit::commit;
 use crate::storage::entity_store::EntityStore;
 use crate::storage::leases::LIST;
 
@@ -21,6 +24,10 @@ use crate::storage::leases::LIST;
 pub(crate) const LEASES: &str = "leases/";
 /// Default duration of a lease after each renewal.
 pub(crate) const LENGTH: Duration = Duration::from_secs(5);
+/// Duration of a quiet lease whose node is not slow. Entities then wait for a renewal until [`LENGTH`] has passed.
+const SHORT: Duration = Duration::from_millis(1500);
+/// Time before the end of a short lease at which work begins to wait, so that admitted work still finds it valid.
+const MARGIN: Duration = Duration::from_millis(100);
 /// Number of renewals per duration of a lease.
 pub(crate) const RENEWALS: u32 = 4;
 /// Maximum number of foreign leases being observed.
@@ -38,12 +45,20 @@ pub(crate) struct Lease {
     began: Instant,
     /// Time of expiry, in microseconds since `began`.
     until: AtomicU64,
+    /// End of the [short](SHORT) duration, in the same unit. `u64::MAX`: the lease has its full duration.
+    short_until: AtomicU64,
+    changed: Notify,
 }
 
 impl Lease {
     fn new(address: SocketAddr, now: Instant) -> Lease {
         let id = format!("{LEASES}{}.{:?}", Level::LATEST, Version::fresh());
-        Lease { id, address, began: now, until: AtomicU64::new(ENDED + 1) }
+        let (until, short_until) = (AtomicU64::new(ENDED + 1), AtomicU64::new(u64::MAX));
+        Lease { id, address, began: now, until, short_until, changed: Notify::new() }
+    }
+
+    fn age_at(&self, time: Instant) -> u64 {
+        time.saturating_duration_since(self.began).as_micros() as u64
     }
 
     /// Returns the lease that continues this one after a lapse. It is not valid before it was renewed.
@@ -51,8 +66,47 @@ impl Lease {
         Lease { id: self.id.clone(), ..Lease::new(self.address, now) }
     }
 
-    /// Returns true if no other node can own the entities of this node. Checked before an entity
-    /// handles anything. Never returns true after it has returned false.
+    /// Returns true if no other node can own the entities of this node. Checked before an entity handles anything.
+    pub(crate) fn may_act(&self) -> bool {
+        let age = self.age_at(Instant::now());
+        if age >= self.until.load(Ordering::Acquire) {
+            self.end();
+            return false;
+        }
+        age < self.short_until.load(Ordering::Acquire)
+    }
+
+    /// Returns true if entities must hold their work until the lease is [renewed or has ended](Lease::resumed).
+    pub(crate) fn is_suspended(&self) -> bool {
+        let until = self.short_until.load(Ordering::Acquire);
+        until != u64::MAX && self.age_at(Instant::now() + MARGIN) >= until && self.is_valid()
+    }
+
+    /// Waits while the lease is suspended.
+    pub(crate) async fn resumed(&self) {
+        loop {
+            let changed = self.changed.notified();
+            if !self.is_suspended() {
+                return;
+            }
+            let end = self.began + Duration::from_micros(self.until.load(Ordering::Acquire));
+            let _ = timeout_at(end, changed).await;
+        }
+    }
+
+    /// Limits the lease to the short duration from `now` on.
+    fn shorten(&self, now: Instant) {
+        self.short_until.fetch_min(self.age_at(now + SHORT), Ordering::AcqRel);
+    }
+
+    /// Called after a renewal with the short duration that was sent at this time. `None`: it had the full duration.
+    fn resume(&self, sent: Option<Instant>) {
+        let until = sent.map_or(u64::MAX, |sent| self.age_at(sent + SHORT));
+        self.short_until.store(until, Ordering::Release);
+        self.changed.notify_waiters();
+    }
+
+    /// Returns false if the entities of this lease must end. Never returns true after it has returned false.
     pub(crate) fn is_valid(&self) -> bool {
         let is_valid = self.is_valid_at(Instant::now());
         if !is_valid {
@@ -62,20 +116,20 @@ impl Lease {
     }
 
     pub(crate) fn is_valid_at(&self, now: Instant) -> bool {
-        let age = now.saturating_duration_since(self.began).as_micros() as u64;
-        age < self.until.load(Ordering::Acquire)
+        self.age_at(now) < self.until.load(Ordering::Acquire)
     }
 
     /// Extends the lease. Its duration counts from when the renewal was *sent*, while other nodes
     /// count from when they read it. Returns false if it has ended.
     fn renewed(&self, sent: Instant, length: Duration) -> bool {
-        let until = (sent + length).saturating_duration_since(self.began).as_micros() as u64;
+        let until = self.age_at(sent + length);
         let extend = |before| (before != ENDED).then_some(until);
         self.until.fetch_update(Ordering::AcqRel, Ordering::Acquire, extend).is_ok()
     }
 
     pub(crate) fn end(&self) {
         self.until.store(ENDED, Ordering::Release);
+        self.changed.notify_waiters();
     }
 
     #[cfg(test)]
@@ -86,10 +140,13 @@ impl Lease {
 }
 
 /// The stored content of a lease.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LeaseContent {
     pub(crate) address: SocketAddr,
-    length_ms: u64,
+    /// Duration after each write. `None`: the lease is quiet. Releases up to 0.1.6 then fail to decode it, and cannot
+    /// remove it for being unchanged.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    length_ms: Option<u64>,
     /// Level of the store, as the owner knows it. `None`: its release has no levels.
     #[serde(default)]
     pub(crate) level: Option<u32>,
@@ -102,6 +159,12 @@ pub(crate) struct LeaseContent {
     /// See [`Store::set_build`](crate::Store::set_build). `None`: the owner has not identified its build.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) build: Option<u64>,
+    /// Duration after each read by the owner. `None`: the lease is not quiet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    quiet_ms: Option<u64>,
+    /// The quiet version that another node has replaced by this one. `None`: the owner has written this one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    challenged: Option<Version>,
     /// See [`Store::set_process`](crate::Store::set_process). `None`: the exit of the owner is not reported.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) process: Option<String>,
@@ -110,6 +173,22 @@ pub(crate) struct LeaseContent {
 impl LeaseContent {
     pub(crate) fn of(lease: &Entry) -> Result<LeaseContent, StorageError> {
         decode(&lease.value).map_err(|_| StorageError::Damaged(lease.name.clone()))
+    }
+
+    /// Returns true if the owner renews the lease by reading it, so that an unchanged version proves nothing.
+    pub(crate) fn is_quiet(&self) -> bool {
+        self.length_ms.is_none()
+    }
+
+    fn length(&self) -> Duration {
+        self.length_ms.or(self.quiet_ms).map_or(LENGTH, Duration::from_millis)
+    }
+}
+
+impl EntityStore {
+    /// Returns the node that sends and answers [`pings`]. `None`: this node writes each renewal.
+    pub(crate) fn quiet_node(&self) -> Option<&Node> {
+        self.pinging_node.get().filter(|_| self.level() >= Level::Three)
     }
 }
 
@@ -124,88 +203,8 @@ pub(crate) fn is_below(name: &str, level: u32) -> bool {
 /// Returns the time after the removal of a lease by which its owner has stopped acting.
 pub(crate) fn expiry_of(lease: &Entry) -> Duration {
     let content = decode::<LeaseContent>(&lease.value);
-    let length = content.map_or(LENGTH, |content| Duration::from_millis(content.length_ms));
+    let length = content.map_or(LENGTH, |content| content.length());
     length + length / 4
-}
-
-/// Acquires a lease and renews it, until all receivers of `tell` are dropped. Acquires another one
-/// if it is lost. Publishes the current lease on `tell`.
-pub(crate) async fn keep(
-    entity_store: &EntityStore,
-    address: SocketAddr,
-    length: Duration,
-    tell: &watch::Sender<Option<Arc<Lease>>>,
-) {
-    let (storage, length_ms) = (entity_store.urgent.clone(), length.as_millis() as u64);
-    let terms = || {
-        encode(&LeaseContent {
-            address,
-            length_ms,
-            level: Some(entity_store.level().number()),
-            certificate: entity_store.certificate.get().cloned(),
-            note: entity_store.lease_note.lock().clone(),
-            build: *entity_store.build.lock(),
-            process: entity_store.process.get().cloned(),
-        })
-    };
-    while !tell.is_closed() {
-        let mut lease = Arc::new(Lease::new(address, Instant::now()));
-        let (mut version, losses) = (None, storage.losses());
-        loop {
-            let (sent, next) = (Instant::now(), Version::fresh());
-            let change = set(&lease.id, next, terms(), version);
-            if !renew(&*storage, &[change].into(), &lease.id, (version, next)).await {
-                break;
-            }
-            // The entities may have states that the store has lost.
-            if storage.losses() != losses {
-                version = Some(next);
-                break;
-            }
-            let has_lapsed = !lease.renewed(sent, length);
-            if has_lapsed {
-                tracing::warn!("the lease of this node was renewed late, restarting its entities");
-                lease = Arc::new(lease.successor(sent));
-                lease.renewed(sent, length);
-            }
-            if version.replace(next).is_none() || has_lapsed {
-                tell.send_replace(Some(lease.clone()));
-            }
-            tokio::select! {
-                () = sleep_until(sent + length / RENEWALS) => {}
-                () = tell.closed() => break,
-            }
-        }
-        lease.end();
-        if let Some(expected) = version.filter(|_| tell.is_closed() || storage.losses() != losses) {
-            // Fails if another node has already removed it.
-            let name = lease.id.clone();
-            drop(storage.commit(vec![Change::Expunge { name, expected }]).await);
-        }
-        if tell.is_closed() {
-            return;
-        }
-        tracing::warn!(lease = lease.id, "lost the lease of this node, stopping its entities");
-        tell.send_replace(None);
-    }
-}
-
-/// Retries until the outcome is known: an abandoned renewal could arrive later and be taken for
-/// that of another node.
-async fn renew(
-    storage: &dyn Storage,
-    changes: &Arc<[Change]>,
-    lease: &str,
-    versions: (Option<Version>, Version),
-) -> bool {
-    loop {
-        match commit(storage, changes, lease, (versions.0, Some(versions.1)), LENGTH).await {
-            Ok(renewed) => return renewed,
-            Err(error) => {
-                tracing::warn!(error = %libproc::text::Chain(&error), "cannot renew the lease of this node, retrying")
-            }
-        }
-    }
 }
 
 /// Leases of other nodes: the last version seen, and when it was first seen.
@@ -238,27 +237,45 @@ impl Sightings {
 }
 
 /// Returns true if the owner of a lease can no longer act under it, now or later.
-pub(crate) async fn is_over(
+pub(crate) async fn is_over(entity_store: &EntityStore, lease: &str) -> Result<bool, StorageError> {
+    Ok(live(entity_store, lease).await?.is_none())
+}
+
+/// Reads a lease. Challenges a quiet one first, unless its owner answers a ping from `node`: the owner must then write
+/// it to keep it. So a quiet result shows that the owner runs, and so does any later version of another result.
+pub(crate) async fn probe(
     storage: &dyn Storage,
-    sightings: &parking_lot::Mutex<Sightings>,
+    node: Option<&Node>,
     lease: &str,
-) -> Result<bool, StorageError> {
-    Ok(live(storage, sightings, lease).await?.is_none())
+) -> Result<Option<Entry>, StorageError> {
+    let Some(entry) = storage.get(lease).await? else { return Ok(None) };
+    let Some(content) = LeaseContent::of(&entry).ok().filter(LeaseContent::is_quiet) else {
+        return Ok(Some(entry));
+    };
+    if let Some(node) = node
+        && pings::is_renewing(node, lease, content.address).await
+    {
+        return Ok(Some(entry));
+    }
+    let (length_ms, challenged) = (Some(content.length().as_millis() as u64), Some(entry.version));
+    let content = LeaseContent { length_ms, quiet_ms: None, challenged, ..content };
+    storage.commit(vec![set(lease, Version::fresh(), encode(&content), challenged)]).await?;
+    storage.get(lease).await
 }
 
 /// Reads a lease. `None`: it [is over](is_over).
 pub(crate) async fn live(
-    storage: &dyn Storage,
-    sightings: &parking_lot::Mutex<Sightings>,
+    entity_store: &EntityStore,
     lease: &str,
 ) -> Result<Option<Entry>, StorageError> {
-    let Some(entry) = storage.get(lease).await? else {
+    let EntityStore { storage, sightings, pinging_node, .. } = entity_store;
+    let Some(entry) = Box::pin(probe(&**storage, pinging_node.get(), lease)).await? else {
         return Ok(None);
     };
     let terms = LeaseContent::of(&entry)?;
-    let length = Duration::from_millis(terms.length_ms);
     let now = Instant::now(); // taken after reading, while the owner counts from before writing
-    if !sightings.lock().has_expired(lease, entry.version, length, now) {
+    if terms.is_quiet() || !sightings.lock().has_expired(lease, entry.version, terms.length(), now)
+    {
         return Ok(Some(entry));
     }
     let expunge = Change::Expunge { name: lease.to_owned(), expected: entry.version };
@@ -303,6 +320,23 @@ mod tests {
         assert!(lease.renewed(Instant::now(), LENGTH) && lease.is_valid());
         tokio::time::advance(LENGTH).await;
         assert!(!lease.is_valid() && !lease.renewed(Instant::now(), LENGTH) && !lease.is_valid());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn short_lease_is_suspended_until_it_is_renewed_or_ends() {
+        let (lease, start) = (Lease::for_tests("a"), Instant::now());
+        lease.renewed(start, LENGTH);
+        lease.shorten(start);
+        tokio::time::advance(SHORT - MARGIN).await;
+        assert!(lease.is_suspended() && lease.may_act());
+        tokio::time::advance(MARGIN).await;
+        lease.shorten(Instant::now());
+        assert!(lease.is_suspended() && !lease.may_act());
+        lease.resume(Some(Instant::now()));
+        assert!(!lease.is_suspended() && lease.may_act());
+        tokio::time::advance(SHORT).await;
+        lease.resumed().await;
+        assert!(start.elapsed() >= LENGTH && !lease.is_valid() && !lease.may_act());
     }
 
     #[test]

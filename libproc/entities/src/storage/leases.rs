@@ -6,15 +6,16 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::try_join_all;
+use futures_util::future::{join_all, try_join_all};
+use libproc::{Node, Upid};
 use state::{Entry, StorageError, Version};
 use tokio::sync::watch::Sender;
 use tokio::time::{Instant, sleep};
 
 use crate::forms::record::{decode, encode, set};
-use crate::routing::rendezvous;
+use crate::routing::{lost, rendezvous};
 use crate::storage::entity_store::EntityStore;
-use crate::storage::lease::{Lease, LeaseContent, RENEWALS, is_over, live};
+use crate::storage::lease::{Lease, LeaseContent, RENEWALS, is_over, live, pings, probe};
 
 /// Name of the variable with the list.
 pub(crate) const LIST: &str = "leases/list";
@@ -24,6 +25,8 @@ const WATCHERS_MAX: usize = 4;
 const ATTEMPTS: usize = 10;
 /// Interval at which a host checks whether it has got a lease.
 const FIRST_LEASE: Duration = Duration::from_millis(20);
+/// Pause between the pings to the owner of a quiet lease.
+const PING: Duration = Duration::from_millis(300);
 
 /// Lease ids, with the address of the node that holds each.
 type List = BTreeMap<String, SocketAddr>;
@@ -35,9 +38,10 @@ pub(crate) async fn watch(
     address: SocketAddr,
     length: Duration,
 ) {
+    let mut watcher = Watcher::default();
     loop {
         let lease = own.borrow().clone();
-        if let Err(error) = check(entity_store, lease.as_deref(), address).await {
+        if let Err(error) = check(entity_store, lease.as_deref(), address, &mut watcher).await {
             tracing::debug!(%error, "cannot check the leases of other nodes, retrying");
         }
         // Other hosts may find this one by its entry, so its first lease is added at once.
@@ -46,7 +50,51 @@ pub(crate) async fn watch(
             sleep(FIRST_LEASE).await;
         }
         if lease.is_some() {
-            sleep(length / RENEWALS).await;
+            match entity_store.quiet_node() {
+                Some(node) => watcher.ping(node, until).await,
+                None => sleep(length / RENEWALS).await,
+            }
+        }
+    }
+}
+
+/// The state of a host between its checks of the list.
+#[derive(Default)]
+struct Watcher {
+    leases: List,
+    /// The leases whose owners have not answered the last ping.
+    silent: Vec<String>,
+    /// The hosts that were announced as [`lost`], each with the process of its announcement.
+    announced: Vec<(SocketAddr, Upid)>,
+}
+
+impl Watcher {
+    /// Pings the owners of the watched leases until this time, or until one is silent.
+    async fn ping(&mut self, node: &Node, until: Instant) {
+        while self.silent.is_empty() && Instant::now() < until {
+            sleep(PING).await;
+            let mut pings = Vec::new();
+            for (lease, address) in &self.leases {
+                pings.push(pings::is_renewing(node, lease, *address));
+            }
+            let answers = join_all(pings).await;
+            let silent = self.leases.keys().zip(answers).filter(|(_, answer)| !answer);
+            self.silent = silent.map(|(lease, _)| lease.clone()).collect();
+        }
+    }
+
+    /// Announces the hosts whose leases have all ended, and withdraws that for hosts that have a new one.
+    fn announce(&mut self, node: &Node, list: &List, ended: &[String]) {
+        let has_lease =
+            |host: SocketAddr| list.iter().any(|(id, at)| *at == host && !ended.contains(id));
+        let is_outdated = |host| has_lease(host) || !lost::is_lost(node, host);
+        for (_, process) in self.announced.extract_if(.., |(host, _)| is_outdated(*host)) {
+            node.terminate(&process);
+        }
+        for host in ended.iter().filter_map(|lease| self.leases.remove(lease)) {
+            if !has_lease(host) && host != node.address() {
+                self.announced.push((host, lost::announce(node, host)));
+            }
         }
     }
 }
@@ -55,13 +103,21 @@ async fn check(
     entity_store: &EntityStore,
     own: Option<&Lease>,
     address: SocketAddr,
+    watcher: &mut Watcher,
 ) -> Result<(), StorageError> {
+    for lease in std::mem::take(&mut watcher.silent) {
+        probe(&*entity_store.storage, None, &lease).await?;
+    }
     let (mut list, _) = read(entity_store).await?;
-    let mut ended = Vec::new();
-    for lease in watched(&list, own, address) {
-        if is_over(&*entity_store.storage, &entity_store.sightings, &lease).await? {
+    let (leases, mut ended) = (watched(&list, own, address), Vec::new());
+    watcher.leases = leases.iter().map(|lease| (lease.clone(), list[lease])).collect();
+    for lease in leases {
+        if is_over(entity_store, &lease).await? {
             ended.push(lease);
         }
+    }
+    if let Some(node) = entity_store.quiet_node() {
+        watcher.announce(node, &list, &ended);
     }
     for _ in 0..ATTEMPTS {
         let is_listed = own.is_none_or(|own| list.contains_key(&own.id));
@@ -84,7 +140,7 @@ async fn check(
 pub struct OtherLease {
     /// Name of its variable.
     pub id: String,
-    /// Changes with each renewal.
+    /// Changes with each renewal, except on replicas.
     pub version: Version,
     /// Address of the host's node.
     pub address: SocketAddr,
@@ -110,7 +166,7 @@ pub(crate) async fn others(
     if list.remove(&own.id).is_none() {
         return Ok(None);
     }
-    let read = list.keys().map(|id| live(&*entity_store.storage, &entity_store.sightings, id));
+    let read = list.keys().map(|id| live(entity_store, id));
     let leases = try_join_all(read).await?.into_iter().flatten();
     leases.map(OtherLease::of).collect::<Result<_, _>>().map(Some)
 }
@@ -122,11 +178,13 @@ pub(crate) async fn renewing(
 ) -> Result<Vec<SocketAddr>, StorageError> {
     let (list, _) = read(entity_store).await?;
     let renewed = list.into_iter().map(async |(lease, address)| {
-        let Some(before) = entity_store.storage.get(&lease).await? else { return Ok(None) };
+        let (storage, node) = (&*entity_store.storage, entity_store.pinging_node.get());
+        let Some(before) = probe(storage, node, &lease).await? else { return Ok(None) };
+        let is_quiet = LeaseContent::of(&before).is_ok_and(|content| content.is_quiet());
         sleep(within).await;
-        let after = entity_store.storage.get(&lease).await?;
+        let after = storage.get(&lease).await?;
         Ok::<_, StorageError>(
-            after.filter(|after| after.version != before.version).map(|_| address),
+            after.filter(|after| is_quiet || after.version != before.version).map(|_| address),
         )
     });
     let addresses: BTreeSet<_> = try_join_all(renewed).await?.into_iter().flatten().collect();

@@ -78,7 +78,7 @@ impl EntityStore {
             let mut record = read(found)?;
             if let Some(owner) = &record.owner
                 && owner.lease != lease.id
-                && !is_over(&*self.storage, &self.sightings, &owner.lease).await?
+                && !is_over(self, &owner.lease).await?
             {
                 return Ok(Opening::Elsewhere(owner.address));
             }

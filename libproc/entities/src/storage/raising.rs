@@ -69,7 +69,7 @@ impl EntityStore {
         let (mut live, mut after) = (Vec::new(), String::new());
         while let Some(name) = self.storage.names_after(LEASES, &after, 1).await?.pop() {
             if name != LIST {
-                live.extend(lease::live(&*self.storage, &self.sightings, &name).await?);
+                live.extend(lease::live(self, &name).await?);
             }
             after = name;
         }

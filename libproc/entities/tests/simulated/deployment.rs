@@ -156,6 +156,7 @@ impl Deployment {
                     tokio::time::sleep(SECOND).await;
                 }
                 drop((store.host::<Purse>().unwrap(), store.host::<Register>().unwrap()));
+                store.renew_by_reads();
                 store.ready().await;
                 task.is_ready.set(true);
                 task.stop.notified().await;

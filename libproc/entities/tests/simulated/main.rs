@@ -13,6 +13,7 @@ mod faults;
 mod hosts;
 mod in_memory;
 mod lateness;
+mod leases;
 mod limits;
 mod moving;
 mod planted;

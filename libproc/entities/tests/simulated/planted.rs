@@ -1,5 +1,6 @@
 //! Storages with faults that the simulations must find, and one that counts the money after each commit.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -8,7 +9,7 @@ use futures_util::future::{BoxFuture, FutureExt as _, join_all};
 use libproc::{Node, sim};
 use state::{Change, Entry, MemoryStorage, Storage, StorageError};
 use tokio::sync::Mutex;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::hosts::{SECOND, simulation};
 use crate::purse::{Pay, Purse, money_in};
@@ -80,6 +81,39 @@ impl Storage for EarlyAnswers {
             }
         }
         .boxed()
+    }
+}
+
+/// Repeats its last answer to the read of a lease if the store is silent, like a leader that has lost its quorum.
+pub(crate) struct OutdatedLeases(Arc<dyn Storage>, Arc<Mutex<BTreeMap<String, Option<Entry>>>>);
+
+impl OutdatedLeases {
+    pub(crate) fn new(storage: Arc<dyn Storage>) -> OutdatedLeases {
+        OutdatedLeases(storage, Arc::default())
+    }
+}
+
+impl Storage for OutdatedLeases {
+    fn get(&self, name: &str) -> Outcome<Option<Entry>> {
+        let (read, answers, name) = (self.0.get(name), self.1.clone(), name.to_owned());
+        async move {
+            let last = answers.lock().await.get(&name).cloned();
+            let found = match last.filter(|_| name.starts_with("leases/")) {
+                Some(last) => timeout(SECOND / 2, read).await.unwrap_or(Ok(last))?,
+                None => read.await?,
+            };
+            answers.lock().await.insert(name, found.clone());
+            Ok(found)
+        }
+        .boxed()
+    }
+
+    fn names(&self) -> Outcome<Vec<String>> {
+        self.0.names()
+    }
+
+    fn commit(&self, changes: Vec<Change>) -> Outcome<bool> {
+        self.0.commit(changes)
     }
 }
 

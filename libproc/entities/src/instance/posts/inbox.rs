@@ -143,7 +143,7 @@ impl<A: Entity> Inner<A> {
     /// Returns true if the remaining posts are left to the next instance.
     fn is_ending(&self) -> bool {
         let is_finishing = self.life.is_host_stopping() && !self.inbox.round.has_own_page();
-        self.is_over() || self.life.is_closing() || is_finishing || !self.site.lease().is_valid()
+        self.is_over() || self.life.is_closing() || is_finishing || self.site.has_lost_lease()
     }
 
     /// Handles the posts that the entity has sent to itself so far, ahead of others. Then runs the due timers.
@@ -332,7 +332,7 @@ impl<A: Entity> Shell<A> {
             if inbox.is_blocked(&entry.name) || inbox.open.knows(&entry.name) {
                 continue;
             }
-            if self.inner.must_await_write() {
+            if self.inner.must_await_write(ctx) {
                 self.inner.inbox.posts.push_front(entry);
                 self.inner.advance_round(Event::Wait(Wait::Turn), ctx);
                 return self.inner.await_write(|shell, ctx| {

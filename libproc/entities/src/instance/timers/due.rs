@@ -230,7 +230,7 @@ impl<A: Entity> Shell<A> {
     pub(crate) fn run_batch(&mut self, ctx: &mut Context<Self>) {
         let mut methods = 0;
         while !self.inner.has_queued_reminder()
-            && !self.inner.must_await_write()
+            && !self.inner.must_await_write(ctx)
             && let Some(batch) = self.inner.schedule.alarm.batch()
             && let Some(timer) = batch.timers.pop_front()
         {
@@ -257,7 +257,7 @@ impl<A: Entity> Shell<A> {
                 return self.run_batch_when_stored(ctx);
             }
         }
-        if self.inner.must_await_write() {
+        if self.inner.must_await_write(ctx) {
             self.inner.await_write(Shell::run_batch);
         } else if !self.inner.is_over() {
             self.end_batch(ctx);

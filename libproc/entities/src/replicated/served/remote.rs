@@ -120,6 +120,7 @@ impl Remote {
             if replicas.is_empty() {
                 replicas = super::relay::relays(&self.node);
             }
+            replicas.retain(|replica| !self.replicas.is_replaced(*replica));
             leader.1 = (leader.1 + 1).checked_rem(replicas.len())?;
             Some(replicas[leader.1])
         })

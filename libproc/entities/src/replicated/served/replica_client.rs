@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use libproc::{Accepts, AskError, Node, Pid, Upid, Wire};
 use parking_lot::Mutex;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::{Fetch, RejectReason, SERVER, Serving};
 use crate::replicated::members;
@@ -26,11 +26,13 @@ pub(super) struct ReplicaClient {
     node: Node,
     /// `None`: the replicas announce themselves as members of the cluster.
     given: Arc<Mutex<Option<Vec<SocketAddr>>>>,
+    /// The last replica that was silent while another one led, and when. `None`: that has not happened.
+    replaced: Arc<Mutex<Option<(SocketAddr, Instant)>>>,
 }
 
 impl ReplicaClient {
     pub(super) fn new(node: &Node) -> ReplicaClient {
-        ReplicaClient { node: node.clone(), given: Arc::default() }
+        ReplicaClient { node: node.clone(), given: Arc::default(), replaced: Arc::default() }
     }
 
     /// Returns the addresses that are known now.
@@ -40,6 +42,11 @@ impl ReplicaClient {
             let replicas = members::replicas(&self.node.members());
             replicas.values().map(|replica| replica.address).collect()
         })
+    }
+
+    /// Returns true if a request to this replica has just timed out because another one leads.
+    pub(super) fn is_replaced(&self, replica: SocketAddr) -> bool {
+        self.replaced.lock().is_some_and(|(silent, at)| silent == replica && at.elapsed() < ANSWER)
     }
 
     pub(super) fn set_addresses(&self, addresses: Vec<SocketAddr>) {
@@ -63,6 +70,7 @@ impl ReplicaClient {
         let replaced = async {
             sleep(within).await;
             Box::pin(self.leader_other_than(address)).await;
+            *self.replaced.lock() = Some((address, Instant::now()));
         };
         tokio::select! {
             biased;
