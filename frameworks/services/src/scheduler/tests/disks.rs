@@ -368,10 +368,14 @@ fn database_only_starts_on_its_newest_data_and_recovers() {
         };
         if !why.is_empty() {
             let (host, volume) = world.newest();
-            let host = world.hosts[host].agent.hostname.clone();
+            let agent = world.hosts[host].agent.clone();
             let command = format!("`tepui services reattach {volume}");
             assert!(why.contains(&command), "{why} {:#?}", world.story);
-            let chosen = world.visit(|it, calls| it.reattach_to(&volume, None, Some(&host), calls));
+            let mut choose = |host: &str| {
+                world.visit(|it, calls| it.reattach_to(&volume, None, Some(host), calls))
+            };
+            // A machine that has registered twice may have to be named by its id.
+            let chosen = choose(&agent.hostname).or_else(|_| choose(agent.agent_id.as_str()));
             assert!(chosen.is_ok(), "{chosen:?} {:#?}", world.story);
             world.apply(db("/db")).unwrap();
             world.run();
