@@ -184,7 +184,7 @@ impl<A: Entity> Inner<A> {
             self.fail_only_post(write, reason.clone(), ctx);
             AskError::InvalidValue(Box::new(reason))
         } else {
-            self.site.report(Report::LeavesTimer);
+            self.site.report(Report::LeavesTimer(self.site.store().now_ms()));
             // A request whose answer was promised may have stored something earlier.
             if self.activity.has_promised_answer() { AskError::Lost } else { AskError::NoProcess }
         };
