@@ -101,11 +101,11 @@ impl Server {
         let debian = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
         let mut folders =
             std::env::split_paths(&path).chain(debian.map(|it| it.path().join("bin")));
-        let folder = folders.find(|it| it.join("initdb").exists());
+        let names = ["initdb", "postgres", "pg_isready"];
+        let folder = folders.find(|it| names.iter().all(|name| it.join(name).exists()));
         let folder =
             folder.context("PostgreSQL is missing: install it, or select other --systems")?;
-        let mut commands =
-            ["initdb", "postgres", "pg_isready"].map(|it| self.command(&folder.join(it)));
+        let mut commands = names.map(|it| self.command(&folder.join(it)));
         let (port, password) = (free_port()?.to_string(), random().to_string());
         let password_file = self.files.path().join("password");
         fs::set_permissions(&self.files, Permissions::from_mode(0o700))?;
@@ -149,7 +149,7 @@ impl Server {
             actors("init")?;
             let header = format!("{}\r\n", actors("token")?.trim());
             self.endpoint.headers += &header;
-            command.envs(store).env("LIBPROCESS_IP", "127.0.0.1").env("LIBPROCESS_PORT", "0");
+            command.envs(store);
         }
         self.spawn(&mut command, Signal::SIGKILL)
     }
