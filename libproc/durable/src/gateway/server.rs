@@ -8,10 +8,10 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::{oneshot, watch};
-use tokio::task::{JoinSet, spawn_local};
+use tokio::task::{JoinSet, spawn_local, yield_now};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::capacity::Occupancy;
+use super::capacity::{Admitted, Occupancy};
 use super::connection::Connection;
 use super::socket::Socket;
 use super::{Gateway, REPLY, Routes, Served};
@@ -138,6 +138,12 @@ impl Listening {
     }
 }
 
+/// Completes when each connection whose request has arrived has had a turn.
+async fn run_ready_connections() {
+    yield_now().await; // lets the runtime poll the sockets
+    let _ = spawn_local(async {}).await; // tasks run in order
+}
+
 /// Serves connections until the port is closed and all of them have ended.
 async fn accept(listener: TcpListener, port: Rc<Listening>) {
     let mut connections = JoinSet::new();
@@ -155,7 +161,14 @@ async fn accept(listener: TcpListener, port: Rc<Listening>) {
             biased;
             () = &mut closed => break,
             accepted = listener.accept() => match accepted {
-                Ok(accepted) => start(accepted),
+                Ok(accepted) => {
+                    let had_room = port.occupancy.admit() == Admitted::All;
+                    start(accepted);
+                    // Accepting is faster than answering. In a burst, most connections soon end or become streams.
+                    if had_room && port.occupancy.admit() != Admitted::All {
+                        run_ready_connections().await;
+                    }
+                }
                 Err(error) => {
                     if next_warning <= Instant::now() {
                         tracing::warn!(%error, "cannot accept HTTP connections: check `ulimit -Hn`");
