@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use state::MemoryStorage;
 use tokio::sync::Notify;
 
-use crate::hosts::{LEASE, SECOND};
+use crate::hosts::SECOND;
 
 /// Maximum lateness without a fault, in milliseconds. A post needs up to five packets of 12 ms.
 const ON_TIME_MS: u64 = 65;
@@ -81,7 +81,7 @@ impl Tower {
         let (storage, stop) = (self.storage.clone(), Rc::new(Notify::new()));
         let (cluster, stopped) = (ClusterOptions::new().seeds([self.here.address()]), stop.clone());
         self.world.host_with(name, Node::builder().cluster(cluster), move |node| {
-            let (store, stop) = (Store::with(&node, storage.clone()).lease(LEASE), stopped.clone());
+            let (store, stop) = (Store::with(&node, storage.clone()), stopped.clone());
             async move {
                 drop(store.host::<Bell>().unwrap());
                 stop.notified().await;
@@ -135,5 +135,6 @@ fn work_is_on_time_during_an_upgrade() {
 
 #[test]
 fn work_of_a_crashed_host_continues_when_its_lease_has_ended() {
-    check(2 * LEASE.as_millis() as u64, async |tower, _| tower.world.crash("a").await);
+    // The lease is removed 6.25 s after its last renewal was read, which takes up to 1.25 s.
+    check(8000, async |tower, _| tower.world.crash("a").await);
 }
