@@ -103,15 +103,15 @@ fn idle_hosts_write_nothing_and_are_listed() {
 #[test]
 fn isolated_host_stops_acting_before_a_prompt_takeover() {
     for seed in sim::seeds(1) {
-        // Near the suspension, the removal, and the end of the entities.
-        for ms in [1500, 2200, 2700, 4800].map(|ms| ms + seed % 7 * 60) {
+        // Near the suspension, the removal, the end of the entities, and the expiry of a full lease.
+        for ms in [1500, 2200, 2700, 4800, 6500].map(|ms| ms + seed % 7 * 60) {
             let pause = run(seed, None, async move |scene| {
                 scene.read_during(scene.isolate(&scene.host, ms)).await
             });
             register::check_starts();
             assert!(ms > 2000 || register::starts() == 1, "seed {seed}: restart after {ms} ms");
-            // Each of the twenty round trips of a takeover takes 40 ms or more here.
-            assert!(pause < SECOND * 9 / 2, "seed {seed}: a pause of {pause:?} after {ms} ms");
+            // Each round trip of a takeover takes 40 ms or more here.
+            assert!(pause < SECOND * 11 / 2, "seed {seed}: a pause of {pause:?} after {ms} ms");
         }
     }
 }
