@@ -66,8 +66,8 @@ impl Admin {
     /// Administers a database, or the file of a stopped program.
     pub fn of_opened(name: &str, store: &Store, opened: &Opened) -> Admin {
         let token = std::env::var(TOKEN_VARIABLE).ok().filter(|token| !token.trim().is_empty());
-        let backing = match opened.database() {
-            Some(database) => Backing::Database(database.clone()),
+        let backing = match opened.database().cloned() {
+            Some(database) => Backing::Database(database),
             None => Backing::Exclusive { place: Some(opened.to_string()), token, http: None },
         };
         Admin::new(name, store, backing)

@@ -26,8 +26,8 @@ const ONLY_HOST: &str = "local";
 
 impl Served {
     pub(super) fn admin(&self) -> Admin {
-        let backing = match (&self.database, &self.tokens) {
-            (Some(database), _) => Backing::Database(database.clone()),
+        let backing = match (self.database.clone(), &self.tokens) {
+            (Some(database), _) => Backing::Database(database),
             (None, Tokens::Fixed(token)) => {
                 Backing::Exclusive { place: None, token: token.clone(), http: None }
             }
