@@ -58,7 +58,8 @@ struct Worker {
 #[entity]
 impl Worker {
     pub fn compute(&mut self, steps: u64) -> u64 {
-        let mix = |hash: u64, step: u64| (hash.rotate_left(5) ^ step).wrapping_mul(0x0100_0000_01b3);
+        let mix =
+            |hash: u64, step: u64| (hash.rotate_left(5) ^ step).wrapping_mul(0x0100_0000_01b3);
         std::hint::black_box((0..steps).fold(self.calls, mix));
         self.calls += 1;
         self.calls
