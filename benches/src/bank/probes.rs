@@ -19,7 +19,7 @@ use crate::tasks::cluster::children;
 
 /// Number of entities that a probe calls. Every host gets some of them.
 const ENTITIES: usize = 50;
-/// Time for a new deployment to finish its own work.
+/// Pause before a measurement, so that it excludes the start of the deployment.
 const SETTLE: Duration = Duration::from_secs(3);
 /// Time for which a deployment is observed. Longer than a lease.
 const WINDOW: Duration = Duration::from_secs(10);

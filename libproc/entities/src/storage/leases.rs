@@ -83,7 +83,7 @@ impl Watcher {
         }
     }
 
-    /// Announces the hosts whose leases have all ended, and withdraws that for hosts that have a new one.
+    /// Marks a host as lost when all its leases have ended, and removes the mark when it has a new lease.
     fn announce(&mut self, node: &Node, list: &List, ended: &[String]) {
         let has_lease =
             |host: SocketAddr| list.iter().any(|(id, at)| *at == host && !ended.contains(id));
