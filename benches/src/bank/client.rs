@@ -175,6 +175,34 @@ impl Ledger {
         Ok((latency.count() as f64 / elapsed.as_secs_f64(), latency))
     }
 
+    /// Returns the times from the request for a transfer until a call sees its arrival. Each connection has a receiver
+    /// of its own.
+    pub(super) async fn arrivals(&self, case: Case, time: Duration) -> Result<Latency> {
+        let (began, latency, keys) =
+            (Instant::now(), RefCell::new(Latency::new()), self.totals.len());
+        let transfer = async |number: usize| {
+            let (from, to) = (number % keys, keys + number);
+            let mut connection = self.endpoint.connect().await?;
+            let mut total = connection.deposit(to, 0, "").await?;
+            loop {
+                let header = if case.once { idempotency_key() } else { String::new() };
+                let (since, json) = (Instant::now(), format!(r#"{{"amount":1,"to":"{to}"}}"#));
+                connection.post(&format!("/account/{from}/transfer"), &header, &json).await?;
+                self.totals[from].update(|total| total - 1);
+                total += 1;
+                while connection.deposit(to, 0, "").await? != total {
+                    ensure!(since.elapsed() < TIMEOUT, "a transfer to {to} has not arrived");
+                }
+                latency.borrow_mut().record_since(since);
+                if began.elapsed() >= time {
+                    return Ok(());
+                }
+            }
+        };
+        try_join_all((0..case.connections as usize).map(transfer)).await?;
+        Ok(latency.take())
+    }
+
     /// Waits until an account has the expected total. The bank has no method that only reads.
     async fn check(&self, connection: &mut Connection, key: usize) -> Result<()> {
         let expected = self.totals[key].get();

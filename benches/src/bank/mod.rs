@@ -10,6 +10,7 @@ mod report;
 mod restate;
 mod server;
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -268,6 +269,12 @@ impl Bench {
                         report.rates.entry(case).or_default().entry(system).or_default();
                     rates.push(rate);
                     all.merge(&latency);
+                    if let Some(arrivals) = &mut report.arrivals
+                        && (system, workload) == (System::Deployed, Workload::Transfer)
+                    {
+                        let latency = ledger.arrivals(case, time / 5).await?;
+                        arrivals.entry(case).or_default().merge(&latency);
+                    }
                 }
             }
         }
@@ -289,6 +296,7 @@ pub fn run(tepui: Result<PathBuf>, args: &Args, is_entities: bool) -> Result<()>
     setrlimit(Resource::RLIMIT_NOFILE, files, files)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (machine, mut report) = (Machine::here(), Report::default());
+    report.arrivals = is_entities.then(BTreeMap::new);
     for round in 1..=args.rounds {
         for &part in &args.parts {
             for system in part.systems(&bench.args.systems) {

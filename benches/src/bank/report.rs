@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value as Json, json};
 
 use super::{Case, Part, System, name};
-use crate::log::quantiles;
+use crate::log::{quantiles, quantiles_text};
 use crate::measure::latency::Latency;
 use crate::measure::reading::median;
 use crate::measure::spread::Spread;
@@ -14,6 +14,8 @@ use crate::measure::spread::Spread;
 pub(super) struct Report {
     /// Requests per second in each round, and the latencies of all rounds.
     pub(super) rates: BTreeMap<Case, BTreeMap<System, (Vec<f64>, Latency)>>,
+    /// Times until transfers have arrived in a deployment. `None`: they are not measured.
+    pub(super) arrivals: Option<BTreeMap<Case, Latency>>,
     pub(super) figures: BTreeMap<(Part, System, &'static str), Vec<f64>>,
     pub(super) deploy_seconds: Vec<(f64, f64)>,
 }
@@ -54,6 +56,10 @@ impl Report {
                 row[if *system == System::Deployed { "tepui" } else { &label }] = json!({
                     "per_second": rate, "rounds": rounds, "p50_ms": p50, "p99_ms": p99, "latency": quantiles(latency),
                 });
+            }
+            if let Some(latency) = self.arrivals.as_ref().and_then(|all| all.get(case)) {
+                lines.push(format!("  until the receiver handles it: {}", quantiles_text(latency)));
+                row["tepui"]["until_handled"] = quantiles(latency);
             }
             requests.push(row);
         }
