@@ -34,8 +34,8 @@ use futures_util::future::{LocalBoxFuture, poll_fn};
 use hyper::body::Incoming;
 use hyper::http::request::Parts;
 use hyper::{HeaderMap, Method, Request, header};
+use libproc::Node;
 use libproc::metrics::TextFormat;
-use libproc::{Node, Pid};
 use percent_encoding::percent_decode_str;
 use serde_json::json;
 use tokio::sync::watch;
@@ -50,7 +50,7 @@ use crate::inspector::stored::Stored;
 use crate::inspector::{Outcome, Question};
 use crate::peers::Contact;
 use crate::tokens::{self, Tokens};
-use crate::witness::Residing;
+use crate::witness::WORKER;
 use calls::Sender;
 
 pub(crate) use calls::Calls;
@@ -63,8 +63,6 @@ pub(crate) use server::{Port, STACK, Server};
 const HEALTH: &str = "/health";
 /// Path of the metrics.
 const METRICS: &str = "/metrics";
-/// Time that each worker has to answer a health check.
-const WORKER: Duration = Duration::from_secs(4);
 /// Time after which an entity's reply is not awaited any longer. A little more than the 30 seconds of `Entities::ask`,
 /// whose own error tells whether the message was handled.
 const REPLY: Duration = Duration::from_secs(31);
@@ -102,8 +100,6 @@ pub(crate) struct Served {
     pub(crate) capacity: Capacity,
     /// `None`: requests may name any host.
     pub(crate) names: Option<OwnNames>,
-    /// One process on each worker of the node.
-    pub(crate) witnesses: Vec<Pid<Residing>>,
     /// True if the master serves the page of the program.
     pub(crate) is_deployed: bool,
     /// Changes only if the store is a database.

@@ -122,7 +122,7 @@ async fn alone(
     let check = if options.force { Check::Skipped } else { Check::Alone };
     let store = opened.store(&node).await?.memory(options.memory);
     let socket = match &options.store {
-        Place::File(path) => listen(path, &app.name, &store, options.token.clone(), http),
+        Place::File(path) => listen(path, &app.name, (&node, &store), options.token.clone(), http),
         _ => None,
     };
     Ok((Resident::new(app, node, store, Tokens::Fixed(options.token.clone()), check), socket))

@@ -22,6 +22,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::admin::AdminError;
 use crate::error::{Error, Result};
+use crate::witness::is_blocked;
 use partition::{Host, Partition, Role, SETTLED, Standing};
 use ping::Pings;
 use trust::Trust;
@@ -88,6 +89,8 @@ struct Search {
     standing: Standing,
     partition: Partition,
     contact: watch::Sender<Contact>,
+    /// The result of the last check of the workers.
+    is_blocked: bool,
 }
 
 impl Search {
@@ -138,7 +141,8 @@ impl Search {
             own.unreachable.clone_from(unreachable);
             own.store_error = store_error(&self.store);
         }
-        let note = Note { standing: self.standing.clone(), facts: own.clone() };
+        let mut note = Note { standing: self.standing.clone(), facts: own.clone() };
+        note.facts.is_blocked = self.is_blocked;
         self.store.set_lease_note(serde_json::to_string(&note).expect("a note can be serialized"));
         self.contact.send_replace(Contact { own, others });
     }
@@ -179,9 +183,14 @@ impl Search {
 
     /// Keeps the role of this host up to date. Never completes.
     async fn follow(mut self) {
-        let mut logged = None;
+        let (mut logged, node) = (None, self.node.clone());
+        let mut check = Box::pin(is_blocked(&node));
         loop {
-            sleep(RUNNING).await;
+            // A check can take longer than a round, and must not delay it.
+            if let (Ok(result), ()) = tokio::join!(timeout(RUNNING, &mut check), sleep(RUNNING)) {
+                self.is_blocked = result;
+                check.set(is_blocked(&node));
+            }
             let _ = self.round().await; // the renewal of the lease logs errors of the database
             let complaint = self.complaint();
             if let Some(text) = complaint.as_ref().filter(|_| complaint != logged) {
@@ -222,6 +231,7 @@ impl Peers {
             standing: Standing { started_ms: libproc::env::unix_ms(), ..Standing::default() },
             partition: Partition::default(),
             contact,
+            is_blocked: false,
         };
         search.publish(BTreeMap::new()); // a lease without a note would count as one of 0.1.6
         search.join(name).await?;

@@ -161,7 +161,6 @@ impl Resident {
             node,
             store,
             kinds,
-            witnesses: Vec::new(),
             is_deployed: false,
             contact: Default::default(),
         };
@@ -291,7 +290,7 @@ impl Resident {
 
     /// Checks the stored entities, hosts all kinds, and waits for a lease.
     async fn start(&mut self, workers: usize) -> Result {
-        let Served { name, node, store, kinds, witnesses, tokens, is_deployed, contact, .. } =
+        let Served { name, node, store, kinds, tokens, is_deployed, contact, .. } =
             &mut self.served;
         self.check.identify(store, kinds);
         // Other errors are retried below.
@@ -324,7 +323,7 @@ impl Resident {
         }
         for worker in 0..=workers {
             let (id, names) = (witness_id(worker), kinds.names());
-            witnesses.push(node.spawn_pinned(&id, worker, || Witness(names))?);
+            node.spawn_pinned(&id, worker, || Witness(names))?;
         }
         Ok(())
     }

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use libproc::prelude::*;
 
@@ -10,6 +11,8 @@ use libproc::prelude::*;
 const RESIDENT: &str = "resident";
 /// Time that a host has to answer.
 const ANSWER: Duration = Duration::from_secs(2);
+/// Time that each worker has to answer a health check.
+pub(crate) const WORKER: Duration = Duration::from_secs(4);
 
 protocol! {
     /// Messages to a deployed host.
@@ -47,6 +50,17 @@ pub(crate) fn witness_id(worker: usize) -> String {
         0 => RESIDENT.to_owned(),
         _ => format!("{RESIDENT}.worker{worker}"),
     }
+}
+
+/// Returns true if a worker of this host does not answer in time. False until the host is ready.
+pub(crate) async fn is_blocked(node: &Node) -> bool {
+    let witnesses = Vec::from_iter((0..).map_while(|worker| {
+        let witness = Pid::assume(Upid::new(witness_id(worker), node.address()).ok()?);
+        node.local::<Witness>(&witness).map(|_| witness)
+    }));
+    let asked =
+        Vec::from_iter(witnesses.iter().map(|it| node.ask_within(it, ListKinds {}, WORKER)));
+    join_all(asked).await.iter().any(Result::is_err)
 }
 
 /// What the tasks of a deployment have answered.

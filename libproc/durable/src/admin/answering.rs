@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use entities::{Condition, Kinds, Level, Store};
 use futures_util::future::LocalBoxFuture;
+use libproc::Node;
 use program_health::{Instances, judge};
 
 use super::backup::Backups;
@@ -15,8 +16,10 @@ use super::{
 use crate::database::Database;
 use crate::health::stored_facts;
 use crate::member::Access;
+use crate::peers::Contact;
 use crate::place::Opened;
 use crate::tokens::{access_of_database, rotate_token};
+use crate::witness::is_blocked;
 
 /// Maximum number of rows that an HTTP client may select. Bounds the memory of the host.
 const CLIENT_ROWS_MAX: usize = 10_000;
@@ -29,6 +32,8 @@ pub struct Admin {
     /// The kinds of this executable. `None`: timers are not checked against them.
     kinds: Option<Kinds>,
     backups: Backups,
+    /// The node of this process. `None`: it is not a host.
+    host: Option<Node>,
 }
 
 /// The type of a store, which decides where the token comes from.
@@ -55,7 +60,7 @@ impl Answers for Admin {
 impl Admin {
     pub(crate) fn new(name: &str, store: &Store, backing: Backing) -> Admin {
         let (name, store) = (name.to_owned(), store.clone());
-        Admin { name, store, backing, kinds: None, backups: Backups::default() }
+        Admin { name, store, backing, kinds: None, backups: Backups::default(), host: None }
     }
 
     /// Administers the replicas of the deployed program `name`.
@@ -76,6 +81,11 @@ impl Admin {
     /// Lists the timers and steps that these kinds cannot run as failed work.
     pub(crate) fn checking(self, kinds: Kinds) -> Admin {
         Admin { kinds: Some(kinds), ..self }
+    }
+
+    /// Includes the state of this host in the health of the program.
+    pub(crate) fn in_host(self, node: &Node) -> Admin {
+        Admin { host: Some(node.clone()), ..self }
     }
 
     fn database(&self) -> Option<&Database> {
@@ -202,6 +212,11 @@ impl Admin {
                 facts.store_error = database::obstacle_to_commits(opened).await;
             }
             _ => {}
+        }
+        if let Some(node) = &self.host {
+            let own = facts.hosts.entry(node.address());
+            let own = own.or_insert_with(|| Contact::default().own_facts(&self.store));
+            own.is_blocked = is_blocked(node).await;
         }
         judge(&facts)
     }

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use entities::Store;
 use futures_util::future::LocalBoxFuture;
+use libproc::Node;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::task::{JoinHandle, spawn_local};
@@ -81,7 +82,7 @@ impl Drop for Listening {
 pub(crate) fn listen(
     file: &Path,
     name: &str,
-    store: &Store,
+    (node, store): (&Node, &Store),
     token: Option<String>,
     http: SocketAddr,
 ) -> Option<Listening> {
@@ -94,7 +95,7 @@ pub(crate) fn listen(
         }
     };
     let backing = Backing::Exclusive { place: Some(place), token, http: Some(http) };
-    let admin = Rc::new(Admin::new(name, store, backing));
+    let admin = Rc::new(Admin::new(name, store, backing).in_host(node));
     Some(Listening { task: spawn_local(accept(listener, path.with_extension(""), admin)), path })
 }
 

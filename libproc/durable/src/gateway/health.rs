@@ -2,19 +2,18 @@
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use libproc::metrics::Families;
 use program_health::{Facts, Health, HostFacts, Report, StoreReport, StoreState, judge};
 use serde_json::json;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use super::{Gateway, Served, WORKER};
+use super::{Gateway, Served};
 use crate::failure::Failure;
 use crate::health::{facts_of, store_report};
 use crate::inspector::{Outcome, outcome};
 use crate::peers::store_error;
-use crate::witness::ListKinds;
+use crate::witness::is_blocked;
 
 /// Time for which open pages and scrapes share a report of the store.
 const SHARED: Duration = Duration::from_secs(1);
@@ -35,12 +34,6 @@ impl Gateway {
         facts
     }
 
-    async fn is_blocked(&self) -> bool {
-        let Served { node, witnesses, .. } = &self.served;
-        let ask = |witness| node.ask_within(witness, ListKinds {}, WORKER);
-        join_all(witnesses.iter().map(ask)).await.iter().any(Result::is_err)
-    }
-
     fn probe(&self, is_blocked: bool) -> Result<(), Failure> {
         let mut findings = judge(&self.facts(is_blocked)).findings.into_iter();
         let failed = findings.find(|finding| finding.code.fails_probe());
@@ -49,7 +42,7 @@ impl Gateway {
 
     /// Answers `/health`. Sends no request to the store.
     pub(super) async fn health(&self) -> Outcome {
-        self.probe(self.is_blocked().await).map(|()| b"null".to_vec())
+        self.probe(is_blocked(&self.served.node).await).map(|()| b"null".to_vec())
     }
 
     /// Fails if this host has yielded, so that the client tries another host instead of waiting.
@@ -88,7 +81,7 @@ impl Gateway {
             }
             last.map(|(report, _)| report)
         };
-        let (store, is_blocked) = tokio::join!(store, self.is_blocked());
+        let (store, is_blocked) = tokio::join!(store, is_blocked(&self.served.node));
         let mut facts = self.facts(is_blocked);
         facts.store = store;
         for (address, host) in &self.served.contact.borrow().others {

@@ -33,7 +33,7 @@ impl Served {
             }
             (None, Tokens::Derived(_)) => Backing::Replicas,
         };
-        Admin::new(&self.name, &self.store, backing)
+        Admin::new(&self.name, &self.store, backing).in_host(&self.node)
     }
 }
 

@@ -16,6 +16,7 @@ mod writing;
 
 use std::fs::File;
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -61,6 +62,10 @@ struct Database {
 }
 
 impl Database {
+    fn is_deleted(&self) -> bool {
+        self.handle.metadata().is_ok_and(|file| file.nlink() == 0)
+    }
+
     fn raise_format(&mut self) -> Result<(), redb::Error> {
         if self.entries.name() != FORMAT_2.name() {
             let write = self.begin_write()?;
@@ -374,6 +379,13 @@ impl Storage for FileStorage {
     }
 
     fn trouble(&self) -> Option<StorageError> {
-        self.shared.trouble.lock().clone()
+        let shared = &self.shared;
+        // Does not wait while the file is opened again.
+        let open = shared.database.try_read();
+        if open.is_some_and(|open| open.as_ref().is_some_and(Database::is_deleted)) {
+            return Some(shared.note_deleted());
+        }
+        let trouble = shared.trouble.lock().clone();
+        trouble.or_else(|| self.refuses_when_full.then(|| room::shortage(&shared.path))?)
     }
 }

@@ -39,6 +39,12 @@ pub(super) fn free(path: &Path) -> u64 {
     free.saturating_sub(RESERVE)
 }
 
+/// Returns an error if the disk is so full that ordinary commits are refused.
+pub(super) fn shortage(path: &Path) -> Option<StorageError> {
+    let error = || trouble(path, io::Error::from(Errno::NOSPC).into());
+    (free(path) < PAGES as u64).then(error)
+}
+
 /// Returns the free bytes that changes need. Removals need none, because they reuse pages of the file.
 pub(super) fn needed(changes: &[Change]) -> u64 {
     let stored = changes.iter().filter(|change| matches!(change, Change::Set { .. }));

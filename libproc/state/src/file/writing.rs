@@ -5,7 +5,6 @@
 //! exceeds the free space does not block the others.
 
 use std::collections::HashSet;
-use std::os::unix::fs::MetadataExt as _;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -119,7 +118,7 @@ impl Writer {
         }
         self.unconfirmed.clear();
 
-        let is_deleted = database.handle.metadata()?.nlink() == 0;
+        let is_deleted = database.is_deleted();
         let (free, mut used) = (room::free(&shared.path), 0);
         let mut outcomes = Vec::with_capacity(group.len());
         for commit in group.iter().filter(|commit| commit.outcome.get().is_none()) {

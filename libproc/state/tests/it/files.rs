@@ -63,8 +63,8 @@ async fn commits_fail_once_the_open_file_has_no_name() {
         } else {
             std::fs::remove_file(&moved).unwrap();
         }
-        assert!(store(2).await.is_err());
         assert!(format!("{:?}", storage.trouble()).contains("deleted or replaced"));
+        assert!(store(2).await.is_err());
         assert_eq!(state.fetch::<u64>("n").await.unwrap().into_value(), Some(1));
     }
 }
