@@ -338,7 +338,8 @@ fn notice_of_an_exit_removes_only_the_lease_of_that_process() {
 }
 
 #[test]
-fn blocked_handler_fails_only_the_health_check() {
+fn blocked_handler_fails_only_the_health_check_and_the_status() {
+    use crate::admin::{Admin, Answers as _, Backing, Request};
     run_test(async {
         let mut deployment = Deployment::new(Protection::None);
         deployment.lease = Duration::from_secs(3); // shorter than the health check takes
@@ -348,9 +349,13 @@ fn blocked_handler_fails_only_the_health_check() {
                 sleep(POLL).await;
             }
             assert_eq!(send(&host, "POST /account/bob/Deposit", r#"{"amount": 5}"#).await.1, "5");
-            let health = send(&host, "GET /health", "").await;
+            let backing = Backing::Exclusive { place: None, token: None, http: None };
+            let admin = Admin::new("bank", &host.store, backing).in_host(&host.node);
+            let (health, status) =
+                tokio::join!(send(&host, "GET /health", ""), admin.ask(Request::Report));
             *BLOCKS.0.lock().unwrap() = false;
             BLOCKS.1.notify_all();
+            assert!(format!("{status:?}").contains("HostBlocked"), "{status:?}");
             health.0
         };
         let (reply, health) = tokio::join!(send(&host, "POST /account/ada/Block", ""), check);
