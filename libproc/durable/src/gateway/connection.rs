@@ -103,7 +103,7 @@ impl Connection {
                 // Boxed, so that a stream does not keep this memory.
                 let body = Box::pin(self.serve_requests()).await;
                 if let Some(body) = body {
-                    let _ = events::send(body, self.socket.clone()).await; // concerns only the client
+                    let _ = self.port.unsent.send(body, self.socket.clone()).await; // concerns only the client
                 }
             } => {}
             () = self.stalled() => {}

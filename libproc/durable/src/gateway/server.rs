@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::capacity::{Admitted, Occupancy};
 use super::connection::Connection;
+use super::events::Unsent;
 use super::socket::Socket;
 use super::{Gateway, REPLY, Routes, Served};
 use crate::error::{Error, Result};
@@ -24,7 +25,9 @@ const BACKLOG: u32 = 1024;
 const ACCEPT_AGAIN: Duration = Duration::from_millis(50);
 /// Minimum time between two warnings about a failed `accept`.
 const WARN_AGAIN: Duration = Duration::from_secs(60);
-/// Stack size of the thread, in bytes. It runs code of the program, like the workers.
+/// Unsent events may take the memory of the host divided by this number.
+const UNSENT_DIVISOR: usize = 8;
+/// Stack size of the thread, in bytes. It runs the routes of the program.
 pub(crate) const STACK: usize = 8 << 20;
 
 /// A port that is reserved for the gateway. It refuses connections until the host is ready.
@@ -78,6 +81,7 @@ impl Server {
             let served = libproc::run_alone(async {
                 let listener = TcpListener::from_std(listener)?;
                 let occupancy = Occupancy::new(served.capacity);
+                let unsent = Unsent::new(served.store.memory_limit() / UNSENT_DIVISOR);
                 let gateway = Rc::new(Gateway::new(served, routes));
                 let inspected = Rc::clone(&gateway);
                 spawn_local(Rc::clone(&gateway).sample_activity());
@@ -90,7 +94,7 @@ impl Server {
                         }
                     }
                 }));
-                let port = Listening { gateway, phase: phases, routes: running, occupancy };
+                let port = Listening { gateway, phase: phases, routes: running, occupancy, unsent };
                 accept(listener, Rc::new(port)).await;
                 Ok(())
             });
@@ -128,6 +132,7 @@ pub(super) struct Listening {
     /// Has a receiver for each running route that has begun before the end was announced.
     pub(super) routes: watch::Sender<()>,
     pub(super) occupancy: Occupancy,
+    pub(super) unsent: Unsent,
 }
 
 impl Listening {
