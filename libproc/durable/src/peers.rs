@@ -186,7 +186,7 @@ impl Search {
         let (mut logged, node) = (None, self.node.clone());
         let mut check = Box::pin(is_blocked(&node));
         loop {
-            // A check can take longer than a round, and must not delay it.
+            // Waiting for a blocked worker takes several seconds. The leases are still read meanwhile.
             if let (Ok(result), ()) = tokio::join!(timeout(RUNNING, &mut check), sleep(RUNNING)) {
                 self.is_blocked = result;
                 check.set(is_blocked(&node));

@@ -380,7 +380,7 @@ impl Storage for FileStorage {
 
     fn trouble(&self) -> Option<StorageError> {
         let shared = &self.shared;
-        // Does not wait while the file is opened again.
+        // Reopening the file holds the lock, and must not block the caller.
         let open = shared.database.try_read();
         if open.is_some_and(|open| open.as_ref().is_some_and(Database::is_deleted)) {
             return Some(shared.note_deleted());
