@@ -160,10 +160,14 @@ impl<'w> Search<'w, '_> {
         }
     }
 
-    /// Returns how many tasks the limit of the role allows after the chosen ones have ended.
+    /// Returns how many tasks the limit of the role allows after the chosen ones have ended. A role above its
+    /// limit first has to fall below it.
     fn within_limit(&self, limit: &ResourceLimits) -> u32 {
-        let own = self.ledger.roles.get(self.claim.rank.top).map(|(_, usage)| &usage.stopping);
-        let freed = |name| own.map(|it| it.get(name)).unwrap_or_default();
+        let Some((quota, usage)) = self.ledger.roles.get(self.claim.rank.top) else {
+            return u32::MAX;
+        };
+        let excess = |name| usage.consumed.get(name) - quota.limits.get(name).unwrap_or_default();
+        let freed = |name| usage.stopping.get(name) - excess(name);
         let raised = limits(limit.iter().map(|(name, left)| (name, left + freed(name))));
         count(&raised, &self.walk.request(self.claim.ask).need)
     }

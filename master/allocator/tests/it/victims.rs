@@ -180,3 +180,13 @@ fn overlapping_stops_on_an_agent_take_one_victim_for_each_job() {
     assert_eq!(cluster.run(120).used(|run| run.job.tasks.name != "low"), 5);
     assert_eq!(cluster.victims().len(), 5);
 }
+
+#[test]
+fn role_above_its_limit_stops_enough_tasks_or_none() {
+    for (limit, stopped, start) in [(1, 0, None), (4, 6, Some(1))] {
+        let mut cluster = Cluster::new(&[8]);
+        cluster.submit(job("low", "a", 1, FOR_EVER).low().array(8)).quota("a", 0, Some(limit));
+        cluster.submit(job("urgent", "a", 2, 600).urgent()).run(9);
+        assert_eq!((cluster.stopped.len(), cluster.start_of("urgent")), (stopped, start));
+    }
+}
