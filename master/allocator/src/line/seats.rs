@@ -35,17 +35,20 @@ impl Placed<'_> {
 
 impl<'a> Walk<'a> {
     /// Returns the places of the tasks of a request that run, are offered room, or have other bookings than `own`.
+    /// Booked tasks may start last, so each constraint also has to hold without them.
     pub(super) fn placed(&self, ask: usize, own: Option<usize>) -> Placed<'a> {
         let constraints = &self.request(ask).tasks.constraints;
         let others = self.others(ask).iter().map(|(place, it)| (&constraints[*place], it));
         let siblings = others.filter(|(constraint, _)| constraint.is_of_siblings());
         let mut placed = Placed(siblings.map(|(it, others)| (it, others.clone())).collect());
-        if !placed.0.is_empty() {
+        if !placed.0.is_empty() && self.changes.asks[ask].booked > 0 {
+            let without_booked = placed.0.clone();
             let bookings =
                 self.bookings().filter(|(at, it)| it.ask == Some(ask) && Some(*at) != own);
             for (agent, tasks) in bookings.flat_map(|(_, it)| it.seats.iter()) {
                 placed.add(self.agent(*agent).properties(), *tasks);
             }
+            placed.0.extend(without_booked);
         }
         placed
     }

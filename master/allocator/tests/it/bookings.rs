@@ -389,3 +389,15 @@ fn waiting_is_not_suggested_for_room_that_another_booking_moves_to() {
     cluster.run(2);
     assert_eq!(["gang", "mine"].map(|it| cluster.start_of(it).is_some()), [true, false]);
 }
+
+#[test]
+fn spread_task_is_not_promised_room_that_depends_on_a_later_booking() {
+    let mut cluster = Cluster::new(&[8, 8, 8]);
+    let first = job("first", "b", 7, 600).limit(600);
+    cluster.submit(first.with(|it| it.constraints = vec!["rack:IS:r1".parse().unwrap()]));
+    let spread = job("spread", "a", 1, 900).limit(900).array(5);
+    cluster.submit(spread.with(|it| it.constraints = vec!["rack:GROUP_BY".parse().unwrap()]));
+    cluster.submit(job("behind", "b", 1, 60));
+    let booking = cluster.outlooks().remove(0).booking.unwrap();
+    assert_eq!((booking.is_booked, booking.within_ms), (true, Some(600_000)));
+}
