@@ -11,7 +11,7 @@ use crate::agents::{Agent, AgentIndex, Locality};
 use crate::candidate::{Candidate, is_allocatable, is_special};
 use crate::filters::PassedOver;
 use crate::frameworks::{Framework, FrameworkIndex};
-use crate::line::{Amounts, BUDGET_MS, Booking, Changes, Offer, Task, Walk};
+use crate::line::{Amounts, BUDGET_MS, Booking, Changes, Offer, Task, Walk, stricter};
 use crate::quotas::{Stage, cut};
 use crate::roles::{ClientIndex, Node, NodeIndex};
 
@@ -119,6 +119,10 @@ impl Allocator {
             let is_needed = has_silent || round.changes.asks.is_empty();
             let kept_back = candidates.into_iter().filter(|_| is_needed);
             let kept_back = kept_back.filter(|agent| !self.agents.get(*agent).free.is_empty());
+            // The end of a booking frees its part of the quotas without a change of their sums.
+            if has_silent && round.changes.has_bookings() {
+                self.line.withheld.0.extend(kept_back.clone());
+            }
             self.quotas.round_ended(kept_back);
         }
         self.end_walk(round.changes);
@@ -156,8 +160,8 @@ impl Allocator {
         has_moved
     }
 
-    /// Makes the agents candidates again that were kept from frameworks with lasting tasks. The requests may have
-    /// started elsewhere.
+    /// Makes the agents candidates again that were kept from frameworks without requests. The requests that they were
+    /// kept for may have started elsewhere.
     fn release_withheld(&mut self) {
         let (agents, due_ms) = &mut self.line.withheld;
         if self.now_ms >= *due_ms || agents.is_empty() || !self.line.has_implied {
@@ -313,25 +317,36 @@ impl Allocator {
             barred,
             only_likely: self.likely_next && self.likely.is_some(),
         };
-        let choice = self.choose_at(stage, &mut candidate);
+        let choice = self.choose_at(stage, changes, &mut candidate);
         if choice.is_some() || !candidate.only_likely {
             return choice;
         }
         candidate.only_likely = false;
-        self.choose_at(stage, &mut candidate)
+        self.choose_at(stage, changes, &mut candidate)
     }
 
-    fn choose_at(&self, stage: Option<Stage>, candidate: &mut Candidate<'_>) -> Option<Choice> {
+    fn choose_at(
+        &self,
+        stage: Option<Stage>,
+        changes: &Changes,
+        candidate: &mut Candidate<'_>,
+    ) -> Option<Choice> {
         let root = self.roles.root();
         let Some(stage) = stage else {
             return self.choose_below(self.roles.root_index(), root, candidate);
         };
         for child in root.children() {
             let node = self.roles.node(child);
-            candidate.allowance = self.quotas.allowance(node.role()?, candidate.index, stage);
-            if candidate.allowance.is_none() {
+            let top = node.role()?;
+            let Some(mut allowance) = self.quotas.allowance(top, candidate.index, stage) else {
                 continue;
+            };
+            if changes.has_bookings() {
+                let ahead = changes.bookings.iter().flatten();
+                let left = changes.allowances(top, stage == Stage::Guarantees, ahead, self.now_ms);
+                allowance = left.iter().fold(allowance, stricter);
             }
+            candidate.allowance = Some(allowance);
             let choice = self.choose_below(child, node, candidate);
             if choice.is_some() {
                 return choice;

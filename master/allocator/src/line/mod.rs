@@ -34,6 +34,7 @@ pub(crate) use amounts::{Amounts, is_plain};
 pub(crate) use bookings::{BUDGET_MS, Booking};
 pub(crate) use demand::{Demand, ProbeClock};
 pub(crate) use implied::{Decliners, Implied};
+pub(crate) use ledger::stricter;
 pub use outlook::{AgentCheck, Forecast, Outlook, Plan, QuotaCheck};
 pub use remedies::{Effect, Remedy};
 pub use room::Obstacle;
@@ -71,7 +72,7 @@ pub(crate) struct Line {
     /// True if frameworks without requests were in the line in the last round.
     pub(crate) has_implied: bool,
     pub(crate) probes: ProbeClock,
-    /// Agents whose rest was kept from frameworks with lasting tasks, and when they are considered again, in
+    /// Agents whose rest was kept from frameworks without requests, and when they are considered again, in
     /// milliseconds.
     pub(crate) withheld: (BTreeSet<AgentIndex>, u64),
     /// When the past shares were updated, in milliseconds.

@@ -6,7 +6,7 @@ use types::{Priority, ResourceLimits, Resources, Role, Siblings};
 
 use super::bookings::Booking;
 use super::ledger::{Ledger, reduced, stricter};
-use super::{Amounts, Task, UNKNOWN, Walk};
+use super::{Amounts, Changes, Task, UNKNOWN, Walk};
 use crate::Allocator;
 use crate::agents::AgentIndex;
 use crate::quotas::cut;
@@ -102,6 +102,37 @@ impl Space {
             let (fits, used) = booking.tasks.fit(exact, count);
             *exact -= &if fits == count { used } else { booking.tasks.need_of(count) };
         }
+    }
+}
+
+impl Changes {
+    /// Returns the [allowances](Walk::allowances) of a first-level role after some bookings have got their parts.
+    pub(crate) fn allowances<'a>(
+        &self,
+        top: &Role,
+        is_guaranteed: bool,
+        ahead: impl Iterator<Item = &'a Booking>,
+        now_ms: u64,
+    ) -> [ResourceLimits; 2] {
+        let ledger = &self.ledger;
+        if ledger.is_empty() {
+            return Default::default();
+        }
+        let (mut limit, mut unguaranteed) = (ledger.within_limit(top), ledger.unguaranteed(top));
+        for booking in ahead {
+            if booking.top == *top {
+                limit = reduced(&limit, &booking.claims[0]);
+            }
+            if !is_guaranteed || booking.top == *top {
+                unguaranteed = reduced(&unguaranteed, &booking.claims[1]);
+            }
+            // A guarantee only protects against other roles. If its own role used it up, the stops would be in vain.
+            let is_reclaiming = booking.is_guaranteed && booking.is_stopping(now_ms);
+            if is_reclaiming && booking.top == *top && !is_guaranteed {
+                unguaranteed = reduced(&unguaranteed, &booking.amounts());
+            }
+        }
+        [limit, unguaranteed]
     }
 }
 
@@ -267,25 +298,8 @@ impl<'a> Walk<'a> {
     /// Returns the unreserved amounts that the limit of its role leaves to a request, and those that the guarantees of
     /// other roles leave to tasks that are not preemptible. Both are reduced by what bookings need.
     pub(super) fn allowances(&self, claim: &Claim<'_>) -> [ResourceLimits; 2] {
-        let (ledger, top) = (&self.changes.ledger, claim.rank.top);
-        if ledger.is_empty() {
-            return Default::default();
-        }
-        let (mut limit, mut unguaranteed) = (ledger.within_limit(top), ledger.unguaranteed(top));
-        for booking in self.ahead(claim).filter(|it| !it.begins_after(claim.ends_ms)) {
-            if booking.top == *top {
-                limit = reduced(&limit, &booking.claims[0]);
-            }
-            if !claim.rank.is_guaranteed || booking.top == *top {
-                unguaranteed = reduced(&unguaranteed, &booking.claims[1]);
-            }
-            // A guarantee only protects against other roles. If its own role used it up, the stops would be in vain.
-            let is_reclaiming = booking.is_guaranteed && booking.is_stopping(self.all.now_ms);
-            if is_reclaiming && booking.top == *top && !claim.rank.is_guaranteed {
-                unguaranteed = reduced(&unguaranteed, &booking.amounts());
-            }
-        }
-        [limit, unguaranteed]
+        let ahead = self.ahead(claim).filter(|it| !it.begins_after(claim.ends_ms));
+        self.changes.allowances(claim.rank.top, claim.rank.is_guaranteed, ahead, self.all.now_ms)
     }
 
     /// Returns the unreserved amounts that quotas leave to a request.

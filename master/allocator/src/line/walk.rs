@@ -251,6 +251,10 @@ impl Changes {
         }
     }
 
+    pub(crate) fn has_bookings(&self) -> bool {
+        self.bookings.iter().any(Option::is_some)
+    }
+
     /// Returns the bookings on an agent.
     pub(crate) fn bookings_on(&self, agent: AgentIndex) -> impl Iterator<Item = &Booking> {
         let places = self.booked.get(&agent).into_iter().flatten();

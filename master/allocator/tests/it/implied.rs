@@ -71,6 +71,28 @@ fn large_job_starts_beside_small_tasks_of_a_framework() {
 }
 
 #[test]
+fn framework_leaves_a_booking_its_part_of_the_quotas() {
+    let mut cluster = cluster();
+    cluster.quota("unused", 4, None);
+    fill(&mut cluster, "silent", false);
+    cluster.submit(job("large", "queue", 8, 10)).run(62);
+    assert!(cluster.start_of("large").is_some(), "{}", cluster.history());
+}
+
+#[test]
+fn framework_gets_the_quota_of_a_withdrawn_booking() {
+    let mut cluster = Cluster::new(&[8, 8]);
+    cluster.quota("unused", 8, None);
+    cluster.submit(job("first", "queue", 4, 600).limit(600));
+    cluster.submit(job("large", "queue", 8, 10));
+    cluster.submit(job("behind", "queue", 1, 10)).waiting.pop();
+    cluster.connect_silent("silent").submit(job("small", "silent", 1, FOR_EVER)).run(10);
+    assert_eq!(cluster.start_of("small"), None);
+    cluster.waiting.retain(|it| it.tasks.name != "large");
+    assert!(cluster.settle().run(6).start_of("small").is_some());
+}
+
+#[test]
 fn framework_with_large_tasks_gets_its_share_beside_small_jobs() {
     for (cpus, with_limits) in [(2, true), (4, true), (4, false), (7, true)] {
         let mut cluster = cluster();
