@@ -165,7 +165,7 @@ impl Trial<'_> {
     /// room and for victims are due.
     fn starts_in(&mut self, tasks: &[(AgentIndex, Task)], timing: &[bool]) -> bool {
         let step = tasks.len().div_ceil(STEPS_MAX).max(1);
-        let counts = (1..tasks.len()).step_by(step).chain([tasks.len()]);
+        let counts = (1..tasks.len()).rev().step_by(step).rev().chain([tasks.len()]);
         let mut rounds = counts.flat_map(|ended| (0..timing.len()).map(move |it| (ended, it)));
         let (bookings, mut taken) = (self.all.line.bookings.clone(), Vec::new());
         let mut booked = BTreeSet::new();
@@ -185,7 +185,9 @@ impl Trial<'_> {
             let stops_others = !later.is_empty() && taken_before > 0;
             let starts_on: BTreeSet<_> = now.into_iter().chain(later).map(|it| it.0).collect();
             if !starts_on.is_empty() {
-                return Some(booked.is_subset(&starts_on) && !stops_others);
+                // Others could take the room between the ends of one step. The last step has a single end.
+                let is_single = step == 1 || ended == tasks.len();
+                return Some(is_single && booked.is_subset(&starts_on) && !stops_others);
             }
             let is_lost = agents.is_empty() && taken.len() > taken_before;
             booked.extend(agents);

@@ -508,6 +508,16 @@ fn each_remedy_starts_a_task() {
     assert!(kinds.borrow().len() >= 8 || std::env::var("TEPUI_SEED").is_ok(), "{kinds:?}");
 }
 
+#[test]
+fn waiting_helps_although_others_refill_the_room_of_many_ends() {
+    let mut cluster = Cluster::new(&[4, 8, 8]);
+    cluster.quota("a", 0, Some(8));
+    cluster.submit(job("own", "a", 1, 2_000).array(8).limit(1_800)).run(10);
+    cluster.submit(job("other", "b", 1, 2_000).array(60).limit(1_800)).run(10);
+    cluster.submit(job("mine", "a", 3, 600).gang(2)).run(2);
+    end_named_tasks(&mut cluster);
+}
+
 /// Ends the tasks that a job is told to wait for, and returns their number.
 fn check_named_tasks(seed: u64) -> usize {
     // A role at its limit, and arrays of other roles that would take each free cpu.
@@ -523,6 +533,11 @@ fn check_named_tasks(seed: u64) -> usize {
     }
     let mine = job("mine", "a", rng.random_range(2..5), 600);
     cluster.submit(if rng.random_bool(0.2) { mine.gang(2) } else { mine }).run(2);
+    end_named_tasks(cluster)
+}
+
+/// Checks that the job `mine` starts after the ends that it is told to wait for. Returns their number.
+fn end_named_tasks(cluster: &mut Cluster) -> usize {
     let Some(place) = cluster.waiting.iter().position(|it| it.tasks.name == "mine") else {
         return 0;
     };
