@@ -107,15 +107,15 @@ impl Trial<'_> {
         read(&walk, asks[0])
     }
 
-    /// Tries one of several rounds, and returns the plan and the booked agents of the request. Adds its offers
-    /// to `taken`, and stores its bookings, which the caller has to restore. `is_due`: the pauses between searches have
-    /// passed.
+    /// Tries one of several rounds. Returns the plan and the booked agents of the request, and whether any tasks are
+    /// stopped. Adds its offers to `taken`, and stores its bookings, which the caller has to restore. `is_due`: the
+    /// pauses between searches have passed.
     fn round(
         &mut self,
         taken: &mut Vec<Offer>,
         is_due: bool,
         prepare: impl FnOnce(&mut Walk<'_>),
-    ) -> (Plan, Vec<AgentId>) {
+    ) -> (Plan, Vec<AgentId>, bool) {
         let (mut changes, asks) = self.all.begin_with(&[self.subject]);
         changes.delays_stops = !is_due;
         if is_due {
@@ -133,10 +133,10 @@ impl Trial<'_> {
         if !walk.has_room_after_stops(asks[0]) {
             plan.later.clear();
         }
-        let result = (plan, walk.forecast(asks[0]).unwrap_or_default().agents);
+        let booked = walk.forecast(asks[0]).unwrap_or_default().agents;
         taken.append(&mut changes.offers);
         self.all.line.bookings = changes.bookings.into_iter().flatten().collect();
-        result
+        (plan, booked, !changes.stops.is_empty())
     }
 
     /// Returns an agent on which a task starts, and the number of tasks that are stopped. `None`: none starts.
@@ -144,9 +144,9 @@ impl Trial<'_> {
     /// A changed request waits before it stops tasks. Meanwhile, other requests can take or book the room.
     fn starts(&mut self, prepare: impl Fn(&mut Walk<'_>)) -> Option<(AgentId, usize)> {
         let (bookings, mut taken) = (self.all.line.bookings.clone(), Vec::new());
-        let (mut plan, _) = self.round(&mut taken, false, &prepare);
+        let (mut plan, ..) = self.round(&mut taken, false, &prepare);
         if plan.is_empty() && self.all.line.stoppable > 0 {
-            (plan, _) = self.round(&mut taken, true, prepare);
+            (plan, ..) = self.round(&mut taken, true, prepare);
         }
         self.all.line.bookings = bookings;
         let (agent, _) = plan.now.first().or(plan.later.first())?;
@@ -171,13 +171,14 @@ impl Trial<'_> {
         let mut booked = BTreeSet::new();
         let starts = rounds.find_map(|(ended, round)| {
             let (taken_before, is_due) = (taken.len(), timing[round]);
-            let (Plan { now, later, .. }, agents) = self.round(&mut taken, is_due, |walk| {
-                tasks[..ended].iter().for_each(|(on, task)| walk.end(*on, task));
-                walk.forget_siblings(&tasks[..ended]);
-                if let Some(ask) = walk.changes.subject.filter(|_| !is_due) {
-                    walk.changes.asks[ask].memo.stops_ms = walk.all.now_ms + 1;
-                }
-            });
+            let (Plan { now, later, .. }, agents, has_stops) =
+                self.round(&mut taken, is_due, |walk| {
+                    tasks[..ended].iter().for_each(|(on, task)| walk.end(*on, task));
+                    walk.forget_siblings(&tasks[..ended]);
+                    if let Some(ask) = walk.changes.subject.filter(|_| !is_due) {
+                        walk.changes.asks[ask].memo.stops_ms = walk.all.now_ms + 1;
+                    }
+                });
             // After the last end, only delayed stops cause a further round.
             if ended == tasks.len() && round > 0 && later.is_empty() {
                 return Some(false);
@@ -191,7 +192,8 @@ impl Trial<'_> {
             }
             let is_lost = agents.is_empty() && taken.len() > taken_before;
             booked.extend(agents);
-            is_lost.then_some(false)
+            // Stopped tasks end at unknown moments, and then compete for room again.
+            (is_lost || has_stops).then_some(false)
         });
         self.all.line.bookings = bookings;
         starts == Some(true)

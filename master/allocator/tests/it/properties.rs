@@ -488,6 +488,12 @@ fn waiting_helps_before_the_job_searches_for_victims_again() {
 }
 
 #[test]
+fn waiting_helps_although_victims_of_another_job_wait_again() {
+    check_remedies(700_004_675);
+    check_remedies(700_008_593);
+}
+
+#[test]
 fn own_role_leaves_its_guarantee_to_a_job_that_has_stopped_tasks() {
     assert!(check_remedies(900_001_797).iter().any(|it| matches!(it, Remedy::Smaller(..))));
 }
