@@ -286,7 +286,10 @@ fn plan_is_what_happens_and_stops_only_what_is_necessary() {
             plan.now.iter().cloned().collect(),
             "{job:?}"
         );
+        // A booking for which a victim makes room can start within the next second.
+        let had_bookings = cluster.allocator.has_bookings();
         cluster.run(1);
+        let has_bookings = had_bookings || cluster.allocator.has_bookings();
         let victims = &cluster.stopped[stopped..];
         let planned: BTreeSet<_> =
             plan.stops.iter().flat_map(|it| &it.tasks).map(|it| &it.1).collect();
@@ -313,8 +316,7 @@ fn plan_is_what_happens_and_stops_only_what_is_necessary() {
             let used: u64 = before.iter().filter(stays).map(|run| run.job.cpus()).sum();
             let own = plan.now.iter().chain(&plan.later).filter(|it| it.0 == victim.agent);
             let needed = own.map(|it| u64::from(it.1) * job.cpus()).sum::<u64>();
-            let is_excused =
-                victim.job.tasks.gang || is_limited || cluster.allocator.has_bookings();
+            let is_excused = victim.job.tasks.gang || is_limited || has_bookings;
             assert!(
                 is_excused || used + needed > cluster.agents[&victim.agent],
                 "{victim:?} for {job:?}"
