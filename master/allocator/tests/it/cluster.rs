@@ -47,6 +47,8 @@ pub(crate) struct Cluster {
     /// All starts and stops so far.
     pub(crate) started: Vec<Run>,
     pub(crate) stopped: Vec<Run>,
+    /// Names of the jobs for which tasks were stopped, in the order of the stops.
+    pub(crate) preemptors: Vec<String>,
     roles: Vec<Role>,
     /// Roles whose frameworks send no requests.
     silent: Vec<Role>,
@@ -116,6 +118,7 @@ impl Cluster {
             running: Vec::new(),
             started: Vec::new(),
             stopped: Vec::new(),
+            preemptors: Vec::new(),
             roles: Vec::new(),
             silent: Vec::new(),
         };
@@ -197,6 +200,7 @@ impl Cluster {
                 (self.allocator.allocate(self.now_ms), self.allocator.take_stops());
             let is_quiet = round.is_empty() && stops.is_empty();
             round.into_iter().for_each(|offer| self.launch(offer));
+            self.preemptors.extend(stops.iter().map(|stop| stop.request.clone()));
             for (_, id) in stops.into_iter().flat_map(|stop| stop.tasks) {
                 let run = self.running.iter_mut().find(|it| it.id == id).unwrap();
                 let quarters = if run.job.tasks.gang { 2 } else { self.stopped.len() as u64 % 5 };

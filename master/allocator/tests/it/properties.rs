@@ -418,19 +418,28 @@ fn check_remedies(seed: u64) -> Vec<Remedy> {
     };
     let job = cluster.waiting[place].clone();
     let remedies = cluster.explain(&job.tasks.name).remedies;
-    let helps = |remedy: &Remedy| {
+    // Returns whether the job starts, and the jobs for which tasks are stopped.
+    let outcome = |remedy: &Remedy| {
         let mut cluster = busy();
-        let before = cluster.started.len();
+        let (starts, stops) = (cluster.started.len(), cluster.preemptors.len());
         apply(&mut cluster, place, remedy).then(|| {
-            cluster.settle().run(2);
-            cluster.started[before..].iter().any(|run| run.job.tasks.name == job.tasks.name)
+            let started = &cluster.settle().run(2).started[starts..];
+            let has_started = started.iter().any(|run| run.job.tasks.name == job.tasks.name);
+            (has_started, cluster.preemptors.split_off(stops))
         })
     };
     for remedy in &remedies {
-        assert_ne!(helps(remedy), Some(false), "{remedy:?} for {job:?}");
+        assert!(
+            outcome(remedy).is_none_or(|(has_started, _)| has_started),
+            "{remedy:?} for {job:?}"
+        );
     }
-    let is_named = remedies.iter().any(|it| matches!(it, Remedy::Urgent(_)));
-    assert!(is_named || helps(&Remedy::Urgent(0)) == Some(false), "--urgent helps {job:?}");
+    if !remedies.iter().any(|it| matches!(it, Remedy::Urgent(_))) {
+        let (has_started, preemptors) = outcome(&Remedy::Urgent(0)).unwrap();
+        // Explanations do not predict the room that the victims of other jobs leave.
+        let is_by_chance = !preemptors.is_empty() && !preemptors.contains(&job.tasks.name);
+        assert!(!has_started || is_by_chance, "--urgent helps {job:?}");
+    }
     remedies
 }
 
