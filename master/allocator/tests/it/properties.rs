@@ -277,7 +277,7 @@ fn plan_is_what_happens_and_stops_only_what_is_necessary() {
         let (before, stopped) = (cluster.running.clone(), cluster.stopped.len());
         let seats = |cluster: &Cluster| {
             let mut seats: BTreeMap<AgentId, u32> = BTreeMap::new();
-            let own = cluster.running.iter().filter(|run| run.job.tasks.name == job.tasks.name);
+            let own = cluster.started.iter().filter(|run| run.job.tasks.name == job.tasks.name);
             own.for_each(|run| *seats.entry(run.agent.clone()).or_default() += 1);
             seats
         };
