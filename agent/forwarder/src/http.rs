@@ -14,6 +14,8 @@ pub(crate) struct Exchanges {
     phase: Phase,
     /// True after [`Exchanges::resume_once`].
     has_resumed: bool,
+    /// True from a `GET` request until its response begins.
+    awaits_get: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -45,7 +47,7 @@ enum Body {
 impl Exchanges {
     /// Follows an HTTP connection from its first byte.
     pub(crate) fn from_start() -> Exchanges {
-        Exchanges { phase: Phase::Between, has_resumed: false }
+        Exchanges { phase: Phase::Between, ..Exchanges::default() }
     }
 
     /// Forgets that a message was not understood. Only the first call has an effect.
@@ -70,8 +72,19 @@ impl Exchanges {
         self.is_between() && request(data).is_some()
     }
 
+    /// Returns whether this data of the server begins a response to `GET` that may never end, such as server-sent events
+    /// or a WebSocket.
+    pub(crate) fn begins_stream(&self, data: &[u8]) -> bool {
+        let is_unfinished = |(header, begun): (&str, &[u8])| {
+            body(header) == Some(Body::Chunked) && !begun.ends_with(b"0\r\n\r\n")
+        };
+        self.awaits_get
+            && (data.starts_with(b"HTTP/1.1 101 ") || split(data).is_some_and(is_unfinished))
+    }
+
     /// Follows data of the client.
     pub(crate) fn client(&mut self, data: &[u8]) {
+        self.awaits_get |= self.is_between() && data.starts_with(b"GET ");
         self.phase = match self.phase {
             Phase::New | Phase::Between => request(data).unwrap_or(Phase::Other),
             Phase::Requested { left, is_head } => match left.checked_sub(data.len() as u64) {
@@ -84,6 +97,7 @@ impl Exchanges {
 
     /// Follows data of the server.
     pub(crate) fn server(&mut self, data: &[u8]) {
+        self.awaits_get = false;
         self.phase = match self.phase {
             Phase::Requested { left: 0, is_head } => response(data, is_head),
             Phase::Answering { left } => answering(left, data.len() as u64),
@@ -243,6 +257,28 @@ mod tests {
         exchanges.client_bytes(10);
         exchanges.server(b"HTTP/1.1 204 No Content\r\nServer: a\r\n\r\n");
         assert!(exchanges.is_between());
+    }
+
+    #[test]
+    fn only_open_responses_to_get_are_streams() {
+        let socket = b"GET / HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n";
+        let upgraded = b"HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\n\r\n";
+        let events = b"HTTP/1.1 200 OK\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n";
+        let complete = [&events[..], b"2\r\nhi\r\n0\r\n\r\n"].concat();
+        let cases: [(&[u8], &[u8], bool); 5] = [
+            (GET, events, true),
+            (socket, upgraded, true),
+            (GET, &complete, false),
+            (GET, b"HTTP/1.1 200 OK\r\nContent-Length: 500\r\n\r\n", false),
+            (b"POST / HTTP/1.1\r\nHost: a\r\n\r\n", events, false),
+        ];
+        for (request, response, expected) in cases {
+            let mut exchanges = Exchanges::from_start();
+            exchanges.client(request);
+            assert_eq!(exchanges.begins_stream(response), expected, "{}", response.escape_ascii());
+            exchanges.server(response);
+            assert!(!exchanges.begins_stream(upgraded), "a body is not a response");
+        }
     }
 
     #[test]

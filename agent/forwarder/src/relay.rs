@@ -23,6 +23,7 @@ use crate::frames::Framed;
 use crate::http::Exchanges;
 use crate::instances::Open;
 use crate::targets::Chosen;
+use crate::workers::Room;
 
 /// Size of the buffer of each thread, in bytes.
 const BUFFER: usize = 64 << 10;
@@ -66,6 +67,8 @@ pub(crate) enum Stop {
     Moved(Vec<u8>),
     /// A host or an ending instance has closed the connection between two requests. The client does not know that.
     Closed,
+    /// A host has begun a stream, for which this forwarder has no room. The client has received nothing of it.
+    Crowded,
 }
 
 impl From<io::Error> for Stop {
@@ -90,13 +93,16 @@ pub(crate) struct Watch {
     pub(crate) chosen: Option<Chosen>,
     /// Whether the instance is a host of a deployed program.
     pub(crate) is_host: bool,
+    /// `None`: streams are not limited.
+    room: Option<Room>,
     exchanges: Mutex<Exchanges>,
 }
 
 impl Watch {
-    pub(crate) fn new(open: Option<Open>, is_host: bool) -> Watch {
+    pub(crate) fn new(open: Option<Open>, is_host: bool, room: &Room) -> Watch {
         let exchanges = if is_host { Exchanges::from_start() } else { Exchanges::default() };
-        Watch { open, chosen: None, is_host, exchanges: Mutex::new(exchanges) }
+        let room = is_host.then(|| room.clone());
+        Watch { open, chosen: None, is_host, room, exchanges: Mutex::new(exchanges) }
     }
 
     fn is_draining(&self) -> bool {
@@ -141,6 +147,12 @@ impl Watch {
                     return Err(Stop::Moved(data.to_vec()));
                 }
                 Sender::Client => exchanges.client(data),
+                Sender::Server
+                    if exchanges.begins_stream(data)
+                        && self.room.as_ref().is_some_and(Room::is_crowded) =>
+                {
+                    return Err(Stop::Crowded);
+                }
                 Sender::Server => exchanges.server(data),
             }
             Ok(())

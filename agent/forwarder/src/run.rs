@@ -26,7 +26,7 @@ use crate::listeners::{Acceptor, Listeners};
 use crate::reachability::probe_peers;
 use crate::relay::now_ms;
 use crate::session::Shared;
-use crate::workers::Workers;
+use crate::workers::{Room, Workers};
 use crate::{Command, Destination, Directory, Event, Listening, PortState, Protocol};
 
 /// Interval at which connections of draining instances are checked.
@@ -89,7 +89,7 @@ struct Drain {
 /// # Errors
 /// The directory or the port cannot be used.
 pub async fn run(options: Options, security: Security, control: UnixStream) -> io::Result<()> {
-    raise_file_limit();
+    let files = raise_file_limit();
     make_directory(&options.directory)?;
     let retired = connect_to_retired(&options.directory)?;
     let (predecessor, sockets) = take_over(&options.directory).unzip();
@@ -97,8 +97,8 @@ pub async fn run(options: Options, security: Security, control: UnixStream) -> i
     let successors = await_successor(&options.directory)?;
     let (inputs, mut received) = mpsc::unbounded_channel();
     let (full, mut is_full) = mpsc::unbounded_channel();
-    let shared = Arc::new(Shared::new(security));
     let workers = Workers::start()?;
+    let shared = Arc::new(Shared::new(security, Room::new(workers.clone(), files)));
     if let Some(worker) = workers.runtimes().next() {
         let inputs = inputs.clone();
         let report = move |event| drop(inputs.send(Input::Report(event))); // fails when the process ends
@@ -340,9 +340,10 @@ fn connect<T: DeserializeOwned + Send + 'static>(
     Ok(writer)
 }
 
-/// Allows as many connections as the system permits: each needs two file descriptors.
-fn raise_file_limit() {
+/// Allows as many connections as the system permits: each needs two file descriptors. Returns the limit of these.
+fn raise_file_limit() -> usize {
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit { current: limit.maximum, ..limit };
-    let _ = setrlimit(Resource::Nofile, raised);
+    let files = setrlimit(Resource::Nofile, raised).map_or(limit.current, |()| limit.maximum);
+    files.and_then(|files| files.try_into().ok()).unwrap_or(usize::MAX)
 }

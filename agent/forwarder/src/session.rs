@@ -26,6 +26,7 @@ use crate::reachability::{Reachability, monitor};
 use crate::relay::{Link, Stop, Tls, Watch, next_data, now_ms, relay};
 use crate::request::{self, Answer, Connect, Readiness};
 use crate::targets::{Target, Targets};
+use crate::workers::Room;
 use crate::{Backend, Program, Protocol, proxy};
 
 /// Maximum time that a client waits until an instance is ready.
@@ -36,6 +37,10 @@ const RETRY: Duration = Duration::from_millis(50);
 const REQUEST: Duration = Duration::from_secs(5);
 /// Time for which an idle connection stays open after its host has closed it. Hosts wait as long for a request.
 const DETACHED: Duration = Duration::from_secs(120);
+/// Response that replaces a stream of a host. It has the form of the host's own errors, and ends with the connection.
+const CROWDED: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\ncontent-type: application/json\r\nretry-after: 1\r\n\
+    connection: close\r\n\r\n{\"error\":\"the forwarder of this machine lacks open files for more streams: \
+    connect to another machine, or raise `ulimit -Hn` of its agent\"}";
 
 /// State that all connections share.
 #[derive(Debug)]
@@ -60,6 +65,7 @@ pub(crate) struct Shared {
     pub(crate) retired: watch::Sender<bool>,
     /// Number of forwarded flows of datagrams.
     flows: AtomicUsize,
+    room: Room,
 }
 
 /// A client and what it wants.
@@ -102,7 +108,7 @@ pub(crate) struct Server {
 }
 
 impl Shared {
-    pub(crate) fn new(security: Security) -> Shared {
+    pub(crate) fn new(security: Security, room: Room) -> Shared {
         Shared {
             targets: Targets::default(),
             instances: Instances::default(),
@@ -117,6 +123,7 @@ impl Shared {
             own: Mutex::default(),
             retired: watch::Sender::new(false),
             flows: AtomicUsize::new(0),
+            room,
         }
     }
 
@@ -240,7 +247,7 @@ impl Shared {
         }
         // Boxed, because the state of a TLS handshake would make the task of every connection several times as large.
         let (link, is_host) = Box::pin(self.peers.open(forwarder, &connect)).await?;
-        Ok(Server { link, watch: Watch::new(None, is_host), peer: Some(forwarder) })
+        Ok(Server { link, watch: Watch::new(None, is_host, &self.room), peer: Some(forwarder) })
     }
 
     /// Tries an instance last for some time, because it could not be reached.
@@ -284,7 +291,7 @@ impl Shared {
             Protocol::Udp => (Link::Tunnel(tunnel_to(program, open)), None),
         };
         let is_host = open.is_some() && self.targets.is_local_host(&connect.instance);
-        Ok(Server { link, watch: Watch::new(open, is_host), peer: None })
+        Ok(Server { link, watch: Watch::new(open, is_host, &self.room), peer: None })
     }
 
     /// Forwards data until the connection ends. If the instance ends before, another one takes over between two
@@ -300,6 +307,11 @@ impl Shared {
                     return Some(client);
                 }
                 Err(Stop::Failed) => return None,
+                Err(Stop::Crowded) => {
+                    client.write_all(CROWDED).await.ok()?;
+                    client.shutdown().await.ok()?;
+                    return None;
+                }
                 Err(Stop::Moved(request)) => request,
                 Err(Stop::Closed) => {
                     let limit = if server.watch.is_host { DETACHED } else { Duration::MAX };

@@ -32,6 +32,26 @@ impl Worker {
     }
 }
 
+/// Decides whether the file descriptors of this process leave room for another stream of a host.
+#[derive(Debug, Clone)]
+pub(crate) struct Room {
+    workers: Workers,
+    /// Number of connections from which streams are refused.
+    crowded: usize,
+}
+
+impl Room {
+    /// Each connection needs two of the `files`. Streams leave an eighth to calls and to other services.
+    pub(crate) fn new(workers: Workers, files: usize) -> Room {
+        let connections = files / 2;
+        Room { workers, crowded: connections - connections / 8 }
+    }
+
+    pub(crate) fn is_crowded(&self) -> bool {
+        self.workers.connections() >= self.crowded
+    }
+}
+
 impl Workers {
     /// Starts a thread for each core. Each has a runtime of its own.
     pub(crate) fn start() -> io::Result<Workers> {
