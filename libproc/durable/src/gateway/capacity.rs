@@ -1,6 +1,6 @@
 //! How many connections a host serves, derived from its memory and its limit of open files.
 //!
-//! A *stream* is a connection that hyper has given up: server-sent events, or a WebSocket.
+//! A *stream* is a connection that hyper has given up: server-sent events, lines of JSON, or a WebSocket.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -93,8 +93,18 @@ impl Occupancy {
             free if free <= limit / 16 => Admitted::ExceptRoutes,
             _ => Admitted::All,
         };
-        let weight = count(&self.served) + count(&self.streams) / STREAMS_PER_CONNECTION;
-        within(self.capacity.served, weight).max(within(self.capacity.sockets, self.open()))
+        within(self.capacity.served, self.weight()).max(within(self.capacity.sockets, self.open()))
+    }
+
+    /// Returns the number of connections that need as much memory as the open connections and streams.
+    fn weight(&self) -> usize {
+        count(&self.served) + count(&self.streams) / STREAMS_PER_CONNECTION
+    }
+
+    /// Returns true if a response of unknown length may begin. It may never end, so it leaves as much room as a stream.
+    pub(super) fn admits_open_response(&self) -> bool {
+        let Capacity { served, sockets, .. } = self.capacity;
+        self.weight() <= served - served / 8 && self.open() <= sockets - sockets / 8
     }
 
     /// Counts a new connection. `None`: it must be closed.
@@ -107,7 +117,7 @@ impl Occupancy {
     }
 
     /// Returns true if a connection may become a stream. Streams leave an eighth of the capacity to other requests.
-    pub(super) fn admits_stream(&self, memory_percent: fn() -> Option<usize>) -> bool {
+    pub(super) fn admits_stream(&self, memory_percent: impl Fn() -> Option<usize>) -> bool {
         let most = (self.capacity.served * STREAMS_PER_CONNECTION).min(self.capacity.sockets);
         let streams = count(&self.streams);
         if streams >= self.affordable.get()
@@ -153,6 +163,14 @@ mod tests {
             let open = streams(&port, || None);
             assert_eq!((open.len(), connections(&port)), (most, beside));
         }
+    }
+
+    #[test]
+    fn responses_of_unknown_length_leave_room_for_other_routes() {
+        let port = Occupancy::new(Capacity::new(256 << 20, usize::MAX));
+        let open: Vec<_> =
+            from_fn(|| port.enter().filter(|_| port.admits_open_response())).collect();
+        assert_eq!((open.len(), connections(&port)), (1792, [128, 128, 256]));
     }
 
     #[test]

@@ -269,10 +269,13 @@ impl Connection {
         let response = AssertUnwindSafe(routes(request)).catch_unwind();
         let text = "the route has panicked: see the log of the hosts";
         let mut response = self.receive(response).await?.map_err(|_| Failure::internal(text))?;
-        let has_events = may_stream && events::is_stream(&response);
+        let is_open = may_stream && events::is_open(&response);
+        let has_events = is_open && events::is_stream(&response);
         if has_events {
             self.admit_stream()?;
             self.events.replace(Some(events::take(&mut response)));
+        } else if is_open {
+            self.refuse_unless(self.port.occupancy.admits_open_response())?;
         }
         if has_events || response.status() == StatusCode::SWITCHING_PROTOCOLS {
             self.socket.become_stream(self.port.occupancy.stream_ticket());
@@ -281,7 +284,11 @@ impl Connection {
     }
 
     fn admit_stream(&self) -> Result<(), Failure> {
-        let is_admitted = self.port.occupancy.admits_stream(memory_percent);
+        let allowed = self.port.gateway.served.store.memory_limit();
+        self.refuse_unless(self.port.occupancy.admits_stream(|| memory_percent(allowed)))
+    }
+
+    fn refuse_unless(&self, is_admitted: bool) -> Result<(), Failure> {
         self.is_stream_refused.set(!is_admitted);
         if is_admitted { Ok(()) } else { Err(self.crowded()) }
     }

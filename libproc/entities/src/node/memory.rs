@@ -14,15 +14,16 @@ pub(crate) fn limit() -> usize {
     limits.chain(bytes_in("/proc/meminfo", "MemTotal:")).min().unwrap_or(usize::MAX)
 }
 
-/// Returns the percentage of its memory limit that this process uses. Mapped files do not count. `None`: unknown.
+/// Returns the percentage of `allowed` bytes that this process uses, or of its memory limit if that is lower. Mapped
+/// files do not count. `None`: unknown.
 #[must_use]
-pub fn memory_percent() -> Option<usize> {
-    Some(bytes_in("/proc/self/status", "RssAnon:")? / (limit() / 100).max(1))
+pub fn memory_percent(allowed: usize) -> Option<usize> {
+    Some(bytes_in("/proc/self/status", "RssAnon:")? / (limit().min(allowed) / 100).max(1))
 }
 
 /// Returns [`memory_percent`] if the limit is nearly reached.
 pub(crate) fn shortage() -> Option<usize> {
-    memory_percent().filter(|used| *used >= SHORT_PERCENT)
+    memory_percent(usize::MAX).filter(|used| *used >= SHORT_PERCENT)
 }
 
 fn bytes_in(file: &str, label: &str) -> Option<usize> {
