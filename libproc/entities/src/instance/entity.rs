@@ -42,9 +42,9 @@ pub trait Entity: Default + Serialize + DeserializeOwned + Send + Unpin + 'stati
     /// of clients must differ from those of the hosts by less than this.
     const REPLIES: Duration = Duration::from_secs(600);
 
-    /// Time for which the reply to a request with a [name](crate::RequestId::named) is kept. A name has no age, so
-    /// a later repeat is handled as a new request. Each reply takes about 100 bytes of the store in addition to its
-    /// value. A change applies only to new replies. A time below [`REPLIES`](Entity::REPLIES) counts as that time.
+    /// Minimum time for which the reply to a request with a [name](crate::RequestId::named) is kept. It is removed
+    /// [`REPLIES`](Entity::REPLIES) and a minute later. A name has no age, so a repeat is then handled as a new request.
+    /// Each reply takes about 100 bytes of the store in addition to its value. A change applies only to new replies.
     const NAMED_REPLIES: Duration = Duration::from_secs(24 * 3600);
 
     /// Time after which an `async` handler is cancelled, and the entity is started again. Its ask fails with

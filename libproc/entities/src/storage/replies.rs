@@ -69,7 +69,7 @@ pub(crate) struct Batch {
 pub(crate) struct Replies {
     /// Time for which an id is accepted, in milliseconds.
     valid_ms: u64,
-    /// Time for which the reply to a request with a name is kept, in milliseconds.
+    /// Additional time for which the reply to a request with a name is kept, in milliseconds.
     named_ms: u64,
     /// Each reply with the end of its batch, and its message.
     moved: HashMap<RequestId, (u64, ByteBuf, Fingerprint)>,
@@ -100,7 +100,7 @@ impl Replies {
     pub(crate) fn new(valid_ms: u64, batches: Vec<Batch>) -> Replies {
         let mut replies = Replies {
             valid_ms,
-            named_ms: valid_ms,
+            named_ms: 0,
             moved: HashMap::new(),
             highest: 0,
             batches: VecDeque::new(),
@@ -111,7 +111,7 @@ impl Replies {
         replies
     }
 
-    /// Sets the time for which new replies to requests with names are kept, in milliseconds.
+    /// Sets the additional time for which new replies to requests with names are kept, in milliseconds.
     pub(crate) fn named_for(self, named_ms: u64) -> Replies {
         Replies { named_ms, ..self }
     }
@@ -224,7 +224,7 @@ impl Replies {
         let latest_ms = now_ms.saturating_add(self.valid_ms);
         let issued_ms = request.issued_ms().unwrap_or(now_ms);
         let at_ms = match request.is_named() {
-            true => now_ms.saturating_add(self.named_ms.saturating_sub(self.valid_ms)),
+            true => now_ms.saturating_add(self.named_ms), // a later version may lower `valid_ms`
             false => issued_ms.clamp(now_ms, latest_ms),
         };
         record.replies.push_back(Replied {
@@ -454,8 +454,19 @@ mod tests {
 
         assert_eq!(replies.recall(&record, named, now_ms + DAY_MS), Recalled::Replied(&[7]));
         assert_eq!(replies.bytes, REPLY_BYTES + 1);
-        let later_ms = now_ms + DAY_MS + MARGIN_MS + 1;
+        let later_ms = now_ms + DAY_MS + VALID_MS + MARGIN_MS + 1;
         assert_eq!(replies.recall(&record, named, later_ms), Recalled::New);
+    }
+
+    #[test]
+    fn name_keeps_its_lifetime_when_a_later_version_lowers_both_times() {
+        let (mut record, now_ms) = (Record::default(), 1 << 40);
+        let (named, named_ms) = (RequestId::named("invoice-17"), 2 * VALID_MS);
+        let earlier = Replies::new(VALID_MS, Vec::new()).named_for(named_ms);
+        earlier.remember(&mut record, (named, None), vec![7], now_ms);
+        let mut later = Replies::new(1000, Vec::new()).named_for(1000);
+        later.forget(&mut record, now_ms + named_ms);
+        assert_eq!(later.recall(&record, named, now_ms + named_ms), Recalled::Replied(&[7]));
     }
 
     #[test]

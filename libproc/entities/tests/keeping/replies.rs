@@ -144,7 +144,7 @@ fn expired_replies_leave_the_records_of_stopped_entities() {
         let (running, both) = (accounts.whereis("running").await.unwrap(), reply_bytes().await);
         assert!(both > 100, "{both}");
         for expected in [both, both / 2] {
-            tokio::time::sleep(Account::NAMED_REPLIES).await;
+            tokio::time::sleep(Account::NAMED_REPLIES + Account::REPLIES).await;
             assert_eq!(reply_bytes().await, expected);
         }
         assert_eq!(node.ask(&running, Deposit { amount: 1 }).await, Ok(2));

@@ -60,7 +60,7 @@ fn name_of_a_request_is_recognized_until_its_reply_is_dropped() {
         bank.world.crash(&bank.host_of("ada").await).await;
         tokio::time::sleep_until(began + Account::NAMED_REPLIES - 2 * SECOND).await;
         assert_eq!(deposit("invoice-17").await, Ok(7));
-        bank.world.sleep(70 * SECOND).await;
+        bank.world.sleep(Account::REPLIES + 70 * SECOND).await;
         assert_eq!(deposit("invoice-17").await, Ok(21));
     });
 }
