@@ -4,6 +4,7 @@
 
 mod methods;
 mod mistakes;
+mod parking;
 mod planted;
 mod refusals;
 mod running;

@@ -169,12 +169,23 @@ async fn start(
     storage: impl Storage + Clone,
     app: impl Fn() -> App + Clone + 'static,
 ) -> (Node, Client) {
+    start_with(world, storage, app, |store| store).await
+}
+
+/// Like [`start`], with further settings for the store of each host.
+async fn start_with(
+    world: &World,
+    storage: impl Storage + Clone,
+    app: impl Fn() -> App + Clone + 'static,
+    settings: fn(Store) -> Store,
+) -> (Node, Client) {
     let seeds = HOSTS.map(|host| world.address(host));
     for host in HOSTS {
         let (storage, app) = (storage.clone(), app.clone());
         let builder = Node::builder().cluster(ClusterOptions::new().seeds(seeds));
         world.host_with(host, builder.silence(3 * SECOND), move |node| {
-            let (store, app) = (Store::with(&node, storage.clone()).lease(2 * SECOND), app());
+            let (store, app) =
+                (settings(Store::with(&node, storage.clone()).lease(2 * SECOND)), app());
             async move { drop(app.host(&node, &store).unwrap()) }
         });
     }
@@ -188,13 +199,17 @@ async fn start(
 }
 
 /// Runs one history, and returns the properties that it has violated.
-fn violations(seed: u64, fault: Option<Fault>) -> BTreeSet<&'static str> {
+fn violations(
+    seed: u64,
+    fault: Option<Fault>,
+    settings: fn(Store) -> Store,
+) -> BTreeSet<&'static str> {
     simulate(seed, async move |world| {
         let (memory, outside) = (MemoryStorage::default(), Outside::default());
         let storage = Unreliable::new(memory.clone(), seed, fault);
         let seen = outside.clone();
         let app = move || App::new("work").entity::<Worker>().with(seen.clone());
-        let (node, client) = start(&world, storage.clone(), app).await;
+        let (node, client) = start_with(&world, storage.clone(), app, settings).await;
         let reader = Store::with(&node, memory);
         let watched = Rc::new(RefCell::new(Worker::default()));
         let (states, latest) = (reader.watch::<Worker>("x"), watched.clone());
@@ -286,7 +301,16 @@ fn check(
 
 #[test]
 fn work_takes_effect_once_despite_faults() {
-    sim::check(sim::seeds(1), |seed| assert_eq!(violations(seed, None), BTreeSet::new()));
+    sim::check(sim::seeds(1), |seed| {
+        assert_eq!(violations(seed, None, |store| store), BTreeSet::new())
+    });
+}
+
+#[test]
+fn work_takes_effect_once_while_entities_keep_making_room() {
+    // Each host has room for one small entity.
+    let small = |store: Store| store.memory(24 << 10);
+    sim::check(sim::seeds(1), |seed| assert_eq!(violations(seed, None, small), BTreeSet::new()));
 }
 
 #[test]
@@ -299,7 +323,8 @@ fn planted_faults_are_found() {
         (Fault::LostNames, "no cancelled timer or result arrives"),
         (Fault::FirstFormat, "a timer arrives once, in time"),
     ] {
-        let is_found = (1..=8).any(|seed| violations(seed, Some(fault)).contains(property));
+        let is_found =
+            (1..=8).any(|seed| violations(seed, Some(fault), |store| store).contains(property));
         assert!(is_found, "{fault:?}");
     }
 }

@@ -95,7 +95,7 @@ impl Names {
 #[cfg_attr(test, derive(Serialize))]
 pub(crate) struct Record {
     pub(crate) owner: Option<Owner>,
-    /// Number of times the entity was started. Used as its fencing token.
+    /// Number of times the entity was taken over. Used as its fencing token.
     pub(crate) epoch: u64,
     /// Number of events contained in the snapshot.
     pub(crate) before: u64,
@@ -150,7 +150,7 @@ pub(crate) struct Replied {
     /// Empty: the request was begun, and has no reply yet.
     pub(crate) reply: ByteBuf,
     /// When it was handled, or the time of its id if that is later, in milliseconds since 1970. For a name it is
-    /// later by the additional time for which the reply is kept.
+    /// later by the time for which names are kept.
     pub(crate) at_ms: u64,
     /// Identifies the message. Unknown if the id was one of its fields, as for [`Scope::once`](crate::Scope::once).
     #[serde(default, skip_serializing_if = "Fingerprint::is_unknown")]

@@ -3,12 +3,14 @@
 //!
 //! This file has the lifecycle of entities: starting, running, leaving. `requests` answers clients, and
 //! `timers`, `unasked` and `work` start entities that need no message. `placement` knows the other hosts, `pauses`
-//! decides when an entity that has failed may start again, and `closing` stops the host.
+//! decides when an entity that has failed may start again, `parking` has those that have stopped to save memory, and
+//! `closing` stops the host.
 
 mod agenda;
 mod closing;
 mod corrections;
 pub(crate) mod in_memory;
+mod parking;
 mod pauses;
 mod placement;
 mod requests;
@@ -40,10 +42,11 @@ use crate::node::passivation::Seat;
 use crate::routing::protocol::{Hosting, NotStarted, host_id};
 use crate::storage::entity_store::EntityStore;
 use crate::storage::lease::Lease;
-use crate::storage::opening::Opening;
+use crate::storage::opening::{Opening, Ownership};
 use crate::storage::stuck::{Stuck, Work};
 use closing::Closing;
 use corrections::Corrections;
+use parking::Parking;
 use pauses::Pauses;
 use placement::Placement;
 use searches::Searches;
@@ -77,6 +80,7 @@ pub(crate) struct Host {
     entities: BTreeMap<String, Entity>,
     /// The leases under which entities have started, until they are invalid.
     used_leases: Vec<Arc<Lease>>,
+    parking: Parking,
     pauses: Pauses,
     placement: Placement,
     closing: Closing,
@@ -91,6 +95,7 @@ pub(crate) struct Host {
 enum Entity {
     /// Taking over the entity from the store, or replaying its events.
     Starting {
+        /// 0: this host does not own it yet.
         epoch: u64,
         waiting: Waiting,
         /// Hosts that cannot run the entity.
@@ -115,6 +120,8 @@ struct Running {
     was_woken: bool,
     /// Time of its next timer, in milliseconds since 1970. `None`: it has no timer, or is not exiting.
     due_ms: Option<u64>,
+    /// `None`: it is not exiting to make room. See [`Report::MakesRoom`].
+    parks: Option<(Ownership, Instant)>,
 }
 
 impl Host {
@@ -126,6 +133,10 @@ impl Host {
         Host {
             kind,
             corrections: Corrections::new(entity_store.now_ms()),
+            parking: Parking::new(
+                entity_store.parked_bytes.clone(),
+                entity_store.residents.limit(),
+            ),
             entity_store,
             lease,
             entities: BTreeMap::new(),
@@ -148,13 +159,15 @@ impl Host {
     ) {
         let now = Instant::now();
         if let Some(why) = self.pauses.error(&key, now) {
-            return tell(waiting, &Err(why.clone()));
+            tell(waiting, &Err(why.clone()));
+            return self.release_if_parked(key, ctx);
         }
         let lease = self.lease.borrow().clone();
         let is_open = !self.closing.has_begun() || self.closing.is_needed(&key);
         let may_start = |lease: &Arc<Lease>| is_open && lease.is_valid();
         let Some(lease) = lease.filter(may_start) else {
-            return tell(waiting, &Err(NotStarted::NoLease));
+            tell(waiting, &Err(NotStarted::NoLease));
+            return self.release_if_parked(key, ctx);
         };
         if let Some(rest) = self.pauses.after_panic(&key, now) {
             self.entities.insert(key.clone(), Entity::Leaving { waiting });
@@ -165,7 +178,9 @@ impl Host {
         let is_elsewhere = |home| home != ctx.node().address();
         self.placement.may_be_wrong |=
             self.placement.home_of(&key, &refused).is_some_and(is_elsewhere);
-        let starting = Entity::Starting { epoch: 0, waiting, refused, unreadable: None };
+        let kept = self.parking.take(&key);
+        let epoch = kept.map_or(0, |kept| kept.epoch);
+        let starting = Entity::Starting { epoch, waiting, refused, unreadable: None };
         self.entities.insert(key.clone(), starting);
         let (entity_store, names) = (self.entity_store.clone(), Names::new(self.kind.name, &key));
         let readable = self.kind.readable.clone();
@@ -175,7 +190,7 @@ impl Host {
             let seat = entity_store.residents.admit(may_stop).await?;
             let opened = match earlier.await {
                 Some(host) => Ok(Opening::Elsewhere(host)),
-                None => entity_store.open(names, &lease, &readable).await,
+                None => entity_store.open(names, &lease, kept, &readable).await,
             };
             if lease.is_suspended() && matches!(opened, Ok(Opening::Opened(_))) {
                 lease.resumed().await;
@@ -184,7 +199,7 @@ impl Host {
         };
         ctx.defer_movable(opening, |host, opening, ctx| match opening {
             Some((opening, lease, seat)) => host.opened(key, opening, (lease, seat), ctx),
-            None => host.not_started(&key, &Err(NotStarted::HostFull)),
+            None => host.not_started(&key, &Err(NotStarted::HostFull), ctx),
         });
     }
 
@@ -214,18 +229,21 @@ impl Host {
             Ok(Opening::Opened(opened)) => opened,
             // An earlier run of this node has the lease. Clients would take its address for a running entity.
             Ok(Opening::Elsewhere(address)) if address == ctx.node().address() => {
-                return self.not_started(&key, &Err(NotStarted::NoLease));
+                return self.not_started(&key, &Err(NotStarted::NoLease), ctx);
             }
-            Ok(Opening::Elsewhere(address)) => return self.not_started(&key, &Ok(address)),
+            Ok(Opening::Elsewhere(address)) => return self.not_started(&key, &Ok(address), ctx),
             Ok(Opening::Unreadable(why, epoch)) => {
                 let why = NotStarted::Unreadable(why);
                 self.note_failed_start(&key, &why, epoch, ctx);
                 self.pauses.start_failed(&key, why.clone(), Instant::now());
-                return self.not_started(&key, &Err(why));
+                return self.not_started(&key, &Err(why), ctx);
             }
-            Err(StorageError::Full) => return self.not_started(&key, &Err(NotStarted::StoreFull)),
+            Err(StorageError::Full) => {
+                return self.not_started(&key, &Err(NotStarted::StoreFull), ctx);
+            }
             Err(error) => {
-                return self.not_started(&key, &Err(NotStarted::Store(Chain(&error).to_string())));
+                let why = NotStarted::Store(Chain(&error).to_string());
+                return self.not_started(&key, &Err(why), ctx);
             }
         };
         if let Some(Entity::Starting { epoch, .. }) = self.entities.get_mut(&key) {
@@ -265,11 +283,21 @@ impl Host {
         }
     }
 
-    fn not_started(&mut self, key: &str, why: &Result<SocketAddr, NotStarted>) {
-        if let Some(Entity::Starting { waiting, .. } | Entity::Leaving { waiting }) =
-            self.entities.remove(key)
-        {
-            tell(waiting, why);
+    fn not_started(
+        &mut self,
+        key: &str,
+        why: &Result<SocketAddr, NotStarted>,
+        ctx: &mut Context<Self>,
+    ) {
+        match self.entities.remove(key) {
+            Some(Entity::Starting { epoch: 0, waiting, .. } | Entity::Leaving { waiting }) => {
+                tell(waiting, why)
+            }
+            Some(Entity::Starting { epoch, waiting, .. }) => {
+                tell(waiting, why);
+                self.release(key.to_owned(), epoch, ctx, |_, _, _| {});
+            }
+            Some(Entity::Running(_)) | None => {}
         }
     }
 
@@ -293,13 +321,14 @@ impl Host {
                 controls,
                 was_woken: false,
                 due_ms: None,
+                parks: None,
             });
             self.pauses.started(key);
             tell(waiting, &Ok(address));
         }
     }
 
-    /// Releases an entity whose process has exited, so that any host can start it.
+    /// Parks or releases an entity whose process has exited.
     fn leave(&mut self, key: String, why: NotStarted, ctx: &mut Context<Self>) {
         let Some(entity) = self.entities.get_mut(&key) else {
             return;
@@ -308,6 +337,15 @@ impl Host {
             Entity::Running(it) => ((it.due_ms, it.was_woken), !it.lease.is_valid()),
             Entity::Starting { .. } | Entity::Leaving { .. } => ((None, false), false),
         };
+        if let Entity::Running(Running { parks: Some((ownership, until)), .. }) = *entity
+            && !has_lapsed
+            && !self.closing.has_begun()
+            && self.placement.home_of(&key, &[]) == Some(ctx.node().address())
+            && self.parking.add(&key, ownership, until)
+        {
+            self.entities.remove(&key);
+            return self.continue_work(&key, work, ctx);
+        }
         let (epoch, failed) = match entity {
             Entity::Starting { epoch, waiting, unreadable, .. } => {
                 let why = unreadable.take().map_or(why, NotStarted::Unreadable);
@@ -317,7 +355,6 @@ impl Host {
             Entity::Running(running) => (running.epoch, None),
             Entity::Leaving { .. } => return,
         };
-        *entity = Entity::Leaving { waiting: Vec::new() };
         // An entity that keeps panicking does not start either.
         if let Some(why) = failed.as_ref().or(self.pauses.error(&key, Instant::now())) {
             self.note_failed_start(&key, why, epoch, ctx);
@@ -325,6 +362,30 @@ impl Host {
         if let Some(why) = failed {
             self.pauses.start_failed(&key, why, Instant::now());
         }
+        self.release(key, epoch, ctx, move |host, key, ctx| {
+            if has_lapsed {
+                host.search_again(ctx); // it has ended without reporting its timer
+            }
+            host.continue_work(key, work, ctx);
+        });
+    }
+
+    /// Lets other hosts start an entity that this one cannot start.
+    fn release_if_parked(&mut self, key: String, ctx: &mut Context<Self>) {
+        if let Some(Ownership { epoch, .. }) = self.parking.take(&key) {
+            self.release(key, epoch, ctx, |_, _, _| {});
+        }
+    }
+
+    /// Releases an entity without a process, so that any host can start it. Then calls `then` with its key.
+    fn release(
+        &mut self,
+        key: String,
+        epoch: u64,
+        ctx: &mut Context<Self>,
+        then: impl FnOnce(&mut Self, &str, &mut Context<Self>) + Send + 'static,
+    ) {
+        self.entities.insert(key.clone(), Entity::Leaving { waiting: Vec::new() });
         let (entity_store, names) = (self.entity_store.clone(), Names::new(self.kind.name, &key));
         let replies_ms = self.kind.readable.replies_ms;
         let released = async move { entity_store.release(&names, epoch, replies_ms).await };
@@ -334,10 +395,7 @@ impl Host {
             if let (Err(error), true) = (released, has_lease) {
                 tracing::warn!(key, %error, "cannot release an entity after its exit: other nodes must wait until the lease expires");
             }
-            if has_lapsed {
-                host.search_again(ctx); // it has ended without reporting its timer
-            }
-            host.continue_work(&key, work, ctx);
+            then(host, &key, ctx);
             host.left(key, ctx);
         });
     }
@@ -381,6 +439,12 @@ impl Host {
         self.skip_lost_hosts(ctx);
         self.move_away(ctx);
         self.start_always(ctx);
+        for (key, Ownership { epoch, .. }) in self.parking.take_expired(Instant::now()) {
+            // An entity that pauses after a panic is about to start, and then takes itself over.
+            if !self.entities.contains_key(&key) {
+                self.release(key, epoch, ctx, |_, _, _| {});
+            }
+        }
         ctx.after(LOOK, Self::check_entities);
     }
 }
@@ -400,6 +464,11 @@ impl Supervisor for Local<Host> {
             Report::Unreadable(why) => host.is_unreadable(&key, why),
             Report::Answered => host.answered(&key),
             Report::LeavesTimer(due_ms) => host.leaves_timer(&key, due_ms),
+            Report::MakesRoom(ownership, until) => {
+                if let Some(Entity::Running(running)) = host.entities.get_mut(&key) {
+                    running.parks = Some((ownership, until));
+                }
+            }
         });
     }
 

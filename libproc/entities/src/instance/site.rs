@@ -8,6 +8,7 @@ use tokio::time::Instant;
 use crate::forms::key::unescape;
 use crate::storage::entity_store::EntityStore;
 use crate::storage::lease::Lease;
+use crate::storage::opening::Ownership;
 
 /// Reason for the exit of an entity whose node has lost its lease.
 pub(crate) const LEASE_EXPIRED: &str = "the lease of its node has expired: another node may run it";
@@ -28,6 +29,8 @@ pub(crate) enum Report {
     Answered,
     /// The entity exits, and must run again at this time, in milliseconds since 1970.
     LeavesTimer(u64),
+    /// The entity exits to make room, with all changes stored. Its host may keep the ownership until this time.
+    MakesRoom(Ownership, Instant),
 }
 
 /// Functions with which a host controls a running entity.

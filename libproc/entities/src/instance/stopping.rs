@@ -9,6 +9,7 @@ use crate::instance::entity::Entity;
 use crate::instance::life::{Action, Event};
 use crate::instance::shell::Shell;
 use crate::instance::site::{CloseReason, Report};
+use crate::storage::opening::Ownership;
 
 /// Interval at which a closing entity checks whether all requests are answered.
 const CHECK: Duration = Duration::from_millis(5);
@@ -16,6 +17,8 @@ const CHECK: Duration = Duration::from_millis(5);
 /// posts may have ended a host, and would not [count the attempts](crate::instance::posts::attempts). Hosts find them
 /// within this time.
 const COUNTING_MS: u64 = 6000;
+/// Maximum time for which a host keeps the ownership of an entity that has made room.
+const PARKED: Duration = Duration::from_secs(300);
 
 impl<A: Entity> Shell<A> {
     pub(crate) fn close_if_idle(&mut self, ctx: &mut Context<Self>) {
@@ -98,9 +101,29 @@ impl<A: Entity> Shell<A> {
                 self.inner.report_next_timer();
                 match panic {
                     Some(panic) => std::panic::resume_unwind(panic),
-                    None => ctx.terminate(),
+                    None => {
+                        self.offer_parking();
+                        ctx.terminate();
+                    }
                 }
             }
+        }
+    }
+
+    /// Lets the host keep the ownership of an entity that exits to make room. Not for `entity!`, whose token must grow
+    /// with each start, and not for a blank entity, whose record is removed when it is released.
+    fn offer_parking(&mut self) {
+        let makes_room = self.inner.activity.seat().is_some_and(|seat| seat.is_asked());
+        let journal = &self.inner.journal;
+        if makes_room
+            && A::METHODS.is_some()
+            && !journal.is_deleted()
+            && !journal.record().is_blank()
+        {
+            let ownership = Ownership { epoch: journal.epoch(), length: journal.length() };
+            self.inner
+                .site
+                .report(Report::MakesRoom(ownership, Instant::now() + A::IDLE.min(PARKED)));
         }
     }
 

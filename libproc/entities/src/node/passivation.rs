@@ -235,6 +235,11 @@ impl Seat {
         }
     }
 
+    /// Returns true if the entity was asked to stop, to make room.
+    pub(crate) fn is_asked(&self) -> bool {
+        self.residents.clock.lock().residents.get(&self.number).is_some_and(|it| it.is_asked)
+    }
+
     /// Called by an entity that was asked to stop, and has work.
     pub(crate) fn stay(&self) {
         self.flags.was_used.store(true, Relaxed);

@@ -2,7 +2,7 @@
 
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, OnceLock};
 
 use libproc::Node;
@@ -42,6 +42,8 @@ pub(crate) struct EntityStore {
     /// See [`Store::set_lease_note`](crate::Store::set_lease_note).
     pub(crate) lease_note: Mutex<Option<String>>,
     pub(crate) residents: Arc<Residents>,
+    /// Estimated memory of the parked entities of all kinds, in bytes.
+    pub(crate) parked_bytes: Arc<AtomicUsize>,
     /// See [`Store::renew_by_reads`](crate::Store::renew_by_reads).
     pub(crate) pinging_node: OnceLock<Node>,
     /// True if the program has set the duration of its lease, or hosts a kind that cannot hold all its work.
@@ -83,6 +85,7 @@ impl EntityStore {
             noted_lease: tokio::sync::Mutex::default(),
             lease_note: Mutex::default(),
             residents: Arc::default(),
+            parked_bytes: Arc::default(),
             storage,
             pinging_node: OnceLock::new(),
             needs_full_lease: AtomicBool::new(false),

@@ -200,6 +200,12 @@ impl Journal {
         }
     }
 
+    /// Makes [`length`](Journal::length) begin at least at this number. Call this before the first change.
+    pub(crate) fn continue_from(&mut self, length: u64) {
+        self.length = self.length.max(length);
+        self.stored_length = self.length;
+    }
+
     pub(crate) fn set_level(&mut self, level: Arc<SharedLevel>) {
         self.level = level;
     }
@@ -308,7 +314,7 @@ impl Journal {
         self.is_deleted
     }
 
-    /// Returns the epoch: the number of times that the entity was started.
+    /// Returns the epoch: the number of times that the entity was taken over.
     pub(crate) fn epoch(&self) -> u64 {
         self.record.epoch
     }

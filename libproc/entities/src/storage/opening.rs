@@ -51,6 +51,14 @@ pub(crate) struct Opened {
     pub(crate) constraints: Option<Arc<Constraints>>,
 }
 
+/// An entity that has stopped with all changes stored, and that this node has not released.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Ownership {
+    pub(crate) epoch: u64,
+    /// Last [`Journal::length`]. The names of posts and steps derive from both numbers, so the next instance continues it.
+    pub(crate) length: u64,
+}
+
 /// The state of an entity, and the versions of its snapshot and its archives.
 type VersionedState = (StoredState, Option<Version>, Vec<Version>);
 
@@ -63,11 +71,13 @@ pub(crate) enum Opening {
 }
 
 impl EntityStore {
-    /// Makes this node the owner of an entity, unless the current owner may still be running it.
+    /// Makes this node the owner of an entity, unless the current owner may still be running it. Writes nothing if
+    /// the record still shows the ownership that was `kept`.
     pub(crate) async fn open(
         &self,
         names: Names,
         lease: &Lease,
+        kept: Option<Ownership>,
         readable: &Readable,
     ) -> Result<Opening, StorageError> {
         self.note_serving(&lease.id).await?;
@@ -86,6 +96,12 @@ impl EntityStore {
                 return Ok(Opening::Unreadable(why, record.epoch));
             }
             let is_taken_over = record.owner.as_ref().is_some_and(|owner| owner.lease != lease.id);
+            let is_kept = record.owner.is_some()
+                && !is_taken_over
+                && kept.is_some_and(|kept| kept.epoch == record.epoch);
+            if let Some(version) = was.filter(|_| is_kept) {
+                break (record, version, false, false);
+            }
             let mut changes = Vec::with_capacity(2);
             if was.is_none() {
                 let removed = self.removed(&names).await?;
@@ -158,6 +174,7 @@ impl EntityStore {
         let own_schema = knows_all.then(|| own_snapshot.to_bytes());
         let was_refused = self.refused.lock().remove(&names.record);
         let mut journal = Journal::new(names, record, stored, own_schema, replies);
+        journal.continue_from(kept.map_or(0, |kept| kept.length));
         journal.set_level(self.level.clone());
         journal.set_archives_early(self.storage.rewrites_values());
         journal.repair_derived(readable.has_json, was_refused);
@@ -421,17 +438,19 @@ mod tests {
         let entity_store = EntityStore::new(storage.clone());
         let names = Names::new("cart", "a");
         // Leases missing from the store count as expired.
-        let mut first =
-            opened(entity_store.open(names.clone(), &lease("1"), &readable(0)).await.unwrap())
-                .journal;
+        let mut first = opened(
+            entity_store.open(names.clone(), &lease("1"), None, &readable(0)).await.unwrap(),
+        )
+        .journal;
         first.append(vec![1]);
         let kept = first.write(|| Some(Vec::new())).unwrap();
         assert!(storage.commit_shared(&kept.changes).await.unwrap());
         first.written(&kept);
         first.append(vec![2]);
 
-        let second =
-            opened(entity_store.open(names.clone(), &lease("2"), &readable(0)).await.unwrap());
+        let second = opened(
+            entity_store.open(names.clone(), &lease("2"), None, &readable(0)).await.unwrap(),
+        );
         assert_eq!((second.past.events.len(), second.journal.epoch()), (1, 2));
         let late = first.write(|| Some(Vec::new())).unwrap();
         let versions = (Some(late.was), Some(late.becomes));
@@ -463,7 +482,7 @@ mod tests {
         assert!(storage.commit(vec![earlier]).await.unwrap());
         let open = async |lease_id: &str, version| {
             let (lease, readable) = (lease(lease_id), readable(version));
-            let opening = entity_store.open(names.clone(), &lease, &readable).await;
+            let opening = entity_store.open(names.clone(), &lease, None, &readable).await;
             opening.unwrap()
         };
 
