@@ -72,8 +72,8 @@ impl Exchanges {
         self.is_between() && request(data).is_some()
     }
 
-    /// Returns whether this data of the server begins a response to `GET` that may never end, such as server-sent events
-    /// or a WebSocket.
+    /// Returns whether this data of the server begins a response to `GET` that may never end, such as server-sent
+    /// events or a WebSocket.
     pub(crate) fn begins_stream(&self, data: &[u8]) -> bool {
         let is_unfinished = |(header, begun): (&str, &[u8])| {
             body(header) == Some(Body::Chunked) && !begun.ends_with(b"0\r\n\r\n")

@@ -1,7 +1,7 @@
 //! Entities that have stopped to save memory, and that this host still owns. Performs no I/O.
 //!
-//! Releasing an entity and taking it over again would cost two commits. A *parked* entity keeps its owner and its epoch,
-//! so it starts again by reading. Other nodes cannot tell it from a running one, and ask its owner.
+//! Releasing an entity and taking it over again would cost two commits. A *parked* entity keeps its owner and its
+//! epoch, so it starts again by reading. Other nodes cannot tell it from a running one, and ask its owner.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};

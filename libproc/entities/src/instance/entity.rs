@@ -43,7 +43,7 @@ pub trait Entity: Default + Serialize + DeserializeOwned + Send + Unpin + 'stati
     const REPLIES: Duration = Duration::from_secs(600);
 
     /// Minimum time for which the reply to a request with a [name](crate::RequestId::named) is kept. It is removed
-    /// [`REPLIES`](Entity::REPLIES) and a minute later. A name has no age, so a repeat is then handled as a new request.
+    /// [`REPLIES`](Entity::REPLIES) and a minute later. A name has no age, so a repeat then counts as new.
     /// Each reply takes about 100 bytes of the store in addition to its value. A change applies only to new replies.
     const NAMED_REPLIES: Duration = Duration::from_secs(24 * 3600);
 

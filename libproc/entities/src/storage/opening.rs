@@ -55,7 +55,7 @@ pub(crate) struct Opened {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Ownership {
     pub(crate) epoch: u64,
-    /// Last [`Journal::length`]. The names of posts and steps derive from both numbers, so the next instance continues it.
+    /// Last [`Journal::length`]. The next instance continues it, because the names of posts derive from it.
     pub(crate) length: u64,
 }
 
