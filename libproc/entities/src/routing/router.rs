@@ -45,6 +45,10 @@ pub(crate) struct Router {
     known: Mutex<Known>,
     /// For a router that entities use: true while their store closes. `None`: other code uses it.
     is_closing: Option<Arc<AtomicBool>>,
+    /// Keys of the notifications that wait for a permit.
+    waiting_wakes: Mutex<HashSet<String>>,
+    /// Permits to notify entities with an unknown location, and with a known one. Starts delay only the former.
+    wakes: [Semaphore; 2],
 }
 
 /// Locations of entities by key, and who is looking for others.
@@ -127,6 +131,8 @@ impl Router {
     ) -> Router {
         Router {
             is_closing,
+            waiting_wakes: Mutex::default(),
+            wakes: [const { Semaphore::const_new(WAKES_MAX) }; 2],
             node,
             kind,
             group: host_id(kind),
@@ -375,11 +381,32 @@ impl Router {
 
 /// Time for which a receiver is notified. After that, the hosts find its posts.
 const WAKE: Duration = Duration::from_secs(5);
+/// Maximum number of notifications in progress. Each needs several kilobytes, and may start an entity.
+const WAKES_MAX: usize = 256;
 
-/// Notifies an entity that it has posts.
+/// Keeps a key in [`Router::waiting_wakes`] until it is dropped.
+struct WaitingWake<'a>(&'a Router, &'a str);
+
+impl Drop for WaitingWake<'_> {
+    fn drop(&mut self) {
+        self.0.waiting_wakes.lock().remove(self.1);
+    }
+}
+
+/// Notifies an entity that it has posts, unless an earlier notification still waits for its turn.
 pub(crate) fn wake(router: Arc<Router>, key: String) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        if let Err(error) = router.wake(&key, Instant::now() + WAKE).await {
+        let permits = &router.wakes[usize::from(router.known.lock().recent.contains_key(&key))];
+        let _permit = match permits.try_acquire() {
+            Ok(permit) => Some(permit),
+            Err(_) if !router.waiting_wakes.lock().insert(key.clone()) => return,
+            Err(_) => {
+                let _waiting = WaitingWake(&router, &key);
+                permits.acquire().await.ok()
+            }
+        };
+        // Boxed, so that waiting notifications stay small.
+        if let Err(error) = Box::pin(router.wake(&key, Instant::now() + WAKE)).await {
             tracing::debug!(key, %error, "cannot notify an entity of its posts, trying again later");
         }
     })
