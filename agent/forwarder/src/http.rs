@@ -14,8 +14,17 @@ pub(crate) struct Exchanges {
     phase: Phase,
     /// True after [`Exchanges::resume_once`].
     has_resumed: bool,
-    /// True from a `GET` request until its response begins.
-    awaits_get: bool,
+    /// The request whose response has not begun. `None`: there is no such request, or it is not followed.
+    unanswered: Option<Method>,
+    /// Number of requests that have begun after a complete response.
+    requests: u64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Method {
+    Get,
+    /// The request may have changed something.
+    Other,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -72,19 +81,31 @@ impl Exchanges {
         self.is_between() && request(data).is_some()
     }
 
-    /// Returns whether this data of the server begins a response to `GET` that may never end, such as server-sent
-    /// events or a WebSocket.
-    pub(crate) fn begins_stream(&self, data: &[u8]) -> bool {
-        let is_unfinished = |(header, begun): (&str, &[u8])| {
-            body(header) == Some(Body::Chunked) && !begun.ends_with(b"0\r\n\r\n")
+    /// Returns the method of the request, if this data of the server begins its response and does not complete it.
+    pub(crate) fn begins_long_response(&self, data: &[u8]) -> Option<Method> {
+        let (method, (header, begun)) = (self.unanswered?, split(data)?);
+        let is_long = match (header.get(9..12)?, body(header)) {
+            ("101", _) => true,
+            _ if matches!(self.phase, Phase::Requested { is_head: true, .. }) => false,
+            (_, Some(Body::Length(length))) => length > begun.len() as u64,
+            (_, Some(Body::Chunked)) => !begun.ends_with(b"0\r\n\r\n"),
+            (_, Some(Body::Unknown) | None) => false,
         };
-        self.awaits_get
-            && (data.starts_with(b"HTTP/1.1 101 ") || split(data).is_some_and(is_unfinished))
+        is_long.then_some(method)
+    }
+
+    /// Returns the number of the request that is in progress. `None`: its response is complete.
+    pub(crate) fn current(&self) -> Option<u64> {
+        (!self.is_between()).then_some(self.requests)
     }
 
     /// Follows data of the client.
     pub(crate) fn client(&mut self, data: &[u8]) {
-        self.awaits_get |= self.is_between() && data.starts_with(b"GET ");
+        if self.is_between() {
+            self.unanswered =
+                Some(if data.starts_with(b"GET ") { Method::Get } else { Method::Other });
+            self.requests += 1;
+        }
         self.phase = match self.phase {
             Phase::New | Phase::Between => request(data).unwrap_or(Phase::Other),
             Phase::Requested { left, is_head } => match left.checked_sub(data.len() as u64) {
@@ -97,7 +118,7 @@ impl Exchanges {
 
     /// Follows data of the server.
     pub(crate) fn server(&mut self, data: &[u8]) {
-        self.awaits_get = false;
+        self.unanswered = None;
         self.phase = match self.phase {
             Phase::Requested { left: 0, is_head } => response(data, is_head),
             Phase::Answering { left } => answering(left, data.len() as u64),
@@ -260,24 +281,34 @@ mod tests {
     }
 
     #[test]
-    fn only_open_responses_to_get_are_streams() {
+    fn response_is_long_unless_its_first_part_completes_it() {
         let socket = b"GET / HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n";
         let upgraded = b"HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\n\r\n";
         let events = b"HTTP/1.1 200 OK\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n";
-        let complete = [&events[..], b"2\r\nhi\r\n0\r\n\r\n"].concat();
-        let cases: [(&[u8], &[u8], bool); 5] = [
-            (GET, events, true),
-            (socket, upgraded, true),
-            (GET, &complete, false),
-            (GET, b"HTTP/1.1 200 OK\r\nContent-Length: 500\r\n\r\n", false),
-            (b"POST / HTTP/1.1\r\nHost: a\r\n\r\n", events, false),
+        let (complete, large) = (
+            [&events[..], b"2\r\nhi\r\n0\r\n\r\n"].concat(),
+            b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n",
+        );
+        let cases: [(&[u8], &[u8], _); 7] = [
+            (GET, events, Some(Method::Get)),
+            (socket, upgraded, Some(Method::Get)),
+            (GET, large, Some(Method::Get)),
+            (b"POST / HTTP/1.1\r\nHost: a\r\n\r\n", events, Some(Method::Other)),
+            (GET, &complete, None),
+            (GET, &[&large[..], b"hello"].concat(), None),
+            (b"HEAD / HTTP/1.1\r\nHost: a\r\n\r\n", large, None),
         ];
         for (request, response, expected) in cases {
             let mut exchanges = Exchanges::from_start();
             exchanges.client(request);
-            assert_eq!(exchanges.begins_stream(response), expected, "{}", response.escape_ascii());
+            assert_eq!(
+                exchanges.begins_long_response(response),
+                expected,
+                "{}",
+                response.escape_ascii()
+            );
             exchanges.server(response);
-            assert!(!exchanges.begins_stream(upgraded), "a body is not a response");
+            assert_eq!(exchanges.begins_long_response(upgraded), None, "a body is not a response");
         }
     }
 

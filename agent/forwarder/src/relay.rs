@@ -8,6 +8,7 @@ use std::future::{pending, poll_fn};
 use std::io;
 use std::pin::Pin;
 use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
@@ -16,11 +17,11 @@ use rustix::net::sockopt::set_socket_linger;
 use rustix::pipe::{PipeFlags, SpliceFlags, fcntl_setpipe_size, pipe_with, splice};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, DuplexStream, Interest, ReadBuf};
 use tokio::net::{TcpStream, tcp};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsStream;
 
 use crate::frames::Framed;
-use crate::http::Exchanges;
+use crate::http::{Exchanges, Method};
 use crate::instances::Open;
 use crate::targets::Chosen;
 use crate::workers::Room;
@@ -33,6 +34,8 @@ const FULL_READS: u32 = 4;
 const PIPE: usize = 1 << 20;
 /// Pause after which a large stream gives up its pipe.
 const PAUSE: Duration = Duration::from_millis(200);
+/// Maximum time from the first to the last byte of a host's response, while the forwarder is crowded.
+const CROWDED_RESPONSE: Duration = Duration::from_secs(1);
 
 thread_local! {
     static SHARED: RefCell<Box<[u8]>> = RefCell::new(vec![0; BUFFER].into());
@@ -67,7 +70,7 @@ pub(crate) enum Stop {
     Moved(Vec<u8>),
     /// A host or an ending instance has closed the connection between two requests. The client does not know that.
     Closed,
-    /// A host has begun a stream, for which this forwarder has no room. The client has received nothing of it.
+    /// A host has begun a long response to `GET`, and this forwarder is crowded. The client has received nothing.
     Crowded,
 }
 
@@ -93,8 +96,10 @@ pub(crate) struct Watch {
     pub(crate) chosen: Option<Chosen>,
     /// Whether the instance is a host of a deployed program.
     pub(crate) is_host: bool,
-    /// `None`: streams are not limited.
+    /// `None`: responses are not limited.
     room: Option<Room>,
+    /// Number of the request whose response has just got the limit [`CROWDED_RESPONSE`]. 0: there is no such request.
+    limited: AtomicU64,
     exchanges: Mutex<Exchanges>,
 }
 
@@ -102,7 +107,14 @@ impl Watch {
     pub(crate) fn new(open: Option<Open>, is_host: bool, room: &Room) -> Watch {
         let exchanges = if is_host { Exchanges::from_start() } else { Exchanges::default() };
         let room = is_host.then(|| room.clone());
-        Watch { open, chosen: None, is_host, room, exchanges: Mutex::new(exchanges) }
+        Watch {
+            open,
+            chosen: None,
+            is_host,
+            room,
+            limited: AtomicU64::new(0),
+            exchanges: Mutex::new(exchanges),
+        }
     }
 
     fn is_draining(&self) -> bool {
@@ -139,6 +151,21 @@ impl Watch {
         }
     }
 
+    /// Completes when a response has exceeded its limit. Must be polled after each read from the server.
+    async fn overdue(&self) {
+        loop {
+            let request = poll_fn(|_| match self.limited.swap(0, Relaxed) {
+                0 => Poll::Pending,
+                request => Poll::Ready(request),
+            });
+            let request = request.await;
+            sleep(CROWDED_RESPONSE).await;
+            if self.exchanges.lock().current() == Some(request) {
+                return;
+            }
+        }
+    }
+
     /// Follows data that was received, before it is sent on.
     fn received(&self, from: Sender, data: &[u8]) -> Result<(), Stop> {
         self.follow(from, |exchanges| {
@@ -147,13 +174,17 @@ impl Watch {
                     return Err(Stop::Moved(data.to_vec()));
                 }
                 Sender::Client => exchanges.client(data),
-                Sender::Server
-                    if exchanges.begins_stream(data)
-                        && self.room.as_ref().is_some_and(Room::is_crowded) =>
-                {
-                    return Err(Stop::Crowded);
+                Sender::Server => {
+                    let is_crowded = self.room.as_ref().is_some_and(Room::is_crowded);
+                    match is_crowded.then(|| exchanges.begins_long_response(data)).flatten() {
+                        Some(Method::Get) => return Err(Stop::Crowded),
+                        Some(Method::Other) => {
+                            self.limited.store(exchanges.current().unwrap_or(0), Relaxed)
+                        }
+                        None => {}
+                    }
+                    exchanges.server(data);
                 }
-                Sender::Server => exchanges.server(data),
             }
             Ok(())
         })
@@ -252,6 +283,7 @@ where
             biased;
             copied = copy(from_server, to_client, Sender::Server, watch) => copied,
             () = watch.lost() => Err(Stop::Failed),
+            () = watch.overdue() => Err(Stop::Failed),
         };
         copied.map(|()| *client_is_complete = true)
     };
@@ -442,5 +474,45 @@ impl AsyncWrite for Link {
             Link::Tls(stream) => Pin::new(stream).poll_shutdown(cx),
             Link::Tunnel(stream) => Pin::new(stream).poll_shutdown(cx),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt as _, duplex};
+
+    use super::*;
+    use crate::workers::Workers;
+
+    const BEGUN: &[u8] = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\na";
+
+    /// Relays a request whose response takes this time. Returns why the connection has stopped. `None`: it continues.
+    async fn stop_of(method: &str, files: usize, time: Duration) -> Option<Stop> {
+        let ((mut client, near), (far, mut host)) = (duplex(1000), duplex(1000));
+        let watch = Watch::new(None, true, &Room::new(Workers::start().unwrap(), files));
+        let (mut near, mut far) = (Link::Tunnel(near), Link::Tunnel(far));
+        let exchange = async {
+            let request = format!("{method} / HTTP/1.1\r\nHost: a\r\n\r\n");
+            client.write_all(request.as_bytes()).await.unwrap();
+            host.read_u8().await.unwrap();
+            host.write_all(BEGUN).await.unwrap();
+            sleep(time).await;
+            host.write_all(b"b").await.unwrap();
+            sleep(2 * CROWDED_RESPONSE).await;
+        };
+        tokio::select! {
+            stopped = relay(&mut near, &mut far, &watch) => stopped.err(),
+            () = exchange => None,
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn crowded_forwarder_carries_only_short_responses() {
+        let (short, long) = (CROWDED_RESPONSE / 2, 2 * CROWDED_RESPONSE);
+        assert!(matches!(stop_of("GET", 0, long).await, Some(Stop::Crowded)));
+        assert!(matches!(stop_of("POST", 0, long).await, Some(Stop::Failed)));
+        assert!(stop_of("POST", 0, short).await.is_none());
+        assert!(stop_of("GET", 100, long).await.is_none());
+        assert!(stop_of("POST", 100, long).await.is_none());
     }
 }

@@ -37,9 +37,9 @@ const RETRY: Duration = Duration::from_millis(50);
 const REQUEST: Duration = Duration::from_secs(5);
 /// Time for which an idle connection stays open after its host has closed it. Hosts wait as long for a request.
 const DETACHED: Duration = Duration::from_secs(120);
-/// Response that replaces a stream of a host. It has the form of the host's own errors, and ends with the connection.
+/// Response that replaces a long one of a host. It has the form of the host's own errors, and ends with the connection.
 const CROWDED: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\ncontent-type: application/json\r\nretry-after: 1\r\n\
-    connection: close\r\n\r\n{\"error\":\"the forwarder of this machine lacks open files for more streams: \
+    connection: close\r\n\r\n{\"error\":\"the forwarder of this machine lacks open files for long responses: \
     connect to another machine, or raise `ulimit -Hn` of its agent\"}";
 
 /// State that all connections share.

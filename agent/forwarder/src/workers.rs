@@ -32,16 +32,16 @@ impl Worker {
     }
 }
 
-/// Decides whether the file descriptors of this process leave room for another stream of a host.
+/// Decides whether the file descriptors of this process leave room for another long response of a host.
 #[derive(Debug, Clone)]
 pub(crate) struct Room {
     workers: Workers,
-    /// Number of connections from which streams are refused.
+    /// Number of connections from which long responses are refused.
     crowded: usize,
 }
 
 impl Room {
-    /// Each connection needs two of the `files`. Streams leave an eighth to calls and to other services.
+    /// Each connection needs two of the `files`. Long responses leave an eighth to calls and to other services.
     pub(crate) fn new(workers: Workers, files: usize) -> Room {
         let connections = files / 2;
         Room { workers, crowded: connections - connections / 8 }

@@ -16,6 +16,8 @@ const STREAMS_PERCENT: usize = 70;
 /// Number of streams that are served however short the memory is, and of further ones for each reading of it.
 const STREAMS_MIN: usize = 256;
 const STREAMS_PER_READING: usize = 16;
+/// Like [`STREAMS_MIN`], for other bodies that routes produce piece by piece. hyper buffers over 64 KB of each.
+const BODIES_MIN: usize = 64;
 /// Number of connections that are served with any memory. Leaves 1,024 for routes.
 const SERVED_MIN: usize = 1100;
 /// Maximum number of connections that only get 503 and health checks.
@@ -71,14 +73,39 @@ pub(super) struct Occupancy {
     served: Ticket,
     streams: Ticket,
     excess: Ticket,
-    /// Number of streams for which there was memory. Never shrinks, because the allocator keeps freed memory for reuse.
-    affordable: Cell<usize>,
+    /// Has a clone for each [body](Occupancy::enter_body) in progress. Their sockets count as served.
+    bodies: Ticket,
+    affordable_streams: Affordable,
+    affordable_bodies: Affordable,
+}
+
+/// Number of responses for which there was memory. Never shrinks, because the allocator keeps freed memory for reuse.
+struct Affordable(Cell<usize>);
+
+impl Affordable {
+    /// Returns true if there is memory for one more response beside the `open` ones.
+    fn allows(&self, open: usize, memory_percent: impl Fn() -> Option<usize>) -> bool {
+        if open >= self.0.get() && memory_percent().is_none_or(|it| it < STREAMS_PERCENT) {
+            self.0.set(open + STREAMS_PER_READING);
+        }
+        open < self.0.get()
+    }
 }
 
 impl Occupancy {
     pub(super) fn new(capacity: Capacity) -> Occupancy {
-        let (served, streams, excess) = Default::default();
-        Occupancy { capacity, served, streams, excess, affordable: Cell::new(STREAMS_MIN) }
+        let (served, streams, excess, bodies) = Default::default();
+        let [affordable_streams, affordable_bodies] =
+            [STREAMS_MIN, BODIES_MIN].map(|it| Affordable(Cell::new(it)));
+        Occupancy {
+            capacity,
+            served,
+            streams,
+            excess,
+            bodies,
+            affordable_streams,
+            affordable_bodies,
+        }
     }
 
     /// Returns the number of served connections and streams.
@@ -101,10 +128,13 @@ impl Occupancy {
         count(&self.served) + count(&self.streams) / STREAMS_PER_CONNECTION
     }
 
-    /// Returns true if a response of unknown length may begin. It may never end, so it leaves as much room as a stream.
-    pub(super) fn admits_open_response(&self) -> bool {
+    /// Counts a response whose body a route produces piece by piece. `None`: there is no room for it. It may never end,
+    /// so it leaves as much room as a stream.
+    pub(super) fn enter_body(&self, memory_percent: impl Fn() -> Option<usize>) -> Option<Ticket> {
         let Capacity { served, sockets, .. } = self.capacity;
-        self.weight() <= served - served / 8 && self.open() <= sockets - sockets / 8
+        let has_room = self.weight() <= served - served / 8 && self.open() <= sockets - sockets / 8;
+        let has_memory = self.affordable_bodies.allows(count(&self.bodies), memory_percent);
+        (has_room && has_memory).then(|| self.bodies.clone())
     }
 
     /// Counts a new connection. `None`: it must be closed.
@@ -120,12 +150,7 @@ impl Occupancy {
     pub(super) fn admits_stream(&self, memory_percent: impl Fn() -> Option<usize>) -> bool {
         let most = (self.capacity.served * STREAMS_PER_CONNECTION).min(self.capacity.sockets);
         let streams = count(&self.streams);
-        if streams >= self.affordable.get()
-            && memory_percent().is_none_or(|it| it < STREAMS_PERCENT)
-        {
-            self.affordable.set(streams + STREAMS_PER_READING);
-        }
-        streams < self.affordable.get().min(most - most / 8)
+        self.affordable_streams.allows(streams, memory_percent) && streams < most - most / 8
     }
 
     pub(super) fn stream_ticket(&self) -> Ticket {
@@ -166,11 +191,15 @@ mod tests {
     }
 
     #[test]
-    fn responses_of_unknown_length_leave_room_for_other_routes() {
-        let port = Occupancy::new(Capacity::new(256 << 20, usize::MAX));
-        let open: Vec<_> =
-            from_fn(|| port.enter().filter(|_| port.admits_open_response())).collect();
-        assert_eq!((open.len(), connections(&port)), (1792, [128, 128, 256]));
+    fn long_bodies_leave_room_for_other_routes_and_stay_within_the_memory() {
+        for (percent, bodies, beside) in
+            [(70, BODIES_MIN, [1856, 128, 256]), (69, 1792, [128, 128, 256])]
+        {
+            let port = Occupancy::new(Capacity::new(256 << 20, usize::MAX));
+            let open = || Some((port.enter()?, port.enter_body(|| Some(percent))?));
+            let open: Vec<_> = from_fn(open).collect();
+            assert_eq!((open.len(), connections(&port)), (bodies, beside));
+        }
     }
 
     #[test]

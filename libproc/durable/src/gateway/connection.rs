@@ -50,6 +50,8 @@ const LINGER: Duration = Duration::from_millis(250);
 const EXCESS_IDLE: Duration = Duration::from_secs(1);
 /// Maximum pause within a response to a client that has closed its side. Usually, such a client has disconnected.
 const HALF_CLOSED: Duration = Duration::from_millis(500);
+/// Maximum time for sending a response for which there is no room.
+const CROWDED_BODY: Duration = Duration::from_secs(1);
 /// Frames of HTTP/2: empty settings, and `GOAWAY` with the code `HTTP_1_1_REQUIRED` and a text.
 const HTTP_1_REQUIRED: &[u8] =
     b"\0\0\0\x04\0\0\0\0\0\0\0\x14\x07\0\0\0\0\0\0\0\0\0\0\0\0\x0duse HTTP/1.1";
@@ -67,8 +69,8 @@ pub(super) struct Connection {
     body_stalled: Notify,
     /// Server-sent events that follow when hyper has sent their head. `None`: there are none.
     events: RefCell<Option<Body>>,
-    /// True once a stream was refused. The connection then ends, to leave room for calls.
-    is_stream_refused: Cell<bool>,
+    /// True once a response had no room. The connection then ends, to leave room for calls.
+    lacks_room: Cell<bool>,
 }
 
 impl Connection {
@@ -78,7 +80,7 @@ impl Connection {
         client: SocketAddr,
         admitted: Admitted,
     ) -> Connection {
-        let (requests, is_handling, body_stalled, events, is_stream_refused) = Default::default();
+        let (requests, is_handling, body_stalled, events, lacks_room) = Default::default();
         Connection {
             port,
             socket,
@@ -88,7 +90,7 @@ impl Connection {
             is_handling,
             body_stalled,
             events,
-            is_stream_refused,
+            lacks_room,
         }
     }
 
@@ -108,6 +110,7 @@ impl Connection {
             } => {}
             () = self.stalled() => {}
             () = self.abandoned() => {}
+            () = self.overdue() => {}
         }
     }
 
@@ -183,7 +186,8 @@ impl Connection {
     /// Returns true if the client may have more success with a new connection.
     fn is_refused(&self, response: &Response) -> bool {
         match self.admitted {
-            Admitted::All => self.is_stream_refused.get(),
+            _ if self.lacks_room.get() => true,
+            Admitted::All => false,
             Admitted::ExceptRoutes => response.status() == StatusCode::SERVICE_UNAVAILABLE,
             Admitted::OnlyHealth => true,
         }
@@ -269,28 +273,50 @@ impl Connection {
         let response = AssertUnwindSafe(routes(request)).catch_unwind();
         let text = "the route has panicked: see the log of the hosts";
         let mut response = self.receive(response).await?.map_err(|_| Failure::internal(text))?;
-        let is_open = may_stream && events::is_open(&response);
-        let has_events = is_open && events::is_stream(&response);
+        let has_events = may_stream && events::is_stream(&response);
         if has_events {
             self.admit_stream()?;
             self.events.replace(Some(events::take(&mut response)));
-        } else if is_open {
-            self.refuse_unless(self.port.occupancy.admits_open_response())?;
         }
         if has_events || response.status() == StatusCode::SWITCHING_PROTOCOLS {
             self.socket.become_stream(self.port.occupancy.stream_ticket());
+        } else if response.body().size_hint().exact().is_none() {
+            return self.admit_body(response, may_stream);
         }
         Ok(response)
     }
 
-    fn admit_stream(&self) -> Result<(), Failure> {
-        let allowed = self.port.gateway.served.store.memory_limit();
-        self.refuse_unless(self.port.occupancy.admits_stream(|| memory_percent(allowed)))
+    fn memory_percent(&self) -> Option<usize> {
+        memory_percent(self.port.gateway.served.store.memory_limit())
     }
 
-    fn refuse_unless(&self, is_admitted: bool) -> Result<(), Failure> {
-        self.is_stream_refused.set(!is_admitted);
+    fn admit_stream(&self) -> Result<(), Failure> {
+        let is_admitted = self.port.occupancy.admits_stream(|| self.memory_percent());
+        self.lacks_room.set(!is_admitted);
         if is_admitted { Ok(()) } else { Err(self.crowded()) }
+    }
+
+    /// Counts a response whose body the route produces piece by piece. Without room, it is refused if its request is
+    /// safe to repeat, and otherwise gets [`CROWDED_BODY`].
+    fn admit_body(&self, response: Response, may_repeat: bool) -> Result<Response, Failure> {
+        self.socket.limit_unsent();
+        let ticket = self.port.occupancy.enter_body(|| self.memory_percent());
+        self.lacks_room.set(ticket.is_none());
+        if ticket.is_none() && may_repeat {
+            return Err(self.crowded());
+        }
+        let counted = move |frame| {
+            let _held = &ticket;
+            frame
+        };
+        Ok(response.map(|body| Body::new(body.map_frame(counted))))
+    }
+
+    /// Completes when the last response of a connection without room has had its time. Must be polled after hyper.
+    async fn overdue(&self) {
+        let is_sending = || self.lacks_room.get() && !self.is_handling.get();
+        poll_fn(|_| if is_sending() { Poll::Ready(()) } else { Poll::Pending }).await;
+        sleep(CROWDED_BODY).await;
     }
 }
 

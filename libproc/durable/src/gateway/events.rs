@@ -24,17 +24,13 @@ const STALL: Duration = Duration::from_secs(1);
 /// Content types of events.
 const TYPES: [&str; 3] = ["text/event-stream", "application/x-ndjson", "application/jsonl"];
 
-/// Returns true if a response of unknown length consists of events.
+/// Returns true if a response consists of events, which hyper would send in plain chunks.
 pub(super) fn is_stream(response: &Response) -> bool {
-    let found = response.headers().get(header::CONTENT_TYPE);
-    found.is_some_and(|found| TYPES.iter().any(|it| found.as_bytes().starts_with(it.as_bytes())))
-}
-
-/// Returns true if a response has an unknown length, so that hyper would send it in plain chunks.
-pub(super) fn is_open(response: &Response) -> bool {
     let headers = response.headers();
     let framing = [header::CONTENT_LENGTH, header::TRANSFER_ENCODING, header::TRAILER];
-    (response.status(), response.version()) == (StatusCode::OK, Version::HTTP_11)
+    let found = headers.get(header::CONTENT_TYPE);
+    found.is_some_and(|found| TYPES.iter().any(|it| found.as_bytes().starts_with(it.as_bytes())))
+        && (response.status(), response.version()) == (StatusCode::OK, Version::HTTP_11)
         && response.body().size_hint().exact().is_none()
         && !framing.iter().any(|name| headers.contains_key(name))
 }

@@ -38,11 +38,15 @@ impl Socket {
 
     /// Replaces the ticket by that of a stream.
     pub(super) fn become_stream(&self, ticket: Ticket) {
-        let mut shared = self.0.lock();
-        shared.2 = ticket;
-        // The stream also works without this option.
+        self.0.lock().2 = ticket;
+        self.limit_unsent();
+    }
+
+    /// Limits the memory that the kernel needs for a client that does not read.
+    pub(super) fn limit_unsent(&self) {
+        // The connection also works without this option.
         #[cfg(target_os = "linux")]
-        let _ = socket2::SockRef::from(&shared.0).set_tcp_notsent_lowat(UNSENT_MAX);
+        let _ = socket2::SockRef::from(&self.0.lock().0).set_tcp_notsent_lowat(UNSENT_MAX);
     }
 
     pub(super) fn traffic(&self) -> MappedMutexGuard<'_, Traffic> {

@@ -233,6 +233,43 @@ fn streams_and_websockets_leave_room_for_calls_and_routes() {
 }
 
 #[test]
+fn other_endless_bodies_leave_room_for_routes() {
+    let endless = async || {
+        axum::body::Body::from_stream(futures_util::stream::pending::<std::io::Result<String>>())
+    };
+    let router = axum::Router::new()
+        .route("/long", get(endless).post(endless))
+        .route("/short", get(async || "short"));
+    run_test(async {
+        let app = App::new("bank").entity::<Account>().routes(|_| router);
+        let host = Deployment::new(Protection::None).start_app(app).await?;
+        let open = async |method: &str| {
+            let (mut stream, mut line) = (TcpStream::connect(host.http).await.unwrap(), [0; 12]);
+            let request = format!("{method} /long HTTP/1.1\r\nHost: bank\r\n\r\n");
+            stream.write_all(request.as_bytes()).await.unwrap();
+            stream.read_exact(&mut line).await.unwrap();
+            line.ends_with(b"200").then_some(stream)
+        };
+        let mut streams = Vec::new();
+        while streams.len() < CONNECTIONS_MAX * 7 / 8 {
+            streams.extend(open("POST").await);
+        }
+        assert!(open("GET").await.is_none());
+        // The route of a POST has acted, so its response begins, and is cut off.
+        let mut rest = String::new();
+        while rest.is_empty() {
+            let Some(mut stream) = open("POST").await else { continue };
+            stream.read_to_string(&mut rest).await.unwrap();
+        }
+        assert!(rest.contains("chunked") && !rest.ends_with("\r\n0\r\n\r\n"), "{rest}");
+        while send(&host, "GET /short", "").await.0 != 200 {}
+        drop(streams);
+        host.stop().await;
+        Ok(())
+    });
+}
+
+#[test]
 fn events_have_a_last_chunk_unless_they_fail() {
     let events = |last: Result<&'static str, &'static str>| {
         let parts = futures_util::stream::iter([Ok("data: 123\n\n"), Ok(""), last]);
