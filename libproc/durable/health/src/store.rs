@@ -50,7 +50,7 @@ impl StoreReport {
             format!(
                 "they take {} of {} with their replies, and {} are free. Shorten their lifetime with \
                  `const NAMED_REPLIES: Duration` in the entity (default: a day), or `REPLIES` for calls from Rust \
-                 without a key (10 minutes). Stored keys keep their lifetime: for room now, run \
+                 without a key (2 minutes, or 10 with `entity!`). Stored keys keep their lifetime: for room now, run \
                  `tepui actors deploy` with a larger --store-size",
                 size(keys),
                 size(limit),
