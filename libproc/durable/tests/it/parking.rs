@@ -55,7 +55,7 @@ fn run(test: impl AsyncFnOnce(Client, MemoryStorage) -> Result<(), Failure>) {
 #[test]
 fn entity_stops_and_starts_again_without_a_write() {
     run(async |client, storage| {
-        let records = async || storage.page("entities/", "", 1000).await.unwrap().entries;
+        let records = async || storage.page("entities/counter/", "", 1000).await.unwrap().entries;
         let before = records().await;
         assert_eq!(before.len(), COUNT as usize);
         for key in 0..COUNT {
