@@ -425,7 +425,9 @@ fn clients_with_a_token_find_and_follow_the_leader_of_a_cluster_with_a_secret() 
     logs.line(|line| line == "waits");
     kill_master(&cluster, &before);
     changes.line(|line| line.contains("master elected"));
-    repeat(|| ops(&cluster.master, &["exec", "waits", "touch", "go"]));
+    repeat(|| ops(&cluster.master, &["exec", "waits", "true"]));
+    // The task may end before this command has reported its success.
+    finish(ops(&cluster.master, &["exec", "waits", "touch", "go"]));
     run.line(|line| line == "gone");
     assert_eq!(run.end().0.code(), Some(7));
     logs.line(|line| line == "gone");
