@@ -82,12 +82,24 @@ fn timers_of_successive_instances_do_not_replace_each_other() {
 
 #[test]
 fn host_releases_an_entity_that_stays_unused() {
+    run(async |_, storage| {
+        let version = async || storage.get("entities/counter/0").await.unwrap().unwrap().version;
+        let parked = version().await;
+        sleep(4 * MINUTE).await;
+        assert_eq!(version().await, parked);
+        sleep(2 * MINUTE).await;
+        assert_ne!(version().await, parked);
+        Ok(())
+    });
+}
+
+#[test]
+fn operator_deletes_a_parked_entity_but_no_running_one() {
     run(async |client, _| {
         let delete = async || client.store().delete("counter", "0").await;
-        assert!(matches!(delete().await, Err(AdminError::Running { .. })));
-        sleep(5 * MINUTE).await;
         assert!(delete().await.unwrap());
         assert_eq!(client.get::<Counter>("0").total().await?, 0);
+        assert!(matches!(delete().await, Err(AdminError::Running { .. })));
         Ok(())
     });
 }

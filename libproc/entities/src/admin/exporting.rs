@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use libproc::{Pid, Upid};
 use serde_json::{Map, Value, json};
 use state::{Change, Entry, StorageError};
 use tokio::time::{Instant, sleep};
@@ -13,6 +14,7 @@ use crate::forms::record::{Names, Record};
 use crate::forms::stored_state::StoredState;
 use crate::host::store::Store;
 use crate::routing::followers;
+use crate::routing::protocol::{Hosting, Unpark, host_id};
 use crate::storage::entity_store::EntityStore;
 use crate::storage::erasing::Erase;
 use crate::storage::error::AdminError;
@@ -133,6 +135,10 @@ impl Store {
             {
                 if Instant::now() >= until {
                     return Err(AdminError::Running { address: owner.address });
+                }
+                if let Ok(host) = Upid::new(host_id(kind), owner.address) {
+                    self.node()
+                        .tell(&Pid::<Hosting>::assume(host), Unpark { key: escape(key).into() });
                 }
                 sleep(AGAIN).await;
                 continue;

@@ -6,7 +6,7 @@ use libproc::prelude::*;
 
 use super::{Entity, Host};
 use crate::forms::record::Names;
-use crate::routing::protocol::{Find, IsRunning, KeepRunning, ListKeys, NotStarted};
+use crate::routing::protocol::{Find, IsRunning, KeepRunning, ListKeys, NotStarted, Unpark};
 
 /// Maximum number of keys in one reply.
 const KEYS_MAX: u32 = 10_000;
@@ -69,5 +69,15 @@ impl Handler<KeepRunning> for Host {
     type Result = ();
     fn handle(&mut self, KeepRunning { key }: KeepRunning, _: &mut Context<Self>) {
         self.always.insert(key);
+    }
+}
+
+impl Handler<Unpark> for Host {
+    type Result = ();
+    fn handle(&mut self, Unpark { key }: Unpark, ctx: &mut Context<Self>) {
+        // An entity that pauses after a panic is about to start.
+        if !self.entities.contains_key(&key) {
+            self.release_if_parked(key, ctx);
+        }
     }
 }

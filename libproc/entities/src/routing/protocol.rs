@@ -33,6 +33,8 @@ protocol! {
         /// Stops all entities of this host, and then the host. Replies when all events are stored
         /// and all entities are released.
         message Close {} -> ();
+        /// Releases the entity with this key if it is parked: owned by this host, but not running.
+        message Unpark { key: String };
     }
 }
 
