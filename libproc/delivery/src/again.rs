@@ -75,6 +75,7 @@ pub async fn at_least_once<P: Accepts<M>, M: Wire + Clone>(
                 | AskError::InvalidReceiver
                 | AskError::StateTooLarge
                 | AskError::PostsTooLarge
+                | AskError::LimitExceeded(_)
                 | AskError::Erased
                 | AskError::StoreFull
                 | AskError::Deadlock

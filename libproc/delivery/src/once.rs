@@ -55,7 +55,14 @@ impl RequestId {
     #[doc(hidden)]
     #[must_use]
     pub fn issued_at(ms: u64) -> RequestId {
-        let random = libproc::env::random() as u64 >> (64 - RANDOM_BITS);
+        RequestId::dated(ms, libproc::env::random())
+    }
+
+    /// Returns the id with this time, in milliseconds since 1970, and with some of these random bits.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn dated(ms: u64, random: u128) -> RequestId {
+        let random = random as u64 >> (64 - RANDOM_BITS);
         let ms = u128::from(ms) % (1 << (96 - RANDOM_BITS));
         RequestId::from_bits(u128::from(DATED) << 96 | ms << RANDOM_BITS | u128::from(random))
     }

@@ -1,9 +1,10 @@
 // @ts-check
-/** @file One entity: its stored state as it changes, a form that calls its methods, and its waiting work. */
+/** @file One entity: its stored state as it changes, a form that calls its methods, and its work. */
 import { address, failure, h, quiet, show } from './elements.js';
 import { callBody, changedLines, clock, indented, whole } from './format.js';
 import { Refused, follow, read, send } from './server.js';
 import { followWaiting } from './waiting.js';
+import { followHistory, followPending } from './work.js';
 
 /** @typedef {{kind: string, key: string}} Name */
 
@@ -81,16 +82,18 @@ function callForm(name, methods, called) {
 export function entity(visit) {
   const { program, query, signal } = visit;
   const name = { kind: query.get('kind') ?? '', key: query.get('key') ?? '' };
-  const [state, calls, work] = [h('div'), h('div'), h('div')];
+  const [state, calls, pending, work, history] = Array.from({ length: 5 }, () => h('div'));
   const update = follow(state, signal, PAUSE_MS, stateReader(name));
+  followPending(pending, visit, name);
   followWaiting(work, visit, name);
+  followHistory(history, visit, name);
   // The form is created once, so that updates do not clear it.
   const created = new AbortController();
   follow(calls, AbortSignal.any([signal, created.signal]), PAUSE_MS, async () => {
     if (!program().may_change) return quiet('This console is read-only.');
     /** @type {import('./server.js').Kinds} */
     const kinds = await read('entities/kinds');
-    const methods = kinds[name.kind]?.methods?.filter((method) => method.is_public);
+    const methods = kinds[name.kind]?.methods?.filter((method) => method.is_public && !method.is_subscription);
     if (!methods?.length) return quiet('This version has no public method of this kind.');
     created.abort();
     calls.replaceChildren(...callForm(name, methods, update));
@@ -98,6 +101,8 @@ export function entity(visit) {
   return [
     h('h1', {}, h('a', { href: address('entities', { kind: name.kind }) }, name.kind), '/', h('bdi', {}, name.key)),
     h('div.columns', {}, h('section', {}, h('h2', {}, 'Stored state'), state), h('section', {}, h('h2', {}, 'Call a method'), calls)),
+    h('h2', {}, 'Pending work'), pending,
     h('h2', {}, 'Waiting work'), work,
+    h('h2', {}, 'History'), history,
   ];
 }

@@ -51,6 +51,7 @@ const FILES: &[File] = &[
     script!("server.js"),
     script!("versions.js"),
     script!("waiting.js"),
+    script!("work.js"),
 ];
 
 /// Returns the file with this name. The page itself has an empty name.

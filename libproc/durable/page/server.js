@@ -11,7 +11,7 @@ import { failure, show } from './elements.js';
  *   may_change: boolean, refusal?: string | null, report?: {health: string, reasons: string[]}}} Program
  *   Without a cluster, `role` is missing, and `report` has the health.
  *   `summary` is null while the scheduler of the program does not report it.
- * @typedef {{name: string, message: string, is_public?: boolean, is_read?: boolean,
+ * @typedef {{name: string, message: string, is_public?: boolean, is_read?: boolean, is_subscription?: boolean,
  *   arguments?: import('./format.js').Argument[] | null}} Method
  * @typedef {Record<string, {single: string | null, methods: Method[]}>} Kinds
  * @typedef {{program: () => Program, query: URLSearchParams, signal: AbortSignal}} Visit

@@ -4,12 +4,39 @@ pub mod probes;
 
 use std::time::Duration;
 
-pub use entities::__private::{Method, NoEvent, PreparedStep, codec};
+pub use entities::__private::{Method, NoEvent, PreparedStep, StepOptions, codec};
 pub use values::{Decoder, decoder};
 
-pub use crate::client::Target;
-pub use crate::cx::{Recipient, change, finish, read};
+pub use crate::__with_openapi as with_openapi;
+pub use crate::call::Target;
+pub use crate::cx::{Recipient, change, finish, finish_promised, read};
+pub use crate::index::{AnyIndex, are_distinct, erased};
+pub use crate::promise::Promised;
 pub use crate::step::{StepResult, prepare_step, step_outcome};
+pub use crate::subscription::sse::{Json, event_json};
+
+#[cfg(feature = "openapi")]
+pub use crate::openapi;
+
+/// Keeps its tokens only with the feature `openapi`, which the crate of a program cannot test by itself.
+#[cfg(feature = "openapi")]
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __with_openapi {
+    ($($item:tt)*) => { $($item)* };
+}
+
+#[cfg(not(feature = "openapi"))]
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __with_openapi {
+    ($($item:tt)*) => {};
+}
+
+/// Exchanges one field of two states.
+pub fn swap_field<A, T>(one: &mut A, other: &mut A, field: fn(&mut A) -> &mut T) {
+    std::mem::swap(field(one), field(other));
+}
 
 /// Time for which the id of a call is valid. Calls are repeated for a minute, and clocks may differ by another.
 pub const REPLIES: Duration = Duration::from_secs(120);

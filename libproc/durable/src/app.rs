@@ -2,6 +2,7 @@
 
 use std::any::TypeId;
 use std::convert::Infallible;
+use std::sync::Arc;
 
 use axum_core::response::IntoResponse;
 use entities::{Entity, Store};
@@ -16,6 +17,7 @@ use crate::entity_kinds::EntityKinds;
 use crate::failure::{Failure, Result};
 use crate::gateway::{self, Routes};
 use crate::shared::Values;
+use crate::start::{self, Start};
 use crate::supervisor::Supervisor;
 use crate::{error, local, resident};
 
@@ -28,13 +30,14 @@ pub struct App {
     pub(crate) values: Values,
     /// `None`: the program has no routes. The lock only makes it `Sync`.
     pub(crate) routes: Mutex<Option<MakeRoutes>>,
+    pub(crate) starts: Vec<Start>,
 }
 
 impl App {
     /// Creates a program. Its name is that of its deployment, and of its file of data.
     pub fn new(name: impl Into<String>) -> App {
         let (kinds, values) = (EntityKinds::default(), Values::new());
-        App { name: name.into(), kinds, values, routes: Mutex::new(None) }
+        App { name: name.into(), kinds, values, routes: Mutex::new(None), starts: Vec::new() }
     }
 
     /// Adds a kind of entities.
@@ -50,6 +53,23 @@ impl App {
     #[must_use]
     pub fn with<T: Send + Sync + 'static>(mut self, value: T) -> App {
         self.values.insert(TypeId::of::<T>(), Box::new(value));
+        self
+    }
+
+    /// Adds a function that runs at every start of every host, for example to set the first
+    /// [timer](crate::guide::posts#timers) of a schedule. So it must be safe to repeat.
+    ///
+    /// After an error it runs again, with the pauses of a step. The host serves meanwhile, but a [test](App::test)
+    /// waits for it.
+    #[must_use]
+    pub fn on_start<T, F>(mut self, start: impl Fn(Client) -> F + Send + Sync + 'static) -> App
+    where
+        F: Future<Output = Result<T>> + Send + 'static,
+    {
+        self.starts.push(Arc::new(move |client| {
+            let started = start(client);
+            Box::pin(async move { started.await.map(drop) })
+        }));
         self
     }
 
@@ -97,6 +117,10 @@ impl App {
         self.kinds.check()?;
         let client = Client::new(node, store.clone(), &self.kinds, self.values);
         self.kinds.host(store)?;
+        start::spawn(&self.starts, &client);
+        if self.kinds.iter().any(|kind| kind.has_steps) {
+            store.spawn(Box::pin(client.stopped())); // keeps the client for them
+        }
         Ok(client)
     }
 

@@ -2,25 +2,32 @@
 
 use std::any::{Any, TypeId};
 use std::collections::HashMap;
-use std::future::IntoFuture;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
-use entities::{Entities, Entity, EntityError, RequestId, Store};
+use entities::{Entities, Entity, Store};
 use futures_util::StreamExt as _;
-use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use libproc::{Accepts, Node, Wire};
 use tokio::sync::watch;
 
 use crate::Methods;
+use crate::call::{Call, Target, Via};
 use crate::entity_kinds::EntityKinds;
 use crate::failure::{Failure, Result};
-use crate::health::failure_of;
 use crate::shared::{self, Shared, Values};
 
 /// Calls and watches the entities of a program, wherever they run. Cheap to clone.
 #[derive(Clone)]
 pub struct Client(Arc<Inner>);
+
+/// Does not keep the store open, so that the store can have it.
+pub(crate) struct WeakClient(Weak<Inner>);
+
+impl WeakClient {
+    pub(crate) fn upgrade(&self) -> Option<Client> {
+        self.0.upgrade().map(Client)
+    }
+}
 
 struct Inner {
     store: Store,
@@ -34,10 +41,12 @@ struct Inner {
 impl Client {
     /// Creates the client of a node, and gives the entities of `store` the values of their program.
     pub(crate) fn new(node: &Node, store: Store, kinds: &EntityKinds, values: Values) -> Client {
-        let shared = Shared::new(node, values, kinds.names());
-        store.set_context(shared.clone());
-        let entities = kinds.iter().map(|kind| (kind.entities)(node)).collect();
-        Client(Arc::new(Inner { store, entities, shared, is_ending: watch::Sender::new(false) }))
+        Client(Arc::new_cyclic(|own| {
+            let shared = Shared::new(node, values, kinds.names(), WeakClient(own.clone()));
+            store.set_context(shared.clone());
+            let entities = kinds.iter().map(|kind| (kind.entities)(node)).collect();
+            Inner { store, entities, shared, is_ending: watch::Sender::new(false) }
+        }))
     }
 
     /// Returns the methods of the entity with this key. Each returns a [`Call`]. An entity that does not exist yet has
@@ -64,12 +73,7 @@ impl Client {
     ///
     /// The stream ends when this host stops. Browsers then connect again, to another host.
     pub fn watch<A: Entity>(&self, key: impl AsRef<str>) -> BoxStream<'static, A> {
-        let client = self.clone();
-        let ended = async move {
-            // Cannot fail, because this client keeps the sender.
-            let _ = client.0.is_ending.subscribe().wait_for(|is_ending| *is_ending).await;
-        };
-        self.0.store.watch::<A>(key.as_ref()).take_until(ended).boxed()
+        self.0.store.watch::<A>(key.as_ref()).take_until(self.stopped()).boxed()
     }
 
     /// Adds to a counter of `/metrics`.
@@ -86,135 +90,56 @@ impl Client {
         &self.0.store
     }
 
-    /// Ends the streams of [`watch`](Client::watch).
+    /// Completes when the host begins to stop.
+    pub(crate) fn stopped(&self) -> impl Future<Output = ()> + Send + use<> {
+        let client = self.clone();
+        // Cannot fail, because this client keeps the sender.
+        async move { drop(client.0.is_ending.subscribe().wait_for(|is_ending| *is_ending).await) }
+    }
+
+    /// Ends the subscriptions, and the streams of [`watch`](Client::watch).
     pub(crate) fn announce_end(&self) {
         self.0.is_ending.send_replace(true);
     }
 
     fn target(&self, key: &str) -> Target {
-        Target { client: self.clone(), key: key.into() }
+        Target { via: Via::Node(self.clone()), key: key.into() }
+    }
+
+    pub(crate) fn check_kind(&self, kind: &str) -> Result {
+        self.0
+            .shared
+            .has_kind(kind)
+            .then_some(())
+            .ok_or_else(|| Failure::internal(shared::unknown_kind(kind)))
+    }
+
+    pub(crate) fn check_entity(&self, kind: &str, key: &str) -> Result {
+        check_key(kind, key).and_then(|()| self.check_kind(kind))
+    }
+
+    pub(crate) fn entities<A: Entity>(&self, key: &str) -> Result<&Entities<A>> {
+        check_key(A::KIND, key)?;
+        let entities =
+            self.0.entities.get(&TypeId::of::<A>()).and_then(|entities| entities.downcast_ref());
+        entities.ok_or_else(|| Failure::internal(shared::unknown_kind(A::KIND)))
+    }
+}
+
+fn check_key(kind: &str, key: &str) -> Result {
+    match key.is_empty() {
+        true => Err(Failure::bad_request(format!("the key of a `{kind}` cannot be empty"))),
+        false => Ok(()),
     }
 }
 
 /// Returns a client for a node that hosts no entities. It reaches the store through the other members: their
 /// replicas, or the hosts that have a database.
 pub fn client_of(node: &Node, kinds: &EntityKinds) -> Client {
-    Client::new(node, Store::of_members(node), kinds, Values::new())
+    client_with(node, Store::of_members(node), kinds)
 }
 
-/// The entity that a handle calls.
-#[derive(Clone)]
-pub struct Target {
-    client: Client,
-    key: Arc<str>,
-}
-
-impl Target {
-    /// Returns the call of a method that can change something. `result` converts its reply.
-    pub fn change<A: Entity, M: Wire + Clone, T: 'static>(
-        &self,
-        message: M,
-        result: fn(M::Result) -> Result<T>,
-    ) -> Call<T>
-    where
-        A::Protocol: Accepts<M>,
-    {
-        self.call::<A, M, T>(message, false, result)
-    }
-
-    /// Like [`change`](Target::change), for a method that can safely run twice.
-    pub fn read<A: Entity, M: Wire + Clone, T: 'static>(
-        &self,
-        message: M,
-        result: fn(M::Result) -> Result<T>,
-    ) -> Call<T>
-    where
-        A::Protocol: Accepts<M>,
-    {
-        self.call::<A, M, T>(message, true, result)
-    }
-
-    fn call<A: Entity, M: Wire + Clone, T: 'static>(
-        &self,
-        message: M,
-        is_read: bool,
-        result: fn(M::Result) -> Result<T>,
-    ) -> Call<T>
-    where
-        A::Protocol: Accepts<M>,
-    {
-        let target = self.clone();
-        let send = move |request: Option<RequestId>| -> BoxFuture<'static, Result<T>> {
-            Box::pin(async move {
-                let (entities, key) = (target.entities::<A>()?, &*target.key);
-                let reply = match is_read {
-                    true => entities.ask_at_least_once(key, message).await,
-                    false => {
-                        entities
-                            .ask_once(key, request.unwrap_or_else(RequestId::new), message)
-                            .await
-                    }
-                };
-                let error: EntityError = match reply {
-                    Ok(reply) => return result(reply),
-                    Err(error) => error,
-                };
-                Err(failure_of(&target.client.0.store, error, A::KIND, key).await)
-            })
-        };
-        Call { send: Box::new(send), request: None }
-    }
-
-    fn entities<A: Entity>(&self) -> Result<&Entities<A>> {
-        if self.key.is_empty() {
-            return Err(Failure::bad_request(format!(
-                "the key of a `{}` cannot be empty",
-                A::KIND
-            )));
-        }
-        let entities = self.client.0.entities.get(&TypeId::of::<A>());
-        let entities = entities.and_then(|entities| entities.downcast_ref());
-        entities.ok_or_else(|| Failure::internal(shared::unknown_kind(A::KIND)))
-    }
-}
-
-/// The [call](crate::guide::calls) of a method. Awaiting it returns the reply, or a [`Failure`].
-///
-/// It is repeated for up to a minute if a machine fails, and takes effect once. It fails with 504 after two hosts have
-/// failed during it, because it may be the cause.
-#[must_use = "a call does nothing until you `.await` it"]
-pub struct Call<T> {
-    send: Sender<T>,
-    /// `None`: the call has no idempotency key.
-    request: Option<RequestId>,
-}
-
-type Sender<T> = Box<dyn FnOnce(Option<RequestId>) -> BoxFuture<'static, Result<T>> + Send>;
-
-impl<T> Call<T> {
-    /// Adds an idempotency key, like the HTTP header `Idempotency-Key`. For a day, further calls of this method of this
-    /// entity with the same key have no effect, and return the first reply. A method that only reads ignores it.
-    #[doc(alias = "idempotency_key")]
-    pub fn key(self, idempotency_key: impl AsRef<str>) -> Call<T>
-    where
-        T: 'static,
-    {
-        match idempotency_key.as_ref() {
-            // Usually a missing field. All such calls would count as one.
-            "" => {
-                let failure = Failure::bad_request("the idempotency key cannot be empty");
-                Call { send: Box::new(|_| Box::pin(async { Err(failure) })), request: None }
-            }
-            key => Call { request: Some(RequestId::named(key)), ..self },
-        }
-    }
-}
-
-impl<T> IntoFuture for Call<T> {
-    type Output = Result<T>;
-    type IntoFuture = BoxFuture<'static, Result<T>>;
-
-    fn into_future(self) -> Self::IntoFuture {
-        (self.send)(self.request)
-    }
+/// Like [`client_of`], for a node that reaches the store by itself.
+pub fn client_with(node: &Node, store: Store, kinds: &EntityKinds) -> Client {
+    Client::new(node, store, kinds, Values::new())
 }

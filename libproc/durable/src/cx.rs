@@ -6,17 +6,17 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use entities::__private::{Effect, Message, Outgoing, encode, encode_post};
+use entities::__private::{Effect, Message, Outgoing, When, encode, encode_post};
 use entities::{Entity, Scope};
 use libproc::metrics::Counter;
-use libproc::{Accepts, AskError, Wire};
+use libproc::{Accepts, AskError, Later, Soon, Wire};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tracing::span::EnteredSpan;
 use values::Purpose;
 
 use crate::shared::{self, Shared};
-use crate::{Methods, log};
+use crate::{Methods, Promise, Publishes, log};
 
 /// The context of a method: its key, the time, and posts to other entities.
 ///
@@ -33,6 +33,10 @@ struct Inner {
     shared: Option<Arc<Shared>>,
     /// The encoded state before the method. `None`: the method cannot change it.
     before: Option<Bytes>,
+    /// See [`Cx::is_resumed`]. `None`: the method has no subscriber.
+    is_resumed: Option<bool>,
+    /// Ids of the open promises.
+    promises: RefCell<Vec<u128>>,
     effects: RefCell<Vec<Effect>>,
     counts: RefCell<Vec<(Counter, u64)>>,
     _span: EnteredSpan,
@@ -83,13 +87,15 @@ impl<A> Cx<A> {
     }
 
     /// Removes the timer or the step with this [name](Post::named). No effect if there is none, or if its
-    /// message has left for another entity. An attempt that is running continues, and its result is discarded.
+    /// message has left for another entity. A running attempt continues unless its step is `cancellable`, and its result
+    /// is discarded.
     pub fn cancel(&self, name: impl Into<String>) {
         self.inner.effects.borrow_mut().push(Effect::Cancel(name.into()));
     }
 
-    /// Deletes this entity when the method returns: its state, its timers, its steps and the values of its
-    /// stored replies. Other posts are still delivered. The next message finds the default state.
+    /// Deletes this entity when the method returns: its state, its timers, its steps, its published events and the
+    /// values of its stored replies. Its promises end with their errors, and its subscriptions with status 410. Other
+    /// posts are still delivered. The next message finds the default state.
     pub fn delete(&self) {
         self.inner.effects.borrow_mut().push(Effect::Delete);
     }
@@ -99,9 +105,62 @@ impl<A> Cx<A> {
     where
         A: Entity,
     {
-        let effect =
-            encode(&"an event", &event, Purpose::Stored).map_or_else(Effect::Refuse, Effect::Keep);
-        self.inner.effects.borrow_mut().push(effect);
+        self.inner.add(encode(&"an event", &event, Purpose::Stored), Effect::Keep);
+    }
+
+    /// Opens a [promise](crate::guide::promises), which this method must return. Its caller waits until a method
+    /// [resolves](Cx::resolve) it, or gets `error` after `timeout`.
+    #[must_use = "the method must return its promise"]
+    pub fn promise<T, E>(&self, timeout: Duration, error: E) -> Promise<T, E>
+    where
+        T: Serialize + DeserializeOwned,
+        E: Serialize + DeserializeOwned,
+    {
+        let id = libproc::env::random();
+        let reply = encode(&"the error of a promise", &Err::<T, E>(error), Purpose::Reply);
+        self.inner.add(reply, |reply| Effect::Promise { id, message: "", timeout, reply });
+        self.inner.promises.borrow_mut().push(id);
+        Promise::with_id(id)
+    }
+
+    /// Ends a promise of this entity, and gives its caller the outcome. Returns false, and does nothing, if the promise
+    /// has already ended or belongs to another entity.
+    pub fn resolve<T, E>(&self, promise: Promise<T, E>, outcome: Result<T, E>) -> bool
+    where
+        T: Serialize + DeserializeOwned,
+        E: Serialize + DeserializeOwned,
+    {
+        let (id, mut open) = (promise.id, self.inner.promises.borrow_mut());
+        let Some(at) = open.iter().position(|open| *open == id) else { return false };
+        open.swap_remove(at);
+        let reply = encode(&"the outcome of a promise", &outcome, Purpose::Reply);
+        self.inner.add(reply, |reply| Effect::Resolve { id, reply });
+        true
+    }
+
+    /// Stores an event, and sends it to all [subscribers](crate::guide::subscriptions). Those that are disconnected
+    /// receive it when they return.
+    pub fn publish(&self, event: <A as Publishes>::Event)
+    where
+        A: Publishes,
+    {
+        let event = encode(&"an event", &A::__wrap(event), Purpose::Stored);
+        self.inner.add(event, |event| Effect::Publish { event, is_stored: true });
+    }
+
+    /// Sends an event to the subscribers that are connected, without storing it.
+    pub fn broadcast(&self, event: <A as Publishes>::Event)
+    where
+        A: Publishes,
+    {
+        let event = encode(&"an event", &A::__wrap(event), Purpose::Stored);
+        self.inner.add(event, |event| Effect::Publish { event, is_stored: false });
+    }
+
+    /// Returns true in a subscription method whose subscriber receives all stored events that it has missed. Its
+    /// snapshot can then omit what they contain.
+    pub fn is_resumed(&self) -> bool {
+        self.inner.is_resumed == Some(true)
     }
 
     /// Returns the value of this type that was passed to [`App::with`](crate::App::with), such as settings.
@@ -126,6 +185,36 @@ impl<A> Cx<A> {
 }
 
 impl Inner {
+    /// Adds the effect of a value, or makes the method fail if that cannot be encoded.
+    fn add(&self, encoded: Encoded, effect: impl FnOnce(Vec<u8>) -> Effect) {
+        self.effects.borrow_mut().push(encoded.map_or_else(Effect::Refuse, effect));
+    }
+
+    /// Checks the effects of a successful method. `promise` is the one that it has returned, with its message.
+    fn check(&mut self, mut promise: Option<(u128, &'static str)>) {
+        for effect in self.effects.get_mut() {
+            match effect {
+                Effect::Promise { id, message, .. } => match promise.take() {
+                    Some((returned, name)) if returned == *id => *message = name,
+                    _ => panic!(
+                        "a method has opened a promise that it does not return: return it in `Ok`"
+                    ),
+                },
+                Effect::Send(Outgoing { on_disconnect: true, message, .. }) => assert!(
+                    self.is_resumed.is_some(),
+                    "`{}` waits for a disconnect, so it must be posted by a `#[subscription]`",
+                    message.name
+                ),
+                Effect::Refuse(_) => return,
+                _ => {}
+            }
+        }
+        assert!(
+            promise.is_none(),
+            "a method has returned the promise of an earlier one: each caller needs its own, from `cx.promise`"
+        );
+    }
+
     #[track_caller]
     fn recipient(&self, kind: &'static str, key: &str) -> Recipient<'_> {
         let is_known = self.shared.as_ref().is_none_or(|shared| shared.has_kind(kind));
@@ -149,6 +238,8 @@ pub fn read<A: Entity>(_: &A, scope: &mut Scope<'_, A>) -> Cx<A> {
         now_ms,
         shared: Shared::of(context),
         before: None,
+        is_resumed: scope.is_resumed(),
+        promises: RefCell::new(scope.open_promises()),
         effects: RefCell::default(),
         counts: RefCell::default(),
     };
@@ -171,17 +262,29 @@ pub fn finish<A: Entity, M: Wire>(
     reply: &M::Result,
 ) {
     let reply = scope.encode_reply::<M>(reply);
-    finish_encoded(state, scope, cx.inner, error, reply);
+    finish_encoded(state, scope, cx.inner, error.map_or(Ok(None), Err), reply);
+}
+
+/// Like [`finish`], for a method that has returned the promise with this id.
+pub fn finish_promised<A: Entity, M: Wire>(
+    state: &mut A,
+    scope: &mut Scope<'_, A>,
+    cx: Cx<A>,
+    id: u128,
+) -> Soon<M::Result> {
+    finish_encoded(state, scope, cx.inner, Ok(Some((id, M::NAME))), Ok(Vec::new()));
+    Soon::Later(Later::failed(AskError::Pending))
 }
 
 /// Compiled once for each kind, and not for each method.
 fn finish_encoded<A: Entity>(
     state: &mut A,
     scope: &mut Scope<'_, A>,
-    cx: Inner,
-    error: Option<String>,
+    mut cx: Inner,
+    outcome: Result<Option<(u128, &'static str)>, String>,
     reply: Encoded,
 ) {
+    let error = outcome.map(|promise| cx.check(promise)).err();
     let (has_succeeded, counts) = (error.is_none(), cx.counts.into_inner());
     scope.finish(
         state,
@@ -244,8 +347,9 @@ impl<'a> Recipient<'a> {
             message,
             is_step,
             then: None,
-            delay: None,
+            when: None,
             name: None,
+            on_disconnect: false,
         }));
         Handle { effects: self.effects, index: effects.len() - 1 }
     }
@@ -280,7 +384,20 @@ pub struct NoReply;
 impl<'a, R> Post<'a, R> {
     /// Delays the post or the step, by up to years. It survives restarts and upgrades.
     pub fn after(self, delay: Duration) -> Self {
-        self.handle.change(|outgoing| outgoing.delay = Some(delay));
+        self.handle.change(|outgoing| outgoing.when = Some(When::After(delay)));
+        self
+    }
+
+    /// Like [`after`](Post::after), with a time of the system's clock. One that has passed is due at once.
+    pub fn at(self, time: SystemTime) -> Self {
+        self.handle.change(|outgoing| outgoing.when = Some(When::At(time)));
+        self
+    }
+
+    /// Holds the post back until the [subscriber](crate::guide::subscriptions#presence) of this method disconnects. A
+    /// delay counts from then. Any other method that uses this panics when it returns.
+    pub fn on_disconnect(self) -> Self {
+        self.handle.change(|outgoing| outgoing.on_disconnect = true);
         self
     }
 

@@ -5,6 +5,7 @@ use std::any::{Any, TypeId};
 use entities::{Entities, Entity, Store, StoreError};
 use libproc::Node;
 
+use crate::client::Client;
 use crate::error::{Error, Result};
 use crate::gateway::Calls;
 
@@ -18,7 +19,16 @@ pub(crate) struct EntityKind {
     pub(crate) name: &'static str,
     /// Key of the only entity of this kind. `None`: any key is valid.
     pub(crate) single: Option<String>,
-    pub(crate) calls: fn(&Node, &Store) -> Calls,
+    pub(crate) calls: fn(&Node, &Client) -> Calls,
+    pub(crate) has_steps: bool,
+    pub(crate) indexes: &'static [&'static str],
+    /// `None`: it does not use `#[entity]`.
+    #[cfg(feature = "openapi")]
+    pub(crate) methods: Option<&'static [entities::__private::Method]>,
+    #[cfg(feature = "openapi")]
+    pub(crate) describe: fn(&mut dyn Any),
+    /// Returns a transient field that is stored, which is a mistake.
+    stored_transient: fn() -> Option<&'static str>,
     /// Returns the type, and its `Entities`.
     pub(crate) entities: fn(&Node) -> (TypeId, Box<dyn Any + Send + Sync>),
     list: fn(&mut entities::Kinds),
@@ -32,6 +42,18 @@ impl EntityKinds {
             name: A::KIND,
             single,
             calls: Calls::of::<A>,
+            has_steps: !A::STEPS.is_empty(),
+            indexes: A::INDEXES,
+            #[cfg(feature = "openapi")]
+            methods: A::METHODS,
+            #[cfg(feature = "openapi")]
+            describe: A::describe,
+            stored_transient: || {
+                let is_stored = |name: &&str| {
+                    values::to_json(&values::outline(&A::default())).get(name).is_some()
+                };
+                A::TRANSIENT.iter().copied().find(is_stored)
+            },
             entities: |node| (TypeId::of::<A>(), Box::new(Entities::<A>::of(node))),
             list: |kinds| {
                 drop(A::default()); // a type that always panics here must not get ready
@@ -58,9 +80,14 @@ impl EntityKinds {
         self.iter().map(|kind| kind.name.to_owned()).collect()
     }
 
-    /// Fails if two kinds have the same name.
+    /// Fails if two kinds have the same name, or one stores a transient field.
     pub fn check_names(&self) -> Result {
-        for (index, EntityKind { name, .. }) in self.0.iter().enumerate() {
+        for (index, EntityKind { name, stored_transient, .. }) in self.0.iter().enumerate() {
+            if let Some(field) = stored_transient() {
+                return Err(Error::new(format!(
+                    "the transient field `{field}` of {name} is stored: add `#[serde(skip)]` to it"
+                )));
+            }
             if self.0[..index].iter().any(|earlier| earlier.name == *name) {
                 return Err(Error::new(format!(
                     "the kind `{name}` is registered twice: give each type of entities its own KIND, and register it once"
@@ -90,6 +117,13 @@ impl EntityKinds {
     /// Hosts all kinds on the node of `store`.
     pub(crate) fn host(&self, store: &Store) -> std::result::Result<(), StoreError> {
         self.iter().try_for_each(|kind| (kind.host)(store, kind.single.as_deref()))
+    }
+
+    /// Waits until all indexes are complete.
+    pub(crate) async fn await_indexes(&self, store: &Store) {
+        for kind in self.iter() {
+            store.await_indexes(kind.name, kind.indexes).await;
+        }
     }
 
     /// Returns the key of the single of a kind. `None`: the kind is unknown. `Some(None)`: it is not a single.

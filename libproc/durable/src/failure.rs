@@ -10,7 +10,10 @@ use hyper::StatusCode;
 use hyper::header::{self, HeaderValue};
 use libproc::AskError;
 use libproc::text::Chain;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+
+use crate::subscription::sse::IsSubscription;
 
 /// The result of a call, of a method that can fail, and of `main`.
 pub type Result<T = (), E = Failure> = std::result::Result<T, E>;
@@ -28,6 +31,50 @@ pub struct Failure {
     /// The methods that the path accepts, for status 405.
     #[serde(skip)]
     allow: Option<Cow<'static, str>>,
+    /// The JSON of the [`ResponseError`] from which it was converted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    details: Option<Box<str>>,
+    #[serde(skip)]
+    source: Source,
+}
+
+/// Tells HTTP clients whether to repeat a request. It does not count when failures are compared.
+#[derive(Clone, Copy, Default, Eq)]
+enum Source {
+    #[default]
+    Other,
+    /// A method has returned the failure.
+    Method,
+    /// A subscription has failed for a reason that may pass.
+    Subscription,
+}
+
+impl PartialEq for Source {
+    fn eq(&self, _: &Source) -> bool {
+        true
+    }
+}
+
+/// Header of a response whose failure a method has returned, so that a repeat would get the same one.
+pub(crate) const RETURNED: &str = "tepui-returned";
+
+/// An error of the program that sets the [status of its response](crate::guide::calls#errors).
+///
+/// Over HTTP, the body is `{"error": TEXT, "details": VALUE}`, with the error as text and as JSON. `?` converts it to a
+/// [`Failure`] with the same response.
+pub trait ResponseError: Display + Serialize {
+    /// Returns a status from 400 to 499. Any other counts as 500.
+    fn status(&self) -> u16;
+}
+
+impl<E: ResponseError> From<E> for Failure {
+    fn from(error: E) -> Failure {
+        Failure::of_error(
+            error.status(),
+            error.to_string(),
+            values::write_json(&error).ok().as_deref(),
+        )
+    }
 }
 
 impl Failure {
@@ -41,7 +88,13 @@ impl Failure {
             (400..600).contains(&status),
             "a failure needs a status from 400 to 599, not {status}"
         );
-        Failure { status, message: message.into(), allow: None }
+        Failure {
+            status,
+            message: message.into(),
+            allow: None,
+            details: None,
+            source: Source::Other,
+        }
     }
 
     /// Status 400: the arguments are invalid.
@@ -77,6 +130,54 @@ impl Failure {
     /// Returns the message.
     pub fn message(&self) -> &str {
         &self.message
+    }
+
+    /// Returns the [`ResponseError`] from which this was converted. `None`: it has another origin, or another type.
+    pub fn details<E: DeserializeOwned>(&self) -> Option<E> {
+        serde_json::from_str(self.details_json()?).ok()
+    }
+
+    pub(crate) fn details_json(&self) -> Option<&str> {
+        self.details.as_deref()
+    }
+
+    pub(crate) fn with_details(self, json: Option<&[u8]>) -> Failure {
+        Failure { details: json.map(|json| String::from_utf8_lossy(json).into()), ..self }
+    }
+
+    /// Creates the failure of a [`ResponseError`].
+    pub(crate) fn of_error(status: u16, text: String, json: Option<&[u8]>) -> Failure {
+        Failure::new(if (400..500).contains(&status) { status } else { 500 }, text)
+            .with_details(json)
+    }
+
+    pub(crate) fn deleted() -> Failure {
+        Failure::new(410, "the entity was deleted, which has ended the subscription")
+    }
+
+    /// Marks a failure that a method has returned.
+    pub(crate) fn returned(self) -> Failure {
+        Failure { source: Source::Method, ..self }
+    }
+
+    pub(crate) fn is_returned(&self) -> bool {
+        matches!(self.source, Source::Method)
+    }
+
+    /// Marks the failure of a subscription, if another attempt may succeed.
+    pub(crate) fn reconnecting(self) -> Failure {
+        if matches!(self.status, 503 | 504 | 507) {
+            Failure { source: Source::Subscription, ..self }
+        } else {
+            self
+        }
+    }
+
+    /// Returns the body of its response, with further `fields` that each begin with a comma.
+    pub(crate) fn body(&self, fields: &str) -> String {
+        let details =
+            self.details.as_ref().map(|json| format!(r#","details":{json}"#)).unwrap_or_default();
+        format!(r#"{{"error":{}{details}{fields}}}"#, serde_json::Value::from(&*self.message))
     }
 
     pub(crate) fn method(allowed: &'static str, advice: &str) -> Failure {
@@ -117,9 +218,10 @@ impl Failure {
             AskError::InvalidReceiver => Failure::bad_request(why.to_string()),
             AskError::StoreFull => Failure::new(507, why.to_string()),
             AskError::InvalidValue(_) => Failure::new(422, format!("{kind}/{key}: {why}")),
-            AskError::StateTooLarge | AskError::RepliesFull | AskError::PostsTooLarge => {
-                Failure::new(507, format!("{kind}/{key}: {why}"))
-            }
+            AskError::StateTooLarge
+            | AskError::RepliesFull
+            | AskError::PostsTooLarge
+            | AskError::LimitExceeded(_) => Failure::new(507, format!("{kind}/{key}: {why}")),
             AskError::IdReused => Failure::new(
                 422,
                 "the idempotency key was already used with other fields: repeat that request unchanged, or send this one \
@@ -174,8 +276,12 @@ impl From<EntityError> for Failure {
 
 impl IntoResponse for Failure {
     fn into_response(self) -> Response {
-        let body = serde_json::json!({"error": self.message}).to_string();
-        let mut response = json_response(body.into_bytes());
+        let mut response = json_response(self.body("").into_bytes());
+        if self.is_returned() {
+            response.headers_mut().insert(RETURNED, HeaderValue::from_static("true"));
+        } else if matches!(self.source, Source::Subscription) {
+            response.extensions_mut().insert(IsSubscription);
+        }
         *response.status_mut() =
             StatusCode::from_u16(self.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         let extra = match (self.status, self.allow) {

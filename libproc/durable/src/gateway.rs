@@ -14,7 +14,10 @@ mod connection;
 mod events;
 mod headers;
 mod health;
+#[cfg(feature = "test")]
+pub(crate) mod in_memory;
 mod page;
+pub(crate) mod query;
 mod server;
 mod socket;
 mod stalls;
@@ -29,7 +32,7 @@ use std::time::Duration;
 
 use axum_core::response::{IntoResponse, Response};
 use bytes::Bytes;
-use entities::{RequestId, Store};
+use entities::{Position, RequestId, Store};
 use futures_util::future::{LocalBoxFuture, poll_fn};
 use hyper::body::Incoming;
 use hyper::http::request::Parts;
@@ -42,6 +45,8 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tower_service::Service;
 
+use crate::call::abandoned;
+use crate::client::Client;
 use crate::database::Database;
 use crate::entity_kinds::EntityKinds;
 use crate::failure::{Failure, json_response};
@@ -49,9 +54,10 @@ use crate::inspector::activity::Activity;
 use crate::inspector::stored::Stored;
 use crate::inspector::{Outcome, Question};
 use crate::peers::Contact;
+use crate::subscription::sse::LastEventId;
 use crate::tokens::{self, Tokens};
 use crate::witness::WORKER;
-use calls::Sender;
+use calls::{Public, Sender, Subscriber, Way};
 
 pub(crate) use calls::Calls;
 pub(crate) use capacity::Capacity;
@@ -94,6 +100,7 @@ pub(crate) struct Served {
     pub(crate) tokens: Tokens,
     pub(crate) node: Node,
     pub(crate) store: Store,
+    pub(crate) client: Client,
     /// `None`: the store is not a database.
     pub(crate) database: Option<Database>,
     pub(crate) kinds: EntityKinds,
@@ -104,6 +111,29 @@ pub(crate) struct Served {
     pub(crate) is_deployed: bool,
     /// Changes only if the store is a database.
     pub(crate) contact: watch::Sender<Contact>,
+}
+
+impl Served {
+    pub(crate) fn new(
+        name: String,
+        (node, client): (Node, Client),
+        kinds: EntityKinds,
+        tokens: Tokens,
+    ) -> Served {
+        Served {
+            capacity: Capacity::of_process(client.store().memory_limit()),
+            store: client.store().clone(),
+            names: None,
+            database: None,
+            name,
+            tokens,
+            node,
+            client,
+            kinds,
+            is_deployed: false,
+            contact: Default::default(),
+        }
+    }
 }
 
 /// Translates HTTP requests with JSON into messages to entities.
@@ -135,14 +165,21 @@ enum Route<'a> {
     /// A request to the program's own routes.
     Own(&'a Routes),
     State(&'a Calls, String),
-    Message(&'a Sender, String, Option<RequestId>),
+    Message {
+        send: &'a Sender,
+        key: String,
+        request: Option<RequestId>,
+        is_promise: bool,
+    },
+    /// A subscription with its key, its query and its position.
+    Subscription(&'a Subscriber, String, String, Option<Position>),
 }
 
 impl Gateway {
     fn new(served: Served, routes: Option<Routes>) -> Gateway {
         let mut kinds = BTreeMap::new();
         for kind in served.kinds.iter() {
-            let calls = (kind.calls)(&served.node, &served.store);
+            let calls = (kind.calls)(&served.node, &served.client);
             let single = kind.single.clone();
             kinds.insert(kind.name, Kind { single, calls });
         }
@@ -196,14 +233,30 @@ impl Gateway {
     }
 
     fn route_to_entities(&self, head: &Parts, reads: bool) -> Result<Route<'_>, Failure> {
-        self.admit(&head.headers, reads)?;
-        if head.uri.query().is_some_and(|query| !query.is_empty()) {
-            let text =
-                "the URL has a query: send fields as JSON in the body, and write ? in a key as %3F";
-            return Err(Failure::bad_request(text));
+        let parts = head.uri.path().split('/').skip(1).map(decode).collect::<Result<Vec<_>, _>>();
+        let query = head.uri.query().unwrap_or_default();
+        if reads
+            && let Ok([kind, key, name]) = parts.as_deref()
+            && let Ok(Public { method, way: Way::Subscription(subscribe), .. }) =
+                self.calls(kind, key).and_then(|it| it.message(kind, name))
+        {
+            // A subscription runs a method, so it is checked like a message.
+            if method.is_anonymous {
+                check_origin(&head.headers)
+            } else {
+                self.admit(&head.headers, false)
+            }?;
+            if head.method != Method::GET {
+                return Err(Failure::method("GET", "subscribe with GET"));
+            }
+            let LastEventId(after) = LastEventId::of(&head.headers)?;
+            return Ok(Route::Subscription(subscribe, key.clone(), query.to_owned(), after));
         }
-        let parts = head.uri.path().split('/').skip(1).map(decode);
-        let parts = parts.collect::<Result<Vec<_>, _>>()?;
+        self.admit(&head.headers, reads)?;
+        let parts = parts?;
+        if !query.is_empty() && parts.len() != 3 {
+            return Err(query::unexpected());
+        }
         match &parts[..] {
             [root] if root.is_empty() && reads => Ok(Route::Kinds),
             [root] if root.is_empty() => Err(Failure::method("GET, HEAD", USAGE)),
@@ -212,12 +265,28 @@ impl Gateway {
                 (_, false) => Err(Failure::method("GET, HEAD", USAGE)),
             },
             [kind, key, message] => {
-                let send = self.calls(kind, key)?.message(kind, message)?;
+                let Public { method, way: Way::Call(send), .. } =
+                    self.calls(kind, key)?.message(kind, message)?
+                else {
+                    return Err(Failure::method("GET", "subscribe with GET"));
+                };
+                let dated = query::request_id(query)?;
                 if head.method != Method::POST {
                     return Err(Failure::method("POST", "send messages with POST"));
                 }
                 headers::check_message(&head.headers)?;
-                Ok(Route::Message(send, key.clone(), headers::request_id(&head.headers)?))
+                let named = headers::request_id(&head.headers)?;
+                if named.is_some() && dated.is_some() {
+                    return Err(Failure::bad_request(
+                        "the request has an Idempotency-Key and an id in its URL: send one of them",
+                    ));
+                }
+                Ok(Route::Message {
+                    send,
+                    key: key.clone(),
+                    request: named.or(dated),
+                    is_promise: method.promised.is_some(),
+                })
             }
             _ => Err(Failure::not_found(format!("unknown path: {USAGE}"))),
         }
@@ -227,13 +296,7 @@ impl Gateway {
         let tokens = &self.served.tokens;
         if !tokens.is_required() {
             // Browsers send requests for pages of any site, but only show them the responses of their own.
-            return match reads || !libproc::http::is_foreign(headers) {
-                true => Ok(()),
-                false => Err(Failure::new(
-                    403,
-                    "a page of another site may not send messages: send them from its server",
-                )),
-            };
+            return if reads { Ok(()) } else { check_origin(headers) };
         }
         if tokens.is_shown(headers) {
             return Ok(());
@@ -275,7 +338,7 @@ impl Gateway {
     }
 
     async fn answer(&self, route: Route<'_>, body: Bytes) -> Result<Response, Failure> {
-        if matches!(route, Route::Message(..) | Route::State(..)) {
+        if matches!(route, Route::Message { .. } | Route::State(..) | Route::Subscription(..)) {
             self.check_contact()?;
         }
         let json = match route {
@@ -303,9 +366,27 @@ impl Gateway {
             Route::Fixed(response) => return Ok(*response),
             Route::Page(question) => self.inspect_alone(Question { body, ..question }).await,
             Route::State(calls, key) => state(calls, key).await,
-            Route::Message(send, key, request) => reply(send, key, request, body).await,
+            Route::Subscription(subscribe, key, query, after) => {
+                return subscribe(key, query, after).await;
+            }
+            Route::Message { send, key, request, is_promise: false } => {
+                reply(send, key, request, body).await
+            }
+            Route::Message { send, key, request, is_promise: true } => tokio::select! {
+                outcome = send(key, request, body) => outcome,
+                failure = abandoned(&self.served.client, true) => Err(failure),
+            },
         };
         json.map(json_response).map_err(|failure| self.with_store_error(failure))
+    }
+}
+
+fn check_origin(headers: &HeaderMap) -> Result<(), Failure> {
+    match libproc::http::is_foreign(headers) {
+        true => Err(Failure::forbidden(
+            "a page of another site may not send messages: send them from its server",
+        )),
+        false => Ok(()),
     }
 }
 

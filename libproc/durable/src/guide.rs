@@ -6,22 +6,33 @@
 //! 4. [`steps`]: calls to the outside.
 //! 5. [`routes`]: webhooks and live views.
 //!
+//! When you need them: [`promises`] for callers that wait, [`subscriptions`] for events and presence, [`indexes`] to
+//! find entities, and [`clients`] in other programs.
+//!
 //! Then: [`values`], [`testing`], [`running`], [`upgrades`] and [`postgres`].
 
 #[doc = include_str!("guide/calls.md")]
 pub mod calls {}
+#[doc = include_str!("guide/clients.md")]
+pub mod clients {}
 #[doc = include_str!("guide/entities.md")]
 pub mod entities {}
+#[doc = include_str!("guide/indexes.md")]
+pub mod indexes {}
 #[doc = include_str!("guide/postgres.md")]
 pub mod postgres {}
 #[doc = include_str!("guide/posts.md")]
 pub mod posts {}
+#[doc = include_str!("guide/promises.md")]
+pub mod promises {}
 #[doc = include_str!("guide/routes.md")]
 pub mod routes {}
 #[doc = include_str!("guide/running.md")]
 pub mod running {}
 #[doc = include_str!("guide/steps.md")]
 pub mod steps {}
+#[doc = include_str!("guide/subscriptions.md")]
+pub mod subscriptions {}
 #[doc = include_str!("guide/testing.md")]
 pub mod testing {}
 #[doc = include_str!("guide/upgrades.md")]

@@ -2,7 +2,7 @@
 //! need it.
 
 pub use crate::backup::Backup;
-pub use crate::client::client_of;
+pub use crate::client::{client_of, client_with};
 pub use crate::connection_string::{names_database, without_password};
 pub use crate::database::Database;
 pub use crate::entity_kinds::EntityKinds;

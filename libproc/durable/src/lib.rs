@@ -11,6 +11,7 @@ pub mod __private;
 pub mod admin;
 mod app;
 mod backup;
+mod call;
 mod client;
 mod connection_string;
 mod cx;
@@ -23,15 +24,25 @@ pub mod guide;
 mod health;
 #[doc(hidden)]
 pub mod hosting;
+#[cfg(any(feature = "test", feature = "http-client"))]
+mod http_client;
+mod index;
 mod inspector;
 mod local;
 mod log;
 mod member;
+#[cfg(feature = "openapi")]
+#[doc(hidden)]
+pub mod openapi;
 mod peers;
 mod place;
+mod promise;
+mod reply;
 mod resident;
 mod shared;
+mod start;
 mod step;
+mod subscription;
 mod supervisor;
 #[cfg(feature = "test")]
 mod testing;
@@ -40,9 +51,14 @@ mod version_check;
 mod witness;
 
 pub use app::App;
-pub use client::{Call, Client};
+pub use call::Call;
+pub use client::Client;
 pub use cx::{Cx, NoReply, Post, ReceivesReply, Then};
-pub use failure::{Failure, Result};
+pub use entities::Position;
+pub use failure::{Failure, ResponseError, Result};
+#[cfg(any(feature = "test", feature = "http-client"))]
+pub use http_client::HttpClient;
+pub use index::{Cursor, Find, Index, Order, Page};
 /// Makes a type an entity. Each method of the `impl` block becomes one of its messages: see
 /// [entities](guide::entities).
 ///
@@ -51,21 +67,31 @@ pub use failure::{Failure, Result};
 /// | `kind = "cart"` | name of the kind, in URLs and in the store | the type's name in snake case |
 /// | `version = 2` | allows this version to [drop stored fields](guide::upgrades) | 0 |
 /// | `event = Event` | stores [events](guide::entities#large-states), which `fn apply` applies | none |
+/// | `publishes = Event` | the type of the events for [subscribers](guide::subscriptions) | none |
+/// | `transient(field, …)` | fields with `#[serde(skip)]` that [last as long as the instance](guide::subscriptions#ticks) | none |
+/// | `indexes(INDEX, …)` | up to eight [indexes](guide::indexes) | none |
 /// | `protocol = Carts` | exports the messages as structs, for code that uses `entity!` | none |
 ///
 /// | in the block | meaning |
 /// | --- | --- |
-/// | `#[step]` | the function is a [step](guide::steps) |
+/// | `#[step]` | the function is a [step](guide::steps), with the options `timeout`, `concurrency` and `cancellable` |
+/// | `#[subscription]` | the method accepts a [subscriber](guide::subscriptions). With `anonymous`, it needs no token |
+/// | `#[tick(every = "50ms")]` | the method [runs regularly](guide::subscriptions#ticks) while there are subscribers |
 /// | `#[reply]` on an argument | it receives the [reply](guide::posts#replies) to a post or a step |
 /// | `#[name("Add")]` on a method | its stored name, which by default is `AddItem` for `add_item`. It lets you rename the method |
 /// | `#[serde(default)]` on an argument | it may be missing. It then needs `Debug` and `PartialEq`, too |
 /// | `const IDLE: Duration` | time without messages after which the entity leaves the memory (default: five minutes) |
 /// | `const NAMED_REPLIES: Duration` | time for which idempotency keys are kept (default: a day) |
+/// | `const RETAINED_EVENTS: u64` | number of published events that are kept (default: 1,000) |
 /// | `const SQL: bool` | whether the state is also stored as JSON, for [queries](guide::postgres#queries) (default: false) |
 ///
 /// The attribute keeps the block, and adds the type that [`Client::get`] returns, such as `CartClient`.
 pub use libproc_macros::entity;
+pub use promise::Promise;
 pub use step::Step;
+pub use subscription::events::Events;
+pub use subscription::sse::LastEventId;
+pub use subscription::{Publishes, Subscribe, Subscription, Update};
 #[cfg(feature = "test")]
 pub use testing::Test;
 /// The crates below this one, so that a program needs no other dependency.
@@ -92,7 +118,7 @@ pub trait Methods {
     #[doc(hidden)]
     const KIND_NAME: &'static str;
     #[doc(hidden)]
-    fn __client(target: client::Target) -> Self::Client;
+    fn __client(target: call::Target) -> Self::Client;
     #[doc(hidden)]
     fn __posts(to: cx::Recipient<'_>) -> Self::Posts<'_>;
     #[doc(hidden)]

@@ -49,6 +49,7 @@ pub fn run(app: App, arguments: impl Iterator<Item = OsString>) -> Result {
                 Ok(())
             }
             Action::Check(backup) => Box::pin(check(&app, backup)).await,
+            Action::OpenApi => print_openapi(&app),
             Action::Serve => Box::pin(serve(app, &options)).await,
             Action::Init => Box::pin(tasks::init(&app, &options.store)).await,
             Action::Backup(file) => Box::pin(tasks::backup(&app, &options, file)).await,
@@ -63,6 +64,21 @@ pub fn run(app: App, arguments: impl Iterator<Item = OsString>) -> Result {
         std::process::exit(HAS_PROBLEM);
     }
     Ok(())
+}
+
+#[cfg(feature = "openapi")]
+fn print_openapi(app: &App) -> Result {
+    let (document, warnings) = crate::openapi::document(&app.name, &app.kinds);
+    warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+    println!("{document:#}");
+    Ok(())
+}
+
+#[cfg(not(feature = "openapi"))]
+fn print_openapi(_: &App) -> Result {
+    Err(Error::new(
+        "this program was built without OpenAPI: add `features = [\"openapi\"]` to durable in Cargo.toml",
+    ))
 }
 
 /// Starts a node that no other process can use: the HTTP port is the only way in.

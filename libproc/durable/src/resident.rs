@@ -21,11 +21,12 @@ use crate::client::Client;
 use crate::database::Database;
 use crate::entity_kinds::EntityKinds;
 use crate::error::{Error, Result};
-use crate::gateway::{Capacity, OwnNames, Port, Routes, Served, Server};
+use crate::gateway::{OwnNames, Port, Routes, Served, Server};
 use crate::log;
 use crate::member::{Instance, Settings, variable};
 use crate::peers::{Contact, Credentials, Peers, report_links};
 use crate::place::Purpose;
+use crate::start::{self, Start};
 use crate::tokens::Tokens;
 pub(crate) use crate::version_check::Check;
 use crate::witness::{Hosted, Witness, hosted, witness_id};
@@ -129,7 +130,7 @@ fn check_program(name: &str, settings: &Settings, kinds: &EntityKinds) -> Result
 
 pub(crate) struct Resident {
     served: Served,
-    client: Client,
+    starts: Vec<Start>,
     /// `None`: the program has no routes.
     routes: Option<Routes>,
     check: Check,
@@ -149,26 +150,15 @@ impl Resident {
         tokens: Tokens,
         check: Check,
     ) -> Resident {
-        let App { name, kinds, values, routes } = app;
+        let App { name, kinds, values, routes, starts } = app;
         let client = Client::new(&node, store.clone(), &kinds, values);
         let routes = routes.into_inner().map(|routes| routes(client.clone()));
-        let served = Served {
-            capacity: Capacity::of_process(store.memory_limit()),
-            names: None,
-            database: None,
-            name,
-            tokens,
-            node,
-            store,
-            kinds,
-            is_deployed: false,
-            contact: Default::default(),
-        };
-        Resident { served, client, routes, check, database: None, credentials: None, peers: None }
+        let served = Served::new(name, (node, client), kinds, tokens);
+        Resident { served, starts, routes, check, database: None, credentials: None, peers: None }
     }
 
     pub(crate) fn client(&self) -> Client {
-        self.client.clone()
+        self.served.client.clone()
     }
 
     /// Makes this a host of a deployment. `None`: it has replicas instead of a database.
@@ -216,6 +206,7 @@ impl Resident {
         let (mut linger, mut outcome) = (Duration::ZERO, Ok(()));
         if let Some(Ok(server)) = &server {
             ready();
+            start::spawn(&self.starts, &self.served.client);
             let Served { node, tokens, store, is_deployed, contact, .. } = &self.served;
             tokio::select! {
                 ended = Box::pin(self.host_until(stop)) => outcome = ended,
@@ -226,7 +217,7 @@ impl Resident {
                 linger = BALANCERS;
             }
             server.announce_end();
-            self.client.announce_end();
+            self.served.client.announce_end();
         }
         let ended = match server.transpose() {
             Ok(Some(server)) => {
@@ -280,7 +271,8 @@ impl Resident {
             tokio::join!(store.clone().retire(), lingered);
             server.finish().await;
         } else {
-            lingered.await;
+            // Steps may still call entities, and requests may wait for their results.
+            tokio::join!(lingered, store.finish_steps());
             server.finish().await;
             if timeout(LAST_ENTITIES, store.clone().retire()).await.is_err() {
                 tracing::warn!("ending without the entities that have not stopped in time");
@@ -312,6 +304,9 @@ impl Resident {
             waiting(&"this host has no lease");
         }
         store.note_served(&checked).await;
+        if store.is_exclusive() {
+            kinds.await_indexes(store).await;
+        }
         let level = store.level();
         if level < Level::LATEST {
             tracing::info!(

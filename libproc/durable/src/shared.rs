@@ -8,6 +8,8 @@ use libproc::Node;
 use libproc::metrics::{Counter, Metrics};
 use parking_lot::Mutex;
 
+use crate::client::WeakClient;
+
 /// The values of [`App::with`](crate::App::with), by their types.
 pub(crate) type Values = HashMap<TypeId, Box<dyn Any + Send + Sync>>;
 
@@ -15,13 +17,25 @@ pub(crate) struct Shared {
     values: Values,
     /// Names of the kinds that the program hosts.
     kinds: Vec<String>,
+    pub(crate) client: WeakClient,
     metrics: Metrics,
     counters: Mutex<HashMap<&'static str, Counter>>,
 }
 
 impl Shared {
-    pub(crate) fn new(node: &Node, values: Values, kinds: Vec<String>) -> Arc<Shared> {
-        Arc::new(Shared { values, kinds, metrics: node.metrics(), counters: Mutex::default() })
+    pub(crate) fn new(
+        node: &Node,
+        values: Values,
+        kinds: Vec<String>,
+        client: WeakClient,
+    ) -> Arc<Shared> {
+        Arc::new(Shared {
+            values,
+            kinds,
+            client,
+            metrics: node.metrics(),
+            counters: Mutex::default(),
+        })
     }
 
     /// Returns the values in the context of a store. `None`: its entities are hosted without an `App`.

@@ -8,14 +8,13 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tracing::Instrument as _;
 
-use crate::log;
+use crate::call::{Target, Via};
 use crate::shared::{self, Shared};
+use crate::{Client, Methods, log};
 
 /// The context of one attempt of a [step](crate::guide::steps).
 pub struct Step {
-    idempotency_key: String,
-    attempt: u32,
-    entity_key: Arc<str>,
+    attempt: Arc<Attempt>,
     shared: Option<Arc<Shared>>,
 }
 
@@ -24,17 +23,47 @@ impl Step {
     /// outside system, so that a repeat has no further effect.
     #[doc(alias = "idempotency_key")]
     pub fn key(&self) -> &str {
-        &self.idempotency_key
+        &self.attempt.idempotency_key
     }
 
     /// Returns the number of this attempt, from 1. To give up after some, return an `Ok` that says so.
     pub fn attempt(&self) -> u32 {
-        self.attempt
+        self.attempt.number
     }
 
     /// Returns the key of the entity that has started the step.
     pub fn entity_key(&self) -> &str {
-        &self.entity_key
+        &self.attempt.entity_key
+    }
+
+    /// Returns the methods of the entity that has started the step, to report [progress](crate::guide::steps#progress).
+    /// Each call runs at most once, and fails with status 409 if this attempt is no longer current.
+    ///
+    /// # Panics
+    /// If `A` is another type than that of the entity. Use [`client`](Step::client) for other entities.
+    #[track_caller]
+    pub fn entity<A: Methods>(&self) -> A::Client {
+        let own = self.attempt.kind;
+        assert!(
+            A::KIND_NAME == own,
+            "this step belongs to a `{own}`: call a `{}` through `step.client()`",
+            A::KIND_NAME
+        );
+        A::__client(Target {
+            via: Via::Attempt(self.attempt.clone()),
+            key: self.attempt.entity_key.clone(),
+        })
+    }
+
+    /// Returns the client of the program. Give its calls [`key`](Step::key), so that they take effect once in all
+    /// attempts.
+    ///
+    /// # Panics
+    /// If the entity is hosted without an [`App`](crate::App).
+    #[track_caller]
+    pub fn client(&self) -> Client {
+        let client = self.shared.as_ref().and_then(|shared| shared.client.upgrade());
+        client.expect("only the steps of a running `App` have a client")
     }
 
     /// Returns the value of this type that was passed to [`App::with`](crate::App::with), such as an HTTP client.
@@ -67,12 +96,7 @@ pub fn prepare_step<M: Serialize + DeserializeOwned + Send + 'static>(
         .map_err(|error| format!("its arguments do not fit this version: {error}"))?;
     Ok(Box::new(move |attempt: Attempt| {
         let span = log::span(attempt.kind, &attempt.entity_key);
-        let step = Step {
-            idempotency_key: attempt.idempotency_key,
-            attempt: attempt.number,
-            entity_key: attempt.entity_key,
-            shared: Shared::of(attempt.context),
-        };
+        let step = Step { shared: Shared::of(attempt.context.clone()), attempt: Arc::new(attempt) };
         Box::pin(run(arguments, step).instrument(span))
     }))
 }

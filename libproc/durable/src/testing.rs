@@ -12,22 +12,30 @@ use crate::app::App;
 use crate::client::Client;
 use crate::error;
 use crate::failure::Result;
+use crate::gateway::{Served, in_memory};
+use crate::http_client::HttpClient;
 use crate::local::private_node;
+use crate::start::Start;
+use crate::tokens::Tokens;
 
 /// Simulated time between two checks for remaining work.
 const TICK: Duration = Duration::from_millis(1);
-/// Time before a timer or a step in which the clock stops at every timer. It jumps over longer periods, in which
-/// hosts would only look for work again and again.
+/// Time before a timer or a step in which the clock stops at every timer. Unless there are subscribers, it jumps over
+/// longer periods, in which hosts would only look for work again and again.
 const CLOSELY: Duration = Duration::from_secs(10);
 /// Time by which the simulated clock begins ahead. Hosts follow the later of the two clocks, which must not be the real
 /// one.
 const AHEAD: Duration = Duration::from_secs(3600);
+/// Simulated time in which hosts find their work after a restart, and subscribers reconnect.
+const RETURNING: Duration = Duration::from_millis(500);
 /// Maximum simulated time for which posts may remain unhandled.
 const SETTLE_MAX: Duration = Duration::from_secs(60);
 
 /// A program in a [test](App::test). It has all methods of [`Client`].
 pub struct Test {
     client: Client,
+    served: Served,
+    starts: Vec<Start>,
 }
 
 impl App {
@@ -49,15 +57,21 @@ impl App {
         }
     }
 
-    async fn run_test(self, test: impl AsyncFnOnce(Test) -> Result) -> error::Result {
+    async fn run_test(mut self, test: impl AsyncFnOnce(Test) -> Result) -> error::Result {
         let node = private_node(Node::builder()).await?;
         let store = Store::exclusive(&node, MemoryStorage::default()).await?;
+        let (name, kinds, starts) =
+            (self.name.clone(), self.kinds.clone(), std::mem::take(&mut self.starts));
         let client = self.host(&node, &store)?;
-        store.ready().await;
-        test(Test { client: client.clone() })
-            .await
-            .map_err(|it| error::Error::new(format!("{it:?}")))?;
-        Test { client }.settle().await;
+        let served = Served::new(name, (node.clone(), client.clone()), kinds, Tokens::Fixed(None));
+        let program =
+            || Test { client: client.clone(), served: served.clone(), starts: starts.clone() };
+        let tested = async {
+            program().start().await?;
+            test(program()).await
+        };
+        tested.await.map_err(|it| error::Error::new(format!("{it:?}")))?;
+        program().settle().await;
         let waiting = store.waiting(usize::MAX).await?;
         node.shutdown().await;
         match waiting.into_iter().find(|work| work.what == Work::FailedPost) {
@@ -101,11 +115,53 @@ impl Test {
                 return;
             }
             let next = self.next_work().await.map_or(left, |next| next.min(left));
-            match next.checked_sub(CLOSELY).filter(|far| !far.is_zero()) {
+            match next
+                .checked_sub(CLOSELY)
+                .filter(|far| !far.is_zero() && !self.store().has_subscriptions())
+            {
                 Some(far) => advance(far).await,
                 None => sleep(next).await,
             }
         }
+    }
+
+    /// Ends all instances of entities, with their attempts of steps, their subscribers and their transient fields, as
+    /// an upgrade does. Then runs [`on_start`](App::on_start) again, and [settles](Test::settle).
+    ///
+    /// # Panics
+    /// If `on_start` fails.
+    pub async fn restart(&self) {
+        tokio::join!(
+            self.store().end_attempts(Instant::now()),
+            self.store().clone().close_within(Duration::ZERO)
+        );
+        sleep(TICK).await; // the names of the hosts are free once they have exited
+        self.served.kinds.host(self.store()).expect("the kinds were hosted before");
+        self.start().await.unwrap_or_else(|failure| panic!("{failure:?}"));
+        sleep(RETURNING).await;
+        self.settle().await;
+    }
+
+    /// Returns the simulated time, as [`Cx::now`](crate::Cx::now) does.
+    pub fn now(&self) -> std::time::SystemTime {
+        self.store().now()
+    }
+
+    /// Returns a client that calls the program as it would over HTTP: with JSON, and only its public methods.
+    pub fn http(&self) -> HttpClient {
+        let store = self.store().clone();
+        HttpClient::with(in_memory::transport(self.served.clone()), move || store.now())
+    }
+
+    async fn start(&self) -> Result {
+        self.store().ready().await;
+        self.served.kinds.await_indexes(self.store()).await;
+        for start in &self.starts {
+            start(self.client())
+                .await
+                .map_err(|failure| failure.and("This is the error of `on_start`"))?;
+        }
+        Ok(())
     }
 
     /// Returns the client, for example for the router of a test.

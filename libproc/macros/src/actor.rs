@@ -87,6 +87,14 @@ fn is_hook(method: &Method) -> bool {
 
 fn check(method: &mut Method, block: &ItemImpl) {
     let of_entities = method.step.or(method.fields().find_map(|field| field.reply));
+    if let Some(span) =
+        method.attributes.subscription.or(method.attributes.tick.map(|(span, _)| span))
+    {
+        method.reject(
+            span,
+            "only entities have ticks and subscriptions: remove this attribute, or use `#[entity]`",
+        );
+    }
     if let Some(span) = of_entities {
         method.reject(span, "only entities have this attribute: remove it, and use an `async fn`");
     }

@@ -9,6 +9,7 @@ use syn::{
     ReceiverKind, ReturnType, Type, Visibility,
 };
 
+use crate::entity::attributes::Attributes;
 use crate::syntax;
 
 /// Advice for a function that was probably not meant to be a message.
@@ -28,6 +29,9 @@ pub(crate) struct Method {
     pub(crate) step: Option<Span>,
     /// Its `#[spawn]` attributes.
     pub(crate) spawn: Vec<Attribute>,
+    pub(crate) attributes: Attributes,
+    /// The type in its `Ok`, if that has the name `Promise`. `output` then has the value of the promise.
+    pub(crate) promise: Option<Type>,
     pub(crate) parameters: Vec<Parameter>,
     pub(crate) output: Type,
     /// First mistake in its signature. It then has no message.
@@ -153,7 +157,13 @@ fn read_method(function: &mut ImplItemFn, own: &Type, contexts: &[&str]) -> Meth
         docs: docs.cloned().collect(),
         receiver: Receiver::None,
         asyncness: signature.asyncness.map(|keyword| keyword.span),
-        step: take(&mut function.attrs, "step").first().map(|attribute| attribute.span()),
+        step: function
+            .attrs
+            .iter()
+            .find(|it| it.path().is_ident("step"))
+            .map(|attribute| attribute.span()),
+        attributes: Attributes::default(),
+        promise: None,
         spawn: take(&mut function.attrs, "spawn"),
         parameters: Vec::new(),
         output: match &signature.output {
@@ -170,6 +180,11 @@ fn read_method(function: &mut ImplItemFn, own: &Type, contexts: &[&str]) -> Meth
     if let Some(condition) = function.attrs.iter().find(|it| it.path().is_ident("cfg")) {
         let text = format!("all builds must have the same messages: remove `#[cfg]`, {HELPER}");
         method.reject(condition.span(), text);
+    }
+    for attribute in function.attrs.extract_if(.., |attribute| Attributes::knows(attribute)) {
+        if let Err(error) = method.attributes.read(&attribute) {
+            method.mistake.get_or_insert(error);
+        }
     }
     for attribute in take(&mut function.attrs, "name") {
         match wire_name(&attribute) {

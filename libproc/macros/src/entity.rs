@@ -1,6 +1,9 @@
 //! `#[entity]`: a durable actor whose messages are the methods of a block.
 
+pub(crate) mod attributes;
 mod handles;
+mod openapi;
+mod promises;
 mod rules;
 
 use proc_macro2::{Ident, TokenStream};
@@ -9,6 +12,7 @@ use syn::ext::IdentExt as _;
 use syn::spanned::Spanned as _;
 use syn::{Error, ItemImpl, Type, Visibility};
 
+use self::attributes::Attributes;
 use crate::block::{self, Method, Receiver};
 use crate::messages::{self, Messages, local};
 use crate::options::Options;
@@ -19,14 +23,19 @@ const CONSTANTS: [&str; 6] = ["KIND", "VERSION", "IDLE", "REPLIES", "NAMED_REPLI
 
 pub(crate) fn expand(options: TokenStream, mut block: ItemImpl) -> TokenStream {
     let mut errors = Vec::new();
-    let options = Options::parse(options, &["kind", "version", "event", "protocol"], &mut errors);
+    let options = Options::parse(
+        options,
+        &["kind", "version", "event", "protocol", "publishes", "transient", "indexes"],
+        &mut errors,
+    );
     let functions = block::read(&mut block, &["Cx", "Step", "Scope"]);
     if !block.generics.params.is_empty() {
         let text = "each kind of entities is one type: remove the generic parameters";
         let error = Error::new(block.generics.span(), text).into_compile_error();
         return quote! { #block #error };
     }
-    let (hooks, methods) = rules::check(functions, &block, &options, &mut errors);
+    let (hooks, mut methods) = rules::check(functions, &block, &options, &mut errors);
+    let mut checks: TokenStream = methods.iter_mut().map(promises::rewrite).collect();
 
     let own = &*block.self_ty;
     let name = syntax::last_name(own).expect("the type was checked");
@@ -40,7 +49,12 @@ pub(crate) fn expand(options: TokenStream, mut block: ItemImpl) -> TokenStream {
     let (step_types, steps): (TokenStream, TokenStream) =
         valid().filter(|it| it.step.is_some()).map(|it| step(it, own, &mut messages)).unzip();
     let stored: TokenStream = valid().map(|it| stored_arguments(it, &mut messages)).collect();
-    let table = valid().filter(|method| method.step.is_none()).map(describe);
+    let table: Vec<_> =
+        valid().filter(|method| method.step.is_none()).map(|it| describe(it, &messages)).collect();
+    let step_options = valid().filter(|method| method.step.is_some()).map(step_options);
+    let api = openapi::describe(valid(), &options);
+    checks.extend(valid().map(check_refusal));
+    let (features, beside) = features(&block, &options, &mut messages);
     let kind = kind(&block, name, &options);
     let (client, handles) = handles::write(name, own, &kind, &methods, &mut messages);
 
@@ -74,7 +88,10 @@ pub(crate) fn expand(options: TokenStream, mut block: ItemImpl) -> TokenStream {
                 type Protocol = #protocol;
                 const METHODS: ::core::option::Option<&'static [durable::__private::Method]> =
                     ::core::option::Option::Some(&[#(#table),*]);
+                const STEPS: &'static [durable::__private::StepOptions] = &[#(#step_options),*];
                 #settings
+                #features
+                #api
                 fn prepare_step(#step_name: &str, #body: &[u8]) -> durable::__private::PreparedStep {
                     match #step_name {
                         #steps
@@ -90,6 +107,8 @@ pub(crate) fn expand(options: TokenStream, mut block: ItemImpl) -> TokenStream {
                     }
                 }
             }
+            #checks
+            #beside
             #step_types
             #handlers
             #handles
@@ -154,21 +173,117 @@ fn settings(
     }
 }
 
+/// Returns the items of `Entity` for subscriptions, transient fields and indexes, and those beside it.
+fn features(
+    block: &ItemImpl,
+    options: &Options,
+    messages: &mut Messages,
+) -> (TokenStream, TokenStream) {
+    let (own, mut items, mut beside) = (&block.self_ty, TokenStream::new(), TokenStream::new());
+    if let Some(event) = &options.publishes {
+        let (checked, bytes) =
+            (messages.checked(&quote!(#event), "reply", event.span()), local("event"));
+        items.extend(quote! {
+            const PUBLISHED: ::core::option::Option<durable::__private::Decoder<'static>> =
+                ::core::option::Option::Some(durable::__private::decoder::<#checked>);
+            fn published_json(#bytes: &[u8]) -> durable::__private::Json {
+                durable::__private::event_json::<#checked>(#bytes)
+            }
+        });
+        beside.extend(quote! {
+            impl durable::Publishes for #own {
+                type Event = #event;
+                type __Checked = #checked;
+                fn __wrap(#bytes: #event) -> #checked { durable::libproc::__private::Checked(#bytes) }
+                fn __unwrap(#bytes: #checked) -> #event { #bytes.0 }
+            }
+        });
+        // Without subscriptions, the constant may be the program's own.
+        for (name, ty) in block::constants(block, &["RETAINED_EVENTS"]) {
+            items.extend(quote_spanned! {ty.span()=> const #name: u64 = <#own>::#name; });
+        }
+    }
+    if let Some(fields) = &options.transient {
+        let (other, names) =
+            (local("other"), fields.iter().map(|field| quote!(#field).to_string()));
+        items.extend(quote! {
+            const TRANSIENT: &'static [&'static str] = &[#(#names),*];
+            fn swap_transient(&mut self, #other: &mut Self) {
+                #(durable::__private::swap_field(self, #other, |state| &mut state.#fields);)*
+            }
+        });
+    }
+    if let Some(indexes) = &options.indexes {
+        // Each index is named once, so that a mistake is reported once.
+        let erased = indexes.iter().map(|index| {
+            quote_spanned! {index.span()=> durable::__private::erased(&#index) }
+        });
+        let (count, names) = (indexes.len(), (0..indexes.len()).map(|at| quote!(__INDEXES[#at].1)));
+        let text = "two indexes have the same name: rename one";
+        let distinct = quote_spanned! {indexes.last().map_or(own.span(), |it| it.span())=>
+            const _: () = ::core::assert!(durable::__private::are_distinct(<#own as durable::entities::Entity>::INDEXES), #text);
+        };
+        beside.extend(quote! {
+            const __INDEXES: [(&dyn durable::__private::AnyIndex<#own>, &str); #count] = [#(#erased),*];
+            #distinct
+        });
+        items.extend(quote! {
+            const INDEXES: &'static [&'static str] = &[#(#names),*];
+            fn index_entries(&self) -> ::std::collections::BTreeSet<::std::string::String> {
+                __INDEXES.iter().filter_map(|(index, _)| index.entry(self)).collect()
+            }
+        });
+    }
+    (items, beside)
+}
+
+/// Returns the entry of a step in `Entity::STEPS`.
+fn step_options(method: &Method) -> TokenStream {
+    let (name, Attributes { timeout_ms, concurrency, is_cancellable, .. }) =
+        (&method.wire_name, method.attributes);
+    let concurrency = match concurrency {
+        Some(limit) => quote!(::core::option::Option::Some(#limit)),
+        None => quote!(::core::option::Option::None),
+    };
+    quote! { durable::__private::StepOptions::new(#name, #timeout_ms, #concurrency, #is_cancellable) }
+}
+
+/// Returns the check that the `Err` of a subscription has a status. Empty for other methods.
+fn check_refusal(method: &Method) -> TokenStream {
+    let output = &method.output;
+    if method.attributes.subscription.is_none() || !rules::returns_result(method) {
+        return TokenStream::new();
+    }
+    let text = "a subscription is refused with a status: return `Failure`, or implement `ResponseError` for the error";
+    quote_spanned! {output.span()=>
+        const _: () = ::core::assert!(Returned::<#output>::IS_FALLIBLE || Returned::<#output>::DESCRIBE_ERROR.is_some(), #text);
+    }
+}
+
 /// Returns true if a method can change nothing, so that its calls need no stored reply.
 fn is_read(method: &Method) -> bool {
     method.receiver == Receiver::Shared && method.context().is_none()
 }
 
 /// Returns the entry of a method in `Entity::METHODS`.
-fn describe(method: &Method) -> TokenStream {
+fn describe(method: &Method, messages: &Messages) -> TokenStream {
     let Method { wire_name, output, .. } = method;
     let (name, is_read) = (method.name.unraw().to_string(), is_read(method));
     let is_public = matches!(method.visibility, Visibility::Public(_));
+    let Attributes { tick, subscription, is_anonymous, .. } = method.attributes;
+    let tick = tick.map(|(_, every_ms)| quote!(.tick(#every_ms)));
+    let subscription = subscription.map(|_| quote!(.subscription(#is_anonymous)));
+    let promise = method.promise.as_ref().map(|promise| {
+        let (is_promise, ty) = (promises::is_promise(promise), messages.name(method));
+        quote!(.promise(#is_promise, durable::__private::decoder::<<#ty as durable::libproc::prelude::Message>::Result>))
+    });
     quote! {
         durable::__private::Method::new(#name, #wire_name)
             .public(#is_public)
             .read(#is_read)
             .fallible(Returned::<#output>::IS_FALLIBLE)
+            .errors(Returned::<#output>::DESCRIBE_ERROR)
+            #tick #subscription #promise
     }
 }
 
@@ -180,20 +295,39 @@ fn handler(method: &Method, own: &Type, messages: &Messages) -> TokenStream {
     let error = local("error");
     let wrapped = messages.wrap_reply(method, &quote!(#value));
     let begin = if method.receiver == Receiver::Mutable { quote!(change) } else { quote!(read) };
+    let reply = quote!(<#ty as durable::libproc::prelude::Message>::Result);
+    let call = quote! {
+        let #cx = durable::__private::#begin(self, #scope);
+        let #value = <#own>::#name(self, #arguments);
+        let #error = (&&&&&Outcome(&#value)).error_text();
+    };
+    let finish = quote! {
+        let #value: #reply = #wrapped;
+        durable::__private::finish::<Self, #ty>(self, #scope, #cx, #error, &#value);
+    };
+    let parameters =
+        quote! { &mut self, #message: #ty, #scope: &mut durable::entities::Scope<'_, Self> };
+    let items = match method.promise.as_ref().map(promises::is_promise) {
+        None => quote! { fn on(#parameters) -> #reply { #call #finish #value } },
+        Some(is_promise) => quote! {
+            const RETURNS_PROMISE: bool = #is_promise;
+            fn respond(#parameters) -> durable::libproc::Soon<#reply> {
+                #call
+                let #value = match #value.map(durable::__private::Promised::<#is_promise>::into_value) {
+                    ::core::result::Result::Ok(::core::result::Result::Err(id)) => {
+                        return durable::__private::finish_promised::<Self, #ty>(self, #scope, #cx, id);
+                    }
+                    ::core::result::Result::Ok(::core::result::Result::Ok(it)) => ::core::result::Result::Ok(it),
+                    ::core::result::Result::Err(it) => ::core::result::Result::Err(it),
+                };
+                #finish
+                durable::libproc::Soon::Now(#value)
+            }
+        },
+    };
     // The bound always holds. It keeps a state without its derives from being reported again for each method.
     quote! {
-        impl durable::entities::On<#ty> for #own where for<'__any> #own: durable::entities::Entity {
-            fn on(
-                &mut self, #message: #ty, #scope: &mut durable::entities::Scope<'_, Self>,
-            ) -> <#ty as durable::libproc::prelude::Message>::Result {
-                let #cx = durable::__private::#begin(self, #scope);
-                let #value = <#own>::#name(self, #arguments);
-                let #error = (&&&&&Outcome(&#value)).error_text();
-                let #value: <#ty as durable::libproc::prelude::Message>::Result = #wrapped;
-                durable::__private::finish::<Self, #ty>(self, #scope, #cx, #error, &#value);
-                #value
-            }
-        }
+        impl durable::entities::On<#ty> for #own where for<'__any> #own: durable::entities::Entity { #items }
     }
 }
 

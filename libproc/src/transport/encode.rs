@@ -101,6 +101,8 @@ pub(super) fn failure(bytes: &mut Vec<u8>, kind: Kind, number: u64, error: &AskE
         | AskError::PostsTooLarge
         | AskError::RepliesFull
         | AskError::InvalidValue(_)
+        | AskError::LimitExceeded(_)
+        | AskError::Pending
         | AskError::Erased
         | AskError::NoParcel => body::encode(&AskError::Lost, bytes) && body::encode(error, bytes),
         error => body::encode(error, bytes),
@@ -139,6 +141,8 @@ mod tests {
             AskError::RepliesFull,
             AskError::InvalidValue(Box::new("the reason".to_owned())),
             AskError::Erased,
+            AskError::LimitExceeded(Box::new("the limit".to_owned())),
+            AskError::Pending,
         ];
         for error in later.into_iter().chain([AskError::Lost, AskError::Busy]) {
             let mut frame = Vec::new();

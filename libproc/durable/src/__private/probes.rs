@@ -7,19 +7,47 @@ use std::error::Error;
 use std::fmt::{Debug, Display};
 use std::marker::PhantomData;
 
+use entities::__private::DescribeError;
+use libproc::__private::Checked;
 use libproc::text::Chain;
 
-use crate::Failure;
+use crate::{Failure, Promise, ResponseError};
 
-/// Has the constant `IS_FALLIBLE`, which is true for `Result<T, Failure>`.
+/// Has constants that describe the return type `T`.
 pub struct Returned<T>(PhantomData<T>);
 
 impl<T> Returned<Result<T, Failure>> {
     pub const IS_FALLIBLE: bool = true;
 }
 
+impl<T: 'static, E: ResponseError + 'static> Returned<Result<T, E>> {
+    pub const DESCRIBE_ERROR: Option<DescribeError> = Some(|reply| {
+        let checked = reply.downcast_ref::<Checked<Result<T, E>, true>>().map(|checked| &checked.0);
+        let error = checked.or_else(|| reply.downcast_ref())?.as_ref().err()?;
+        Some((error.status(), error.to_string()))
+    });
+}
+
+impl<T, E> Returned<Promise<T, E>> {
+    pub const IS_PROMISE: bool = true;
+    pub const HAS_PROMISE: bool = true;
+}
+
+impl<T, E, F> Returned<Result<Promise<T, E>, F>> {
+    pub const HAS_PROMISE: bool = true;
+}
+
+impl<T, E> Returned<Result<Promise<T, E>, E>> {
+    pub const HAS_OWN_ERROR: bool = true;
+}
+
+/// The constants of [`Returned`] for all other types.
 pub trait Infallible {
     const IS_FALLIBLE: bool = false;
+    const DESCRIBE_ERROR: Option<DescribeError> = None;
+    const IS_PROMISE: bool = false;
+    const HAS_PROMISE: bool = false;
+    const HAS_OWN_ERROR: bool = false;
 }
 
 impl<T> Infallible for Returned<T> {}

@@ -23,6 +23,18 @@ pub(super) struct Argument {
     input: Input,
 }
 
+impl Argument {
+    /// Returns true if this is the argument `name`, and a string.
+    pub(super) fn is_text(&self, name: &str) -> bool {
+        self.name == name && self.input == Input::Text
+    }
+
+    /// Returns true if this is the argument `name`, and neither a string nor a number nor a boolean.
+    pub(super) fn is_other(&self, name: &str) -> bool {
+        self.name == name && self.input == Input::Json
+    }
+}
+
 /// Returns the fields of a message, with their aliases. `None`: it is not decoded as a struct.
 pub(super) fn of<M: DeserializeOwned>() -> Option<Vec<Argument>> {
     let (names, input) = (Cell::new(None), Cell::new(Input::Json));

@@ -4,20 +4,24 @@
 //! the two formats write differently, such as addresses and maps with numbers as keys.
 
 use std::panic::AssertUnwindSafe;
-use std::rc::Rc;
 
+use axum_core::response::Response;
 use bytes::Bytes;
 use entities::__private::Method;
-use entities::{CheckError, Entities, Entity, RequestId, Store};
+use entities::{CheckError, Entities, Entity, Position, RequestId, Store};
 use futures_util::FutureExt as _;
 use futures_util::future::LocalBoxFuture;
 use libproc::{Accepts, MessageTable as _, MessageVisitor, Node, Wire};
 use serde_json::{Value, json};
 
 use super::arguments::{self, Argument};
+use super::query;
+use crate::client::Client;
 use crate::failure::Failure;
 use crate::health::failure_of;
 use crate::inspector::Outcome;
+use crate::reply;
+use crate::subscription::{self, sse};
 
 type Answer = LocalBoxFuture<'static, Outcome>;
 
@@ -33,21 +37,31 @@ pub(crate) struct Calls {
     state: Box<dyn Fn(String) -> Answer>,
 }
 
-struct Public {
-    method: Method,
-    send: Sender,
+/// Subscribes to the entity with a key, with the arguments in a query, from a position.
+pub(super) type Subscriber = Box<
+    dyn Fn(String, String, Option<Position>) -> LocalBoxFuture<'static, Result<Response, Failure>>,
+>;
+
+pub(super) enum Way {
+    Call(Sender),
+    Subscription(Subscriber),
+}
+
+pub(super) struct Public {
+    pub(super) method: Method,
+    pub(super) way: Way,
     arguments: fn() -> Option<Vec<Argument>>,
 }
 
 impl Calls {
-    pub(crate) fn of<A: Entity>(node: &Node, store: &Store) -> Calls {
+    pub(crate) fn of<A: Entity>(node: &Node, client: &Client) -> Calls {
         let mut collector = Collector::<A> {
             entities: Entities::of(node),
-            store: Rc::new(store.clone()),
+            client: client.clone(),
             messages: Vec::new(),
         };
         A::Protocol::visit_messages(&mut collector);
-        let store = store.clone();
+        let store = client.store().clone();
         Calls {
             messages: collector.messages,
             methods: A::METHODS.unwrap_or_default(),
@@ -65,17 +79,17 @@ impl Calls {
         let public = self.messages.iter().map(|Public { method, arguments, .. }| {
             json!({
                 "name": method.name, "message": method.message, "is_public": true, "is_read": method.is_read,
-                "arguments": arguments(),
+                "arguments": arguments(), "is_subscription": method.is_subscription,
             })
         });
         let private = self.methods.iter().filter(|method| !method.is_public);
         public.chain(private.map(|it| json!({"name": it.name, "message": it.message}))).collect()
     }
 
-    /// Returns the sender of a public method, by its name or that of its message.
-    pub(super) fn message(&self, kind: &str, name: &str) -> Result<&Sender, Failure> {
+    /// Returns a public method, by its name or that of its message.
+    pub(super) fn message(&self, kind: &str, name: &str) -> Result<&Public, Failure> {
         let is_named = |it: &&Public| [it.method.name, it.method.message].contains(&name);
-        self.messages.iter().find(is_named).map(|public| &public.send).ok_or_else(|| {
+        self.messages.iter().find(is_named).ok_or_else(|| {
             let known = self.names().join(", ");
             Failure::not_found(match known.is_empty() {
                 true => format!("{kind} has no public methods: add `pub` to serve one"),
@@ -95,7 +109,7 @@ impl Calls {
 
 struct Collector<A: Entity> {
     entities: Entities<A>,
-    store: Rc<Store>,
+    client: Client,
     messages: Vec<Public>,
 }
 
@@ -104,42 +118,51 @@ impl<A: Entity> MessageVisitor<A::Protocol> for Collector<A> {
     where
         A::Protocol: Accepts<M>,
     {
-        let method = match A::METHODS {
-            Some(methods) => methods.iter().copied().find(|method| method.message == M::NAME),
-            None => Some(Method::new(M::NAME, M::NAME).public(true)),
+        let (method, entities, client) =
+            (reply::method_of::<A>(M::NAME), self.entities.clone(), self.client.clone());
+        if !method.is_public {
+            return;
+        }
+        let way = if const { A::PUBLISHED.is_some() } && method.is_subscription {
+            Way::Subscription(Box::new(move |key, query, after| {
+                Box::pin(subscribe::<A, M>(client.clone(), key, query, after))
+            }))
+        } else {
+            Way::Call(Box::new(move |key, request, body| {
+                let (entities, client) = (entities.clone(), client.clone());
+                Box::pin(async move {
+                    let json = object(method.name, body)?;
+                    let message = parse::<M>(method.name, &json)?;
+                    // Only a request with an id can wait for a promise.
+                    let request = request.or_else(|| method.promised.map(|_| RequestId::new()));
+                    match entities
+                        .ask_from_json(&key, (message, json), request, method.is_read)
+                        .await
+                    {
+                        Ok(reply) => reply::to_json(method, &reply),
+                        Err(error) => Err(failure_of(client.store(), error, A::KIND, &key).await),
+                    }
+                })
+            }))
         };
-        let Some(method) = method.filter(|method| method.is_public) else { return };
-        let (entities, store) = (self.entities.clone(), self.store.clone());
-        let send: Sender = Box::new(move |key, request, body| {
-            let (entities, store) = (entities.clone(), store.clone());
-            Box::pin(async move {
-                let json = object(method.name, body)?;
-                let message = parse::<M>(method.name, &json)?;
-                let reply =
-                    entities.ask_from_json(&key, (message, json), request, method.is_read).await;
-                let reply = match reply {
-                    Ok(reply) => reply,
-                    Err(error) => return Err(failure_of(&store, error, A::KIND, &key).await),
-                };
-                let json = values::write_json(&reply).map_err(|error| {
-                    Failure::internal(format!(
-                        "the message was handled, but its reply cannot be written as JSON: {error}"
-                    ))
-                })?;
-                if method.is_fallible { unwrap(&json) } else { Ok(json) }
-            })
-        });
-        self.messages.push(Public { method, send, arguments: arguments::of::<M> });
+        self.messages.push(Public { method, way, arguments: arguments::of::<M> });
     }
 }
 
-/// Returns the value or the failure in the JSON of a `Result<T, Failure>`.
-fn unwrap(json: &[u8]) -> Outcome {
-    if let Some([value @ .., b'}']) = json.strip_prefix(br#"{"Ok":"#) {
-        return Ok(value.to_vec());
-    }
-    let result: Result<(), Failure> = serde_json::from_slice(json).expect("the reply is an `Err`");
-    result.map(|()| Vec::new())
+async fn subscribe<A: Entity, M: Wire>(
+    client: Client,
+    key: String,
+    query: String,
+    after: Option<Position>,
+) -> Result<Response, Failure> {
+    let method = reply::method_of::<A>(M::NAME);
+    let message = |quotes_all| parse::<M>(method.name, &query::object::<M>(&query, quotes_all)?);
+    // A type that wraps a string can have a value such as `12`.
+    let message = message(false).or_else(|failure| message(true).map_err(|_| failure))?;
+    let snapshot = move |reply| reply::to_json(method, &reply);
+    let items =
+        subscription::open::<A, M, _, ()>(client, key.into(), (message, after), snapshot).await?;
+    Ok(sse::response(items, Ok, A::published_json))
 }
 
 /// Returns the JSON object in the body of a request to the method `name`.

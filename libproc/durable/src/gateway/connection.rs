@@ -33,6 +33,7 @@ use super::socket::Socket;
 use super::stalls::{Awaited, CHECK, Stalls};
 use super::{REPLY, Route, Routes, events};
 use crate::failure::Failure;
+use crate::subscription::sse::{self, IsSubscription};
 
 /// Maximum size of a request body, in bytes.
 pub(super) const BODY_MAX: usize = 1 << 20;
@@ -214,7 +215,15 @@ impl Connection {
     async fn respond(&self, request: Request<Incoming>) -> Response {
         self.requests.update(|requests| requests + 1);
         self.is_handling.set(true);
+        let is_from_event_source = sse::is_from_event_source(request.headers());
         let mut response = self.answer(request).await.into_response();
+        if response.extensions().get::<IsSubscription>().is_some() {
+            match response.status() {
+                StatusCode::OK => self.socket.expect_acknowledgements(),
+                _ if is_from_event_source => response = sse::retry_later(),
+                _ => {}
+            }
+        }
         self.is_handling.set(false);
         let is_upgraded = response.status() == StatusCode::SWITCHING_PROTOCOLS;
         if (self.is_ending() || self.is_refused(&response)) && !is_upgraded {
@@ -227,7 +236,18 @@ impl Connection {
     async fn answer(&self, request: Request<Incoming>) -> Result<Response, Failure> {
         let (head, body) = request.into_parts();
         let route = self.port.gateway.route(&head)?;
+        let mut _waiting = None;
         let body = match route {
+            // Refused before its method runs.
+            Route::Subscription(..) if !self.is_served() || self.admit_stream().is_err() => {
+                return Err(self.crowded().reconnecting());
+            }
+            Route::Subscription(..) => {
+                let response = self.port.gateway.answer(route, Bytes::new()).await;
+                let response =
+                    response.map_err(|it| if it.is_returned() { it } else { it.reconnecting() })?;
+                return self.send_long(response, head.version == Version::HTTP_11);
+            }
             Route::Health if self.is_ending() => {
                 return Err(Failure::unavailable("this host is stopping"));
             }
@@ -243,7 +263,16 @@ impl Connection {
                 return self.run_route(routes, Request::from_parts(head, body)).await;
             }
             Route::Kinds | Route::Metrics(_) | Route::Fixed(_) | Route::State(..) => Bytes::new(),
-            Route::Message(..) | Route::Page(_) => {
+            Route::Message { .. } | Route::Page(_) => {
+                // A call that may wait for long counts like a long response.
+                if matches!(route, Route::Message { is_promise: true, .. }) {
+                    _waiting = Some(
+                        self.port
+                            .occupancy
+                            .enter_body(|| self.memory_percent())
+                            .ok_or_else(|| self.crowded())?,
+                    );
+                }
                 let read = read(body, head.headers.contains_key(header::EXPECT));
                 self.receive(timeout(BODY, read)).await?.map_err(|_| {
                     let text =
@@ -272,10 +301,18 @@ impl Connection {
         request.extensions_mut().insert(ConnectInfo(self.client));
         let response = AssertUnwindSafe(routes(request)).catch_unwind();
         let text = "the route has panicked: see the log of the hosts";
-        let mut response = self.receive(response).await?.map_err(|_| Failure::internal(text))?;
+        let response = self.receive(response).await?.map_err(|_| Failure::internal(text))?;
+        self.send_long(response, may_stream)
+    }
+
+    /// Counts a response that may never end, or refuses it. `may_stream`: its request is safe to repeat.
+    fn send_long(&self, mut response: Response, may_stream: bool) -> Result<Response, Failure> {
         let has_events = may_stream && events::is_stream(&response);
         if has_events {
-            self.admit_stream()?;
+            let is_subscription = response.extensions().get::<IsSubscription>().is_some();
+            self.admit_stream().map_err(|failure| {
+                if is_subscription { failure.reconnecting() } else { failure }
+            })?;
             self.events.replace(Some(events::take(&mut response)));
         }
         if has_events || response.status() == StatusCode::SWITCHING_PROTOCOLS {

@@ -12,6 +12,7 @@ use libproc::env::unix_ms;
 use libproc::http::Body;
 use serde_json::{Map, Value, json};
 
+use super::calls::Way;
 use super::{Gateway, Route, Served};
 use crate::admin::{self, Admin, Backing};
 use crate::failure::Failure;
@@ -136,8 +137,40 @@ impl Gateway {
             }
             ("POST", "entities/call") => {
                 let ((kind, key), method) = (entity()?, question.required("method")?);
-                let send = self.calls(&kind, &key)?.message(&kind, &method)?;
-                super::reply(send, key, None, question.body).await
+                match &self.calls(&kind, &key)?.message(&kind, &method)?.way {
+                    Way::Call(send) => super::reply(send, key, None, question.body).await,
+                    Way::Subscription(_) => Err(Failure::bad_request(
+                        "this method is a subscription: use `GET` on its path",
+                    )),
+                }
+            }
+            ("GET", "entities/pending") => {
+                let (kind, key) = entity()?;
+                self.calls(&kind, &key)?;
+                outcome(&json!(
+                    self.served
+                        .store
+                        .pending_work(&kind, &key)
+                        .await
+                        .map_err(Failure::unavailable)?
+                ))
+            }
+            ("GET", "entities/history") => {
+                let (kind, key) = entity()?;
+                outcome(&json!(self.served.store.history(&kind, &key).await))
+            }
+            ("POST", "entities/drop-promise") => {
+                let ((kind, key), id) = (entity()?, question.required("id")?);
+                match self
+                    .served
+                    .store
+                    .drop_promise(&kind, &key, &id)
+                    .await
+                    .map_err(Failure::unknown)?
+                {
+                    true => outcome(&Value::Null),
+                    false => Err(Failure::conflict("this promise has already ended")),
+                }
             }
             ("GET", page @ ("processes" | "metrics/snapshot")) => {
                 self.page_of_node(page, &question.query).await

@@ -17,6 +17,10 @@ use super::capacity::Ticket;
 #[cfg(target_os = "linux")]
 const UNSENT_MAX: u32 = 4 << 10;
 
+/// Time after which a subscriber that acknowledges nothing counts as disconnected.
+#[cfg(target_os = "linux")]
+const UNACKNOWLEDGED: std::time::Duration = std::time::Duration::from_secs(30);
+
 /// Clones share the socket, and must be polled by the same task.
 #[derive(Clone)]
 pub(super) struct Socket(Arc<Mutex<(TcpStream, Traffic, Ticket)>>);
@@ -47,6 +51,12 @@ impl Socket {
         // The connection also works without this option.
         #[cfg(target_os = "linux")]
         let _ = socket2::SockRef::from(&self.0.lock().0).set_tcp_notsent_lowat(UNSENT_MAX);
+    }
+
+    /// Closes the connection when sent data is not acknowledged in time. By default, that takes a quarter of an hour.
+    pub(super) fn expect_acknowledgements(&self) {
+        #[cfg(target_os = "linux")]
+        let _ = socket2::SockRef::from(&self.0.lock().0).set_tcp_user_timeout(Some(UNACKNOWLEDGED));
     }
 
     pub(super) fn traffic(&self) -> MappedMutexGuard<'_, Traffic> {

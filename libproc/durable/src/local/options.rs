@@ -45,6 +45,7 @@ pub(super) enum Action {
     Serve,
     Help,
     Check(PathBuf),
+    OpenApi,
     Init,
     Backup(PathBuf),
     Restore(PathBuf),
@@ -75,6 +76,7 @@ Tasks, after which the process exits. In a program with a `main` of its own, the
   --backup=FILE       Save all data while the program continues. - is standard output. --force replaces a file
   --restore=FILE      Load a backup of any store into one without entities. - is standard input
   --check=BACKUP      Check that this version can read a backup
+  --openapi           Print the OpenAPI document of the public methods. Needs the feature `openapi` of durable
   --waiting           List the stored posts and steps that have failed or are late
   --retry, --drop     Repeat or discard those that have failed, or only --row=ID. --status shows the IDs
   --export=KIND/KEY   Print what an entity has stored, as JSON, even if this version cannot read it
@@ -141,6 +143,7 @@ impl Options {
                 "--store" => store = Some(value()?),
                 "--mem" => options.memory = memory(&value()?)?,
                 "--check" => options.choose(Action::Check(value()?.into()))?,
+                "--openapi" => options.choose(Action::OpenApi)?,
                 "--force" => options.force = true,
                 SEPARATOR => {}
                 "--init" => options.choose(Action::Init)?,

@@ -4,6 +4,7 @@
 
 mod methods;
 mod mistakes;
+mod office;
 mod parking;
 mod planted;
 mod refusals;
@@ -14,8 +15,14 @@ mod stores;
 mod values;
 mod versions;
 
-// The tests of the shop. Cargo builds an example either as a program or as a test, and `running` needs the program.
+// The tests of the examples. Cargo builds an example either as a program or as a test, and `running` needs the program.
+#[allow(dead_code, reason = "only its tests run")]
+#[path = "../../examples/agent/main.rs"]
+mod agent;
 #[allow(dead_code, reason = "only its tests run")]
 #[path = "../../examples/shop/main.rs"]
 mod example;
+#[allow(dead_code, reason = "only its tests run")]
+#[path = "../../examples/patterns/main.rs"]
+mod patterns;
 use example::{cart, customer, order, payments, shop, stock};

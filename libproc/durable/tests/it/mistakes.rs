@@ -21,6 +21,110 @@ struct Raw;
 const MISTAKES: &[(&str, &str)] = &[
     (
         "#[entity] impl Cart {
+            pub fn pay(&self, cx: &Cx<Self>) { cx.me().charge(); }
+            #[step(timeout = \"10 minutes\")] // here
+            async fn charge() -> Result<(), String> { Ok(()) }
+        }",
+        "expected a duration",
+    ),
+    (
+        "#[entity] impl Cart {
+            #[step(concurrency = 0)] // here
+            async fn charge() -> Result<(), String> { Ok(()) }
+        }",
+        "from 1 to 1000",
+    ),
+    (
+        "#[entity] impl Cart {
+            #[step(cancelable)] // here
+            async fn charge() -> Result<(), String> { Ok(()) }
+        }",
+        "unknown option: expected `timeout",
+    ),
+    (
+        "#[entity(publishes = u8)] impl Cart {
+            #[tick(every = \"1ms\")] // here
+            fn advance(&mut self) {}
+        }",
+        "from 10 ms",
+    ),
+    (
+        "#[entity(publishes = u8)] impl Cart {
+            #[tick(every = \"1s\")]
+            fn advance(&mut self, by: u8) {} // here
+        }",
+        "a tick has no caller",
+    ),
+    (
+        "#[entity] impl Cart {
+            #[subscription] // here
+            pub fn join(&self) {}
+        }
+        async fn call(c: Client) { c.get::<Cart>(\"a\").join().await.ok(); }",
+        "a subscription needs the type of its events",
+    ),
+    (
+        "#[entity] impl Cart {
+            pub fn add(&self, cx: &Cx<Self>) { cx.publish(1) } // here
+        }",
+        "has no type of events",
+    ),
+    (
+        "#[entity(publishes = Raw)] // here
+        impl Cart { #[subscription] pub fn join(&self, cx: &Cx<Self>) { cx.broadcast(Raw) } }",
+        "cannot be sent",
+    ),
+    (
+        "#[entity(publishes = u8)] impl Cart {
+            #[subscription]
+            pub fn join(&self) -> Result<(), String> { Ok(()) } // here
+        }",
+        "a subscription is refused with a status",
+    ),
+    (
+        "#[entity(publishes = u8)] impl Cart {
+            #[subscription] pub fn join(&self) {}
+            fn call(&self, cx: &Cx<Self>) { cx.me().join(); } // here
+        }",
+        "no method named `join`",
+    ),
+    (
+        "#[entity] impl Cart {
+            pub fn wait(&self, cx: &Cx<Self>) -> durable::Promise<u8> { todo!() } // here
+        }",
+        "a method returns its promise as `Result<Promise<T, E>, E>`",
+    ),
+    (
+        "#[entity] impl Cart {
+            pub fn wait(&self, cx: &Cx<Self>) -> Result<durable::Promise<u8>, String> { todo!() } // here
+        }",
+        "with one error type",
+    ),
+    (
+        "type Waiter = durable::Promise<u8>;
+        #[entity] impl Cart {
+            pub fn wait(&self, cx: &Cx<Self>) -> Result<Waiter, Failure> { todo!() } // here
+        }",
+        "without an alias",
+    ),
+    (
+        "#[entity(transient(world))] // here
+        impl Cart {}",
+        "no field `world`",
+    ),
+    (
+        "#[entity(indexes(MISSING))] // here
+        impl Cart {}",
+        "cannot find value `MISSING`",
+    ),
+    (
+        "const A: durable::Index<Cart, ((), ())> = durable::Index::new(\"a\", |_| None);
+        #[entity(indexes(A, A))] // here
+        impl Cart {}",
+        "two indexes have the same name",
+    ),
+    (
+        "#[entity] impl Cart {
             pub async fn add(&mut self, item: String) { self.items.push(item) } // here
         }
         async fn call(c: Client) -> Result<(), Failure> { c.get::<Cart>(\"a\").add(String::new()).await }",

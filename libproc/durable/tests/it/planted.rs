@@ -26,6 +26,10 @@ pub(crate) enum Fault {
     NoTimings,
     /// Timers lose the names by which they are cancelled, as they would as posts.
     LostNames,
+    /// The variables with this prefix are left out of all commits.
+    Unwritten(&'static str),
+    /// The next instance of an entity does not know who has called for its promises.
+    ForgottenCallers,
 }
 
 #[derive(Clone)]
@@ -79,6 +83,7 @@ impl Unreliable {
             bytes[at] = b'X';
         }
         let place = match self.fault {
+            Some(Fault::ForgottenCallers) => position(&bytes, "caller"),
             Some(Fault::NoTimings) => position(&bytes, "timings"),
             // After the name and the two bytes that begin the text.
             Some(Fault::ChangingKeys) => position(&bytes, "idempotency_key").map(|at| at + 17),
@@ -110,8 +115,11 @@ impl Storage for Unreliable {
         self.memory.names_after(prefix, after, most)
     }
 
-    fn commit(&self, changes: Vec<Change>) -> Outcome<bool> {
+    fn commit(&self, mut changes: Vec<Change>) -> Outcome<bool> {
         let own = self.clone();
+        if let Some(Fault::Unwritten(prefix)) = self.fault {
+            changes.retain(|change| !change.name().starts_with(prefix));
+        }
         async move {
             let (apart, rest): (Vec<_>, Vec<_>) =
                 changes.into_iter().partition(|it| own.is_apart(it));

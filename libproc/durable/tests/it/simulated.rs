@@ -131,14 +131,14 @@ impl Worker {
     }
 }
 
-fn simulate<T: 'static, Fut: Future<Output = T> + 'static>(
+pub(crate) fn simulate<T: 'static, Fut: Future<Output = T> + 'static>(
     seed: u64,
     script: impl FnOnce(World) -> Fut,
 ) -> T {
     entities::__private::checking_invariants(|| Simulation::new(seed).step(SECOND / 50).run(script))
 }
 
-async fn disturb(world: &World, chance: &mut StdRng) {
+pub(crate) async fn disturb(world: &World, chance: &mut StdRng) {
     let host = HOSTS[chance.random_range(0..3)];
     let others = || HOSTS.into_iter().chain(["script"]).filter(move |other| *other != host);
     let time = SECOND * chance.random_range(1..5);
@@ -164,7 +164,7 @@ async fn disturb(world: &World, chance: &mut StdRng) {
 }
 
 /// Starts the hosts of `app`, and returns the node of the script with a client.
-async fn start(
+pub(crate) async fn start(
     world: &World,
     storage: impl Storage + Clone,
     app: impl Fn() -> App + Clone + 'static,

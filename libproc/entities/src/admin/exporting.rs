@@ -15,6 +15,7 @@ use crate::forms::stored_state::StoredState;
 use crate::host::store::Store;
 use crate::routing::followers;
 use crate::routing::protocol::{Hosting, Unpark, host_id};
+use crate::storage::abandoning::REPLIES_MS;
 use crate::storage::entity_store::EntityStore;
 use crate::storage::erasing::Erase;
 use crate::storage::error::AdminError;
@@ -24,8 +25,6 @@ use crate::storage::stuck::STUCK;
 
 /// Pause before the owner of an entity is read again.
 const AGAIN: Duration = Duration::from_millis(100);
-/// Time for which the ids of handled requests are kept, in milliseconds. Only the type of the entity has the exact one.
-const REPLIES_MS: u64 = 24 * 3_600_000;
 /// Number of variables that are read at once.
 const PAGE: usize = 256;
 
@@ -60,7 +59,7 @@ impl EntityStore {
         for name in [&names.snapshot, &names.unfinished, &names.json()] {
             parts.extend(self.storage.get(name).await?);
         }
-        for prefix in [names.archives(), format!("{STUCK}{kind}/{key}/")] {
+        for prefix in [names.archives(), names.pending(), format!("{STUCK}{kind}/{key}/")] {
             let mut next = Some(String::new());
             while let Some(after) = next {
                 let page = self.storage.page(&prefix, &after, PAGE).await?;
@@ -82,8 +81,17 @@ impl EntityStore {
         if let Some(time_ms) = record.next_due_ms() {
             parts.extend(self.storage.get(&names.due(time_ms)).await?);
         }
+        for entry in &record.indexed {
+            parts.extend(self.storage.get(&names.index(entry)).await?);
+        }
         Erase::All.apply(record.replies.iter_mut());
-        let mut changes = Replies::new(REPLIES_MS, Vec::new()).move_all(names, record);
+        let mut changes =
+            Vec::from_iter(record.published.map(|published| names.obsolete(published)));
+        for action in std::mem::take(&mut record.actions).values() {
+            let (action, _) = self.whole_action(names, action).await?;
+            changes.extend(self.abandon(names, record, action));
+        }
+        changes.extend(Replies::new(REPLIES_MS, Vec::new()).move_all(names, record));
         changes.extend(
             parts.into_iter().map(|it| Change::Expunge { name: it.name, expected: it.version }),
         );
@@ -105,7 +113,12 @@ impl Store {
         let store = self.entity_store();
         let mut exported = match store.read_with_record(&names).await {
             Ok(None) => return Ok(None),
-            Ok(Some((record, past))) => described(&record, &past),
+            Ok(Some((mut record, past))) => {
+                for action in record.actions.values_mut() {
+                    (*action, _) = store.whole_action(&names, action).await?;
+                }
+                described(&record, &past)
+            }
             Err(error @ StorageError::Damaged(_)) => {
                 let mut parts = store.parts_of(&names).await?;
                 parts.extend(store.storage.get(&names.record).await?);
@@ -148,6 +161,7 @@ impl Store {
             let (notes, changes): (Vec<_>, Vec<_>) =
                 changes.into_iter().partition(|change| change.name().starts_with(STUCK));
             if store.remove(&names, &record, entry.version, &changes, Some(Erase::All)).await? {
+                store.history.forget(kind, key);
                 followers::report(self.node(), kind, &escape(key));
                 // Hosts remove outdated notes too.
                 for note in notes {

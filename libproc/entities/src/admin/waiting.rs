@@ -297,7 +297,5 @@ impl Store {
 fn order(work: &Waiting, order: Order, now_ms: u64) -> Vec<Change> {
     let receiver = (&*work.kind, &*escape(&work.key));
     let name = work.timer.as_deref().unwrap_or_default();
-    let stored =
-        order.new_post(name, now_ms).addition(receiver, now_ms, libproc::__private::fnv1a(name));
-    work.removal.iter().cloned().chain([stored]).collect()
+    work.removal.iter().cloned().chain([order.addition(receiver, name, now_ms)]).collect()
 }

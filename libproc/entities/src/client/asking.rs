@@ -17,6 +17,8 @@ use values::Purpose;
 use crate::forms::fingerprint::Fingerprint;
 use crate::forms::key::escape;
 use crate::forms::value;
+use crate::instance::entity::Entity;
+use crate::instance::kind::has_promises;
 use crate::routing::error::EntityError;
 use crate::routing::protocol::NotStarted;
 use crate::routing::router::Router;
@@ -25,6 +27,11 @@ use crate::routing::router::Router;
 const LONGEST: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
 /// Total time for which a message is retried.
 const AT_LEAST_ONCE: Duration = Duration::from_secs(60);
+/// Half the time for which a request with an open promise is retried without any answer. It has two halves, because a
+/// clock that jumps forward, as in tests, ends only one.
+const ATTACHING: Duration = Duration::from_secs(30);
+/// Time before its limit at which a search for an entity may end.
+const SEARCH_END: Duration = Duration::from_secs(1);
 /// Pause before a message that may have been handled is sent again.
 const AGAIN: Duration = Duration::from_millis(50);
 /// Number of hosts that may fail during the call of a method before it is no longer repeated. The method may be the
@@ -132,6 +139,8 @@ pub(crate) struct Sending<'a> {
     is_repeated: bool,
     /// True if [`LOST_HOSTS_MAX`] applies. Released programs rely on repeats for a whole minute, and have no methods.
     is_method: bool,
+    /// True if another period of [`ATTACHING`] follows `until`.
+    has_second_half: bool,
 }
 
 impl<'a> Sending<'a> {
@@ -142,11 +151,24 @@ impl<'a> Sending<'a> {
             request: None,
             is_repeated: false,
             is_method: false,
+            has_second_half: false,
         }
     }
 
     pub(crate) fn repeated(request: Option<RequestId>, is_method: bool) -> Sending<'a> {
         Sending { request, is_repeated: true, is_method, ..Sending::within(AT_LEAST_ONCE) }
+    }
+
+    /// Like [`repeated`](Sending::repeated), for the message with this name to an entity of the type `A`.
+    pub(crate) fn once<A: Entity>(request: RequestId, message: &str) -> Sending<'a> {
+        let sending = Sending::repeated(Some(request), A::METHODS.is_some());
+        let mut methods = A::METHODS.unwrap_or_default().iter();
+        match const { has_promises::<A>() }
+            && methods.any(|it| it.promised.is_some() && it.message == message)
+        {
+            true => Sending { until: Instant::now() + ATTACHING, has_second_half: true, ..sending },
+            false => sending,
+        }
     }
 
     pub(crate) fn sent_by(self, from: &'a Upid) -> Sending<'a> {
@@ -168,7 +190,7 @@ impl<'a> Sending<'a> {
 
     /// Sends an ask to the entity with this unescaped key, until it has its reply or has failed for good.
     pub(crate) fn send(
-        self,
+        mut self,
         router: &'a Router,
         key: &'a str,
         ask: &'a mut dyn Ask,
@@ -182,6 +204,15 @@ impl<'a> Sending<'a> {
                         Err(error) if self.is_repeated => error,
                         outcome => return outcome,
                     };
+                if error == EntityError::Ask(AskError::Pending) {
+                    (self.until, self.has_second_half) = (Instant::now() + ATTACHING, true);
+                    lost_hosts.clear();
+                    last = Some(EntityError::Ask(AskError::Timeout)); // the method has run
+                    continue;
+                }
+                if self.has_second_half && Instant::now() + SEARCH_END >= self.until {
+                    (self.until, self.has_second_half) = (Instant::now() + ATTACHING, false);
+                }
                 let ends_hosts = self.is_method && lost_hosts.len() >= LOST_HOSTS_MAX;
                 if ends_hosts {
                     tracing::warn!(
@@ -237,7 +268,9 @@ impl<'a> Sending<'a> {
                 },
             };
             let Err(error) = answer else { return Ok(()) };
-            router.forget(key);
+            if error != AskError::Pending {
+                router.forget(key);
+            }
             if error == AskError::Unreachable {
                 add_lost_host(lost_hosts, &to);
             }
@@ -269,7 +302,7 @@ pub(crate) fn is_panic(error: &AskError) -> bool {
 }
 
 /// Returns true if sending the same message again may succeed.
-fn may_ask_again(error: &EntityError) -> bool {
+pub(crate) fn may_ask_again(error: &EntityError) -> bool {
     match error {
         EntityError::InvalidKey(_) => false,
         EntityError::NoHost(_) | EntityError::NotStarted(_) => true,
@@ -289,6 +322,7 @@ fn may_ask_again(error: &EntityError) -> bool {
                 | AskError::StoreFull
                 | AskError::RepliesFull
                 | AskError::InvalidValue(_)
+                | AskError::LimitExceeded(_)
                 | AskError::Deadlock
                 | AskError::Denied(_)
         ),

@@ -171,7 +171,7 @@ impl<A: Entity> Entities<A> {
         A::Protocol: Accepts<M>,
     {
         let request = of_message(request.into(), M::NAME);
-        self.send(key, message, Sending::repeated(Some(request), A::METHODS.is_some())).await
+        self.send(key, message, Sending::once::<A>(request, M::NAME)).await
     }
 
     /// Sends a message that was decoded from `json`, so that the entity gets the same one on any node. It is repeated
@@ -190,7 +190,8 @@ impl<A: Entity> Entities<A> {
         let sending = match request.filter(|_| !is_read).map(|request| of_message(request, M::NAME))
         {
             None if !is_read => Sending::within(WITHIN),
-            request => Sending::repeated(request, A::METHODS.is_some()),
+            None => Sending::repeated(None, A::METHODS.is_some()),
+            Some(request) => Sending::once::<A>(request, M::NAME),
         };
         let mut asked = Asked::<A::Protocol, M>::new(message, Some(json))?;
         sending.send(&self.router, key, &mut asked).await?;

@@ -3,3 +3,4 @@
 pub(crate) mod asking;
 pub(crate) mod entities;
 pub(crate) mod single;
+pub(crate) mod subscribing;

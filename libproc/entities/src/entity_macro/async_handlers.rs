@@ -190,7 +190,7 @@ impl<A: Entity> Shell<A> {
             Some(Origin::Request(request, message)) => {
                 self.inner.remember_first(*request, message.clone(), Vec::new());
             }
-            Some(Origin::Reminder { .. } | Origin::Timer(_)) | None => {}
+            Some(Origin::Reminder { .. } | Origin::Timer(_) | Origin::Direct) | None => {}
         }
         let mut scope = AsyncScope::new(&mut self.inner, ctx);
         scope.check_lease().await;

@@ -3,12 +3,16 @@
 pub(crate) mod checks;
 pub(crate) mod defaults;
 pub(crate) mod fingerprint;
+pub(crate) mod index;
 pub(crate) mod json;
 pub(crate) mod key;
 pub(crate) mod level;
 pub(crate) mod lost_values;
 pub(crate) mod order;
+pub(crate) mod pending;
 pub(crate) mod post;
+pub(crate) mod published;
+pub(crate) mod queued;
 pub(crate) mod record;
 pub(crate) mod schema;
 pub(crate) mod stored_state;

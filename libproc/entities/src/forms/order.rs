@@ -11,6 +11,16 @@ pub(crate) enum Order {
 }
 
 impl Order {
+    /// Returns the change that posts this order about a timer to the entity with this kind and escaped key.
+    pub(crate) fn addition(
+        self,
+        receiver: (&str, &str),
+        timer: &str,
+        now_ms: u64,
+    ) -> state::Change {
+        self.new_post(timer, now_ms).addition(receiver, now_ms, libproc::__private::fnv1a(timer))
+    }
+
     /// Returns the name of the message. No protocol can have it.
     fn name(self) -> &'static str {
         match self {

@@ -14,7 +14,10 @@ use serde_bytes::ByteBuf;
 use state::{Change, Entry, StorageError, Version};
 
 use crate::forms::fingerprint::Fingerprint;
+use crate::forms::index::Entries;
 use crate::forms::level::Level;
+use crate::forms::pending::PENDING;
+use crate::forms::published::{Published, obsolete_name, stream_prefix};
 use crate::forms::timer_action::TimerAction;
 use crate::forms::timing::Timing;
 
@@ -66,6 +69,22 @@ impl Names {
     /// Returns the name of the [JSON copy](crate::forms::json) of the state.
     pub(crate) fn json(&self) -> String {
         self.record.replacen("entities", "json", 1)
+    }
+
+    /// Returns the beginning of the names of its [work outside the record](crate::forms::pending).
+    pub(crate) fn pending(&self) -> String {
+        self.record.replacen(RECORDS, PENDING, 1) + "/"
+    }
+
+    /// Returns the name of its variable for an entry of an index.
+    pub(crate) fn index(&self, entry: &str) -> String {
+        crate::forms::index::variable_of(crate::forms::post::entity_of(&self.record), entry)
+    }
+
+    /// Returns the change that makes hosts remove the events of an entity that is deleted.
+    pub(crate) fn obsolete(&self, Published { last, .. }: Published) -> Change {
+        let prefix = stream_prefix(crate::forms::post::entity_of(&self.record), last.stream);
+        set(&obsolete_name(&prefix), Version::fresh(), Vec::new(), None)
     }
 
     /// Returns the name of the record of an entity. With an empty key: the beginning of all names of this
@@ -137,6 +156,11 @@ pub(crate) struct Record {
     /// [Length](Record::length) at which the JSON copy was written. `None`: there is no copy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) json_at: Option<u64>,
+    /// `None`: the entity has published no event.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) published: Option<Published>,
+    #[serde(default, skip_serializing_if = "Entries::is_empty")]
+    pub(crate) indexed: Entries,
     /// See [`FORMAT`]. 0: written by a release without this number.
     #[serde(default)]
     pub(crate) format: u32,
@@ -175,7 +199,7 @@ impl Record {
 
     /// Returns true if the entity has not stored anything, except for replies.
     pub(crate) fn is_blank(&self) -> bool {
-        self.length() == 0 && self.timers.is_empty()
+        self.length() == 0 && self.timers.is_empty() && self.published.is_none()
     }
 
     /// Returns true if its events or timers follow the [recorded default](crate::forms::defaults).

@@ -26,6 +26,8 @@ pub(crate) struct Readable {
     pub(crate) named_replies_ms: u64,
     /// [`Entity::SQL`](crate::Entity::SQL).
     pub(crate) has_json: bool,
+    /// Names of the indexes.
+    pub(crate) indexes: &'static [&'static str],
     /// Returns an error if an event cannot be decoded.
     pub(crate) check_event: fn(&[u8]) -> Result<(), values::Error>,
     /// See [`defaults::to_record`](super::defaults::to_record).

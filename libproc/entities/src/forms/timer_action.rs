@@ -1,9 +1,13 @@
-//! The stored form of what a timer does when it is due: it delivers a post, or begins an attempt of a step.
+//! The stored form of what a timer does when it is due: it delivers a post, begins an attempt of a step, or ends a
+//! promise.
 
+use delivery::RequestId;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
+use crate::forms::fingerprint::Fingerprint;
 use crate::forms::key::{Kind, decode_kind};
+use crate::forms::pending::PendingId;
 use crate::forms::post::Continuation;
 
 /// Approximate size of a timer or a step without its texts and arguments, in bytes.
@@ -18,6 +22,9 @@ pub(crate) struct TimerAction {
     pub(crate) body: ByteBuf,
     /// Receives the reply or the result. `None`: it is discarded.
     pub(crate) then: Option<Continuation>,
+    /// Set if the arguments are missing here, because the whole action is [outside the record](crate::forms::pending).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) pending: Option<PendingId>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,12 +38,43 @@ pub(crate) enum Task {
     Step {
         idempotency_key: String,
     },
+    /// Ends a promise that the method of the message has returned. The body is the reply after a timeout.
+    Promise {
+        /// The request that gets the reply. `None`: the method was posted.
+        caller: Option<(RequestId, Fingerprint)>,
+    },
 }
 
 impl TimerAction {
+    pub(crate) fn new(
+        task: Task,
+        message: String,
+        body: Vec<u8>,
+        then: Option<Continuation>,
+    ) -> TimerAction {
+        TimerAction { task, message, body: body.into(), then, pending: None }
+    }
+
+    /// Returns what the record keeps of an action that is stored outside it.
+    pub(crate) fn stub(&self, id: PendingId) -> TimerAction {
+        let then = self.then.clone().map(|then| Continuation { body: ByteBuf::new(), ..then });
+        let stub = TimerAction::new(self.task.clone(), self.message.clone(), Vec::new(), then);
+        TimerAction { pending: Some(id), ..stub }
+    }
+
+    /// Returns true for the step with this idempotency key.
+    pub(crate) fn is_step(&self, key: &str) -> bool {
+        matches!(&self.task, Task::Step { idempotency_key } if idempotency_key == key)
+    }
+
     /// Returns its approximate size in the record, in bytes.
     pub(crate) fn size(&self) -> usize {
-        let (Task::Post { key, .. } | Task::Step { idempotency_key: key }) = &self.task;
+        let key = match &self.task {
+            Task::Post { key, .. } | Task::Step { idempotency_key: key } => key.as_bytes(),
+            Task::Promise { caller } => {
+                caller.as_ref().map_or(&[][..], |(_, message)| message.as_bytes())
+            }
+        };
         let then = self.then.as_ref().map_or(0, Continuation::size);
         FIXED_BYTES + key.len() + self.message.len() + self.body.len() + then
     }

@@ -4,11 +4,46 @@
 //! to an earlier time instead. Its [`Timing`] is kept, so the move is undone if the clock returns.
 
 use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
 
 /// Difference between two clocks above which one of them counts as corrected, in milliseconds.
 pub(crate) const CORRECTION_MS: u64 = 1000;
+
+/// Longest delay in milliseconds: a century. Longer ones would overflow timers.
+const DELAY_MAX_MS: u64 = 100 * 365 * 24 * 3_600_000;
+/// Delay of a step that waits for a permit, in milliseconds. No other timer has it.
+pub(crate) const QUEUED_MS: u64 = DELAY_MAX_MS + 1;
+
+/// When a program wants a timer to run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Due {
+    /// This many milliseconds after it is set.
+    After(u64),
+    /// At this time, in milliseconds since 1970.
+    At(u64),
+}
+
+impl Due {
+    pub(crate) fn after(delay: Duration) -> Due {
+        // Rounded up, because the clock is rounded down.
+        Due::After((delay.as_micros().div_ceil(1000) + 1).min(DELAY_MAX_MS.into()) as u64)
+    }
+
+    pub(crate) fn at(time: SystemTime) -> Due {
+        let since = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        Due::At(since.as_nanos().div_ceil(1_000_000).clamp(1, u64::MAX.into()) as u64)
+    }
+
+    pub(crate) fn delay(self, now_ms: u64) -> Delay {
+        match self {
+            Due::After(length_ms) => Delay::new(now_ms, length_ms),
+            // A timer that was set in 1970 is never moved for a clock that was set back.
+            Due::At(time_ms) => Delay::new(0, time_ms.min(now_ms + DELAY_MAX_MS)),
+        }
+    }
+}
 
 /// The delay of a timer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -4,15 +4,17 @@
 //! This file has the lifecycle of entities: starting, running, leaving. `requests` answers clients, and
 //! `timers`, `unasked` and `work` start entities that need no message. `placement` knows the other hosts, `pauses`
 //! decides when an entity that has failed may start again, `parking` has those that have stopped to save memory, and
-//! `closing` stops the host.
+//! `closing` stops the host. `queues` starts steps that wait for a permit, and `backfill` fills new indexes.
 
 mod agenda;
+mod backfill;
 mod closing;
 mod corrections;
 pub(crate) mod in_memory;
 mod parking;
 mod pauses;
 mod placement;
+mod queues;
 mod requests;
 mod searches;
 pub(crate) mod store;
@@ -25,6 +27,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::{FutureExt as _, select};
 use libproc::prelude::*;
 use libproc::text::Chain;
 use libproc::{GroupEvent, SpawnError};
@@ -32,10 +35,12 @@ use state::StorageError;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::forms::index::IndexEntries;
 use crate::forms::key::{entity_id, key_of};
 use crate::forms::record::Names;
 use crate::forms::stored_state::Readable;
 use crate::host::in_memory::earlier_host;
+use crate::instance::method::StepOptions;
 use crate::instance::shell::Seed;
 use crate::instance::site::{Controls, Report, Site, Supervisor};
 use crate::node::passivation::Seat;
@@ -44,11 +49,13 @@ use crate::storage::entity_store::EntityStore;
 use crate::storage::lease::Lease;
 use crate::storage::opening::{Opening, Ownership};
 use crate::storage::stuck::{Stuck, Work};
+use backfill::Backfill;
 use closing::Closing;
 use corrections::Corrections;
 use parking::Parking;
 use pauses::Pauses;
 use placement::Placement;
+use queues::Queues;
 use searches::Searches;
 use timers::Timers;
 
@@ -70,6 +77,11 @@ pub(crate) struct Kind {
     pub(crate) is_stored: bool,
     pub(crate) readable: Arc<Readable>,
     pub(crate) make: Make,
+    pub(crate) steps: &'static [StepOptions],
+    /// `None`: it has no index.
+    pub(crate) index_entries: Option<IndexEntries>,
+    /// See [`Store::exclusive`](crate::Store::exclusive).
+    pub(crate) is_exclusive: bool,
 }
 
 /// Runs the entities of one kind on this node.
@@ -433,6 +445,36 @@ impl Host {
         }
     }
 
+    /// Starts the work for steps and indexes, which ends with this host.
+    fn start_workers(&self, ctx: &mut Context<Self>) {
+        let Kind { name, steps, index_entries, is_exclusive, .. } = self.kind;
+        let (store, router) =
+            (self.entity_store.clone(), self.entity_store.router(ctx.node(), name));
+        let mut workers = Vec::new();
+        if !steps.is_empty() {
+            workers.push(
+                Queues::new(
+                    (store.clone(), router.clone()),
+                    steps,
+                    self.lease.clone(),
+                    is_exclusive,
+                )
+                .run()
+                .boxed(),
+            );
+        }
+        if let Some(entries) = index_entries {
+            let readable = self.kind.readable.clone();
+            workers.push(
+                Backfill { store, router, readable, entries }.run(self.lease.clone()).boxed(),
+            );
+        }
+        for worker in workers {
+            let exit = ctx.node().exit_of(ctx.upid()).boxed();
+            ctx.defer_movable(select(exit, worker).map(drop), |_, (), _| {});
+        }
+    }
+
     fn check_entities(&mut self, ctx: &mut Context<Self>) {
         self.end_outdated(ctx);
         self.check_clock(ctx);
@@ -488,11 +530,13 @@ impl Actor for Host {
         self.check_entities(ctx);
         self.search_again(ctx);
         for sweep in [work::Sweep::Batches, work::Sweep::Records] {
-            ctx.after(work::SWEEP, move |host, ctx| host.sweep_replies(sweep, String::new(), ctx));
+            ctx.after(work::SWEEP, move |host, ctx| host.sweep(sweep, String::new(), ctx));
         }
         if self.kind.is_stored {
             self.note_served(ctx);
             Self::await_search(ctx);
+            self.start_workers(ctx);
+            ctx.after(work::SWEEP, |host, ctx| host.sweep(work::Sweep::Events, String::new(), ctx));
             ctx.after(LOOK, |host, ctx| host.review_stuck(String::new(), ctx));
         }
     }

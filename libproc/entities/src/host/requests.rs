@@ -1,12 +1,18 @@
-//! Answers the requests of clients: where an entity runs, and which entities exist.
+//! Answers the requests of clients: where an entity runs, and which entities exist. Passes on those that are
+//! [for a running entity](crate::instance::direct).
 
 use std::net::SocketAddr;
 
 use libproc::prelude::*;
+use serde_bytes::ByteBuf;
 
 use super::{Entity, Host};
 use crate::forms::record::Names;
-use crate::routing::protocol::{Find, IsRunning, KeepRunning, ListKeys, NotStarted, Unpark};
+use crate::instance::direct::HostRequest;
+use crate::routing::protocol::{
+    Admission, Admit, CountSubscribers, Find, IsRunning, Join, Joined, KeepRunning, Leave,
+    ListKeys, NotStarted, OpenOutbox, Progress, Reindex, Unpark,
+};
 
 /// Maximum number of keys in one reply.
 const KEYS_MAX: u32 = 10_000;
@@ -81,3 +87,27 @@ impl Handler<Unpark> for Host {
         }
     }
 }
+
+impl Host {
+    fn pass_on<T>(&self, key: &str, request: impl FnOnce(Answer<T>) -> HostRequest) -> Later<T> {
+        let Some(Entity::Running(running)) = self.entities.get(key) else {
+            return Later::failed(AskError::NoProcess);
+        };
+        let (answer, later) = Later::new();
+        (running.controls.request)(request(answer));
+        later
+    }
+}
+
+macro_rules! pass_on {
+    ($($message:ident -> $reply:ty),*) => { $(
+        impl Handler<$message> for Host {
+            type Result = Later<$reply>;
+            fn handle(&mut self, mut message: $message, _: &mut Context<Self>) -> Later<$reply> {
+                self.pass_on(&std::mem::take(&mut message.key), |answer| HostRequest::$message(message, answer))
+            }
+        }
+    )* };
+}
+
+pass_on!(OpenOutbox -> Upid, Join -> Joined, Leave -> (), Progress -> Option<ByteBuf>, Admit -> Admission, Reindex -> (), CountSubscribers -> u64);

@@ -8,14 +8,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use libproc::Node;
 use libproc::prelude::*;
 use parking_lot::Mutex;
 use replog::{Log, LogOptions, NodeId, Place};
 use state::{Change, Storage, StorageError};
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::client::entities::Entities;
 use crate::client::single::Single;
@@ -26,7 +26,7 @@ use crate::host::{Host, Kind};
 use crate::instance::entity::Entity;
 use crate::instance::kind;
 use crate::instance::shell::Shell;
-use crate::node::background::{run_in_background, spawn_background};
+use crate::node::background::{run_in_background, spawn_background, spawn_worker};
 use crate::node::meters::MeterReading;
 use crate::replicated::replicas::{self, Replicas};
 use crate::replicated::served::{self, LOG, Remote};
@@ -349,8 +349,19 @@ impl Store {
             let pid = ctx.spawn_linked(id, Shell::<A>::new(seed))?;
             Ok(pid.upid().clone())
         };
-        let kind =
-            Kind { name: A::KIND, is_stored, readable: Arc::new(kind::readable::<A>()), make };
+        let kind = Kind {
+            name: A::KIND,
+            is_stored,
+            readable: Arc::new(kind::readable::<A>()),
+            make,
+            steps: A::STEPS,
+            index_entries: if const { A::INDEXES.is_empty() } {
+                None
+            } else {
+                Some(kind::index_entries::<A>)
+            },
+            is_exclusive: self.is_exclusive(),
+        };
         self.need_level(kind::needed_level::<A>());
         self.entity_store.needs_full_lease.fetch_or(A::METHODS.is_none(), Ordering::Relaxed);
         let host = Host::new(kind, self.entity_store.clone(), self.leased());
@@ -406,9 +417,36 @@ impl Store {
     /// Like [`close`](Store::close), for a node that exits next. Returns a second later, when other nodes no longer
     /// send it requests. A request that is sent to a node while it exits fails with
     /// [`Unreachable`](AskError::Unreachable), and cannot safely be repeated.
+    ///
+    /// Entities with a running step keep serving until [it has ended](Store::finish_steps).
     pub async fn retire(self) {
-        self.close().await;
+        let attempts = &self.entity_store.attempts;
+        let grace = attempts.stop().saturating_duration_since(Instant::now());
+        let within = if attempts.count() > 0 { REQUESTS + grace } else { REQUESTS };
+        tokio::join!(self.finish_steps(), self.clone().close_within(within));
         sleep(LINGER).await;
+    }
+
+    /// Starts no further attempts of steps on this node, and waits for the running ones. Drops those that have not
+    /// ended after 20 seconds, which another host then repeats.
+    pub async fn finish_steps(&self) {
+        let attempts = &self.entity_store.attempts;
+        let until = attempts.stop();
+        if let count @ 1.. = attempts.count() {
+            tracing::info!(count, "waiting up to 20 s for running steps");
+        }
+        self.end_attempts(until).await;
+    }
+
+    /// Waits for the running attempts until a time, drops them, and frees their permits.
+    #[doc(hidden)]
+    pub async fn end_attempts(&self, until: Instant) {
+        let lease = self.lease_id();
+        self.entity_store.attempts.end(until).await;
+        if let Some(lease) = lease {
+            // Otherwise the other hosts remove them.
+            let _ = timeout(LINGER, self.entity_store.free_permits(&lease)).await;
+        }
     }
 
     /// Stops all entities of this node once they have answered their requests, within 10 seconds, and
@@ -454,6 +492,18 @@ impl Store {
             );
         }
         is_closing.store(false, Ordering::Relaxed);
+    }
+
+    /// Returns the time of this node, which in tests follows the simulated clock.
+    #[doc(hidden)]
+    pub fn now(&self) -> std::time::SystemTime {
+        std::time::UNIX_EPOCH + Duration::from_millis(self.entity_store.now_ms())
+    }
+
+    /// Runs `work` in the background, until it completes or the node shuts down.
+    #[doc(hidden)]
+    pub fn spawn(&self, work: BoxFuture<'static, ()>) {
+        spawn_worker(&self.node, work);
     }
 
     pub(crate) fn node(&self) -> &Node {

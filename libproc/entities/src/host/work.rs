@@ -1,5 +1,5 @@
 //! Finds the work in the store that no running entity is responsible for: posts, unfinished entities, failed starts,
-//! and replies that have expired.
+//! and replies and events that have expired.
 
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ use super::{Entity, Host};
 use crate::forms::post;
 use crate::routing::protocol::Wake;
 use crate::routing::{rendezvous, router};
+use crate::storage::published;
 use crate::storage::replies::{self, Swept};
 use crate::storage::stuck::{STUCK, Work};
 
@@ -29,11 +30,12 @@ const NEXT_SWEPT: Duration = Duration::from_secs(1);
 /// Pause after a host has looked at all records. Longer, because it reads their values.
 const SWEEP_RECORDS: Duration = Duration::from_secs(600);
 
-/// The variables from which a sweep removes expired replies.
+/// The variables from which a sweep removes expired replies, or the events of deleted entities.
 #[derive(Clone, Copy)]
 pub(super) enum Sweep {
     Batches,
     Records,
+    Events,
 }
 
 impl Host {
@@ -183,14 +185,14 @@ impl Host {
         });
     }
 
-    /// Removes the expired replies of the entities that belong to this host, from the position `after`.
-    pub(super) fn sweep_replies(&mut self, sweep: Sweep, after: String, ctx: &mut Context<Self>) {
+    /// Removes expired data of the entities that belong to this host, from the position `after`.
+    pub(super) fn sweep(&mut self, sweep: Sweep, after: String, ctx: &mut Context<Self>) {
         let (entity_store, kind) = (self.entity_store.clone(), self.kind.name);
         let (is_own, is_shared) =
             (self.placement.owned_by(ctx.node().address()), self.kind.is_stored);
         let (position, readable) = (after.clone(), self.kind.readable.clone());
         let pause_at_end = match sweep {
-            Sweep::Batches => SWEEP,
+            Sweep::Batches | Sweep::Events => SWEEP,
             Sweep::Records => SWEEP_RECORDS,
         };
         let swept = async move {
@@ -199,6 +201,7 @@ impl Host {
             let now_ms = entity_store.now_ms();
             match sweep {
                 Sweep::Batches => replies::sweep(storage, from, now_ms, is_own).await,
+                Sweep::Events => published::sweep(storage, from, is_own).await,
                 Sweep::Records => {
                     replies::sweep_records(storage, from, now_ms, is_own, &readable).await
                 }
@@ -210,11 +213,11 @@ impl Host {
                 Ok(Swept { next: Some(next), was_worthwhile: false }) => (NEXT_SWEPT, next),
                 Ok(Swept { next: None, .. }) => (pause_at_end, String::new()),
                 Err(error) => {
-                    tracing::debug!(%error, "cannot remove expired replies, retrying");
+                    tracing::debug!(%error, "cannot remove expired replies or events, retrying");
                     (SWEEP, after)
                 }
             };
-            ctx.after(pause, move |host, ctx| host.sweep_replies(sweep, after, ctx));
+            ctx.after(pause, move |host, ctx| host.sweep(sweep, after, ctx));
         });
     }
 }

@@ -1,8 +1,10 @@
 //! The work in progress that keeps an entity loaded, and on its host.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+
+use tokio::sync::watch;
 
 use crate::instance::waits::memory_timers::MemoryTimers;
 use crate::node::passivation::Seat;
@@ -14,21 +16,33 @@ pub(crate) struct Activity {
     waits: u32,
     timers: MemoryTimers,
     changes: Arc<AtomicU64>,
-    /// Idempotency keys of the steps of which an attempt is running.
-    steps: BTreeSet<String>,
+    /// The running attempts, by the idempotency keys of their steps.
+    steps: BTreeMap<String, Running>,
+    /// True while the entity has subscribers.
+    is_subscribed: bool,
     seat: Option<Seat>,
+}
+
+/// An attempt of a step.
+#[derive(Clone)]
+struct Running {
+    /// Name of the step's timer.
+    name: String,
+    number: u32,
+    /// Ends the attempt, also when it is dropped. `None`: the step is not cancellable.
+    cancel: Option<watch::Sender<()>>,
 }
 
 /// The waits and the running steps of an entity at one moment.
 pub(crate) struct Waits {
     count: u32,
-    steps: BTreeSet<String>,
+    steps: BTreeMap<String, Running>,
 }
 
 impl Activity {
     pub(crate) fn new(seat: Option<Seat>) -> Activity {
         let (timers, changes, steps) = Default::default();
-        Activity { was_used: true, waits: 0, timers, changes, steps, seat }
+        Activity { was_used: true, waits: 0, timers, changes, steps, is_subscribed: false, seat }
     }
 
     pub(crate) fn note_use(&mut self) {
@@ -67,10 +81,10 @@ impl Activity {
         self.waits > 0
     }
 
-    /// Returns the number of waits and of timers in memory.
+    /// Returns the number of waits and of timers in memory, plus one if there are subscribers.
     #[inline]
     pub(crate) fn pending(&self) -> u32 {
-        self.waits + self.timers.count()
+        self.waits + self.timers.count() + u32::from(self.is_subscribed)
     }
 
     /// Returns the timers that exist only in memory.
@@ -88,9 +102,40 @@ impl Activity {
         Arc::strong_count(&self.changes) > 1
     }
 
-    /// Returns false if an attempt of this step is already running.
-    pub(crate) fn begin_attempt(&mut self, idempotency_key: &str) -> bool {
-        self.steps.insert(idempotency_key.to_owned())
+    pub(crate) fn set_subscribed(&mut self, is_subscribed: bool) {
+        self.is_subscribed = is_subscribed;
+    }
+
+    /// Records an attempt by the name of its timer and its number. Returns a signal for its end if it is cancellable.
+    pub(crate) fn begin_attempt(
+        &mut self,
+        idempotency_key: &str,
+        (name, number): (&str, u32),
+        is_cancellable: bool,
+    ) -> Option<watch::Receiver<()>> {
+        let (cancel, cancelled) = is_cancellable.then(|| watch::channel(())).unzip();
+        self.steps
+            .insert(idempotency_key.to_owned(), Running { name: name.to_owned(), number, cancel });
+        cancelled
+    }
+
+    /// Returns the name of the timer and the number of a step's running attempt.
+    pub(crate) fn attempt_of(&self, idempotency_key: &str) -> Option<(&str, u32)> {
+        self.steps.get(idempotency_key).map(|running| (&*running.name, running.number))
+    }
+
+    pub(crate) fn has_attempts(&self) -> bool {
+        !self.steps.is_empty()
+    }
+
+    /// Returns the signals of the cancellable attempts that `selects` accepts by their key and their name.
+    pub(crate) fn cancellable_attempts(
+        &self,
+        selects: impl Fn(&str, &str) -> bool,
+    ) -> Vec<watch::Sender<()>> {
+        let selected =
+            self.steps.iter().filter(|(key, it)| it.cancel.is_some() && selects(key, &it.name));
+        selected.filter_map(|(_, running)| running.cancel.clone()).collect()
     }
 
     pub(crate) fn end_attempt(&mut self, idempotency_key: &str) {

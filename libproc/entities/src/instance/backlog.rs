@@ -1,6 +1,6 @@
 //! The output and the handlers of an entity that wait until its changes are stored.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use delivery::RequestId;
 use libproc::Context;
@@ -26,12 +26,12 @@ pub(crate) struct Backlog<A: Entity> {
     /// `async` handlers that have not begun.
     queued: VecDeque<Queued<A>>,
     /// The askers of requests whose replies were promised for later.
-    askers: HashMap<RequestId, Vec<Asker>>,
+    askers: BTreeMap<u128, Vec<Asker>>,
 }
 
 impl<A: Entity> Backlog<A> {
     pub(crate) fn new() -> Backlog<A> {
-        Backlog { held: VecDeque::new(), queued: VecDeque::new(), askers: HashMap::new() }
+        Backlog { held: VecDeque::new(), queued: VecDeque::new(), askers: BTreeMap::new() }
     }
 
     pub(crate) fn hold(&mut self, length: u64, act: Held<A>) {
@@ -70,14 +70,22 @@ impl<A: Entity> Backlog<A> {
     }
 
     pub(crate) fn add_asker(&mut self, request: RequestId, asker: Asker) {
-        self.askers.entry(request).or_default().push(asker);
+        self.askers.entry(request.to_bits()).or_default().push(asker);
     }
 
     pub(crate) fn has_askers(&self, request: RequestId) -> bool {
-        self.askers.contains_key(&request)
+        self.askers.contains_key(&request.to_bits())
+    }
+
+    pub(crate) fn has_any_askers(&self) -> bool {
+        !self.askers.is_empty()
+    }
+
+    pub(crate) fn take_all_askers(&mut self) -> impl Iterator<Item = Asker> + use<A> {
+        std::mem::take(&mut self.askers).into_values().flatten()
     }
 
     pub(crate) fn take_askers(&mut self, request: RequestId) -> Vec<Asker> {
-        self.askers.remove(&request).unwrap_or_default()
+        self.askers.remove(&request.to_bits()).unwrap_or_default()
     }
 }

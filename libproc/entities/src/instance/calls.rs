@@ -1,5 +1,7 @@
 //! Takes a message from its arrival to its reply.
 
+use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use delivery::RequestId;
@@ -12,9 +14,11 @@ use crate::forms::fingerprint::Fingerprint;
 use crate::instance::entity::{Entity, On};
 use crate::instance::origin::Origin;
 use crate::instance::scope::Scope;
-use crate::instance::shell::Shell;
+use crate::instance::shell::{Inner, Shell};
 use crate::instance::transaction::Returned;
 use crate::instance::writing::HELD_MAX;
+use crate::node::history::{Cause, Happened};
+use crate::node::meters::Meter;
 
 /// Handles a stashed request.
 pub(crate) type Stashed<A> = Box<dyn FnOnce(&mut Shell<A>, &mut Context<Shell<A>>) + Send>;
@@ -43,6 +47,30 @@ impl<T> Drop for Unhandled<T> {
     }
 }
 
+/// A handler that has returned, for the metrics and the history.
+struct Ended {
+    meter: Option<Arc<Meter>>,
+    began: Instant,
+    /// Its message and its cause. `None`: it has neither changed anything nor failed.
+    noted: Option<(&'static str, Cause)>,
+    failure: Option<Box<str>>,
+}
+
+impl Ended {
+    fn record<A: Entity>(self, inner: &Inner<A>) {
+        let duration = self.began.elapsed();
+        self.meter.inspect(|meter| meter.duration.record(duration));
+        if let Some(noted) = self.noted.filter(|_| A::METHODS.is_some()) {
+            inner.site.store().note(
+                (A::KIND, inner.site.unescaped_key().clone()),
+                noted,
+                duration,
+                self.failure,
+            );
+        }
+    }
+}
+
 impl<A: On<M>, M: Wire> Handler<M> for Shell<A> {
     type Result = Soon<M::Result>;
 
@@ -50,8 +78,26 @@ impl<A: On<M>, M: Wire> Handler<M> for Shell<A> {
         let tags = take_tags();
         let request = tags.request.map(RequestId::from_bits);
         match self.inner.handler.origin() {
-            Some(_) => self.respond(message, request, ctx), // a post or a timer
+            Some(_) => self.respond(message, request, ctx), // a post, a timer or a direct call
             None => self.respond_in_turn(message, request, tags.continues, ctx),
+        }
+    }
+}
+
+impl<A: Entity> Inner<A> {
+    /// Returns the queue in which a new call must wait. `None`: it can run now.
+    #[inline]
+    pub(crate) fn waiting_calls(
+        &mut self,
+        continues: bool,
+        ctx: &mut Context<Shell<A>>,
+    ) -> Option<&mut VecDeque<Stashed<A>>> {
+        if !continues && self.life.stash().is_some() {
+            self.life.stash()
+        } else if self.calls_behind_timers(ctx).is_some() {
+            self.calls_behind_timers(ctx)
+        } else {
+            self.isolated_calls(ctx)
         }
     }
 }
@@ -69,16 +115,10 @@ impl<A: Entity> Shell<A> {
     where
         A: On<M>,
     {
-        let stash = match self.inner.life.stash() {
-            Some(stash) if !continues => stash,
-            _ => match self.inner.calls_behind_timers(ctx) {
-                Some(calls) => calls,
-                None => match self.inner.isolated_calls(ctx) {
-                    Some(calls) => calls,
-                    None if continues => return self.respond(message, request, ctx),
-                    None => return self.respond_to_new(message, request, ctx),
-                },
-            },
+        let stash = match self.inner.waiting_calls(continues, ctx) {
+            Some(calls) => calls,
+            None if continues => return self.respond(message, request, ctx),
+            None => return self.respond_to_new(message, request, ctx),
         };
         if stash.len() >= HELD_MAX {
             return Soon::Later(Later::failed(AskError::Busy));
@@ -125,9 +165,16 @@ impl<A: Entity> Shell<A> {
         A: On<M>,
     {
         self.inner.activity.note_use();
+        if A::RETURNS_PROMISE
+            && let Some(later) =
+                request.and_then(|request| self.inner.attach(request, &message, ctx))
+        {
+            return Soon::Later(later);
+        }
         let changes = self.inner.activity.changes().load(Ordering::Relaxed);
         let meter = self.inner.meter_of(M::NAME, ctx.node());
-        let (began, mut has_failed) = (Instant::now(), false);
+        let (began, cause, mut failure, mut has_acted) =
+            (Instant::now(), self.inner.handler.cause(), None, false);
         let respond = |state: &mut A, scope: &mut Scope<'_, A>| {
             if let Some(request) = request {
                 let fingerprint = Fingerprint::of(&message);
@@ -150,9 +197,17 @@ impl<A: Entity> Shell<A> {
                     },
                     (None, Soon::Later(_)) => Returned::default(),
                 };
-            has_failed = error.is_some();
+            let has_failed = error.is_some();
+            (failure, has_acted) =
+                (error.as_deref().map(Happened::shortened), scope.inner.journal.has_changed());
             // An `async` handler has taken its origin.
             match scope.inner.handler.take_origin() {
+                origin if A::RETURNS_PROMISE && !has_failed => {
+                    return scope.inner.promised(origin, scope.ctx);
+                }
+                Some(Origin::Direct) => {
+                    scope.inner.end_direct(Returned { error, reply: encoded }, scope.ctx)
+                }
                 Some(Origin::Request(request, message)) => {
                     return scope.inner.store_reply(request, message, (reply, encoded), scope.ctx);
                 }
@@ -191,23 +246,44 @@ impl<A: Entity> Shell<A> {
         if let Some(meter) = meter.as_ref().filter(|_| !matches!(entered, Err(AskError::NoProcess)))
         {
             meter.calls.add(1);
-            meter.failures.add(u64::from(has_failed || entered.is_err()));
+            meter.failures.add(u64::from(failure.is_some() || entered.is_err()));
         }
-        let timed = move || meter.inspect(|meter| meter.duration.record(began.elapsed()));
+        let cause =
+            if has_acted && self.inner.journal.is_deleted() { Cause::Deletion } else { cause };
+        let noted =
+            (has_acted || failure.is_some() || entered.is_err()).then_some((M::NAME, cause));
+        let ended = Ended { meter, began, noted, failure };
         let value = match entered {
             Ok(Soon::Now(value)) => value,
+            // Callers repeat their request, so the entity need not stay for them.
+            Ok(Soon::Later(later)) if A::RETURNS_PROMISE => {
+                self.inner.hold(ctx, |inner, _| ended.record(inner));
+                return Soon::Later(later);
+            }
             Ok(Soon::Later(later)) => {
+                Ended { meter: None, ..ended }.record(&self.inner);
                 return Soon::Later(later.guarded(self.inner.activity.changes().clone(), changes));
             }
-            Err(error) => return Soon::Later(Later::failed(error)),
+            Err(error) => {
+                if error != AskError::NoProcess {
+                    let failure = Some(Happened::shortened(&error.to_string()));
+                    Ended { meter: None, failure, ..ended }.record(&self.inner);
+                }
+                self.inner
+                    .handler
+                    .take_direct()
+                    .into_iter()
+                    .for_each(|direct| direct.fail(error.clone()));
+                return Soon::Later(Later::failed(error));
+            }
         };
         if self.inner.journal.is_settled() {
-            timed();
+            ended.record(&self.inner);
             return Soon::Now(value);
         }
         let (answer, later) = Later::new();
-        self.inner.hold(ctx, move |_, _| {
-            timed();
+        self.inner.hold(ctx, move |inner, _| {
+            ended.record(inner);
             answer.send(value);
         });
         Soon::Later(later)

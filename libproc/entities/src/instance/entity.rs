@@ -1,15 +1,16 @@
 //! The traits that users implement: an entity, and how it handles each message.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use libproc::{Soon, Speak, Wire};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::instance::method::{Method, StepOptions};
 use crate::instance::scope::Scope;
 use crate::instance::shell::Shell;
-use crate::instance::timers::steps::PreparedStep;
-use crate::instance::transaction::Method;
+use crate::instance::timers::attempt::PreparedStep;
 
 /// An actor with durable state. It is addressed by key, runs on one node of the cluster at a time,
 /// and is restarted with its state on another node if that one fails.
@@ -59,6 +60,21 @@ pub trait Entity: Default + Serialize + DeserializeOwned + Send + Unpin + 'stati
     #[doc(hidden)]
     const METHODS: Option<&'static [Method]> = None;
 
+    /// Number of published events that are kept for subscribers that reconnect, and for lists.
+    #[doc(hidden)]
+    const RETAINED_EVENTS: u64 = 1000;
+
+    #[doc(hidden)]
+    const STEPS: &'static [StepOptions] = &[];
+
+    /// Decodes a published event. `None`: it publishes none.
+    #[doc(hidden)]
+    const PUBLISHED: Option<values::Decoder<'static>> = None;
+
+    /// Names of its indexes.
+    #[doc(hidden)]
+    const INDEXES: &'static [&'static str] = &[];
+
     /// Protocol of the messages that it handles.
     type Protocol: Speak<Shell<Self>>;
 
@@ -100,6 +116,30 @@ pub trait Entity: Default + Serialize + DeserializeOwned + Send + Unpin + 'stati
         None
     }
 
+    /// Returns the entries of this state in its indexes, each as `NAME/HASH/ORDER`.
+    #[doc(hidden)]
+    fn index_entries(&self) -> BTreeSet<String> {
+        BTreeSet::new()
+    }
+
+    /// Adds the public methods to the description of an API.
+    #[doc(hidden)]
+    fn describe(_operations: &mut dyn std::any::Any) {}
+
+    /// Names of the fields that an `Err` does not undo.
+    #[doc(hidden)]
+    const TRANSIENT: &'static [&'static str] = &[];
+
+    /// Exchanges the transient fields of two states.
+    #[doc(hidden)]
+    fn swap_transient(&mut self, _other: &mut Self) {}
+
+    /// Writes a published event as JSON.
+    #[doc(hidden)]
+    fn published_json(_event: &[u8]) -> Result<Vec<u8>, values::Error> {
+        Err(values::Error::other_type(&"this version publishes no events"))
+    }
+
     /// False if the block of `#[entity]` has no `reminded`.
     #[doc(hidden)]
     const HANDLES_REMINDERS: bool = true;
@@ -111,6 +151,10 @@ pub trait Entity: Default + Serialize + DeserializeOwned + Send + Unpin + 'stati
     note = "each message of its protocol needs an `impl On<Message>`"
 )]
 pub trait On<M: Wire>: Entity {
+    /// True if the method of this message returns a promise.
+    #[doc(hidden)]
+    const RETURNS_PROMISE: bool = false;
+
     /// Handles a message and returns the reply. The reply, and everything sent through `scope`, is
     /// held back until all events so far are stored.
     ///

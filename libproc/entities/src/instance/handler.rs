@@ -5,9 +5,12 @@ use std::sync::Arc;
 use delivery::RequestId;
 
 use crate::instance::audit::Audit;
+use crate::instance::direct::Direct;
 use crate::instance::origin::Origin;
+use crate::instance::subscribers::Joining;
 use crate::instance::transaction::Returned;
 use crate::instance::waits::open_posts::WorkToken;
+use crate::node::history::Cause;
 use crate::node::meters::Meter;
 use crate::storage::erasing::Erase;
 
@@ -20,6 +23,8 @@ pub(crate) struct CurrentHandler {
     work: Option<WorkToken>,
     /// The result of the method of `#[entity]`. `None`: it has not returned.
     returned: Option<Returned>,
+    /// Set while the cause is [`Origin::Direct`], until the method has returned.
+    direct: Option<Box<Direct>>,
     /// True if a deletion erases the values of all replies.
     erases_all: bool,
     /// True for a new request after the [last start](crate::instance::site::LastStart).
@@ -75,6 +80,32 @@ impl CurrentHandler {
 
     pub(crate) fn take_returned(&mut self) -> Option<Returned> {
         self.returned.take()
+    }
+
+    pub(crate) fn set_direct(&mut self, direct: Direct) {
+        self.direct = Some(Box::new(direct));
+    }
+
+    pub(crate) fn take_direct(&mut self) -> Option<Direct> {
+        self.direct.take().map(|direct| *direct)
+    }
+
+    /// Describes the cause of a handler that has not begun.
+    pub(crate) fn cause(&self) -> Cause {
+        match (&self.origin, &self.direct) {
+            (_, Some(direct)) => direct.cause(),
+            (Some(Origin::Post(stored)), _) => Cause::Post(stored.post.from.as_str().into()),
+            (Some(Origin::Timer(_) | Origin::Reminder { .. }), _) => Cause::Timer,
+            (Some(Origin::Request(..) | Origin::Direct) | None, _) => Cause::Call,
+        }
+    }
+
+    /// Returns the subscriber whose method is running.
+    pub(crate) fn joining(&mut self) -> Option<&mut Joining> {
+        match self.direct.as_deref_mut()? {
+            Direct::Join(joining) => Some(joining),
+            Direct::Tick(_) | Direct::Progress(_) => None,
+        }
     }
 
     pub(crate) fn set_late(&mut self, is_late: bool) {

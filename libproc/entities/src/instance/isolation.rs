@@ -5,7 +5,7 @@
 //! a constraint is new, the instance ends, and the next one isolates the repeated messages. Constraints apply to JSON
 //! copies, so kinds without [`Entity::SQL`] skip this at compile time.
 //!
-//! Work waits in the same queue while the lease of the node is suspended.
+//! Work waits in the same queue while the lease of the node is suspended, or the next write is already large.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -96,12 +96,16 @@ impl<A: Entity> Inner<A> {
         self.isolation.as_ref().is_some_and(|isolation| isolation.is_active())
     }
 
-    /// Returns true if the next handler must [wait](Inner::await_write), because it would share a write, or the lease
-    /// is suspended.
+    /// Returns true if the next handler must [wait](Inner::await_write), because it would share a write, the lease
+    /// is suspended, or the journal is congested.
     #[inline]
     pub(crate) fn must_await_write(&mut self, ctx: &mut Context<Shell<A>>) -> bool {
         if self.site.lease().is_suspended() {
             self.await_lease(ctx);
+        }
+        if A::METHODS.is_some() && self.journal.is_congested() {
+            self.isolation.get_or_insert_with(|| Isolation::boxed(None, false));
+            return true;
         }
         self.isolation.as_ref().is_some_and(|isolation| isolation.awaits_lease)
             || A::SQL

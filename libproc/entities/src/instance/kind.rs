@@ -1,21 +1,51 @@
 //! Describes a type of entities to the code that is not generic over it.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
 use libproc::{Accepts, MessageTable as _, MessageVisitor, Wire};
 use values::Decoder;
 
 use crate::forms::defaults;
+use crate::forms::index::Entries;
 use crate::forms::level::Level;
 use crate::forms::lost_values::StoredTypes;
 use crate::forms::schema::Schemas;
-use crate::forms::stored_state::Readable;
+use crate::forms::stored_state::{Readable, StoredState};
 use crate::instance::entity::Entity;
+use crate::instance::shell::Shell;
 
 /// Returns the level that the declarations of a kind need. Its hosts raise a store below it, once no earlier host
 /// runs.
 pub(crate) fn needed_level<A: Entity>() -> Level {
-    let features = [(A::METHODS.is_some(), Level::Two), (A::SQL, Level::Two)];
+    let features = [
+        (A::METHODS.is_some() || A::SQL, Level::Two),
+        (has_promises::<A>() || A::PUBLISHED.is_some() || !A::INDEXES.is_empty(), Level::Three),
+        (A::STEPS.iter().any(|step| step.concurrency.is_some()), Level::Three),
+    ];
     let needed = features.into_iter().filter_map(|(is_used, level)| is_used.then_some(level));
     needed.max().unwrap_or(Level::One)
+}
+
+/// Returns true if a method of a kind returns a promise.
+pub(crate) const fn has_promises<A: Entity>() -> bool {
+    let Some(mut methods) = A::METHODS else { return false };
+    while let [method, rest @ ..] = methods {
+        if method.promised.is_some() {
+            return true;
+        }
+        methods = rest;
+    }
+    false
+}
+
+/// Returns the entries that a stored state has in the indexes of `A`, or the reason why it has none.
+pub(crate) fn index_entries<A: Entity>(past: &StoredState) -> Result<Entries, String> {
+    let entries = catch_unwind(AssertUnwindSafe(|| {
+        Shell::<A>::replay(past).map(|state| state.index_entries())
+    }));
+    entries
+        .map_err(|_| "the function of an index has panicked".to_owned())?
+        .map_err(|error| error.to_string())
 }
 
 pub(crate) fn readable<A: Entity>() -> Readable {
@@ -25,6 +55,7 @@ pub(crate) fn readable<A: Entity>() -> Readable {
         replies_ms: u64::try_from(A::REPLIES.as_millis()).unwrap_or(u64::MAX),
         named_replies_ms: u64::try_from(A::NAMED_REPLIES.as_millis()).unwrap_or(u64::MAX),
         has_json: A::SQL,
+        indexes: A::INDEXES,
         check_event: |event| values::decode::<A::Event>(event).map(drop),
         default: defaults::to_record::<A>,
     }

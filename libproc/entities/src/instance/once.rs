@@ -19,6 +19,16 @@ use crate::storage::replies::Recalled;
 /// Sends an encoded reply to one of the askers of a request.
 pub(crate) type Asker = Box<dyn FnOnce(&Encoded) + Send>;
 
+pub(crate) fn asker<R: Serialize + DeserializeOwned + Send + 'static>() -> (Asker, Later<R>) {
+    let (answer, later) = Later::new();
+    let asker = move |reply: &Encoded| match reply.as_deref().map(decode::<R>) {
+        Ok(Ok(reply)) => answer.send(reply),
+        Ok(Err(_)) => answer.fail(AskError::Undecodable),
+        Err(error) => answer.fail(error.clone()),
+    };
+    (Box::new(asker), later)
+}
+
 impl<A: Entity> Inner<A> {
     /// Returns the reply to a request that was handled before, or `None` if it is new.
     pub(crate) fn recall<R>(
@@ -103,13 +113,8 @@ impl<A: Entity> Inner<A> {
         &mut self,
         request: RequestId,
     ) -> Later<R> {
-        let (answer, later) = Later::new();
-        let asker = move |reply: &Encoded| match reply.as_deref().map(decode::<R>) {
-            Ok(Ok(reply)) => answer.send(reply),
-            Ok(Err(_)) => answer.fail(AskError::Undecodable),
-            Err(error) => answer.fail(error.clone()),
-        };
-        self.backlog.add_asker(request, Box::new(asker));
+        let (asker, later) = asker();
+        self.backlog.add_asker(request, asker);
         later
     }
 

@@ -17,6 +17,8 @@ pub(crate) enum Origin {
     Post(Box<StoredPost>),
     /// A timer of the entity for itself. Its post is only stored if the method fails.
     Timer(Box<Post>),
+    /// A [direct call](crate::instance::direct).
+    Direct,
     /// A reminder, and the number of times that it has panicked before.
     Reminder {
         name: String,
@@ -28,7 +30,7 @@ impl Origin {
     pub(crate) fn request(&self) -> Option<RequestId> {
         match self {
             Origin::Request(request, _) => Some(*request),
-            Origin::Post(_) | Origin::Timer(_) | Origin::Reminder { .. } => None,
+            Origin::Post(_) | Origin::Timer(_) | Origin::Direct | Origin::Reminder { .. } => None,
         }
     }
 }
@@ -67,7 +69,7 @@ impl<A: Entity> Inner<A> {
                 // The entity may end next.
                 self.hold(ctx, |_, ctx| run_in_background(ctx.node(), noted));
             }
-            Some(Origin::Request(..)) | None => {}
+            Some(Origin::Request(..) | Origin::Direct) | None => {}
         }
     }
 }

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use libproc::__private::refusal_of;
 use libproc::prelude::*;
 
+use crate::forms::level::Level;
 use crate::forms::lost_values::{Finding, unknown_fields};
 use crate::forms::stored_state::StoredState;
 use crate::instance::activity::Activity;
@@ -23,6 +24,7 @@ use crate::instance::origin::Origin;
 use crate::instance::posts::inbox::Inbox;
 use crate::instance::scope::Scope;
 use crate::instance::site::{CloseReason, Controls, LEASE_EXPIRED, Report, Site};
+use crate::instance::subscribers::Subscribers;
 use crate::instance::timers::due::Schedule;
 use crate::instance::waits::memory_timers::Running;
 use crate::instance::waits::open_posts::WorkToken;
@@ -59,6 +61,8 @@ pub(crate) struct Inner<A: Entity> {
     pub(crate) schedule: Schedule<A>,
     /// `None`: no constraints can apply, the previous instance had no refusal, and no work has awaited the lease.
     pub(crate) isolation: Option<Box<Isolation<A>>>,
+    /// `None`: this instance has had neither subscribers nor disconnect posts.
+    pub(crate) subscribers: Option<Box<Subscribers>>,
 }
 
 /// Data for starting the process of an entity.
@@ -100,7 +104,19 @@ impl<A: Entity> Inner<A> {
     pub(crate) fn note_unfinished(&mut self) {
         let is_cut_off = self.life.has_panicked() && self.journal.is_unfinished();
         let has_work = self.activity.has_waits() && !self.life.is_stopped();
-        self.journal.set_unfinished(is_cut_off || has_work);
+        self.journal.set_unfinished(is_cut_off || has_work || self.journal.has_disconnect_posts());
+    }
+
+    /// Gives the entity the entries of its current state in the indexes of its kind, and removes all others.
+    pub(crate) fn update_indexes(&mut self, state: &A) {
+        if !A::INDEXES.is_empty()
+            && self.site.store().level() >= Level::Three
+            && !self.journal.is_new()
+        {
+            self.journal.set_indexed(state.index_entries());
+        } else if !self.journal.record().indexed.is_empty() {
+            self.journal.set_indexed(Default::default());
+        }
     }
 }
 
@@ -120,6 +136,7 @@ impl<A: Entity> Shell<A> {
                 inbox: Inbox::default(),
                 schedule: Schedule::new(),
                 isolation: Isolation::new(constraints, was_refused),
+                subscribers: None,
             },
         }
     }
@@ -183,6 +200,9 @@ impl<A: Entity> Shell<A> {
                 // A post that stops the entity is removed, or each instance would stop at it.
                 let has_stopped = self.inner.life.is_stopped() && !was_stopped;
                 self.inner.close_posts(has_changed || has_stopped, ctx);
+                if has_changed && self.inner.activity.has_attempts() {
+                    self.inner.end_cancelled_attempts(ctx);
+                }
                 self.write(ctx);
                 self.set_alarm(ctx);
                 Ok(())
@@ -322,8 +342,12 @@ impl<A: Entity> Actor for Shell<A> {
         self.inner.journal.follow_clock(self.inner.site.now_ms(), None);
         self.inner.activity.timers().set_running(Running::Start);
         // An error means that the entity stops.
-        let _ = self.enter(ctx, |state, scope| state.started(scope));
+        let _ = self.enter(ctx, |state, scope| {
+            state.started(scope);
+            scope.inner.update_indexes(state);
+        });
         self.inner.activity.timers().set_running(Running::Message);
+        self.inner.release(self.inner.journal.disconnect_posts().map(|(id, _)| id).collect(), ctx);
         if let Some(seat) = self.inner.activity.seat() {
             let local = ctx.local();
             seat.set_stop(Box::new(move || local.run(Shell::make_room)));
@@ -350,10 +374,14 @@ impl<A: Entity> Actor for Shell<A> {
         });
         let local = ctx.local();
         let follow_clock = Box::new(move || local.run(Shell::follow_clock));
+        let local = ctx.local();
+        let request = Box::new(move |request| {
+            local.run(|shell: &mut Shell<A>, ctx| shell.handle_request(request, ctx))
+        });
         self.inner.site.report(Report::Started(
             address,
             lease,
-            Controls { close, wake, follow_clock },
+            Controls { close, wake, follow_clock, request },
         ));
         ctx.after(A::IDLE, Self::close_if_idle);
     }

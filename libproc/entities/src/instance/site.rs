@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use tokio::time::Instant;
 
 use crate::forms::key::unescape;
+use crate::instance::direct::HostRequest;
 use crate::storage::entity_store::EntityStore;
 use crate::storage::lease::Lease;
 use crate::storage::opening::Ownership;
@@ -41,6 +42,7 @@ pub(crate) struct Controls {
     pub(crate) wake: Box<dyn Fn() + Send>,
     /// Notifies the entity that the clock was corrected.
     pub(crate) follow_clock: Box<dyn Fn() + Send>,
+    pub(crate) request: Box<dyn Fn(HostRequest) + Send>,
 }
 
 /// Why a host asks an entity to stop.

@@ -54,6 +54,10 @@ impl<A: Entity> Shell<A> {
                     self.close(ctx);
                 }
             }
+            // The host asks again.
+            CloseReason::HostStops { .. }
+                if self.inner.activity.has_attempts()
+                    && self.inner.site.store().attempts.has_grace() => {}
             CloseReason::HostStops { until, lingers } => {
                 self.advance_life(Event::HostStops { now: Instant::now(), until, lingers }, ctx);
             }

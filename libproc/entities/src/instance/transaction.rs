@@ -6,112 +6,30 @@
 
 use std::any::Any;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use delivery::RequestId;
 use libproc::__private::refuse;
 use libproc::{AskError, Wire};
-use serde::{Deserialize, Deserializer, Serialize, de};
 use values::Purpose;
 
-use crate::forms::key::{escape, is_valid_key};
-use crate::forms::level::Level;
+use crate::forms::key::escape;
+use crate::forms::pending::{Pending, Release};
 use crate::forms::post::Continuation;
+use crate::forms::published::Position;
 use crate::forms::timer_action::{Task, TimerAction};
-use crate::forms::timing::Delay;
+use crate::forms::timing::Due;
 use crate::instance::entity::Entity;
-use crate::instance::posts::sending::check_limits;
+use crate::instance::kind::has_promises;
+use crate::instance::limits::{check_effects, check_values};
+use crate::instance::method::{Effect, Message, Outgoing, When, stored_name};
+use crate::instance::promises::timer_name;
 use crate::instance::scope::Scope;
+use crate::instance::subscribers::Events;
 
 /// Size of a state from which each change is slow, and its maximum, in bytes. Each commit contains the whole state.
 const STATE_WARNING: usize = 64 << 10;
 const STATE_MAX: usize = 1 << 20;
-/// Maximum size of the timers and steps of an entity, in bytes. Each commit contains all of them.
-const TIMERS_MAX: usize = 256 << 10;
-/// Longest delay in milliseconds: a century. Longer ones would overflow timers.
-const DELAY_MAX_MS: u128 = 100 * 365 * 24 * 3_600_000;
-
-/// Describes a method of `#[entity]`.
-#[doc(hidden)]
-#[derive(Debug, Clone, Copy)]
-#[non_exhaustive]
-pub struct Method {
-    /// Name in Rust.
-    pub name: &'static str,
-    /// Name of its message.
-    pub message: &'static str,
-    /// True if it is served over HTTP.
-    pub is_public: bool,
-    /// True if it can change nothing.
-    pub is_read: bool,
-    /// True if it returns `Result<T, Failure>`.
-    pub is_fallible: bool,
-}
-
-impl Method {
-    pub const fn new(name: &'static str, message: &'static str) -> Method {
-        Method { name, message, is_public: false, is_read: false, is_fallible: false }
-    }
-
-    pub const fn public(self, is_public: bool) -> Method {
-        Method { is_public, ..self }
-    }
-
-    pub const fn read(self, is_read: bool) -> Method {
-        Method { is_read, ..self }
-    }
-
-    pub const fn fallible(self, is_fallible: bool) -> Method {
-        Method { is_fallible, ..self }
-    }
-}
-
-/// The type of the events of an `#[entity]` that declares none. It accepts no stored event, so that none is skipped.
-#[doc(hidden)]
-#[derive(Serialize)]
-pub struct NoEvent(());
-
-impl<'de> Deserialize<'de> for NoEvent {
-    fn deserialize<D: Deserializer<'de>>(_: D) -> Result<NoEvent, D::Error> {
-        Err(de::Error::custom(
-            "it has stored events, so its type needs `#[entity(event = …)]` and its method `apply`",
-        ))
-    }
-}
-
-/// A message to an entity.
-#[doc(hidden)]
-pub struct Message {
-    pub kind: &'static str,
-    pub key: String,
-    pub name: &'static str,
-    pub body: Vec<u8>,
-}
-
-/// A post or a step.
-#[doc(hidden)]
-pub struct Outgoing {
-    pub message: Message,
-    pub is_step: bool,
-    /// Receives the reply, in the field with this name.
-    pub then: Option<(Message, &'static str)>,
-    pub delay: Option<Duration>,
-    pub name: Option<String>,
-}
-
-/// A request of a method.
-#[doc(hidden)]
-pub enum Effect {
-    Send(Outgoing),
-    /// Removes the timer or the step with this name.
-    Cancel(String),
-    /// An encoded event.
-    Keep(Vec<u8>),
-    Delete,
-    /// Fails the method, because an event or the arguments of a post cannot be stored.
-    Refuse(AskError),
-}
 
 /// The result of a handler.
 #[derive(Default)]
@@ -122,23 +40,22 @@ pub(crate) struct Returned {
     pub(crate) reply: Vec<u8>,
 }
 
-impl Outgoing {
-    fn needs_timer(&self) -> bool {
-        self.is_step || self.delay.is_some() || self.name.is_some()
-    }
-}
-
-/// Returns the name in the record for a name of the program. Unnamed posts and steps have `#` in place of `=`.
-fn stored_name(name: &str) -> String {
-    format!("scheduled:={name}")
-}
-
 #[doc(hidden)]
 impl<A: Entity> Scope<'_, A> {
     /// Returns the key, the time in milliseconds since 1970, and the [context](crate::Store::set_context).
     pub fn surroundings(&self) -> (Arc<str>, u64, Option<Arc<dyn Any + Send + Sync>>) {
         let store = self.inner.site.store();
         (self.inner.site.unescaped_key().clone(), store.now_ms(), store.context.get().cloned())
+    }
+
+    /// Returns the ids of the open promises, in their order.
+    pub fn open_promises(&self) -> Vec<u128> {
+        if const { has_promises::<A>() } { self.inner.open_promises() } else { Vec::new() }
+    }
+
+    /// Returns whether the subscriber of the current method has received all events. `None`: it has no subscriber.
+    pub fn is_resumed(&mut self) -> Option<bool> {
+        self.inner.handler.joining().map(|joining| joining.is_resumed)
     }
 
     /// Returns the encoded state, before a method that can change it.
@@ -176,7 +93,7 @@ impl<A: Entity> Scope<'_, A> {
             // An entity whose state cannot be restored from its checkpoint is loaded again.
             if !restore(state, before) {
                 match self.inner.journal.is_new() {
-                    true => *state = A::default(),
+                    true => replace(state, A::default()),
                     false => {
                         self.inner.journal.distrust_state();
                         self.stop();
@@ -197,8 +114,10 @@ impl<A: Entity> Scope<'_, A> {
         effects: &[Effect],
     ) -> Result<Option<Vec<u8>>, AskError> {
         let creates = |effect: &Effect| {
-            matches!(effect, Effect::Keep(_))
-                || matches!(effect, Effect::Send(outgoing) if outgoing.needs_timer())
+            matches!(
+                effect,
+                Effect::Keep(_) | Effect::Promise { .. } | Effect::Publish { is_stored: true, .. }
+            ) || matches!(effect, Effect::Send(outgoing) if outgoing.needs_timer())
         };
         let is_first = self.inner.journal.has_unstored_values()
             && (before.is_some() || effects.iter().any(creates));
@@ -233,24 +152,56 @@ impl<A: Entity> Scope<'_, A> {
         if before.is_some() {
             self.inner.handler.audit().accept(state);
         }
-        let mut deletes = false;
+        let (mut deletes, mut events) = (false, Events::new());
+        let (published, mut has_changed) =
+            (self.inner.journal.record().published, self.inner.journal.has_changed_state());
         for effect in effects {
             match effect {
                 Effect::Send(outgoing) => self.send(outgoing),
-                Effect::Cancel(name) => self.inner.journal.set_action(&stored_name(&name), None),
+                Effect::Cancel(name) => {
+                    let name = stored_name(&name);
+                    self.inner.journal.set_action(&name, None);
+                    self.inner.journal.cancel_disconnect_post(&name);
+                }
                 Effect::Keep(event) => {
+                    has_changed = true;
                     self.inner.keep_encoded(
                         state,
                         values::decode(&event).expect("the event was verified"),
                         event,
                     );
                 }
+                Effect::Publish { event, is_stored } => {
+                    let position =
+                        is_stored.then(|| self.inner.journal.publish(&event, A::RETAINED_EVENTS));
+                    events.push((position, event.into()));
+                }
+                Effect::Promise { id, message, timeout, reply } => {
+                    self.inner.open_promise(id, message, timeout, reply)
+                }
+                Effect::Resolve { id, reply } => {
+                    self.inner.end_promise(&timer_name(id), Some(reply), self.ctx)
+                }
                 Effect::Delete => deletes = true,
                 Effect::Refuse(_) => unreachable!("`check_values` has failed"),
             }
         }
         if deletes {
+            for id in self.open_promises() {
+                self.inner.end_promise(&timer_name(id), None, self.ctx);
+            }
             self.erase();
+        } else if has_changed && !A::INDEXES.is_empty() {
+            self.inner.update_indexes(state);
+        }
+        if A::PUBLISHED.is_some() {
+            self.inner.remove_expired_events(published, self.ctx);
+            let last = self.inner.journal.record().published.map_or(Position::START, |it| it.last);
+            self.inner.handler.joining().into_iter().for_each(|joining| joining.position = last);
+            if self.inner.has_outboxes() && (deletes || !events.is_empty()) {
+                self.inner
+                    .hold(self.ctx, move |inner, ctx| inner.send_events(events, deletes, ctx));
+            }
         }
         Ok(())
     }
@@ -269,12 +220,13 @@ impl<A: Entity> Scope<'_, A> {
                 "a state is large, and each change stores all of it: split the entity before it reaches 1 MiB, or use events"
             );
         }
-        let (added, replaced) = check_effects(effects)?;
-        let kept = || self.inner.journal.action_bytes(|name| replaced.iter().any(|it| it == name));
-        match added > 0 && added + kept() > TIMERS_MAX {
-            true => Err(AskError::StateTooLarge),
-            false => Ok(()),
+        if effects.is_empty() {
+            return Ok(());
         }
+        let (growth, journal) =
+            (check_effects(self.inner.site.store().level(), effects)?, &self.inner.journal);
+        let kept = || journal.action_bytes(|name| growth.replaced.iter().any(|it| it == name));
+        growth.admit(kept, journal.pending_bytes())
     }
 
     fn send(&mut self, outgoing: Outgoing) {
@@ -284,41 +236,30 @@ impl<A: Entity> Scope<'_, A> {
                 (continuation(&outgoing), outgoing.message);
             return inner.send((kind, &escape(&key)), name.to_owned(), body.into(), then);
         }
-        let (action, Outgoing { delay, name, is_step, .. }) = (timer_action(&outgoing), outgoing);
-        let journal = &mut inner.journal;
-        let name = match name {
-            Some(name) => stored_name(&name),
-            None => format!("scheduled:#{:08x}{:012x}", journal.epoch(), journal.length()),
+        let (action, Outgoing { when, name, is_step, on_disconnect, .. }) =
+            (timer_action(&outgoing), outgoing);
+        let (journal, name) = (&mut inner.journal, name.as_deref().map(stored_name));
+        let due = match when {
+            Some(When::After(delay)) => Due::after(delay),
+            Some(When::At(time)) => Due::at(time),
+            None => Due::After(0),
         };
-        // Rounded up, because the clock is rounded down.
-        let delay_ms = delay.map_or(0, |delay| delay.as_micros().div_ceil(1000) + 1);
-        let from_ms = journal.handler_time(|| inner.site.now_ms());
-        let due = Delay::new(from_ms, delay_ms.min(DELAY_MAX_MS) as u64);
-        journal.set_action(&name, Some((action, due)));
-        if is_step && delay.is_none() {
+        if let Some(name) = &name {
+            journal.cancel_disconnect_post(name);
+        }
+        if on_disconnect {
+            name.iter().for_each(|name| journal.set_action(name, None));
+            let id =
+                journal.add_pending(Pending { action, on_disconnect: Some(Release { name, due }) });
+            return inner.handler.joining().into_iter().for_each(|joining| joining.posts.push(id));
+        }
+        let name = name.unwrap_or_else(|| journal.new_timer_name());
+        let delay = due.delay(journal.handler_time(|| inner.site.now_ms()));
+        journal.set_action(&name, Some((action, delay)));
+        if is_step && when.is_none() {
             self.run_action(&name, 0);
         }
     }
-}
-
-/// Fails if one of these effects cannot be stored at this level.
-fn check_values(level: Level, effects: &[Effect]) -> Result<(), AskError> {
-    effects.iter().try_for_each(|effect| match effect {
-        Effect::Refuse(error) => Err(error.clone()),
-        Effect::Keep(event) => level.admit(&"an event", event),
-        Effect::Send(outgoing) => {
-            let subject = format_args!("the post or step `{}`", outgoing.message.name);
-            if outgoing.needs_timer() || outgoing.then.is_some() {
-                level.require(Level::Two, &subject)?;
-            }
-            outgoing
-                .then
-                .iter()
-                .try_for_each(|(message, _)| level.admit(&subject, &message.body))?;
-            level.admit(&subject, &outgoing.message.body)
-        }
-        Effect::Cancel(_) | Effect::Delete => Ok(()),
-    })
 }
 
 /// Encodes a state to notice and undo its changes. Events and `Default` can produce one that cannot be encoded.
@@ -330,7 +271,15 @@ pub(crate) fn checkpoint<A: Entity>(state: &A) -> Vec<u8> {
 /// Returns false if that is not possible.
 pub(crate) fn restore<A: Entity>(state: &mut A, before: Option<&[u8]>) -> bool {
     let changed = before.filter(|before| checkpoint(state) != *before);
-    changed.is_none_or(|before| values::decode(before).map(|restored| *state = restored).is_ok())
+    changed.is_none_or(|before| {
+        values::decode(before).map(|restored| replace(state, restored)).is_ok()
+    })
+}
+
+/// Replaces a state, except for its transient fields.
+fn replace<A: Entity>(state: &mut A, mut restored: A) {
+    restored.swap_transient(state);
+    *state = restored;
 }
 
 fn timer_action(outgoing: &Outgoing) -> TimerAction {
@@ -342,7 +291,7 @@ fn timer_action(outgoing: &Outgoing) -> TimerAction {
         }
         false => Task::Post { kind: message.kind, key: escape(&message.key).into_owned() },
     };
-    TimerAction { task, message: message.name.to_owned(), body: message.body.clone().into(), then }
+    TimerAction::new(task, message.name.to_owned(), message.body.clone(), then)
 }
 
 fn continuation(outgoing: &Outgoing) -> Option<Continuation> {
@@ -353,42 +302,4 @@ fn continuation(outgoing: &Outgoing) -> Option<Continuation> {
         body: message.body.clone().into(),
         field: (*field).to_owned(),
     })
-}
-
-/// Returns the size in bytes of the timers and steps among some effects, and the names that they replace or
-/// remove.
-///
-/// # Panics
-/// If the effects contradict each other.
-fn check_effects(effects: &[Effect]) -> Result<(usize, Vec<String>), AskError> {
-    let deletes = effects.iter().any(|effect| matches!(effect, Effect::Delete));
-    let (mut added, mut replaced, mut posts) = (0, Vec::new(), 0);
-    for effect in effects {
-        let outgoing = match effect {
-            Effect::Send(outgoing) => outgoing,
-            Effect::Cancel(name) => {
-                replaced.push(stored_name(name));
-                continue;
-            }
-            Effect::Keep(_) | Effect::Delete | Effect::Refuse(_) => continue,
-        };
-        let then = outgoing.then.as_ref().map(|(message, _)| message);
-        for message in [Some(&outgoing.message), then].into_iter().flatten() {
-            if !is_valid_key(message.kind, &message.key) {
-                return Err(AskError::InvalidReceiver);
-            }
-            check_limits(message.body.len(), posts)?;
-        }
-        posts += 1;
-        if outgoing.needs_timer() {
-            assert!(
-                !deletes,
-                "`{}` would be deleted with its entity before it runs: delete the entity in a later method, such as that of `.then`",
-                outgoing.message.name
-            );
-            added += timer_action(outgoing).size();
-            replaced.extend(outgoing.name.as_deref().map(stored_name));
-        }
-    }
-    Ok((added, replaced))
 }

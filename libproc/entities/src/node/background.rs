@@ -17,14 +17,19 @@ pub(crate) fn run_in_background(node: &Node, work: impl Future<Output = ()> + Se
 
 /// Like [`run_in_background`], and returns the process.
 pub(crate) fn spawn_background(node: &Node, work: Task) -> Upid {
-    node.spawn_anonymous(Background { work: Some(work) }).upid().clone()
+    node.spawn_anonymous(Background::<true> { work: Some(work) }).upid().clone()
 }
 
-struct Background {
+/// Like [`spawn_background`], for work that must not delay the renewal of the lease.
+pub(crate) fn spawn_worker(node: &Node, work: Task) -> Upid {
+    node.spawn_anonymous(Background::<false> { work: Some(work) }).upid().clone()
+}
+
+struct Background<const IS_URGENT: bool> {
     work: Option<Task>,
 }
 
-impl Actor for Background {
+impl<const IS_URGENT: bool> Actor for Background<IS_URGENT> {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Context<Self>) {
@@ -41,7 +46,7 @@ impl Actor for Background {
     }
 }
 
-impl Process for Background {
+impl<const IS_URGENT: bool> Process for Background<IS_URGENT> {
     type Protocol = Working;
-    const IS_HEARTBEAT: bool = true; // it renews the lease
+    const IS_HEARTBEAT: bool = IS_URGENT; // it may renew the lease
 }

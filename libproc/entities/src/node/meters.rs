@@ -18,6 +18,28 @@ pub(crate) struct Meter {
     pub(crate) duration: Timer,
 }
 
+impl Meter {
+    /// Records an attempt of a step.
+    pub(crate) fn record(&self, duration: Duration, has_failed: bool) {
+        self.calls.add(1);
+        self.failures.add(u64::from(has_failed));
+        self.duration.record(duration);
+    }
+}
+
+/// Counts a step that begins to wait for a permit.
+pub(crate) fn count_queued(node: &Node, kind: &'static str, step: &'static str, meters: &Meters) {
+    let register = || {
+        let metrics = node.metrics().labelled("kind", kind).labelled("message", step);
+        metrics
+            .counter("entities/queued", "Attempts of steps that have had to wait for a permit")
+            .ok()
+    };
+    if let Some(counter) = meters.queued.lock().entry((kind, step)).or_insert_with(register) {
+        counter.add(1);
+    }
+}
+
 /// Counts a failed call if its handler unwinds, which it does to panic or to refuse a message.
 pub(crate) struct CountsUnwinding<'a>(pub(crate) Option<&'a Meter>);
 
@@ -32,7 +54,10 @@ impl Drop for CountsUnwinding<'_> {
 
 /// Meters by kind and message. `None`: the node has too many metrics, or another store has registered these.
 #[derive(Default)]
-pub(crate) struct Meters(Mutex<HashMap<Message, Option<Arc<Meter>>>>);
+pub(crate) struct Meters {
+    messages: Mutex<HashMap<Message, Option<Arc<Meter>>>>,
+    queued: Mutex<HashMap<Message, Option<Counter>>>,
+}
 
 impl Meters {
     pub(crate) fn of(
@@ -44,9 +69,9 @@ impl Meters {
         let register = || {
             let metrics = node.metrics().labelled("kind", kind).labelled("message", message);
             let help = [
-                "Calls and posts that entities have handled",
-                "Calls and posts that have returned an error, panicked or were refused",
-                "Time from the start of a handler until its changes are stored",
+                "Calls and posts that entities have handled, and attempts of steps",
+                "Calls, posts and attempts that have returned an error, panicked or were refused",
+                "Time from the start of a handler until its changes are stored, or duration of an attempt",
             ];
             Some(Arc::new(Meter {
                 calls: metrics.counter("entities/calls", help[0]).ok()?,
@@ -54,7 +79,7 @@ impl Meters {
                 duration: metrics.timer("entities/duration", help[2]).ok()?,
             }))
         };
-        self.0.lock().entry((kind, message)).or_insert_with(register).clone()
+        self.messages.lock().entry((kind, message)).or_insert_with(register).clone()
     }
 }
 
@@ -72,7 +97,7 @@ pub struct MeterReading {
 
 impl Meters {
     pub(crate) fn readings(&self) -> Vec<MeterReading> {
-        let meters = self.0.lock().clone();
+        let meters = self.messages.lock().clone();
         let read = |((kind, message), meter): (Message, Option<Arc<Meter>>)| {
             let Meter { calls, failures, duration } = &*meter?;
             let (calls, failures) = (calls.get(), failures.get());

@@ -1,7 +1,9 @@
 //! The resources that the entities of a node share: clock, memory, metrics and background work.
 
+pub(crate) mod attempts;
 pub(crate) mod background;
 pub(crate) mod clock;
+pub(crate) mod history;
 pub(crate) mod memory;
 pub(crate) mod meters;
 pub(crate) mod passivation;

@@ -1,9 +1,12 @@
-//! Messages to the hosts of entities.
+//! Messages to the hosts of entities, and to the feeds of their subscribers.
 
 use std::net::SocketAddr;
 
-use libproc::{AskError, protocol};
+use libproc::{AskError, Upid, protocol};
 use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
+
+use crate::forms::published::Position;
 
 protocol! {
     /// Messages to the host process of one kind of entities.
@@ -35,7 +38,62 @@ protocol! {
         message Close {} -> ();
         /// Releases the entity with this key if it is parked: owned by this host, but not running.
         message Unpark { key: String };
+
+        // The host passes the following ones to the entity. They fail with `NoProcess` unless it runs here.
+
+        /// Starts an outbox that sends the entity's events to a feed, and returns its process.
+        message OpenOutbox { key: String, feed: Upid } -> Upid;
+        /// Calls a subscription method. The store has the event at `after`.
+        message Join {
+            key: String,
+            outbox: Upid,
+            subscriber: u64,
+            message: String,
+            body: ByteBuf,
+            after: Option<Position>,
+        } -> Joined;
+        /// Removes subscribers of an outbox.
+        message Leave { key: String, outbox: Upid, subscribers: Vec<u64> } -> ();
+        /// Calls a method for an attempt of the step with this idempotency key, and returns the encoded reply. `None`:
+        /// the attempt is not current.
+        message Progress { key: String, step: String, attempt: u32, message: String, body: ByteBuf } -> Option<ByteBuf>;
+        /// Starts the queued step with this idempotency key. `permit` names a free slot. `None`: the step needs none.
+        message Admit { key: String, step: String, permit: Option<String> } -> Admission;
+        /// Replies when the entity's entries in all indexes are stored.
+        message Reindex { key: String } -> ();
+        /// Returns the number of the entity's subscribers.
+        message CountSubscribers { key: String } -> u64;
     }
+}
+
+protocol! {
+    /// Messages from an outbox to its feed.
+    pub(crate) protocol Feeding {
+        /// Consecutive events. The instance has sent `first` others before them. `is_deleted`: they are the last ones.
+        message Deliver { first: u64, events: Vec<(Option<Position>, ByteBuf)>, is_deleted: bool } -> ();
+    }
+}
+
+/// The result of a [`Join`].
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Joined {
+    /// The reply reflects the stored events up to `position`, and the first `next` ones that the instance has sent.
+    Accepted { reply: ByteBuf, position: Position, is_resumed: bool, next: u64 },
+    /// The method has returned this `Err`.
+    Refused(ByteBuf),
+    /// The entity has its maximum number of subscribers.
+    Full,
+}
+
+/// The result of an [`Admit`].
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Admission {
+    /// The step no longer waits: it has begun, or was removed.
+    Dequeued,
+    /// The permit could not be acquired.
+    SlotTaken,
+    /// This host cannot begin the step.
+    Postponed,
 }
 
 /// The reason why an entity was not started.

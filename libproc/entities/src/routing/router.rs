@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use libproc::{AskError, Node, Pid, Upid};
+use libproc::{Accepts, AskError, Node, Pid, Upid, Wire};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -196,6 +196,50 @@ impl Router {
                 return Err(EntityError::Ask(AskError::Timeout));
             }
         }
+    }
+
+    /// Sends a request that can be repeated to the host that runs an entity. Starts the entity if it is not running.
+    pub(crate) async fn ask_host_of<M: Wire + Clone>(
+        &self,
+        key: &str,
+        request: M,
+        until: Instant,
+    ) -> Result<(Pid<Hosting>, M::Result), EntityError>
+    where
+        Hosting: Accepts<M>,
+    {
+        let mut misses = 0;
+        loop {
+            let address = self.locate_after(misses, key, until).await?.upid.address();
+            let (host, within) = (
+                self.host(address).map_err(EntityError::Ask)?,
+                until.saturating_duration_since(Instant::now()),
+            );
+            let error = tokio::select! {
+                biased; // the same order in each run of a simulation
+                asked = self.node.ask_within(&host, request.clone(), within) => match asked {
+                    Ok(answer) => return Ok((host, answer)),
+                    Err(error) => error,
+                },
+                () = lost::announced(&self.node, address) => AskError::Unreachable,
+            };
+            self.forget(key);
+            misses += 1;
+            if Instant::now() >= until || error == AskError::NotAccepted {
+                return Err(EntityError::Ask(error));
+            }
+        }
+    }
+
+    /// Returns true on one of the hosts of this kind, for work that only one needs to do.
+    pub(crate) fn is_first_host(&self) -> bool {
+        let hosts = self.node.group::<Hosting>(&self.group);
+        let first = hosts
+            .iter()
+            .map(|host| host.upid().address())
+            .filter(|host| !lost::is_lost(&self.node, *host))
+            .min();
+        first.is_none_or(|first| first == self.node.address())
     }
 
     fn host(&self, address: SocketAddr) -> Result<Pid<Hosting>, AskError> {

@@ -2,8 +2,9 @@
 
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use libproc::Node;
 use parking_lot::Mutex;
@@ -11,14 +12,18 @@ use state::Storage;
 
 use crate::forms::level::SharedLevel;
 use crate::forms::lost_values::Accepted;
+use crate::node::attempts::Attempts;
 use crate::node::clock::Clock;
+use crate::node::history::{Cause, Happened, History};
 use crate::node::meters::Meters;
 use crate::node::passivation::Residents;
+use crate::routing::feed::Feeds;
 use crate::routing::followers::Watched;
 use crate::routing::router::Router;
 use crate::storage::constraints::Constraints;
 use crate::storage::lease::Sightings;
 use crate::storage::opening::Removed;
+use crate::storage::permits::Permits;
 
 /// The storage of the entities, with the leases observed in it.
 pub(crate) struct EntityStore {
@@ -64,7 +69,15 @@ pub(crate) struct EntityStore {
     /// Held while a post [runs alone](crate::instance::posts::attempts).
     pub(crate) counted_post: tokio::sync::Mutex<()>,
     pub(crate) meters: Meters,
+    pub(crate) history: History,
     pub(crate) watched: Watched,
+    pub(crate) feeds: Arc<Feeds>,
+    /// Bounds the memory and the requests for removing expired events.
+    pub(crate) removing_events: tokio::sync::Semaphore,
+    pub(crate) attempts: Attempts,
+    pub(crate) permits: Permits,
+    /// The last lease for which [`EntityStore::declare_indexes`] has succeeded, by kind.
+    pub(crate) declared: tokio::sync::Mutex<BTreeMap<String, String>>,
     /// See [`Store::set_context`](crate::Store::set_context).
     pub(crate) context: OnceLock<Arc<dyn Any + Send + Sync>>,
     clock: Clock,
@@ -74,7 +87,9 @@ pub(crate) struct EntityStore {
 
 impl EntityStore {
     pub(crate) fn new(storage: Arc<dyn Storage>) -> EntityStore {
+        let clock = Clock::start();
         EntityStore {
+            history: History::new(clock.now_ms()),
             urgent: storage.urgent().unwrap_or_else(|| storage.clone()),
             level: Arc::default(),
             needed_level: SharedLevel::default(),
@@ -99,8 +114,13 @@ impl EntityStore {
             counted_post: tokio::sync::Mutex::default(),
             meters: Meters::default(),
             watched: Watched::default(),
+            feeds: Arc::default(),
+            removing_events: tokio::sync::Semaphore::new(4),
+            attempts: Attempts::default(),
+            permits: Permits::default(),
+            declared: tokio::sync::Mutex::default(),
             context: OnceLock::new(),
-            clock: Clock::start(),
+            clock,
             is_closing: Arc::default(),
         }
     }
@@ -109,6 +129,26 @@ impl EntityStore {
     /// in tests a paused clock of tokio.
     pub(crate) fn now_ms(&self) -> u64 {
         self.clock.now_ms()
+    }
+
+    /// Adds a method or an attempt of the entity with this kind and key to the history.
+    pub(crate) fn note(
+        &self,
+        (kind, key): (&'static str, Arc<str>),
+        (method, cause): (&'static str, Cause),
+        duration: Duration,
+        error: Option<Box<str>>,
+    ) {
+        let (at_ms, duration_us) = (self.now_ms(), duration.as_micros() as u64);
+        self.history.add(
+            Happened { kind, key, at_ms, method, cause, duration_us, error },
+            self.residents.limit(),
+        );
+    }
+
+    /// Returns true while this node stops, or gives up its entities.
+    pub(crate) fn starts_no_attempts(&self) -> bool {
+        self.is_closing.load(Ordering::Relaxed) || self.attempts.is_stopping()
     }
 
     /// Returns the router that all entities of this node share for a kind.

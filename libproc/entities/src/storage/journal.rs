@@ -2,10 +2,12 @@
 //! Performs no I/O: writes are returned as changes.
 
 mod derived;
+mod pending;
+mod published;
 mod timers;
 mod whole_state;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -14,13 +16,16 @@ use serde_bytes::ByteBuf;
 use state::{Change, Version};
 
 use crate::forms::fingerprint::Fingerprint;
+use crate::forms::index::Entries;
 use crate::forms::level::{Level, SharedLevel};
 use crate::forms::post::Post;
+use crate::forms::published::Published;
 use crate::forms::record::{Names, Record, encode, set};
 use crate::forms::timer_action::TimerAction;
 use crate::forms::timing::Timing;
 use crate::storage::erasing::Erase;
 use crate::storage::replies::{Recalled, Replies};
+use pending::PendingWork;
 use whole_state::{NewState, WholeState};
 
 pub(crate) use timers::DueTimer;
@@ -33,6 +38,8 @@ const BYTES_MAX: usize = 32 << 10;
 /// Size in bytes from which events move to an archive before a snapshot is due, in storages that
 /// [rewrite the whole record](state::Storage::rewrites_values).
 const REWRITTEN_MAX: usize = 1 << 10;
+/// See [`Journal::is_congested`], in bytes.
+const UNWRITTEN_MAX: usize = 2 << 20;
 
 /// Events of an entity since its last snapshot.
 #[derive(Debug, Clone)]
@@ -78,6 +85,11 @@ pub(crate) struct Journal {
     /// The replies whose values are then erased, and their requests in the record.
     erases: (Erase, Vec<RequestId>),
     whole: WholeState,
+    pending: PendingWork,
+    /// Size of the posts, events and pending work for the next write, in bytes.
+    unwritten_bytes: usize,
+    /// Random id in the positions of the events that this instance publishes. `None`: it has published none.
+    writer: Option<u64>,
     /// Highest [`Timing::sequence`] so far.
     sequence: u64,
     begun: Begun,
@@ -101,6 +113,10 @@ struct Begun {
     replies: usize,
     others: usize,
     receivers: usize,
+    pending: usize,
+    published: Option<Published>,
+    /// The entries in indexes before the handler changed them. `None`: it has not.
+    indexed: Option<Entries>,
 }
 
 /// Versions of an entity's variables in the store.
@@ -114,6 +130,8 @@ pub(crate) struct Stored {
     /// The entry in the index of timers, with its time. `None`: there is none.
     pub(crate) due: Option<(u64, Version)>,
     pub(crate) json: Option<Version>,
+    /// The entries in indexes.
+    pub(crate) indexed: BTreeMap<String, Version>,
     pub(crate) sizes: Sizes,
 }
 
@@ -128,8 +146,17 @@ pub(crate) struct Sizes {
 impl Stored {
     /// Returns the versions of an entity that has only a record.
     pub(crate) fn new(record: Version) -> Stored {
-        let (archives, sizes) = (Vec::new(), Sizes::default());
-        Stored { record, snapshot: None, archives, unfinished: None, due: None, json: None, sizes }
+        let (archives, indexed, sizes) = Default::default();
+        Stored {
+            record,
+            snapshot: None,
+            archives,
+            unfinished: None,
+            due: None,
+            json: None,
+            indexed,
+            sizes,
+        }
     }
 }
 
@@ -171,6 +198,7 @@ impl Journal {
         schema: Option<ByteBuf>,
         replies: Replies,
     ) -> Journal {
+        let published = record.published;
         Journal {
             replies,
             others: Vec::new(),
@@ -196,7 +224,10 @@ impl Journal {
             is_deleted: false,
             erases: (Erase::Reads, Vec::new()),
             whole: WholeState::default(),
-            begun: Begun::default(),
+            pending: PendingWork::default(),
+            unwritten_bytes: 0,
+            writer: None,
+            begun: Begun { published, ..Begun::default() },
         }
     }
 
@@ -218,7 +249,7 @@ impl Journal {
     /// Returns the size of everything that the entity has stored, in bytes.
     pub(crate) fn stored_bytes(&self) -> usize {
         let Sizes { record, snapshot, archives } = self.stored.sizes;
-        record + snapshot + archives + self.replies.weight()
+        record + snapshot + archives + self.replies.weight() + self.pending_bytes()
     }
 
     /// Called before each handler of the entity.
@@ -233,6 +264,9 @@ impl Journal {
         self.begun.replies = 0;
         self.begun.others = self.others.len();
         self.begun.receivers = self.receivers.len();
+        self.begun.pending = self.pending.change_count();
+        self.begun.published = self.record.published;
+        self.begun.indexed = None;
     }
 
     /// Returns true if the current handler has changed anything since its last write.
@@ -264,6 +298,11 @@ impl Journal {
         self.record.events.truncate(self.begun.events);
         self.bytes = self.begun.bytes;
         self.undo_actions();
+        self.pending.undo(self.begun.pending);
+        self.record.published = self.begun.published;
+        if let Some(before) = self.begun.indexed.take() {
+            self.record.indexed = before;
+        }
         if let Some(before) = self.begun.unwritten.take() {
             (self.whole.unwritten, self.whole.current) = (before, None);
         }
@@ -322,7 +361,15 @@ impl Journal {
     /// Adds a change of another variable to the next write.
     pub(crate) fn add(&mut self, change: Change) {
         self.length += 1;
+        if let Change::Set { entry, .. } = &change {
+            self.unwritten_bytes += entry.value.len();
+        }
         self.others.push(change);
+    }
+
+    /// Returns true if the next write is so large that further handlers must wait. Stores limit the size of a commit.
+    pub(crate) fn is_congested(&self) -> bool {
+        self.is_writing && self.unwritten_bytes > UNWRITTEN_MAX
     }
 
     /// Like [`add`](Journal::add), but the change waits for a write that is needed anyway.
@@ -443,6 +490,8 @@ impl Journal {
         let receivers = self.receivers.drain(..).collect();
         self.is_unfinished |= state.is_none();
         changes.extend(self.mark(&mut stored));
+        self.write_pending(&mut changes);
+        self.unwritten_bytes = 0;
         if self.is_deleted {
             let (erase, requests) = &self.erases;
             erase.apply(self.record.replies.iter_mut().filter(|it| requests.contains(&it.request)));
@@ -540,6 +589,10 @@ impl Journal {
         changes.extend(snapshot.into_iter().chain(archives));
         changes.extend(stored.due.map(|(time_ms, version)| expunge(names.due(time_ms), version)));
         changes.extend(stored.json.map(|version| expunge(names.json(), version)));
+        changes.extend(
+            stored.indexed.iter().map(|(entry, version)| expunge(names.index(entry), *version)),
+        );
+        changes.extend(self.record.published.map(|published| names.obsolete(published)));
         Write {
             changes: changes.into(),
             receivers,

@@ -12,6 +12,7 @@ use tokio::time::sleep;
 
 use crate::forms::key::unescape;
 use crate::forms::level::is_marker;
+use crate::forms::queued::PERMITS;
 use crate::forms::record::{RECORDS, Record, set};
 use crate::storage::lease::{self, LEASES};
 
@@ -22,7 +23,7 @@ pub(crate) const OPEN: &[u8] = b"open";
 /// Beginnings of the names of posts that wait, and of posts that have failed.
 pub(crate) const POSTS: [&str; 2] = ["work/", "failed/"];
 /// Beginnings of the names of the variables that do not belong into a snapshot.
-pub(crate) const UNSAVED: [&str; 2] = [STAGE, LEASES];
+pub(crate) const UNSAVED: [&str; 3] = [STAGE, LEASES, PERMITS];
 /// Size in bytes at which a commit of a load is complete.
 pub(crate) const PART: u64 = 4 << 20;
 

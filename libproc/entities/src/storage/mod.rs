@@ -1,6 +1,8 @@
 //! Reads and commits the stored forms on any [`Storage`](state::Storage), under a lease.
 
+pub(crate) mod abandoning;
 pub(crate) mod builds;
+pub(crate) mod catalog;
 pub(crate) mod checked_builds;
 pub(crate) mod commit;
 pub(crate) mod constraints;
@@ -12,6 +14,8 @@ pub(crate) mod lease;
 pub(crate) mod leases;
 pub(crate) mod loading;
 pub(crate) mod opening;
+pub(crate) mod permits;
+pub(crate) mod published;
 pub(crate) mod raising;
 pub(crate) mod replies;
 pub(crate) mod reply_share;

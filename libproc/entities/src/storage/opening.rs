@@ -12,6 +12,7 @@ use state::{Change, Storage, StorageError, Version};
 
 use crate::forms::defaults;
 use crate::forms::level::Level;
+use crate::forms::pending::{Pending, PendingId};
 use crate::forms::record::{Names, Owner, Record, decode, encode, read, set};
 use crate::forms::schema::{Schema, Schemas};
 use crate::forms::stored_state::{Readable, StoredState};
@@ -27,6 +28,8 @@ use crate::storage::replies::{self, MARGIN_MS, Replies};
 const PATIENCE: Duration = Duration::from_secs(10);
 /// Maximum number of stopped entities whose refusals a node remembers.
 const REFUSED_MAX: usize = 10_000;
+/// Maximum number of variables that are read at once.
+const PAGE: usize = 1000;
 
 /// Highest epoch of all removed entities of a kind, and the version of its variable in the store. New
 /// entities get a higher epoch, so that fencing tokens never decrease.
@@ -81,6 +84,8 @@ impl EntityStore {
         readable: &Readable,
     ) -> Result<Opening, StorageError> {
         self.note_serving(&lease.id).await?;
+        let (kind, _) = crate::forms::post::entity_of(&names.record);
+        self.declare_indexes(kind, readable.indexes, &lease.id).await?;
         let constraints = if readable.has_json { self.read_constraints().await? } else { None };
         let (mut record, version, is_taken_over, is_new) = loop {
             let found = self.storage.get(&names.record).await?;
@@ -169,13 +174,29 @@ impl EntityStore {
             archives: archived.iter().map(|event| event.len()).sum(),
         };
         let due = next_ms.zip(due);
-        let stored =
+        let mut stored =
             Stored { snapshot, archives, unfinished, due, json, sizes, ..Stored::new(version) };
+        if !record.indexed.is_empty() {
+            let read = record.indexed.iter().map(|entry| version_of(Some(names.index(entry))));
+            let found = record.indexed.iter().zip(Box::pin(try_join_all(read)).await?);
+            stored.indexed =
+                found.filter_map(|(entry, version)| Some((entry.clone(), version?))).collect();
+        }
+        // An entity with disconnect posts is unfinished.
+        let has_pending =
+            unfinished.is_some() || record.actions.values().any(|it| it.pending.is_some());
+        let pending = match has_pending && self.level() >= Level::Three {
+            true => Box::pin(self.pending_work(&names)).await?,
+            false => Vec::new(),
+        };
         let own_schema = knows_all.then(|| own_snapshot.to_bytes());
         let was_refused = self.refused.lock().remove(&names.record);
         let mut journal = Journal::new(names, record, stored, own_schema, replies);
         journal.continue_from(kept.map_or(0, |kept| kept.length));
         journal.set_level(self.level.clone());
+        for (id, version, work) in pending {
+            journal.load_pending(id, version, work);
+        }
         journal.set_archives_early(self.storage.rewrites_values());
         journal.repair_derived(readable.has_json, was_refused);
         if !knows_all {
@@ -188,6 +209,24 @@ impl EntityStore {
             was_refused,
             constraints,
         })))
+    }
+
+    /// Reads the work that an entity keeps outside its record.
+    pub(crate) async fn pending_work(
+        &self,
+        names: &Names,
+    ) -> Result<Vec<(PendingId, Version, Pending)>, StorageError> {
+        let (prefix, mut next, mut all) = (names.pending(), Some(String::new()), Vec::new());
+        while let Some(after) = next {
+            let page = self.storage.bounded_page(&prefix, &after, PAGE).await?;
+            for entry in page.entries {
+                let found = PendingId::of(&entry.name).zip(decode(&entry.value).ok());
+                let (id, work) = found.ok_or(StorageError::Damaged(entry.name))?;
+                all.push((id, entry.version, work));
+            }
+            next = page.next;
+        }
+        Ok(all)
     }
 
     /// Sets [`Opened::was_refused`] for the next instance of an entity.
@@ -427,6 +466,7 @@ mod tests {
             replies_ms: 1000,
             named_replies_ms: 1000,
             has_json: false,
+            indexes: &[],
             check_event: |event| values::decode::<u8>(event).map(drop),
             default: || None,
         }

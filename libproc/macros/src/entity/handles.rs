@@ -21,7 +21,11 @@ pub(super) fn write(
     let [client, posts, me] = ["Client", "Posts", "OwnPosts"].map(|it| format_ident!("{name}{it}"));
     let (steps, methods): (Vec<_>, Vec<_>) = methods.iter().partition(|it| it.step.is_some());
     let calls: TokenStream = methods.iter().map(|method| call(method, own, messages)).collect();
-    let posted: TokenStream = methods.iter().map(|method| post(method, messages)).collect();
+    let posted: TokenStream = methods
+        .iter()
+        .filter(|it| it.attributes.subscription.is_none())
+        .map(|method| post(method, messages))
+        .collect();
     let steps: TokenStream = steps.iter().map(|method| step(method, messages)).collect();
     let docs = format!("Calls the methods of one `{name}`. Returned by `Client::get`.");
     let quiet = messages::quiet();
@@ -70,6 +74,9 @@ fn value_of_result(method: &Method) -> Option<TokenStream> {
 fn call(method: &Method, own: &Type, messages: &Messages) -> TokenStream {
     let (Method { name, visibility, docs, output, .. }, reply) = (method, local("reply"));
     let unwrapped = messages.unwrap_reply(method, &reply);
+    if method.attributes.subscription.is_some() {
+        return subscribe(method, own, messages);
+    }
     let (value, result) = match value_of_result(method) {
         Some(value) => (value, quote! { #unwrapped.map_err(::core::convert::Into::into) }),
         None => (quote!(#output), quote! { ::core::result::Result::Ok(#unwrapped) }),
@@ -85,6 +92,27 @@ fn call(method: &Method, own: &Type, messages: &Messages) -> TokenStream {
         #(#docs)*
         #visibility fn #name(&self, #parameters) -> durable::Call<#value> {
             self.0.#send::<#own, _, _>(#ty { #fields }, |#reply| #result)
+        }
+    }
+}
+
+fn subscribe(method: &Method, own: &Type, messages: &Messages) -> TokenStream {
+    let (Method { name, visibility, docs, output, .. }, reply) = (method, local("reply"));
+    let unwrapped = messages.unwrap_reply(method, &reply);
+    let (value, snapshot) = match rules::returns_result(method) {
+        true => (step_value(method), quote! { #unwrapped.ok() }),
+        false => (quote!(#output), quote! { ::core::option::Option::Some(#unwrapped) }),
+    };
+    if method.mistake.is_some() {
+        let value = messages::stand_in_reply(method, value);
+        return messages::stand_in(method, &quote!(durable::Subscribe<#value, ()>));
+    }
+    let parameters = messages::parameters(method.fields());
+    let (ty, fields) = (messages.name(method), messages.wrap(method.fields()));
+    quote! {
+        #(#docs)*
+        #visibility fn #name(&self, #parameters) -> durable::Subscribe<#value, <#own as durable::Publishes>::Event> {
+            self.0.subscribe::<#own, _, _>(#ty { #fields }, |#reply| #snapshot)
         }
     }
 }

@@ -24,12 +24,24 @@ pub(super) fn check(
         _ => false,
     };
     let (hooks, mut methods): (Vec<_>, Vec<_>) = functions.into_iter().partition(is_hook);
+    for method in methods.iter_mut().filter(|it| it.receiver == Receiver::None && it.step.is_none())
+    {
+        if let Some(span) =
+            method.attributes.subscription.or(method.attributes.tick.map(|(span, _)| span))
+        {
+            errors.push(Error::new(
+                span,
+                "ticks and subscriptions are methods: add `&self` or `&mut self`",
+            ));
+        }
+    }
     methods.retain(|it| it.receiver != Receiver::None || it.step.is_some() || takes_step(it));
     for method in &mut methods {
         match method.step.is_some() || method.receiver == Receiver::None {
             true => check_step(method),
             false => check_method(method),
         }
+        check_attributes(method, options);
         method.check_types(block);
     }
     block::check_names(&mut methods);
@@ -39,6 +51,9 @@ pub(super) fn check(
     {
         let text = "events need a method that applies them: add `fn apply(&mut self, event: …)` to this block";
         errors.push(Error::new(event.span(), text));
+    }
+    if let Some(ninth) = options.indexes.iter().flatten().nth(8) {
+        errors.push(Error::new(ninth.span(), "a kind has at most eight indexes: remove this one"));
     }
     let is_valid = |c: char| !c.is_whitespace() && !c.is_control() && !":/@".contains(c);
     if let Some(kind) = &options.kind
@@ -80,6 +95,43 @@ fn check_method(method: &mut Method) {
     };
     if let Some((span, text)) = mistake {
         method.reject(span, text);
+    }
+}
+
+fn check_attributes(method: &mut Method, options: &Options) {
+    let (tick, subscription) =
+        (method.attributes.tick.map(|(span, _)| span), method.attributes.subscription);
+    let Some(span) = tick.or(subscription) else { return };
+    if method.step.is_some() || tick.is_some() && subscription.is_some() {
+        method.reject(
+            span,
+            "a function is a step, a tick or a subscription: keep one of these attributes",
+        );
+    }
+    if options.publishes.is_none() && !options.is_incomplete {
+        let text = match tick {
+            Some(_) => {
+                "a tick runs while its entity has subscribers: add `#[entity(publishes = …)]` and a `#[subscription]`"
+            }
+            None => {
+                "a subscription needs the type of its events: add `#[entity(publishes = …)]`, or `publishes = ()`"
+            }
+        };
+        method.reject(span, text);
+    }
+    let (argument, reply) =
+        (method.fields().next().map(|it| it.name.span()), method.fields().find_map(|it| it.reply));
+    if let Some(span) = argument.filter(|_| tick.is_some()) {
+        method.reject(span, "a tick has no caller: remove this argument");
+    }
+    if let Some(span) = reply {
+        method.reject(span, "a subscription cannot be posted to: remove `#[reply]`");
+    }
+    if method.attributes.is_anonymous && !matches!(method.visibility, syn::Visibility::Public(_)) {
+        method.reject(
+            span,
+            "only public methods are served over HTTP: add `pub`, or remove `anonymous`",
+        );
     }
 }
 

@@ -175,7 +175,8 @@ impl MasterProcess {
             ("hosts", rest) => {
                 let (address, endpoint) = rest.split_once('/')?;
                 let address: SocketAddr = parts(address)?.first()?.parse().ok()?;
-                let is_known = ["activity", "processes", "metrics/snapshot"].contains(&endpoint);
+                let is_known = ["activity", "entities/history", "processes", "metrics/snapshot"]
+                    .contains(&endpoint);
                 is_known.then(|| (nodes(false).filter(|it| *it == address).collect(), endpoint))
             }
             _ => None,

@@ -93,6 +93,30 @@ pub enum CheckError {
         /// Name of the message or the step, and its problem.
         error: String,
     },
+    /// A published event does not fit this program.
+    #[error(
+        "{kind}/{key} has published an event that cannot be read: {error}: keep its variant and its fields, or delete the entity"
+    )]
+    #[non_exhaustive]
+    UnreadableEvent {
+        /// Kind of the entity.
+        kind: String,
+        /// Key of the entity.
+        key: String,
+        /// Text of the decoder's error.
+        error: String,
+    },
+    /// This program computes another entry of an index than the stored one.
+    #[error("{kind}/{key} cannot be indexed by this version: {error}")]
+    #[non_exhaustive]
+    ChangedIndex {
+        /// Kind of the entity.
+        kind: String,
+        /// Key of the entity.
+        key: String,
+        /// The problem and its remedy.
+        error: String,
+    },
     /// An entity has a reminder, and its type has no method for it.
     #[error(
         "{kind}/{key} has the reminder `{name}`: keep `fn reminded` in the block of `#[entity]` until all reminders have run"

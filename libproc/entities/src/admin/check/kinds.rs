@@ -7,6 +7,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use values::Decoder;
 
 use super::arguments::{Checked, check_arguments};
+use crate::forms::index::IndexEntries;
 use crate::forms::lost_values::StoredTypes;
 use crate::forms::order::Order;
 use crate::forms::post::{Continuation, StoredPost};
@@ -14,6 +15,7 @@ use crate::forms::stored_state::{Readable, StoredState};
 use crate::forms::timer_action::{Task, TimerAction};
 use crate::instance::entity::Entity;
 use crate::instance::kind::{self, Messages};
+use crate::instance::method::Method;
 use crate::instance::shell::Shell;
 
 /// The kinds of entities of a program, for [`Store::check`](crate::Store::check).
@@ -30,6 +32,11 @@ pub(super) struct Kind {
     /// True if it stores its whole state, so that it can only keep unknown fields at the top of it.
     pub(super) has_methods: bool,
     pub(super) handles_reminders: bool,
+    methods: &'static [Method],
+    /// See [`Entity::PUBLISHED`].
+    pub(super) published: Option<Decoder<'static>>,
+    /// `None`: it has no index.
+    pub(super) index_entries: Option<IndexEntries>,
     stored_arguments: fn(&str, Option<&str>) -> Option<Decoder<'static>>,
 }
 
@@ -62,8 +69,20 @@ impl Kinds {
         action: &TimerAction,
         checked: Option<Checked<'_>>,
     ) -> Result<(), String> {
-        let TimerAction { task, message, body, then } = action;
+        let TimerAction { task, message, body, then, pending } = action;
         match task {
+            _ if pending.is_some() => return Ok(()), // it is checked with its own variable
+            Task::Promise { .. } => {
+                match own.methods.iter().find(|it| it.message == message).and_then(|it| it.promised)
+                {
+                    Some(decoder) => check_arguments(message, body, decoder, checked)?,
+                    None => {
+                        return Err(format!(
+                            "`{message}` has an open promise, and returns none in this version"
+                        ));
+                    }
+                }
+            }
             Task::Step { .. } => match (own.stored_arguments)(message, None) {
                 Some(decoder) => check_arguments(message, body, decoder, checked)?,
                 None => return Err(format!("this version has no step `{message}`")),
@@ -118,6 +137,13 @@ impl Kinds {
             messages: Messages::of::<A>(),
             has_methods: A::METHODS.is_some(),
             handles_reminders: A::HANDLES_REMINDERS,
+            methods: A::METHODS.unwrap_or_default(),
+            published: A::PUBLISHED,
+            index_entries: if const { A::INDEXES.is_empty() } {
+                None
+            } else {
+                Some(kind::index_entries::<A>)
+            },
             stored_arguments: A::stored_arguments,
         };
         self.0.insert(A::KIND, kind);

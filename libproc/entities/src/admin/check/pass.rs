@@ -10,8 +10,12 @@ use super::progress::{Sharing, Tracker};
 use super::ranges::{EntityReader, Found, PAGE};
 use super::verdicts::{Candidate, History, check_version};
 use crate::forms::checks::CheckProgress;
+use crate::forms::index::Catalog;
 use crate::forms::lost_values::{Accepted, Judge};
+use crate::forms::pending::PENDING;
 use crate::forms::post::{FAILED, WORK};
+use crate::forms::published::{EVENTS, obsolete_name};
+use crate::forms::record::Names;
 use crate::storage::builds::{served_of, types_of};
 use crate::storage::entity_store::EntityStore;
 
@@ -79,7 +83,11 @@ impl EntityStore {
             if judge.is_version_raised {
                 raised.insert((*name).to_owned());
             }
-            histories.insert(*name, History { has_served, judge: judge.into() });
+            let catalog = match kind.index_entries {
+                Some(_) => self.catalog(name).await?.0,
+                None => Catalog::default(),
+            };
+            histories.insert(*name, History { has_served, judge: judge.into(), catalog });
         }
         Ok(Candidate { kinds, histories })
     }
@@ -96,8 +104,28 @@ impl EntityStore {
             }
         }
         self.check_entities(candidate, tracker).await?;
-        self.check_posts(FAILED, candidate, tracker).await?;
-        self.check_posts(WORK, candidate, tracker).await
+        for prefix in [EVENTS, FAILED, PENDING, WORK] {
+            self.check_posts(prefix, candidate, tracker).await?;
+        }
+        Ok(())
+    }
+
+    /// Checks the indexes of an entity whose record and state may not have belonged together in a first read. One that
+    /// changes meanwhile is skipped.
+    async fn check_indexes_again(
+        &self,
+        candidate: &Candidate<'_>,
+        names: &Names,
+    ) -> Result<(), CheckError> {
+        let version = async || {
+            Ok::<_, CheckError>(self.storage.get(&names.record).await?.map(|it| it.version))
+        };
+        let (before, read, after) =
+            (version().await?, self.read_with_record(names).await?, version().await?);
+        match read.filter(|_| before == after) {
+            Some((record, past)) => candidate.check_indexes(&names.record, &record, &past),
+            None => Ok(()),
+        }
     }
 
     async fn check_entities(
@@ -115,7 +143,11 @@ impl EntityStore {
                     Some((record, past)) => Ok((!record.is_blank()).then_some((record, past))),
                     None => self.read_with_record(&names).await,
                 };
+                let differs = matches!(&read, Ok(Some((record, past))) if candidate.check_indexes(&names.record, record, past).is_err());
                 candidate.check_entity(&names.record, read)?;
+                if differs {
+                    self.check_indexes_again(candidate, &names).await?;
+                }
                 consume_budget().await; // this thread may also renew the lease
             }
             advance(&mut tracker.progress, candidate, count, last);
@@ -134,7 +166,13 @@ impl EntityStore {
         while has_more && !tracker.progress.is_complete {
             let page = self.storage.bounded_page(prefix, &tracker.progress.after, PAGE).await?;
             for entry in &page.entries {
-                candidate.check_work(entry)?;
+                // The events of deleted entities are removed within a minute.
+                if let Err(error) = candidate.check_work(entry)
+                    && (prefix != EVENTS
+                        || self.storage.get(&obsolete_name(&entry.name)).await?.is_none())
+                {
+                    return Err(error);
+                }
                 consume_budget().await;
             }
             has_more = page.next.is_some();

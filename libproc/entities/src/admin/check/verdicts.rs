@@ -5,13 +5,16 @@ use std::collections::BTreeMap;
 use parking_lot::Mutex;
 use state::{Entry, StorageError};
 
-use super::arguments::Checked;
+use super::arguments::{Checked, check_arguments};
 use super::error::CheckError;
 use super::kinds::{Kind, Kinds};
+use crate::forms::index::{Catalog, index_of};
 use crate::forms::key::unescape;
 use crate::forms::lost_values::{Finding, Judge};
+use crate::forms::pending::{PENDING, Pending};
 use crate::forms::post::{self, StoredPost, WORK};
-use crate::forms::record::Record;
+use crate::forms::published::{EVENTS, StoredEvent};
+use crate::forms::record::{Record, decode};
 use crate::forms::schema::Schema;
 use crate::forms::stored_state::{Readable, StoredState};
 
@@ -23,6 +26,7 @@ pub(super) struct History {
     /// True if types with the same names have served. `None`: releases before 0.1.6 have not recorded their types.
     pub(super) has_served: Option<bool>,
     pub(super) judge: Mutex<Judge>,
+    pub(super) catalog: Catalog,
 }
 
 impl Kind {
@@ -31,7 +35,7 @@ impl Kind {
         &self,
         record: &Record,
         past: &StoredState,
-        History { has_served, judge }: &History,
+        History { has_served, judge, .. }: &History,
     ) -> Option<Finding> {
         let (own, stored) = (&self.readable.schemas, Schema::from_bytes(&record.schema));
         let is_rollback = has_served.unwrap_or_else(|| stored.covers(&own.events));
@@ -98,9 +102,59 @@ impl Candidate<'_> {
         Some(Checked { variable, judge: &history.judge })
     }
 
-    /// Checks a post, or the mark of an unfinished entity.
+    /// Checks a published event, or work outside a record. The record of its entity was checked before.
+    fn check_part(&self, own: &Kind, entry: &Entry) -> Result<(), CheckError> {
+        let (checked, (kind, key)) = (self.checked(&entry.name), post::entity_of(&entry.name));
+        let (kind, key, damaged) = (kind.to_owned(), unescape(key), |_| "it is damaged".to_owned());
+        if entry.name.starts_with(PENDING) {
+            let work = decode::<Pending>(&entry.value).map_err(damaged);
+            let checked = work.and_then(|work| self.kinds.check_timer(own, &work.action, checked));
+            return checked.map_err(|error| CheckError::UnreadableScheduled { kind, key, error });
+        }
+        let Some(decoder) = own.published else { return Ok(()) };
+        let event = decode::<StoredEvent>(&entry.value).map_err(damaged);
+        let checked =
+            event.and_then(|(_, event)| check_arguments("publishes", &event, decoder, checked));
+        checked.map_err(|error| CheckError::UnreadableEvent { kind, key, error })
+    }
+
+    /// Checks that this version computes the stored entries of an entity in the indexes that it has.
+    pub(super) fn check_indexes(
+        &self,
+        name: &str,
+        record: &Record,
+        past: &StoredState,
+    ) -> Result<(), CheckError> {
+        let (kind, key) = post::entity_of(name);
+        let Some((own, history)) = self.kinds.0.get(kind).zip(self.histories.get(kind)) else {
+            return Ok(());
+        };
+        let Some(entries) =
+            own.index_entries.filter(|_| record.length() > 0 && (own.replay)(past).is_ok())
+        else {
+            return Ok(());
+        };
+        let changed =
+            |error| CheckError::ChangedIndex { kind: kind.to_owned(), key: unescape(key), error };
+        let entries = entries(past).map_err(changed)?;
+        let is_missing = |entry: &&String| history.catalog.is_ready(index_of(entry));
+        let is_outdated = |entry: &&String| own.readable.indexes.contains(&index_of(entry));
+        let missing = entries.difference(&record.indexed).find(is_missing);
+        match missing.or_else(|| record.indexed.difference(&entries).find(is_outdated)) {
+            Some(entry) => Err(changed(format!(
+                "its entry in the index `{}` would change: give that index a new name, which is then filled",
+                index_of(entry)
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks a post, the mark of an unfinished entity, a published event, or work outside a record.
     pub(super) fn check_work(&self, entry: &Entry) -> Result<(), CheckError> {
         let (name, entity) = (&entry.name, post::entity_of(&entry.name));
+        if name.starts_with(EVENTS) || name.starts_with(PENDING) {
+            return self.kinds.0.get(entity.0).map_or(Ok(()), |own| self.check_part(own, entry));
+        }
         let (kind, key) = (entity.0.to_owned(), unescape(entity.1));
         let checked = match self.kinds.0.get(entity.0) {
             None if name.starts_with(WORK) => return Err(CheckError::MissingKind { kind, key }),

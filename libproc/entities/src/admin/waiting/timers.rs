@@ -5,6 +5,7 @@ use state::{Change, StorageError, Version};
 use super::{PAGE, Waiting, Work};
 use crate::admin::check::Kinds;
 use crate::forms::key::escape;
+use crate::forms::order::Order;
 use crate::forms::post;
 use crate::forms::record::{self, FORMAT, Names, RECORDS, set};
 use crate::forms::timer_action::{Task, TimerAction};
@@ -28,7 +29,7 @@ impl Store {
         let select = |row: Waiting, timer: &TimerAction| {
             let receiver = match timer.task {
                 Task::Post { kind, .. } => kind,
-                Task::Step { .. } => &row.kind,
+                Task::Step { .. } | Task::Promise { .. } => &row.kind,
             };
             let gets_reply =
                 timer.then.as_ref().is_some_and(|then| is_method(then.kind, &then.message));
@@ -69,7 +70,9 @@ impl EntityStore {
                     };
                     let row = Waiting::new(post::entity_of(&variable), what, timer.message.clone());
                     let attempts = record.failures.get(&name).copied().unwrap_or(0);
-                    let row = select(Waiting { timer: Some(name), attempts, ..row }, &timer);
+                    let (kind, key) = post::entity_of(&variable);
+                    let (whole, _) = self.whole_action(&Names::new(kind, key), &timer).await?;
+                    let row = select(Waiting { timer: Some(name), attempts, ..row }, &whole);
                     rows.extend(row.map(|row| Waiting { pending: Some(timer), ..row }));
                 }
             }
@@ -79,8 +82,8 @@ impl EntityStore {
     }
 
     /// Removes a timer from its record, which needs no host that could run it. A running instance of the entity is
-    /// fenced as by a takeover: its next write fails, and it starts again. Returns false if the timer has run or was
-    /// replaced.
+    /// fenced as by a takeover: its next write fails, and it starts again. The caller of a promise gets its error.
+    /// Returns false if the timer has run or was replaced.
     pub(super) async fn drop_timer(&self, row: &Waiting) -> Result<bool, StorageError> {
         let (names, name) = (Names::new(&row.kind, &escape(&row.key)), row.id());
         for _ in 0..DROPS_MAX {
@@ -94,7 +97,24 @@ impl EntityStore {
             record.timers.remove(name);
             record.timings.remove(name);
             record.failures.remove(name);
-            let mut changes = vec![set(&names.record, Version::fresh(), record.to_bytes(), was)];
+            let mut changes = Vec::new();
+            if let Some(action) = &row.pending {
+                let (action, removal) = self.whole_action(&names, action).await?;
+                // Makes a running instance write, and so start again. Its callers would keep waiting otherwise.
+                if matches!(action.task, Task::Promise { .. }) && record.owner.is_some() {
+                    changes.push(Order::Discard.addition(
+                        post::entity_of(&names.record),
+                        name,
+                        self.now_ms(),
+                    ));
+                }
+                changes.extend(removal.into_iter().chain(self.abandon(
+                    &names,
+                    &mut record,
+                    action,
+                )));
+            }
+            changes.push(set(&names.record, Version::fresh(), record.to_bytes(), was));
             if let Some(before_ms) = before_ms.filter(|it| Some(*it) != record.next_due_ms()) {
                 let entry = self.storage.get(&names.due(before_ms)).await?;
                 changes.extend(

@@ -188,6 +188,8 @@ impl Record {
             actions,
             timings,
             json_at,
+            published,
+            indexed,
             format,
         } = self;
         let of_events: usize = events.iter().map(|event| event.len() + 2).sum();
@@ -204,6 +206,8 @@ impl Record {
             !actions.is_empty(),
             !timings.is_empty(),
             json_at.is_some(),
+            published.is_some(),
+            !indexed.is_empty(),
         ];
         to.fields(11 + optional.into_iter().filter(|is_present| *is_present).count());
         to.field(b"owner").owner(owner.as_ref());
@@ -239,6 +243,12 @@ impl Record {
         if let Some(json_at) = json_at {
             to.field(b"json_at").number(*json_at);
         }
+        if let Some(published) = published {
+            to.field(b"published").value(published);
+        }
+        if !indexed.is_empty() {
+            to.field(b"indexed").value(indexed);
+        }
         to.field(b"format").number((*format).into());
         to.finish()
     }
@@ -251,6 +261,7 @@ mod tests {
 
     use super::*;
     use crate::forms::fingerprint::Fingerprint;
+    use crate::forms::published::Published;
     use crate::forms::record::{Later, encode};
     use crate::forms::timer_action::{Task, TimerAction};
 
@@ -301,9 +312,10 @@ mod tests {
             message: "charge".to_owned(),
             body: ByteBuf::from([0x80]),
             then: None,
+            pending: None,
         };
         // Each bit adds one part.
-        for parts in 0..512_u32 {
+        for parts in 0..2048_u32 {
             let has = |bit: u32| parts >> bit & 1 == 1;
             let owner =
                 Owner { lease: "leases/1".to_owned(), address: ([10, 0, 0, 1], 5050).into() };
@@ -327,6 +339,8 @@ mod tests {
                     .into_iter()
                     .collect(),
                 json_at: has(8).then_some(12),
+                published: has(9).then(|| Published::extended(None, 14, 15)),
+                indexed: has(10).then(|| "a/b/c".to_owned()).into_iter().collect(),
                 format: 13,
             };
             let expected = match has(1) || has(2) || has(3) {

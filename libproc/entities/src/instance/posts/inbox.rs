@@ -163,8 +163,9 @@ impl<A: Entity> Inner<A> {
         let senders: Vec<String> =
             orders.iter().chain([&end]).map(|name| post::sender_of(name).to_owned()).collect();
         let storage = self.site.store().storage.clone();
-        let pages =
-            async move { try_join_all(senders.iter().map(|it| storage.page(it, "", PAGE))).await };
+        let pages = async move {
+            try_join_all(senders.iter().map(|it| storage.bounded_page(it, "", PAGE))).await
+        };
         ctx.defer_movable(pages, move |shell, pages, ctx| {
             let Ok(mut pages) = pages else {
                 ctx.after(RETRY, |shell, ctx| {
@@ -277,7 +278,7 @@ impl<A: Entity> Inner<A> {
         self.inbox.open.begin_page();
         let prefix = post::posts_to(A::KIND, self.site.key());
         let storage = self.site.store().storage.clone();
-        let page = async move { storage.page(&prefix, &after, PAGE).await };
+        let page = async move { storage.bounded_page(&prefix, &after, PAGE).await };
         ctx.defer_movable(page, |shell, page, ctx| {
             let Page { entries: posts, next: last, .. } = page.unwrap_or_else(|error| {
                 tracing::debug!(upid = %ctx.upid(), %error, "cannot read posts, trying again later");

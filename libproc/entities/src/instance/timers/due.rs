@@ -18,7 +18,7 @@ use crate::instance::origin::Origin;
 use crate::instance::posts::attempts::{Attempt, Turn};
 use crate::instance::shell::{Inner, Shell};
 use crate::instance::site::Report;
-use crate::instance::timers::steps::pause_ms;
+use crate::instance::timers::attempt::pause_ms;
 use crate::instance::waits::open_reminders::OpenReminders;
 use crate::node::background::run_in_background;
 use crate::node::clock::Reading;
@@ -117,10 +117,17 @@ impl<A: Entity> Inner<A> {
         A::METHODS?;
         if matches!(self.schedule.alarm, Alarm::Set { due_ms, .. } if due_ms <= self.site.now_ms())
         {
+            self.ring_now(ctx);
+        }
+        self.schedule.alarm.batch().map(|batch| &mut batch.calls)
+    }
+
+    /// Begins a batch, unless one is in progress.
+    pub(crate) fn ring_now(&mut self, ctx: &mut Context<Shell<A>>) {
+        if !self.schedule.has_batch() {
             self.schedule.alarm.ring(ctx);
             ctx.local().run(Shell::begin_batch);
         }
-        self.schedule.alarm.batch().map(|batch| &mut batch.calls)
     }
 
     /// Asks the host to start the entity again for its next timer.
@@ -203,11 +210,17 @@ impl<A: Entity> Shell<A> {
     fn begin_batch(&mut self, ctx: &mut Context<Self>) {
         self.inner.activity.note_use();
         let uncorrected_ms = self.inner.schedule.alarm.ring(ctx);
+        let releases = self.inner.has_released_posts();
+        if releases {
+            self.inner.set_released_timers();
+        }
         let now_ms = self.adapt_timers(uncorrected_ms, ctx);
         let timers = self.inner.journal.due_timers(now_ms);
         let runs_methods = timers.iter().any(|timer| self.inner.is_own_timer(timer));
+        let is_last = !self.inner.has_released_posts();
         let Some(batch) = self.inner.schedule.alarm.batch() else { return };
-        (batch.timers, batch.earlier_calls) = (timers.into(), batch.calls.len());
+        (batch.timers, batch.earlier_calls) =
+            (timers.into(), if is_last { batch.calls.len() } else { 0 });
         // After a takeover, a timer may end this host too. The next one can only count its attempts if it is stored.
         let awaits_store = self.inner.site.taken_over_ms().is_some()
             || self.inner.journal.unstored() > UNSTORED_MAX;
@@ -217,6 +230,9 @@ impl<A: Entity> Shell<A> {
             self.run_batch_when_stored(ctx);
         } else {
             self.run_batch(ctx);
+        }
+        if releases {
+            self.write(ctx);
         }
     }
 
@@ -291,7 +307,10 @@ impl<A: Entity> Shell<A> {
     /// Carries out the order of an operator, unless the timer has succeeded or was set again.
     pub(crate) fn carry_out(&mut self, order: Order, name: &str, ctx: &mut Context<Self>) {
         let (now_ms, journal) = (self.inner.site.now_ms(), &mut self.inner.journal);
+        let is_promise =
+            journal.action_of(name).is_some_and(|it| matches!(it.task, Task::Promise { .. }));
         match order {
+            Order::Discard if is_promise => self.inner.end_promise(name, None, ctx),
             Order::Retry => journal.hasten(name, now_ms),
             Order::Discard if journal.is_waiting(name, now_ms) => {
                 journal.set_action(name, None);
@@ -299,14 +318,16 @@ impl<A: Entity> Shell<A> {
             }
             Order::Discard => {}
         }
+        self.inner.end_cancelled_attempts(ctx);
         self.write(ctx);
         self.set_alarm(ctx);
     }
 
     fn end_batch(&mut self, ctx: &mut Context<Self>) {
+        let has_released_posts = self.inner.has_released_posts();
         let Some(batch) = self.inner.schedule.alarm.batch() else { return };
         let calls: Vec<_> = batch.calls.drain(..std::mem::take(&mut batch.earlier_calls)).collect();
-        match batch.calls.is_empty() {
+        match batch.calls.is_empty() && !has_released_posts {
             true => self.inner.schedule.alarm = Alarm::Off,
             false => ctx.local().run(Shell::begin_batch),
         }

@@ -4,121 +4,147 @@
 //! repeated until it succeeds. One commit then removes it and posts its result. So it runs at least once, and its
 //! result arrives exactly once. A result for its own entity takes the place of the step as a due timer, so that it can
 //! be cancelled until its method runs.
-
-use std::any::Any;
-use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
-use std::time::Duration;
+//!
+//! A step with a limit of concurrency first enters a [queue](crate::forms::queued), and its timer rests until a host
+//! admits it.
 
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, OptionFuture};
-use tokio::time::timeout;
+use libproc::prelude::*;
+use serde_bytes::ByteBuf;
+use state::Version;
+use tokio::time::Instant;
 
 use crate::forms::post::Continuation;
+use crate::forms::queued::{QUEUED, entry_name, prefix_of};
+use crate::forms::record::set;
 use crate::forms::timer_action::{Task, TimerAction};
-use crate::forms::timing::Delay;
+use crate::forms::timing::{Delay, QUEUED_MS};
+use crate::instance::direct::Direct;
 use crate::instance::entity::Entity;
+use crate::instance::method::StepOptions;
 use crate::instance::scope::Scope;
-use crate::instance::shell::Inner;
+use crate::instance::shell::{Inner, Shell};
+use crate::instance::timers::attempt::{Attempt, Conditions, StepOutcome, pause_ms};
 use crate::node::background::run_in_background;
+use crate::node::history::{Cause, Happened};
+use crate::node::meters::count_queued;
+use crate::routing::protocol::{Admission, Admit, Progress};
+use crate::storage::permits::Permit;
 use crate::storage::stuck::{Stuck, Work};
 
-/// Maximum duration of an attempt.
-const ATTEMPT: Duration = Duration::from_secs(30);
 /// Time after which another host repeats an attempt that was lost with its host, in milliseconds. The host of an
 /// attempt extends it.
 const LOST_MS: u64 = 5000;
-/// Pause after the first failed attempt, in milliseconds. Doubles each time, up to the maximum.
-const PAUSE_MS: u64 = 1000;
-const PAUSE_MAX_MS: u64 = 300_000;
+/// Delay of a step on a host that is stopping, in milliseconds. Its entity has usually moved by then.
+const STOPPING_MS: u64 = 500;
 /// Number of attempts after which a step is reported when its entity has lost a host.
 const CUT_OFF_MAX: u32 = 2;
 
-/// One attempt of a step.
-#[doc(hidden)]
-#[non_exhaustive]
-pub struct Attempt {
-    pub kind: &'static str,
-    pub entity_key: Arc<str>,
-    pub idempotency_key: String,
-    /// The first attempt has the number 1.
-    pub number: u32,
-    /// See [`Store::set_context`](crate::Store::set_context).
-    pub context: Option<Arc<dyn Any + Send + Sync>>,
-}
-
-/// The encoded result of an attempt, or the text of its error.
-#[doc(hidden)]
-pub type StepOutcome = Result<Vec<u8>, String>;
-
-/// A step with its decoded arguments, or the reason why this version cannot run it.
-#[doc(hidden)]
-pub type PreparedStep =
-    Result<Box<dyn FnOnce(Attempt) -> BoxFuture<'static, StepOutcome> + Send>, String>;
-
-/// Returns the pause after the failed attempt with this number, in milliseconds.
-pub(crate) fn pause_ms(attempt: u32) -> u64 {
-    (PAUSE_MS << attempt.saturating_sub(1).min(20)).min(PAUSE_MAX_MS)
-}
-
-/// Runs an attempt. A panic and the time limit are errors like any other.
-fn run(prepared: PreparedStep, attempt: Attempt) -> BoxFuture<'static, StepOutcome> {
-    Box::pin(async move {
-        let running = AssertUnwindSafe(async { prepared?(attempt).await }).catch_unwind();
-        match timeout(ATTEMPT, running).await {
-            Ok(Ok(outcome)) => outcome,
-            Ok(Err(panic)) => {
-                let text = panic.downcast_ref::<String>().map(String::as_str);
-                let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
-                Err(format!("it has panicked: {}", text.unwrap_or("without a message")))
-            }
-            Err(_) => Err(format!("no result within {} s", ATTEMPT.as_secs())),
-        }
-    })
+/// Returns the options of a step. One that this version lacks fails at once.
+fn options_of<A: Entity>(step: &str) -> StepOptions {
+    let found = A::STEPS.iter().find(|options| options.name == step);
+    found.copied().unwrap_or(StepOptions::new("", 1000, None, false))
 }
 
 impl<A: Entity> Scope<'_, A> {
-    /// Posts the timer with this name, or begins an attempt of the step. `earlier` attempts have begun.
+    /// Posts the timer with this name, ends the promise, or begins an attempt of the step. `earlier` attempts have
+    /// begun.
     pub(crate) fn run_action(&mut self, name: &str, earlier: u32) {
         let inner = &mut *self.inner;
-        let Some(TimerAction { task, message, body, then }) =
-            inner.journal.action_of(name).cloned()
-        else {
-            return;
-        };
-        let idempotency_key = match task {
+        let Some(action) = inner.journal.action_of(name) else { return };
+        let idempotency_key = match &action.task {
             Task::Step { idempotency_key } => idempotency_key,
+            Task::Promise { .. } => return inner.end_promise(name, None, self.ctx),
             Task::Post { kind, key } => {
+                let (kind, key, TimerAction { message, body, then, .. }) =
+                    (*kind, key.clone(), action.clone());
                 inner.journal.set_action(name, None);
                 return inner.send((kind, &key), message, body, then);
             }
         };
-        let is_running = !inner.activity.begin_attempt(&idempotency_key);
-        let number = earlier.saturating_add(u32::from(!is_running));
-        // With the pause, a step that ends its host runs ever less often.
-        let lost = Delay::new(inner.site.now_ms(), LOST_MS.max(pause_ms(number)));
-        inner.journal.attempt_again(name, number, lost);
-        if is_running {
+        let (options, now_ms) = (options_of::<A>(&action.message), inner.site.now_ms());
+        let delay_ms = if inner.activity.attempt_of(idempotency_key).is_some() {
+            LOST_MS.max(pause_ms(earlier))
+        } else if options.concurrency.is_some() {
+            let queue = prefix_of(QUEUED, A::KIND, options.name);
+            let entry = entry_name(&queue, now_ms, inner.site.key(), idempotency_key);
+            inner.journal.add(set(&entry, Version::fresh(), Vec::new(), None));
+            inner.hold(self.ctx, move |inner, ctx| {
+                count_queued(ctx.node(), A::KIND, options.name, &inner.site.store().meters);
+                inner.site.store().permits.changed(A::KIND).notify_one();
+            });
+            QUEUED_MS
+        } else if inner.site.store().starts_no_attempts() {
+            STOPPING_MS
+        } else {
+            return self.begin_attempt(name, earlier, None);
+        };
+        inner.journal.attempt_again(name, earlier, Delay::new(now_ms, delay_ms));
+    }
+
+    fn begin_attempt(&mut self, name: &str, earlier: u32, permit: Option<Permit>) {
+        let inner = &mut *self.inner;
+        let Some(TimerAction { task: Task::Step { idempotency_key }, message, body, then, .. }) =
+            inner.journal.action_of(name).cloned()
+        else {
             return;
-        }
+        };
+        let (number, options, store) =
+            (earlier.saturating_add(1), options_of::<A>(&message), inner.site.store());
+        // With the pause, a step that ends its host runs ever less often.
+        inner.journal.attempt_again(
+            name,
+            number,
+            Delay::new(store.now_ms(), LOST_MS.max(pause_ms(number))),
+        );
+        let conditions = Conditions {
+            timeout: options.timeout,
+            cancelled: inner.activity.begin_attempt(
+                &idempotency_key,
+                (name, number),
+                options.is_cancellable,
+            ),
+            host_stopped: store.attempts.begin(),
+            lease: inner.site.lease().clone(),
+            meter: (!options.name.is_empty())
+                .then(|| store.meters.of(self.ctx.node(), A::KIND, options.name))
+                .flatten(),
+            permit,
+        };
         let attempt = Attempt {
             kind: A::KIND,
             entity_key: inner.site.unescaped_key().clone(),
             idempotency_key: idempotency_key.clone(),
             number,
-            context: inner.site.store().context.get().cloned(),
+            context: store.context.get().cloned(),
+            node: self.ctx.node().clone(),
         };
         // Such an attempt has left no error of its own.
         let was_cut_off = earlier >= CUT_OFF_MAX && inner.site.taken_over_ms().is_some();
         let error = "its host ended, or its last attempt has failed";
         let noted = was_cut_off.then(|| inner.note_step(name, &message, earlier, error));
-        let running = run(A::prepare_step(&message, &body), attempt);
-        let name = name.to_owned();
+        let running = attempt.run(A::prepare_step(&message, &body), conditions);
+        let (name, began) = (name.to_owned(), Instant::now());
         self.defer(OptionFuture::from(noted).then(|_| running), move |_, outcome, scope| {
             scope.inner.activity.end_attempt(&idempotency_key);
-            let is_own = |it: &TimerAction| it.task == Task::Step { idempotency_key };
-            // Otherwise it was cancelled or replaced.
-            if scope.inner.journal.action_of(&name).is_some_and(is_own) {
+            let error = outcome
+                .as_ref()
+                .map_or(Some("it was dropped"), |it| it.as_ref().err().map(String::as_str));
+            let (entity, cause) = (
+                (A::KIND, scope.inner.site.unescaped_key().clone()),
+                (options.name, Cause::Attempt(number)),
+            );
+            scope.inner.site.store().note(
+                entity,
+                cause,
+                began.elapsed(),
+                error.map(Happened::shortened),
+            );
+            // Otherwise it was cancelled or replaced. After it was dropped, its timer starts the next attempt.
+            let is_own =
+                scope.inner.journal.action_of(&name).is_some_and(|it| it.is_step(&idempotency_key));
+            if let Some(outcome) = outcome.filter(|_| is_own) {
                 scope.end_attempt((&name, &message), number, outcome, then);
             }
         });
@@ -142,9 +168,9 @@ impl<A: Entity> Scope<'_, A> {
                 inner.journal.set_action(name, None);
                 match then {
                     Some(then) if inner.is_own_method(then.kind, &then.key) => {
-                        let body = then.body_with(&result).into();
+                        let body = then.body_with(&result);
                         let task = Task::Post { kind: then.kind, key: then.key };
-                        let timer = TimerAction { task, message: then.message, body, then: None };
+                        let timer = TimerAction::new(task, then.message, body, None);
                         let delay = Delay::new(inner.site.now_ms(), 0);
                         inner.journal.set_action(name, Some((timer, delay)));
                     }
@@ -188,15 +214,83 @@ impl<A: Entity> Inner<A> {
         step.clone_into(&mut stuck.step);
         self.site.store().note_stuck(A::KIND, self.site.key(), stuck)
     }
+
+    /// Drops the cancellable attempts whose steps were removed, once that is stored.
+    pub(crate) fn end_cancelled_attempts(&mut self, ctx: &mut Context<Shell<A>>) {
+        let is_removed =
+            |key: &str, name: &str| !self.journal.action_of(name).is_some_and(|it| it.is_step(key));
+        let cancelled = self.activity.cancellable_attempts(is_removed);
+        if !cancelled.is_empty() {
+            self.hold(ctx, move |_, _| cancelled.iter().for_each(|cancel| cancel.send_replace(())));
+        }
+    }
+
+    /// Returns the name of the timer and the options of a step that waits for a permit.
+    fn queued_step(&self, idempotency_key: &str) -> Option<(String, StepOptions)> {
+        let (name, action) =
+            self.journal.actions("").find(|(_, action)| action.is_step(idempotency_key))?;
+        self.journal.is_queued(name).then(|| (name.clone(), options_of::<A>(&action.message)))
+    }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+impl<A: Entity> Shell<A> {
+    /// Acquires a permit for a queued step, and begins its attempt.
+    pub(crate) fn admit(
+        &mut self,
+        Admit { step, permit, .. }: Admit,
+        answer: Answer<Admission>,
+        ctx: &mut Context<Self>,
+    ) {
+        let (store, lease) = (self.inner.site.store().clone(), self.inner.site.lease().id.clone());
+        let permit = match self.inner.queued_step(&step) {
+            Some(_) if store.starts_no_attempts() => return answer.send(Admission::Postponed),
+            // The sender has a version without the limit.
+            Some((_, options)) if options.concurrency.is_some() && permit.is_none() => {
+                return answer.send(Admission::Postponed);
+            }
+            Some(_) if let Some(permit) = permit => permit,
+            _ => return self.begin_queued(&step, None, answer, ctx),
+        };
+        ctx.defer_movable(Permit::acquire(store, A::KIND, permit, lease), |shell, permit, ctx| {
+            match permit {
+                Some(_) => shell
+                    .in_turn(ctx, move |shell, ctx| shell.begin_queued(&step, permit, answer, ctx)),
+                None => answer.send(Admission::SlotTaken),
+            }
+        });
+    }
 
-    #[test]
-    fn pauses_double_from_a_second_to_five_minutes() {
-        let pauses = [1, 2, 3, 9, 10, u32::MAX].map(pause_ms);
-        assert_eq!(pauses, [1000, 2000, 4000, 256_000, 300_000, 300_000]);
+    fn begin_queued(
+        &mut self,
+        step: &str,
+        permit: Option<Permit>,
+        answer: Answer<Admission>,
+        ctx: &mut Context<Self>,
+    ) {
+        // An error means that the entity stops.
+        let _ = self.enter(ctx, |_, scope| {
+            if let Some((name, _)) = scope.inner.queued_step(step) {
+                scope.begin_attempt(&name, scope.inner.journal.failures_of(&name), permit);
+            }
+            scope.inner.hold(scope.ctx, |_, _| answer.send(Admission::Dequeued));
+        });
+    }
+
+    /// Calls a method for an attempt, unless its step was removed or another attempt has replaced it.
+    pub(crate) fn progress(
+        &mut self,
+        progress: Progress,
+        answer: Answer<Option<ByteBuf>>,
+        ctx: &mut Context<Self>,
+    ) {
+        let (Progress { step, attempt, message, body, .. }, inner) = (progress, &self.inner);
+        let is_current = inner.activity.attempt_of(&step).is_some_and(|(name, number)| {
+            number == attempt
+                && inner.journal.action_of(name).is_some_and(|action| action.is_step(&step))
+        });
+        match is_current {
+            true => self.call_directly((&message, &body), Direct::Progress(answer), ctx),
+            false => self.inner.hold(ctx, |_, _| answer.send(None)),
+        }
     }
 }

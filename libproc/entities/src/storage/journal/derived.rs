@@ -1,9 +1,10 @@
-//! The variables that follow from a record, and change in the same commit: the entry in the index of timers, and the
-//! JSON copy of the state.
+//! The variables that follow from a record, and change in the same commit: the entry in the index of timers, the
+//! JSON copy of the state, and the entries in the indexes of the program.
 
 use state::{Change, Version};
 
 use super::{Journal, Stored};
+use crate::forms::index::Entries;
 use crate::forms::level::Level;
 use crate::forms::record::set;
 use crate::storage::timer_index;
@@ -41,6 +42,15 @@ impl Journal {
         }
     }
 
+    /// Sets the entries that the current state has in the indexes.
+    pub(crate) fn set_indexed(&mut self, entries: Entries) {
+        if entries != self.record.indexed {
+            self.length += 1;
+            let before = std::mem::replace(&mut self.record.indexed, entries);
+            self.begun.indexed.get_or_insert(before);
+        }
+    }
+
     /// Returns [`Write::earlier_index`](super::Write::earlier_index).
     pub(super) fn update_earlier_index(&mut self, level: Level) -> Option<Option<u64>> {
         let next = if level == Level::One { self.record.next_due_ms() } else { None };
@@ -66,6 +76,17 @@ impl Journal {
             changes.extend(stored.due.map(|(time_ms, version)| {
                 set(&name(time_ms), version, timer_index::value_for(&self.record), None)
             }));
+        }
+        for (entry, expected) in
+            stored.indexed.extract_if(.., |entry, _| !self.record.indexed.contains(entry))
+        {
+            changes.push(Change::Expunge { name: self.names.index(&entry), expected });
+        }
+        for entry in &self.record.indexed {
+            if !stored.indexed.contains_key(entry) {
+                let version = *stored.indexed.entry(entry.clone()).or_insert(Version::fresh());
+                changes.push(set(&self.names.index(entry), version, Vec::new(), None));
+            }
         }
         if let Some(json) = self.json.take() {
             let version = Version::fresh();

@@ -1,9 +1,13 @@
 //! Timers in the journal: their actions, their order and their attempts.
 
+use std::ops::Bound::{Included, Unbounded};
+
 use super::Journal;
+use crate::forms::level::Level;
+use crate::forms::pending::{INLINE_MAX, Pending};
 use crate::forms::record::Record;
 use crate::forms::timer_action::{Task, TimerAction};
-use crate::forms::timing::{self, Delay, Timing};
+use crate::forms::timing::{self, Delay, QUEUED_MS, Timing};
 
 /// Pause before a timer runs again that has panicked, in milliseconds. Doubles each time, up to
 /// `AGAIN_MAX_MS`.
@@ -22,10 +26,30 @@ pub(crate) struct DueTimer {
 
 impl Journal {
     pub(crate) fn action_of(&self, name: &str) -> Option<&TimerAction> {
-        self.record.actions.get(name)
+        let action = self.record.actions.get(name)?;
+        action.pending.map_or(Some(action), |id| self.pending_work(id).map(|work| &work.action))
     }
 
-    /// Returns the size of all timers and steps in bytes, without those for which `is_replaced` returns true.
+    /// Returns the actions whose names begin with `prefix`. Large ones lack their arguments.
+    pub(crate) fn actions<'a>(
+        &'a self,
+        prefix: &'a str,
+    ) -> impl Iterator<Item = (&'a String, &'a TimerAction)> {
+        let from = self.record.actions.range::<str, _>((Included(prefix), Unbounded));
+        from.take_while(move |(name, _)| name.starts_with(prefix))
+    }
+
+    /// Returns true if an action of this size in bytes is kept outside the record.
+    pub(crate) fn is_large(&self, bytes: usize) -> bool {
+        bytes > INLINE_MAX && self.level.get() >= Level::Three
+    }
+
+    /// Returns true if the step with this name waits for a permit.
+    pub(crate) fn is_queued(&self, name: &str) -> bool {
+        self.record.timings.get(name).is_some_and(|timing| timing.delay.length_ms == QUEUED_MS)
+    }
+
+    /// Returns the size of all timers and steps in the record in bytes, without those for which `is_replaced` returns true.
     pub(crate) fn action_bytes(&self, is_replaced: impl Fn(&str) -> bool) -> usize {
         // The result of a step may have any size, and is only stored until its method runs.
         let is_leaving = |name: &str, action: &TimerAction| {
@@ -42,9 +66,17 @@ impl Journal {
         let (action, delay) = action.unzip();
         let is_set = action.is_some();
         let before = match action {
+            Some(action) if self.is_large(action.size()) => {
+                let stub = action.stub(self.next_pending_id());
+                self.add_pending(Pending { action, on_disconnect: None });
+                self.record.actions.insert(name.to_owned(), stub)
+            }
             Some(action) => self.record.actions.insert(name.to_owned(), action),
             None => self.record.actions.remove(name),
         };
+        if let Some(id) = before.as_ref().and_then(|before| before.pending) {
+            self.remove_pending(id);
+        }
         if is_set || before.is_some() {
             self.length += 1;
             self.begun.actions.push((name.to_owned(), before));
@@ -55,6 +87,11 @@ impl Journal {
     /// Returns the time from which all delays of the current handler count.
     pub(crate) fn handler_time(&mut self, now_ms: impl FnOnce() -> u64) -> u64 {
         *self.begun.time_ms.get_or_insert_with(now_ms)
+    }
+
+    /// Returns a name for a timer that the program has not named.
+    pub(crate) fn new_timer_name(&self) -> String {
+        format!("scheduled:#{:08x}{:012x}", self.epoch(), self.length)
     }
 
     /// Sets or removes a timer.

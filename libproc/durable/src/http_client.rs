@@ -1,0 +1,245 @@
+//! Calls the entities of another program over HTTP. `events` reads its subscriptions, and `connecting` has the sockets.
+
+#[cfg(feature = "http-client")]
+mod connecting;
+mod events;
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use axum_core::body::Body;
+use axum_core::response::Response;
+use bytes::Bytes;
+use entities::__private::Method;
+use futures_util::future::BoxFuture;
+use http_body_util::BodyExt as _;
+use hyper::http::request::Builder;
+use hyper::{Request, header};
+use libproc::Wire;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::Deserialize;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::Methods;
+use crate::call::{Delivery, Target, Via};
+use crate::failure::{Failure, RETURNED, Result};
+use crate::reply::is_unwrapped;
+
+/// Time for which a call is repeated after its first failure.
+const REPEATING: Duration = Duration::from_secs(60);
+/// Maximum time for one attempt, unless it waits for a promise. A host answers within 31 seconds.
+const ATTEMPT: Duration = Duration::from_secs(35);
+/// Duration from which an attempt that has waited for a promise counts as contact with its host.
+const CONTACT: Duration = Duration::from_secs(15);
+/// Maximum pause before the first repeat, and before later ones. Each pause is a random part of it.
+const PAUSE: Duration = Duration::from_millis(100);
+const PAUSE_MAX: Duration = Duration::from_secs(3);
+
+/// Sends a request whose URI is only a path. Fails with status 503 if it was certainly not sent, and otherwise 504.
+pub(crate) type Transport =
+    Arc<dyn Fn(Request<Bytes>) -> BoxFuture<'static, Result<Response>> + Send + Sync>;
+
+/// [Calls](crate::guide::clients) the public methods and subscriptions of a program over HTTP. Cheap to clone.
+#[derive(Clone)]
+pub struct HttpClient {
+    transport: Transport,
+    token: Option<Arc<str>>,
+    /// Returns the time for the ids of requests.
+    now: Arc<dyn Fn() -> SystemTime + Send + Sync>,
+}
+
+/// The body of a failure.
+#[derive(Deserialize)]
+struct Refusal {
+    error: String,
+}
+
+impl HttpClient {
+    pub(crate) fn with(
+        transport: Transport,
+        now: impl Fn() -> SystemTime + Send + Sync + 'static,
+    ) -> HttpClient {
+        HttpClient { transport, token: None, now: Arc::new(now) }
+    }
+
+    /// Sets the [token](crate::guide::running#tokens) of the program.
+    #[must_use]
+    pub fn token(self, token: impl AsRef<str>) -> HttpClient {
+        HttpClient { token: Some(token.as_ref().trim().into()), ..self }
+    }
+
+    /// Like [`Client::get`](crate::Client::get). Methods without `pub` fail with status 404.
+    pub fn get<A: Methods>(&self, key: impl AsRef<str>) -> A::Client {
+        A::__client(Target { via: Via::Http(self.clone()), key: key.as_ref().into() })
+    }
+
+    fn request(&self, (kind, key): (&str, &str), method: Method, query: &str) -> Builder {
+        let path = [kind, key, method.name]
+            .map(|part| utf8_percent_encode(part, NON_ALPHANUMERIC).to_string())
+            .join("/");
+        let request = Request::builder()
+            .uri(format!("/{path}{}{query}", if query.is_empty() { "" } else { "?" }));
+        match &self.token {
+            Some(token) => request.header(header::AUTHORIZATION, format!("Bearer {token}")),
+            None => request,
+        }
+    }
+
+    async fn send(&self, request: Builder, body: Bytes) -> Result<Response> {
+        let invalid = |error| {
+            Failure::bad_request(format!("the token or a key cannot be sent over HTTP: {error}"))
+        };
+        (self.transport)(request.body(body).map_err(invalid)?).await
+    }
+
+    pub(crate) async fn call<M: Wire>(
+        &self,
+        entity: (&str, &str),
+        method: Method,
+        message: M,
+        delivery: Delivery,
+    ) -> Result<M::Result> {
+        let json = self.post(entity, method, arguments(&message)?.into(), delivery).await?;
+        serde_json::from_slice(&json).map_err(|error| {
+            Failure::internal(format!(
+                "`{}` has run, but its reply does not fit this version: {error}",
+                method.name
+            ))
+        })
+    }
+
+    /// Returns the JSON of the whole reply of a method, also of its `Err`.
+    async fn post(
+        &self,
+        entity: (&str, &str),
+        method: Method,
+        body: Bytes,
+        delivery: Delivery,
+    ) -> Result<Vec<u8>> {
+        let now_ms =
+            (self.now)().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis();
+        let query = match delivery {
+            Delivery::Once if !method.is_read => {
+                format!("request={now_ms}-{:x}", libproc::env::random())
+            }
+            _ => String::new(),
+        };
+        let (mut pauses, limit) =
+            (Pauses::default(), method.promised.map_or(ATTEMPT, |_| Duration::MAX));
+        let (mut until, mut may_have_run) = (None, false);
+        loop {
+            let mut request = self.request(entity, method, &query).method("POST");
+            request = request.header(header::CONTENT_TYPE, "application/json");
+            if let Delivery::Keyed(key) = &delivery {
+                request = request.header("idempotency-key", format!("\"{key}\""));
+            }
+            let began = Instant::now();
+            let answered = timeout(limit, async {
+                whole_reply(method, self.send(request, body.clone()).await?).await
+            });
+            let failure = match answered
+                .await
+                .unwrap_or_else(|_| Err(Failure::unknown("the host does not answer")))
+            {
+                Err(failure)
+                    if is_transient(&failure) && !matches!(delivery, Delivery::AtMostOnce) =>
+                {
+                    failure
+                }
+                outcome => return outcome,
+            };
+            may_have_run |= failure.status() != 503;
+            if method.promised.is_some() && failure.status() != 503 && began.elapsed() >= CONTACT {
+                until = None;
+            }
+            if Instant::now() >= *until.get_or_insert_with(|| Instant::now() + REPEATING) {
+                return Err(match may_have_run && failure.status() != 504 {
+                    true => Failure::unknown("the program has not answered for a minute"),
+                    false => failure,
+                });
+            }
+            pauses.wait().await;
+        }
+    }
+}
+
+fn arguments(message: &impl Wire) -> Result<Vec<u8>> {
+    values::write_json(message).map_err(|error| {
+        Failure::new(422, format!("an argument cannot be written as JSON: {error}"))
+    })
+}
+
+/// Returns true if the runtime or a proxy has failed, so that a repeat may succeed.
+fn is_transient(failure: &Failure) -> bool {
+    matches!(failure.status(), 502..=504) && !failure.is_returned()
+}
+
+async fn collect(body: Body) -> Result<Bytes> {
+    let collected = body
+        .collect()
+        .await
+        .map_err(|error| Failure::unknown(format_args!("the response is incomplete: {error}")));
+    Ok(collected?.to_bytes())
+}
+
+/// Returns the failure in a response whose status is not 200.
+async fn failure_of(response: Response) -> Failure {
+    let (head, body) = response.into_parts();
+    let body = match collect(body).await {
+        Ok(body) => body,
+        Err(failure) => return failure,
+    };
+    let failure = failure_in(head.status.as_u16(), &body);
+    if head.headers.contains_key(RETURNED) { failure.returned() } else { failure }
+}
+
+fn failure_in(status: u16, body: &[u8]) -> Failure {
+    match serde_json::from_slice::<Refusal>(body) {
+        // The details are last, and are kept as text: a `Value` would change large numbers.
+        Ok(Refusal { error }) if (400..600).contains(&status) => {
+            let start = format!(r#"{{"error":{},"details":"#, serde_json::Value::from(&*error));
+            let details = body
+                .trim_ascii()
+                .strip_prefix(start.as_bytes())
+                .and_then(|rest| rest.strip_suffix(b"}"));
+            Failure::new(status, error).with_details(details)
+        }
+        _ => Failure::new(
+            if (400..600).contains(&status) { status } else { 500 },
+            format!(
+                "the server has answered with status {status}, and is not a program with entities: check its URL"
+            ),
+        ),
+    }
+}
+
+/// Reverses [`reply::to_json`](crate::reply::to_json).
+async fn whole_reply(method: Method, response: Response) -> Result<Vec<u8>> {
+    if response.status() == 200 {
+        return Ok(wrapped(method, &collect(response.into_body()).await?));
+    }
+    let failure = failure_of(response).await;
+    match failure
+        .details_json()
+        .filter(|_| failure.is_returned() && method.describe_error.is_some())
+    {
+        Some(details) => Ok(format!(r#"{{"Err":{details}}}"#).into_bytes()),
+        None => Err(failure),
+    }
+}
+
+/// Returns the JSON of the reply whose response has this value.
+fn wrapped(method: Method, value: &[u8]) -> Vec<u8> {
+    if is_unwrapped(method) { [br#"{"Ok":"#, value, b"}"].concat() } else { value.to_vec() }
+}
+
+/// Growing, random pauses between the attempts of a request.
+#[derive(Default)]
+struct Pauses(Duration);
+
+impl Pauses {
+    async fn wait(&mut self) {
+        self.0 = (2 * self.0).clamp(PAUSE, PAUSE_MAX);
+        sleep(self.0.mul_f64(f64::from(libproc::env::random() as u16) / 65_536.0)).await;
+    }
+}

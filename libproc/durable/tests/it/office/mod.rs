@@ -1,0 +1,10 @@
+//! Ticks, options of steps, promises, subscriptions, indexes and clients, with one program.
+
+mod clients;
+mod indexes;
+mod program;
+mod promises;
+mod simulated;
+mod steps;
+mod stores;
+mod subscriptions;

@@ -1,0 +1,163 @@
+//! Describes what one entity will do, and what it has done on this node, for its page.
+
+use std::time::Duration;
+
+use libproc::{Pid, Upid};
+use serde::Serialize;
+use state::{Page, StorageError};
+
+use crate::forms::key::{escape, unescape};
+use crate::forms::order::Order;
+use crate::forms::post::{StoredPost, posts_to};
+use crate::forms::record::{self, Names};
+use crate::forms::timer_action::{Task, TimerAction};
+use crate::forms::timing::QUEUED_MS;
+use crate::host::store::Store;
+use crate::node::history::Happened;
+use crate::routing::protocol::{CountSubscribers, Hosting, host_id};
+
+/// Maximum number of timers, steps and promises that are listed.
+const LISTED_MAX: usize = 200;
+/// Timeout for asking a running entity.
+const ANSWER: Duration = Duration::from_secs(2);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+enum What {
+    Timer,
+    Step,
+    /// A step that waits for a permit.
+    Queued,
+    Promise,
+    Post,
+}
+
+/// A timer, a step, a promise, or a post that has not been handled.
+#[derive(Debug, Serialize)]
+struct Item {
+    what: What,
+    /// Its name in the record. Empty for a post.
+    id: String,
+    /// The name that the program has given it.
+    name: Option<String>,
+    method: String,
+    /// Receiver of a timer for another entity, or sender of a post, as `KIND/KEY`.
+    other: Option<String>,
+    /// When a timer is due or a promise times out, in milliseconds since 1970.
+    due_ms: Option<u64>,
+    /// Number of the attempts of a step that have begun.
+    attempts: u32,
+}
+
+/// The stored work of an entity.
+#[doc(hidden)]
+#[derive(Debug, Serialize)]
+pub struct PendingWork {
+    rows: Vec<Item>,
+    has_more: bool,
+}
+
+/// The part of an entity's history that one host knows.
+#[doc(hidden)]
+#[derive(Debug, Serialize)]
+pub struct HostHistory {
+    /// The latest first.
+    entries: Vec<Happened>,
+    /// Time since which no entry is missing, in milliseconds since 1970.
+    since_ms: u64,
+    /// 0 unless the entity runs on this host.
+    subscribers: u64,
+}
+
+#[doc(hidden)]
+impl Store {
+    /// Lists the timers, steps and promises of an entity by their due times, and then its first posts.
+    ///
+    /// # Errors
+    /// If the store cannot be read.
+    pub async fn pending_work(&self, kind: &str, key: &str) -> Result<PendingWork, StorageError> {
+        let (storage, key) = (&self.entity_store().storage, escape(key));
+        let record = record::read(storage.get(&Names::record(kind, &key)).await?)?;
+        let mut timers = Vec::from_iter(&record.timers);
+        timers.sort_by_key(|(_, due_ms)| **due_ms);
+        let item = |(id, due_ms): (&String, &u64)| {
+            let action = record.actions.get(id);
+            let is_queued =
+                record.timings.get(id).is_some_and(|timing| timing.delay.length_ms == QUEUED_MS);
+            let attempts = record.failures.get(id).copied().unwrap_or(0);
+            let (what, other) = match action.map(|action| &action.task) {
+                Some(Task::Step { .. }) if is_queued => (What::Queued, None),
+                Some(Task::Step { .. }) => (What::Step, None),
+                Some(Task::Promise { .. }) => (What::Promise, None),
+                Some(Task::Post { kind: to, key: of }) if (*to, &**of) != (kind, &*key) => {
+                    (What::Timer, Some(format!("{to}/{}", unescape(of))))
+                }
+                Some(Task::Post { .. }) | None => (What::Timer, None),
+            };
+            // The timer of a step that has begun only guards against the loss of its host.
+            let has_time = what != What::Queued && (what != What::Step || attempts == 0);
+            Item {
+                what,
+                id: id.clone(),
+                name: id.strip_prefix("scheduled:=").map(str::to_owned),
+                method: action.map_or(id, |TimerAction { message, .. }| message).clone(),
+                other,
+                due_ms: has_time.then_some(*due_ms),
+                attempts,
+            }
+        };
+        let mut rows: Vec<Item> = timers.iter().copied().take(LISTED_MAX).map(item).collect();
+        let posts = storage.page(&posts_to(kind, &key), "", Page::FEW).await?;
+        rows.extend(posts.entries.iter().filter_map(StoredPost::of).map(
+            |StoredPost { post, .. }| Item {
+                what: What::Post,
+                id: String::new(),
+                name: None,
+                method: post.message,
+                other: Some(unescape(&post.from)),
+                due_ms: None,
+                attempts: post.attempts,
+            },
+        ));
+        Ok(PendingWork { rows, has_more: timers.len() > LISTED_MAX || posts.next.is_some() })
+    }
+
+    /// Lets an entity end a promise with its error, within seconds. Returns false if it has no such promise.
+    ///
+    /// # Errors
+    /// If the store cannot be used.
+    pub async fn drop_promise(
+        &self,
+        kind: &str,
+        key: &str,
+        id: &str,
+    ) -> Result<bool, StorageError> {
+        let (store, key) = (self.entity_store(), escape(key));
+        let record = record::read(store.storage.get(&Names::record(kind, &key)).await?)?;
+        match record.actions.get(id).map(|action| &action.task) {
+            Some(Task::Promise { .. }) => {
+                store
+                    .storage
+                    .commit(vec![Order::Discard.addition((kind, &key), id, store.now_ms())])
+                    .await
+            }
+            _ => Ok(false),
+        }
+    }
+
+    /// Returns what an entity has done on this node.
+    pub async fn history(&self, kind: &str, key: &str) -> HostHistory {
+        let (entries, since_ms) = self.entity_store().history.of(kind, key);
+        let subscribers = match Upid::new(host_id(kind), self.node().address()) {
+            Ok(host) => {
+                let count = CountSubscribers { key: escape(key).into_owned() };
+                self.node()
+                    .ask_within(&Pid::<Hosting>::assume(host), count, ANSWER)
+                    .await
+                    .unwrap_or(0)
+            }
+            Err(_) => 0,
+        };
+        HostHistory { entries, since_ms, subscribers }
+    }
+}

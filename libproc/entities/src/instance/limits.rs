@@ -1,0 +1,213 @@
+//! Decides whether the effects of a method can be stored. Performs no I/O.
+
+use libproc::AskError;
+
+use crate::forms::key::is_valid_key;
+use crate::forms::level::Level;
+use crate::forms::pending::INLINE_MAX;
+use crate::instance::method::{Effect, Message, Outgoing, stored_name};
+use crate::instance::posts::sending::check_limits;
+
+/// Maximum size of the arguments of a post or a step, and of a published event, in bytes. The margin is for the
+/// encoding, so that a method can pass on the largest argument that it can receive.
+const VALUE_MAX: usize = (1 << 20) + (4 << 10);
+/// Maximum size of the posts, events and outcomes of one method, in bytes. They are stored in one commit.
+const OUTPUT_MAX: usize = 4 << 20;
+/// Size of a post, a timer or an event without its keys and values, in bytes.
+const FIXED_BYTES: usize = 132;
+/// Maximum size of the timers, steps and promises in a record, in bytes. Each commit contains all of them.
+const TIMERS_MAX: usize = 256 << 10;
+/// Maximum size of the work outside the record, in bytes. A running entity has all of it in memory.
+const PENDING_MAX: usize = 16 << 20;
+
+fn exceeded(text: std::fmt::Arguments<'_>) -> AskError {
+    AskError::LimitExceeded(Box::new(text.to_string()))
+}
+
+/// The work that a method adds to its entity.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Growth {
+    /// Bytes in the record, and outside it.
+    inside: usize,
+    outside: usize,
+    /// Names of the timers that the method replaces or removes.
+    pub(crate) replaced: Vec<String>,
+}
+
+impl Growth {
+    fn add(&mut self, bytes: usize, level: Level) {
+        match bytes > INLINE_MAX && level >= Level::Three {
+            true => {
+                (self.inside, self.outside) = (self.inside + 2 * FIXED_BYTES, self.outside + bytes)
+            }
+            false => self.inside += bytes,
+        }
+    }
+
+    /// Fails if the entity has no room. `kept` returns the size of the timers that remain in its record, and `pending`
+    /// is that of its work outside it.
+    pub(crate) fn admit(
+        &self,
+        kept: impl FnOnce() -> usize,
+        pending: usize,
+    ) -> Result<(), AskError> {
+        if self.inside > 0 && self.inside + kept() > TIMERS_MAX {
+            return Err(exceeded(format_args!(
+                "the entity would exceed 256 KiB of delayed posts and steps, including its promises: split it into \
+                 several entities"
+            )));
+        }
+        if self.outside > 0 && self.outside + pending > PENDING_MAX {
+            return Err(exceeded(format_args!(
+                "the entity would exceed 16 MiB of pending steps, timers and disconnect posts: wait until some have \
+                 ended, or pass smaller arguments"
+            )));
+        }
+        Ok(())
+    }
+}
+
+fn messages(outgoing: &Outgoing) -> impl Iterator<Item = &Message> {
+    std::iter::once(&outgoing.message).chain(outgoing.then.as_ref().map(|(message, _)| message))
+}
+
+/// Fails if one of these effects cannot be stored at this level.
+pub(crate) fn check_values(level: Level, effects: &[Effect]) -> Result<(), AskError> {
+    effects.iter().try_for_each(|effect| match effect {
+        Effect::Refuse(error) => Err(error.clone()),
+        Effect::Keep(event) => level.admit(&"an event", event),
+        Effect::Send(outgoing) => {
+            let subject = format_args!("the post or step `{}`", outgoing.message.name);
+            let is_large = messages(outgoing).any(|it| check_limits(it.body.len(), 0).is_err());
+            if outgoing.on_disconnect || is_large && outgoing.needs_timer() {
+                level.require(Level::Three, &subject)?;
+            } else if outgoing.needs_timer() || outgoing.then.is_some() {
+                level.require(Level::Two, &subject)?;
+            }
+            messages(outgoing).try_for_each(|message| level.admit(&subject, &message.body))
+        }
+        Effect::Publish { is_stored: true, .. } => {
+            level.require(Level::Three, &"a published event")
+        }
+        Effect::Promise { .. } => level.require(Level::Three, &"a promise"),
+        Effect::Publish { .. } | Effect::Resolve { .. } | Effect::Cancel(_) | Effect::Delete => {
+            Ok(())
+        }
+    })
+}
+
+/// Checks the limits of one method.
+///
+/// # Panics
+/// If the effects contradict each other.
+pub(crate) fn check_effects(level: Level, effects: &[Effect]) -> Result<Growth, AskError> {
+    let deletes = effects.iter().any(|effect| matches!(effect, Effect::Delete));
+    let (mut growth, mut posts) = (Growth::default(), 0);
+    // Release 0.1.6 allows 1,000 posts of 64 KiB, whatever their sum.
+    let (mut post_bytes, mut other_bytes, mut has_few_small_posts) = (0, 0, true);
+    for effect in effects {
+        match effect {
+            Effect::Send(outgoing) => {
+                let mut bytes = FIXED_BYTES;
+                for Message { kind, key, name, body } in messages(outgoing) {
+                    if !is_valid_key(kind, key) {
+                        return Err(AskError::InvalidReceiver);
+                    }
+                    if body.len() > VALUE_MAX {
+                        return Err(exceeded(format_args!(
+                            "the arguments of `{name}` exceed 1 MiB: split them into several messages"
+                        )));
+                    }
+                    has_few_small_posts &= check_limits(body.len(), posts).is_ok();
+                    bytes += key.len() + name.len() + body.len();
+                }
+                (posts, post_bytes) = (posts + 1, post_bytes + bytes);
+                assert!(
+                    !(deletes && outgoing.needs_timer()),
+                    "`{}` would be deleted with its entity before it runs: delete the entity in a later method, such as that of `.then`",
+                    outgoing.message.name
+                );
+                if outgoing.on_disconnect {
+                    growth.outside += bytes;
+                } else if outgoing.needs_timer() {
+                    growth.add(
+                        bytes - if outgoing.is_step { outgoing.message.key.len() } else { 32 },
+                        level,
+                    );
+                }
+                growth.replaced.extend(outgoing.name.as_deref().map(stored_name));
+            }
+            Effect::Cancel(name) => growth.replaced.push(stored_name(name)),
+            Effect::Publish { event, .. } if event.len() > VALUE_MAX => {
+                return Err(exceeded(format_args!(
+                    "an event exceeds 1 MiB: split it into several events"
+                )));
+            }
+            Effect::Publish { event: value, .. } | Effect::Resolve { reply: value, .. } => {
+                other_bytes += FIXED_BYTES + value.len();
+            }
+            Effect::Promise { reply, .. } => growth.add(FIXED_BYTES + reply.len(), level),
+            Effect::Keep(_) | Effect::Delete | Effect::Refuse(_) => {}
+        }
+    }
+    if other_bytes + if has_few_small_posts { 0 } else { post_bytes } > OUTPUT_MAX {
+        return Err(exceeded(format_args!(
+            "the posts, events and outcomes of promises of one method exceed 4 MiB, and nothing was stored: leave the \
+             rest to a later method"
+        )));
+    }
+    Ok(growth)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn post(bytes: usize, is_step: bool) -> Effect {
+        let message =
+            Message { kind: "cart", key: "a".to_owned(), name: "Add", body: vec![0; bytes] };
+        Effect::Send(Outgoing {
+            message,
+            is_step,
+            then: None,
+            when: None,
+            name: None,
+            on_disconnect: false,
+        })
+    }
+
+    fn fits(count: usize, effect: impl Fn() -> Effect) -> bool {
+        let effects: Vec<Effect> = (0..count).map(|_| effect()).collect();
+        check_effects(Level::Three, &effects).and_then(|growth| growth.admit(|| 0, 0)).is_ok()
+    }
+
+    #[test]
+    fn posts_may_be_many_or_large_and_keep_their_released_limit() {
+        let posts = |count, bytes| fits(count, || post(bytes, false));
+        assert!(posts(1000, 64 << 10) && posts(20_000, 20) && posts(3, 1 << 20));
+        assert!(
+            !posts(1001, 64 << 10)
+                && !posts(40_000, 20)
+                && !posts(5, 1 << 20)
+                && !posts(1, 2 << 20)
+        );
+    }
+
+    #[test]
+    fn large_steps_count_outside_the_record() {
+        assert!(fits(3, || post(1 << 20, true)) && !fits(100, || post(4000, true)));
+        let growth = check_effects(Level::Three, &[post(1 << 20, true)]).unwrap();
+        assert!(growth.admit(|| 0, 14 << 20).is_ok() && growth.admit(|| 0, 15 << 20).is_err());
+        assert!(check_values(Level::Two, &[post(1 << 20, true)]).is_err());
+    }
+
+    #[test]
+    fn events_are_limited_alone_and_together() {
+        let events = |count, bytes| {
+            fits(count, || Effect::Publish { event: vec![0; bytes], is_stored: false })
+        };
+        assert!(
+            events(3, 1 << 20) && !events(4, 1 << 20) && !events(1, 2 << 20) && !events(40_000, 0)
+        );
+    }
+}

@@ -1,0 +1,146 @@
+//! Replies that a later method gives. A promise is a timer that has its caller, and the reply after a timeout.
+//!
+//! Nothing waits in the entity for long. A caller gets [`AskError::Pending`] every few seconds, and then repeats its
+//! request, which finds the open promise or its stored outcome on any instance.
+
+use std::time::Duration;
+
+use delivery::RequestId;
+use libproc::Soon;
+use libproc::prelude::*;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::forms::fingerprint::Fingerprint;
+use crate::forms::timer_action::{Task, TimerAction};
+use crate::forms::timing::Due;
+use crate::instance::entity::Entity;
+use crate::instance::once::{Asker, asker};
+use crate::instance::origin::Origin;
+use crate::instance::shell::{Inner, Shell};
+
+/// Beginning of the names of the timers of promises.
+const PREFIX: &str = "promise:";
+/// Maximum time for which a request waits in the entity.
+const WAIT: Duration = Duration::from_secs(5);
+
+pub(crate) fn timer_name(id: u128) -> String {
+    format!("{PREFIX}{id:032x}")
+}
+
+impl<A: Entity> Inner<A> {
+    /// Returns the ids of the open promises, in their order.
+    pub(crate) fn open_promises(&self) -> Vec<u128> {
+        let names = self.journal.actions(PREFIX);
+        names.filter_map(|(name, _)| u128::from_str_radix(&name[PREFIX.len()..], 16).ok()).collect()
+    }
+
+    /// Returns the message of a request whose promise is open.
+    fn promised_message(&self, request: RequestId) -> Option<&Fingerprint> {
+        self.journal.actions(PREFIX).find_map(|(_, action)| match &action.task {
+            Task::Promise { caller: Some((own, message)) } if *own == request => Some(message),
+            _ => None,
+        })
+    }
+
+    /// Stores a promise for the caller of the current method.
+    pub(crate) fn open_promise(
+        &mut self,
+        id: u128,
+        message: &str,
+        timeout: Duration,
+        reply: Vec<u8>,
+    ) {
+        let (caller, then) = match self.handler.origin() {
+            Some(Origin::Request(request, message)) => (Some((*request, message.clone())), None),
+            Some(Origin::Post(stored)) => (None, stored.post.then.clone()),
+            Some(Origin::Timer(post)) => (None, post.then.clone()),
+            Some(Origin::Reminder { .. } | Origin::Direct) | None => (None, None),
+        };
+        let action = TimerAction::new(Task::Promise { caller }, message.to_owned(), reply, then);
+        let delay = Due::after(timeout).delay(self.journal.handler_time(|| self.site.now_ms()));
+        self.journal.set_action(&timer_name(id), Some((action, delay)));
+    }
+
+    /// Ends the promise whose timer has this name. `reply`: `None` for its error.
+    pub(crate) fn end_promise(
+        &mut self,
+        name: &str,
+        reply: Option<Vec<u8>>,
+        ctx: &mut Context<Shell<A>>,
+    ) {
+        let Some(TimerAction { task: Task::Promise { caller }, body, then, .. }) =
+            self.journal.action_of(name).cloned()
+        else {
+            return;
+        };
+        let reply = reply.unwrap_or(body.into_vec());
+        self.journal.set_action(name, None);
+        if let Some(then) = then {
+            self.send_reply(&then, &reply);
+        }
+        if let Some((request, message)) = caller {
+            self.remember_first(request, message, reply.clone());
+            self.hold(ctx, move |inner, _| {
+                let reply = Ok(reply);
+                inner.backlog.take_askers(request).into_iter().for_each(|asker| asker(&reply));
+            });
+        }
+    }
+
+    /// Lets a repeated request wait for its promise. `None`: it has no open one.
+    pub(crate) fn attach<M: Wire>(
+        &mut self,
+        request: RequestId,
+        message: &M,
+        ctx: &mut Context<Shell<A>>,
+    ) -> Option<Later<M::Result>> {
+        if self.promised_message(request)?.differs_from(&Fingerprint::of(message)) {
+            return Some(Later::failed(AskError::IdReused));
+        }
+        let (asker, later) = asker();
+        self.await_outcome(request, asker, ctx);
+        Some(later)
+    }
+
+    /// Gives an asker the outcome of an open promise, or [`AskError::Pending`] after a while.
+    fn await_outcome(&mut self, request: RequestId, asker: Asker, ctx: &mut Context<Shell<A>>) {
+        if !self.backlog.has_any_askers() {
+            ctx.after(WAIT, |shell, _| {
+                shell
+                    .inner
+                    .backlog
+                    .take_all_askers()
+                    .for_each(|asker| asker(&Err(AskError::Pending)));
+            });
+        }
+        self.backlog.add_asker(request, asker);
+    }
+
+    /// Completes a message whose method has returned a promise, and returns the first answer for its caller.
+    pub(crate) fn promised<R: Serialize + DeserializeOwned + Send + 'static>(
+        &mut self,
+        origin: Option<Origin>,
+        ctx: &mut Context<Shell<A>>,
+    ) -> Soon<R> {
+        match origin {
+            Some(Origin::Request(request, _)) if self.promised_message(request).is_some() => {
+                let (asker, later) = asker();
+                // Held, so that the caller learns why its promise cannot be stored.
+                self.hold(ctx, move |inner, ctx| inner.await_outcome(request, asker, ctx));
+                return Soon::Later(later);
+            }
+            // The method has resolved it.
+            Some(Origin::Request(request, _)) => {
+                if let Some(reply) = self.replied(request) {
+                    return Soon::Now(reply);
+                }
+            }
+            Some(Origin::Post(stored)) => self.journal.add(stored.removal()),
+            _ => {}
+        }
+        let (answer, later) = Later::new();
+        self.hold(ctx, |_, _| answer.fail(AskError::Pending));
+        Soon::Later(later)
+    }
+}

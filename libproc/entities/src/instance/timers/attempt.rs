@@ -1,0 +1,173 @@
+//! One attempt of a step: what it knows, and when it ends.
+
+use std::any::Any;
+use std::future::pending;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use libproc::prelude::*;
+use serde_bytes::ByteBuf;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::forms::key::escape;
+use crate::node::meters::Meter;
+use crate::routing::error::EntityError;
+use crate::routing::protocol::{Hosting, Progress, host_id};
+use crate::storage::lease::Lease;
+use crate::storage::permits::Permit;
+
+/// Pause after the first failed attempt, in milliseconds. Doubles each time, up to the maximum.
+const PAUSE_MS: u64 = 1000;
+const PAUSE_MAX_MS: u64 = 300_000;
+/// Time for which an attempt may outlast the lease of its host, and the interval at which it checks that lease.
+const WITHOUT_LEASE: Duration = Duration::from_secs(10);
+const CHECK: Duration = Duration::from_secs(2);
+
+/// One attempt of a step.
+#[doc(hidden)]
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct Attempt {
+    pub kind: &'static str,
+    pub entity_key: Arc<str>,
+    pub idempotency_key: String,
+    /// The first attempt has the number 1.
+    pub number: u32,
+    /// See [`Store::set_context`](crate::Store::set_context).
+    pub context: Option<Arc<dyn Any + Send + Sync>>,
+    pub(crate) node: Node,
+}
+
+/// The encoded result of an attempt, or the text of its error.
+#[doc(hidden)]
+pub type StepOutcome = Result<Vec<u8>, String>;
+
+/// A step with its decoded arguments, or the reason why this version cannot run it.
+#[doc(hidden)]
+pub type PreparedStep =
+    Result<Box<dyn FnOnce(Attempt) -> BoxFuture<'static, StepOutcome> + Send>, String>;
+
+/// The limits of an attempt.
+pub(crate) struct Conditions {
+    pub(crate) timeout: Duration,
+    /// Changes or closes when the step or its instance ends. `None`: the step is not cancellable.
+    pub(crate) cancelled: Option<watch::Receiver<()>>,
+    /// See [`Attempts::begin`](crate::node::attempts::Attempts::begin).
+    pub(crate) host_stopped: watch::Receiver<()>,
+    pub(crate) lease: Arc<Lease>,
+    pub(crate) meter: Option<Arc<Meter>>,
+    /// `None`: the step has no limit of concurrency.
+    pub(crate) permit: Option<Permit>,
+}
+
+/// Returns the pause after the failed attempt with this number, in milliseconds.
+#[doc(hidden)]
+pub fn pause_ms(attempt: u32) -> u64 {
+    (PAUSE_MS << attempt.saturating_sub(1).min(20)).min(PAUSE_MAX_MS)
+}
+
+impl Conditions {
+    /// Completes when the attempt must be dropped.
+    async fn ended(&mut self) {
+        let cancelled = async {
+            match &mut self.cancelled {
+                Some(cancelled) => drop(cancelled.changed().await),
+                None => pending().await,
+            }
+        };
+        let lapsed = async {
+            while self.lease.is_valid() {
+                sleep(CHECK).await;
+            }
+            sleep(WITHOUT_LEASE - CHECK).await;
+        };
+        tokio::select! {
+            biased; // the same order in each run of a simulation
+            () = cancelled => {}
+            _ = self.host_stopped.changed() => {}
+            () = lapsed => {}
+        }
+    }
+}
+
+impl Attempt {
+    /// Runs the attempt. A panic and the time limit are errors like any other. `None`: it was dropped.
+    pub(crate) fn run(
+        self,
+        prepared: PreparedStep,
+        mut conditions: Conditions,
+    ) -> BoxFuture<'static, Option<StepOutcome>> {
+        Box::pin(async move {
+            let (began, limit) = (Instant::now(), conditions.timeout);
+            let running = AssertUnwindSafe(async { prepared?(self).await }).catch_unwind();
+            let ended = tokio::select! {
+                biased;
+                () = conditions.ended() => None,
+                ended = timeout(limit, running) => Some(ended),
+            };
+            drop(conditions.permit.take()); // only now that the future is dropped
+            let outcome = match ended? {
+                Ok(Ok(outcome)) => outcome,
+                Ok(Err(panic)) => {
+                    let text = panic.downcast_ref::<String>().map(String::as_str);
+                    let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
+                    Err(format!("it has panicked: {}", text.unwrap_or("without a message")))
+                }
+                Err(_) => Err(format!(
+                    "no result within {} s: raise the limit with `#[step(timeout = …)]`",
+                    limit.as_secs_f64()
+                )),
+            };
+            conditions.meter.inspect(|meter| meter.record(began.elapsed(), outcome.is_err()));
+            Some(outcome)
+        })
+    }
+
+    /// Calls a method of the attempt's entity at most once. `None`: the attempt is no longer current.
+    ///
+    /// # Errors
+    /// If the method has panicked, or a value or the changes cannot be stored.
+    pub async fn call<M: Wire>(&self, message: M) -> Result<Option<M::Result>, EntityError> {
+        let subject = format_args!("an argument of `{}`", M::NAME).to_string();
+        let body = crate::forms::value::encode(&subject, &message, values::Purpose::Arguments);
+        let reply = self.call_encoded(M::NAME, body.map_err(EntityError::Ask)?).await?;
+        let decode = |reply: ByteBuf| {
+            M::answer_from_wire(&reply).map_err(|_| EntityError::Ask(AskError::Undecodable))
+        };
+        reply.map(decode).transpose()
+    }
+
+    async fn call_encoded(
+        &self,
+        message: &str,
+        body: Vec<u8>,
+    ) -> Result<Option<ByteBuf>, EntityError> {
+        let Ok(host) = Upid::new(host_id(self.kind), self.node.address()) else { return Ok(None) };
+        let progress = Progress {
+            key: escape(&self.entity_key).into_owned(),
+            step: self.idempotency_key.clone(),
+            attempt: self.number,
+            message: message.to_owned(),
+            body: ByteBuf::from(body),
+        };
+        match self.node.ask(&Pid::<Hosting>::assume(host), progress).await {
+            Err(AskError::NoProcess | AskError::Lost) => Ok(None), // the instance has ended
+            answer => answer.map_err(EntityError::Ask),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pauses_double_from_a_second_to_five_minutes() {
+        let pauses = [1, 2, 3, 9, 10, u32::MAX].map(pause_ms);
+        assert_eq!(pauses, [1000, 2000, 4000, 256_000, 300_000, 300_000]);
+    }
+}

@@ -1,0 +1,137 @@
+//! The [work outside the record](crate::forms::pending) in the journal.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use state::{Change, Version};
+
+use super::Journal;
+use crate::forms::pending::{Pending, PendingId};
+use crate::forms::record::{encode, set};
+
+#[derive(Debug, Clone)]
+struct Item {
+    work: Arc<Pending>,
+    /// `None`: no write has included it yet.
+    version: Option<Version>,
+}
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct PendingWork {
+    items: BTreeMap<PendingId, Item>,
+    /// The changes since the last write, in their order: each with the item that was removed, or `None` if it was added.
+    changes: Vec<(PendingId, Option<Item>)>,
+    /// Size of all items in bytes, and the number of disconnect posts among them.
+    bytes: usize,
+    disconnect_posts: usize,
+}
+
+impl PendingWork {
+    fn insert(&mut self, id: PendingId, item: Item) {
+        self.bytes += item.work.action.size();
+        self.disconnect_posts += usize::from(item.work.on_disconnect.is_some());
+        self.items.insert(id, item);
+    }
+
+    fn take(&mut self, id: PendingId) -> Option<Item> {
+        let item = self.items.remove(&id)?;
+        self.bytes -= item.work.action.size();
+        self.disconnect_posts -= usize::from(item.work.on_disconnect.is_some());
+        Some(item)
+    }
+
+    pub(super) fn change_count(&self) -> usize {
+        self.changes.len()
+    }
+
+    /// Keeps only the first `count` changes.
+    pub(super) fn undo(&mut self, count: usize) {
+        while self.changes.len() > count {
+            match self.changes.pop() {
+                Some((id, Some(removed))) => self.insert(id, removed),
+                Some((id, None)) => drop(self.take(id)),
+                None => {}
+            }
+        }
+    }
+}
+
+impl Journal {
+    /// Adds work that was read from the store. Call it before the first handler.
+    pub(crate) fn load_pending(&mut self, id: PendingId, version: Version, work: Pending) {
+        self.pending.insert(id, Item { work: Arc::new(work), version: Some(version) });
+    }
+
+    pub(super) fn next_pending_id(&self) -> PendingId {
+        PendingId(self.epoch(), self.length)
+    }
+
+    pub(crate) fn add_pending(&mut self, work: Pending) -> PendingId {
+        let id = self.next_pending_id();
+        self.length += 1;
+        self.unwritten_bytes += work.action.size();
+        self.pending.insert(id, Item { work: Arc::new(work), version: None });
+        self.pending.changes.push((id, None));
+        id
+    }
+
+    /// Returns `None` if the work was already removed.
+    pub(crate) fn remove_pending(&mut self, id: PendingId) -> Option<Arc<Pending>> {
+        let item = self.pending.take(id)?;
+        self.length += 1;
+        self.pending.changes.push((id, Some(item.clone())));
+        Some(item.work)
+    }
+
+    pub(super) fn pending_work(&self, id: PendingId) -> Option<&Pending> {
+        self.pending.items.get(&id).map(|item| &*item.work)
+    }
+
+    /// Returns the size of the work outside the record, in bytes.
+    pub(crate) fn pending_bytes(&self) -> usize {
+        self.pending.bytes
+    }
+
+    pub(crate) fn has_disconnect_posts(&self) -> bool {
+        self.pending.disconnect_posts > 0
+    }
+
+    /// Returns the disconnect posts in the order of their creation, each with the name of its timer.
+    pub(crate) fn disconnect_posts(&self) -> impl Iterator<Item = (PendingId, Option<&str>)> {
+        let items = self.pending.items.iter();
+        items
+            .filter_map(|(id, item)| Some((*id, item.work.on_disconnect.as_ref()?.name.as_deref())))
+    }
+
+    /// Removes the disconnect post whose timer would have this name.
+    pub(crate) fn cancel_disconnect_post(&mut self, name: &str) {
+        if self.has_disconnect_posts()
+            && let Some((id, _)) = { self.disconnect_posts().find(|(_, own)| *own == Some(name)) }
+        {
+            self.remove_pending(id);
+        }
+    }
+
+    /// Adds the changes of this work to a write.
+    pub(super) fn write_pending(&mut self, changes: &mut Vec<Change>) {
+        if self.is_deleted {
+            for id in Vec::from_iter(self.pending.items.keys().copied()) {
+                let item = self.pending.take(id);
+                self.pending.changes.push((id, item));
+            }
+        }
+        for (id, removed) in std::mem::take(&mut self.pending.changes) {
+            let name = id.name(&self.names.pending());
+            match (removed, self.pending.items.get_mut(&id)) {
+                (Some(Item { version: Some(expected), .. }), _) => {
+                    changes.push(Change::Expunge { name, expected });
+                }
+                (None, Some(item)) => {
+                    let version = *item.version.insert(Version::fresh());
+                    changes.push(set(&name, version, encode(&*item.work), None));
+                }
+                (Some(_), _) | (None, None) => {} // it was added and removed between two writes
+            }
+        }
+    }
+}
