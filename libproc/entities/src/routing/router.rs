@@ -427,6 +427,8 @@ impl Router {
 const WAKE: Duration = Duration::from_secs(5);
 /// Maximum number of notifications in progress. Each needs several kilobytes, and may start an entity.
 const WAKES_MAX: usize = 256;
+/// Maximum number of notifications that wait for their turn. Hosts find the posts of further ones by searching.
+const WAITING_WAKES_MAX: usize = 8192;
 
 /// Keeps a key in [`Router::waiting_wakes`] until it is dropped.
 struct WaitingWake<'a>(&'a Router, &'a str);
@@ -443,6 +445,7 @@ pub(crate) fn wake(router: Arc<Router>, key: String) -> BoxFuture<'static, ()> {
         let permits = &router.wakes[usize::from(router.known.lock().recent.contains_key(&key))];
         let _permit = match permits.try_acquire() {
             Ok(permit) => Some(permit),
+            Err(_) if router.waiting_wakes.lock().len() >= WAITING_WAKES_MAX => return,
             Err(_) if !router.waiting_wakes.lock().insert(key.clone()) => return,
             Err(_) => {
                 let _waiting = WaitingWake(&router, &key);
