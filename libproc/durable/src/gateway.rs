@@ -5,7 +5,8 @@
 //!
 //! This file checks and routes requests. `calls` converts between JSON and the types of a kind, `headers` checks what
 //! HTTP lets a client demand, and `page` serves the page of the program. `server` accepts connections up to its
-//! `capacity`, and each `connection` watches its `socket` for `stalls`. `events` sends server-sent events.
+//! `capacity`, `large` limits the memory of bodies, and each `connection` watches its `socket` for `stalls`.
+//! `events` sends server-sent events.
 
 mod arguments;
 mod calls;
@@ -16,6 +17,7 @@ mod headers;
 mod health;
 #[cfg(feature = "test")]
 pub(crate) mod in_memory;
+mod large;
 mod page;
 pub(crate) mod query;
 mod server;

@@ -28,6 +28,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::capacity::Admitted;
+use super::large::Unread;
 use super::server::{Listening, Phase};
 use super::socket::Socket;
 use super::stalls::{Awaited, CHECK, Stalls};
@@ -72,6 +73,8 @@ pub(super) struct Connection {
     events: RefCell<Option<Body>>,
     /// True once a response had no room. The connection then ends, to leave room for calls.
     lacks_room: Cell<bool>,
+    /// Set while a large response waits for the client.
+    unread: Cell<Option<Unread>>,
 }
 
 impl Connection {
@@ -81,7 +84,7 @@ impl Connection {
         client: SocketAddr,
         admitted: Admitted,
     ) -> Connection {
-        let (requests, is_handling, body_stalled, events, lacks_room) = Default::default();
+        let (requests, is_handling, body_stalled, events, lacks_room, unread) = Default::default();
         Connection {
             port,
             socket,
@@ -92,6 +95,7 @@ impl Connection {
             body_stalled,
             events,
             lacks_room,
+            unread,
         }
     }
 
@@ -133,6 +137,9 @@ impl Connection {
             }
             self.socket.traffic().is_read_pending = false; // a route may have dropped its body
             let served = connection.as_mut().poll(cx);
+            if !self.socket.traffic().is_write_pending {
+                self.unread.take();
+            }
             let is_head_sent =
                 self.events.borrow().is_some() && !self.socket.traffic().is_write_pending;
             if served.is_pending() && is_head_sent { Poll::Ready(Ok(())) } else { served }
@@ -216,7 +223,12 @@ impl Connection {
         self.requests.update(|requests| requests + 1);
         self.is_handling.set(true);
         let is_from_event_source = sse::is_from_event_source(request.headers());
-        let mut response = self.answer(request).await.into_response();
+        let may_repeat = request.method() == Method::GET;
+        let mut response = self
+            .answer(request)
+            .await
+            .and_then(|it| self.admit_whole(it, may_repeat))
+            .into_response();
         if response.extensions().get::<IsSubscription>().is_some() {
             match response.status() {
                 StatusCode::OK => self.socket.expect_acknowledgements(),
@@ -281,7 +293,29 @@ impl Connection {
                 })??
             }
         };
+        // A promise may be open for days, and its request is then no longer copied.
+        let bytes =
+            if matches!(route, Route::Message { is_promise: false, .. }) { body.len() } else { 0 };
+        let admitted = timeout(REPLY, self.port.large.admit_request(bytes)).await;
+        let _turn = admitted.map_err(|_| {
+            Failure::unavailable("this host lacks the memory for more large requests")
+        })?;
         self.port.gateway.answer(route, body).await
+    }
+
+    /// Counts a response of a known size. Without room, the rule of [`admit_body`](Connection::admit_body) applies.
+    fn admit_whole(&self, response: Response, may_repeat: bool) -> Result<Response, Failure> {
+        let bytes = response.body().size_hint().exact().unwrap_or(0) as usize;
+        if let Some((unread, has_room)) =
+            self.port.large.admit_response(bytes, || self.memory_percent())
+        {
+            self.lacks_room.set(!has_room);
+            if !has_room && may_repeat {
+                return Err(self.crowded());
+            }
+            self.unread.set(Some(unread));
+        }
+        Ok(response)
     }
 
     async fn run_route(

@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::capacity::{Admitted, Occupancy};
 use super::connection::Connection;
 use super::events::Unsent;
+use super::large::LargeBodies;
 use super::socket::Socket;
 use super::{Gateway, REPLY, Routes, Served};
 use crate::error::{Error, Result};
@@ -82,6 +83,7 @@ impl Server {
                 let listener = TcpListener::from_std(listener)?;
                 let occupancy = Occupancy::new(served.capacity);
                 let unsent = Unsent::new(served.store.memory_limit() / UNSENT_DIVISOR);
+                let large = LargeBodies::new(served.store.memory_limit());
                 let gateway = Rc::new(Gateway::new(served, routes));
                 let inspected = Rc::clone(&gateway);
                 spawn_local(Rc::clone(&gateway).sample_activity());
@@ -94,7 +96,8 @@ impl Server {
                         }
                     }
                 }));
-                let port = Listening { gateway, phase: phases, routes: running, occupancy, unsent };
+                let port =
+                    Listening { gateway, phase: phases, routes: running, occupancy, unsent, large };
                 accept(listener, Rc::new(port)).await;
                 Ok(())
             });
@@ -133,6 +136,7 @@ pub(super) struct Listening {
     pub(super) routes: watch::Sender<()>,
     pub(super) occupancy: Occupancy,
     pub(super) unsent: Unsent,
+    pub(super) large: LargeBodies,
 }
 
 impl Listening {
