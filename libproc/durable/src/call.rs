@@ -108,7 +108,7 @@ impl Target {
                     }
                     Via::Attempt(attempt) => {
                         let reply = Box::pin(attempt.call(message)).await;
-                        let text = "this attempt is no longer current: its step was cancelled, or its entity has restarted";
+                        let text = "this attempt has ended: its step was cancelled, or its entity has restarted";
                         reply
                             .map_err(|error| Failure::of_request(error, A::KIND, &key))?
                             .ok_or(Failure::conflict(text))?

@@ -87,8 +87,8 @@ impl<A> Cx<A> {
     }
 
     /// Removes the timer or the step with this [name](Post::named). No effect if there is none, or if its
-    /// message has left for another entity. A running attempt continues unless its step is `cancellable`, and its result
-    /// is discarded.
+    /// message has left for another entity. A running attempt continues unless its step is `cancellable`, and its
+    /// result is discarded.
     pub fn cancel(&self, name: impl Into<String>) {
         self.inner.effects.borrow_mut().push(Effect::Cancel(name.into()));
     }

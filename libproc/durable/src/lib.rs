@@ -68,7 +68,7 @@ pub use index::{Cursor, Find, Index, Order, Page};
 /// | `version = 2` | allows this version to [drop stored fields](guide::upgrades) | 0 |
 /// | `event = Event` | stores [events](guide::entities#large-states), which `fn apply` applies | none |
 /// | `publishes = Event` | the type of the events for [subscribers](guide::subscriptions) | none |
-/// | `transient(field, …)` | fields with `#[serde(skip)]` that [last as long as the instance](guide::subscriptions#ticks) | none |
+/// | `transient(field, …)` | skipped fields that [last until a restart](guide::subscriptions#ticks) | none |
 /// | `indexes(INDEX, …)` | up to eight [indexes](guide::indexes) | none |
 /// | `protocol = Carts` | exports the messages as structs, for code that uses `entity!` | none |
 ///

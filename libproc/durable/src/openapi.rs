@@ -13,6 +13,8 @@ use crate::reply::is_unwrapped;
 
 /// Beginning of the references to schemas.
 const SCHEMAS: &str = "#/components/schemas/";
+/// The types of the arguments that a query has without JSON.
+const PLAIN: [&str; 4] = ["string", "integer", "number", "boolean"];
 
 /// Returns the schema of a type. `None`: the type does not implement `JsonSchema`.
 pub type Described = Option<fn(&mut SchemaGenerator) -> Schema>;
@@ -84,7 +86,8 @@ impl Direction {
 
     fn schema(&mut self, described: Described, what: std::fmt::Arguments<'_>) -> Value {
         described.map(|schema| schema(&mut self.generator).to_value()).unwrap_or_else(|| {
-            self.warnings.push(format!("{what} is described as any value: derive `JsonSchema` for its type, and do not use `serde(with)`"));
+            let advice = "derive `JsonSchema` for its type, and do not use `serde(with)`";
+            self.warnings.push(format!("{what} is described as any value: {advice}"));
             json!({})
         })
     }
@@ -119,7 +122,8 @@ fn content(description: &str, media_type: &str, schema: Value) -> Value {
 }
 
 fn parameter(name: &str, place: &str, description: &str) -> Value {
-    json!({"name": name, "in": place, "required": place == "path", "description": description, "schema": {"type": "string"}})
+    let schema = json!({"type": "string"});
+    json!({"name": name, "in": place, "required": place == "path", "description": description, "schema": schema})
 }
 
 fn object(fields: Value) -> Value {
@@ -163,15 +167,23 @@ fn operation(
             "Position after which the stored events are sent first",
         ));
         parameters.extend(arguments.into_iter().map(|(name, is_required, schema)| {
-            let is_plain = ["string", "integer", "number", "boolean"].iter().any(|it| schema["type"] == *it || schema["type"][0] == *it);
+            let is_plain = PLAIN.iter().any(|it| schema["type"] == *it || schema["type"][0] == *it);
             match is_plain {
-                true => json!({"name": name, "in": "query", "required": is_required, "schema": schema}),
-                false => json!({"name": name, "in": "query", "required": is_required, "content": {"application/json": {"schema": schema}}}),
+                true => {
+                    json!({"name": name, "in": "query", "required": is_required, "schema": schema})
+                }
+                false => json!({
+                    "name": name, "in": "query", "required": is_required,
+                    "content": {"application/json": {"schema": schema}},
+                }),
             }
         }));
         let event = responses.schema(described.event, format_args!("an event of {kind}"));
         let updates = json!({"oneOf": [
-            object(json!({"type": {"const": "snapshot"}, "value": value, "position": {"type": "string"}, "is_resumed": {"type": "boolean"}})),
+            object(json!({
+                "type": {"const": "snapshot"}, "value": value, "position": {"type": "string"},
+                "is_resumed": {"type": "boolean"},
+            })),
             object(json!({"type": {"const": "event"}, "value": event, "position": {"type": ["string", "null"]}})),
         ]});
         operation["responses"]["200"] =
@@ -197,7 +209,9 @@ fn operation(
                 .collect();
             let properties: Map<_, _> =
                 arguments.into_iter().map(|(name, _, schema)| (name.to_owned(), schema)).collect();
-            let body = json!({"type": "object", "required": required, "properties": properties, "additionalProperties": false});
+            let body = json!({
+                "type": "object", "required": required, "properties": properties, "additionalProperties": false,
+            });
             operation["requestBody"] = content("The arguments", "application/json", body);
             operation["requestBody"]["required"] = true.into();
         }

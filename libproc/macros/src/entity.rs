@@ -221,7 +221,9 @@ fn features(
         let (count, names) = (indexes.len(), (0..indexes.len()).map(|at| quote!(__INDEXES[#at].1)));
         let text = "two indexes have the same name: rename one";
         let distinct = quote_spanned! {indexes.last().map_or(own.span(), |it| it.span())=>
-            const _: () = ::core::assert!(durable::__private::are_distinct(<#own as durable::entities::Entity>::INDEXES), #text);
+            const _: () = ::core::assert!(
+                durable::__private::are_distinct(<#own as durable::entities::Entity>::INDEXES), #text
+            );
         };
         beside.extend(quote! {
             const __INDEXES: [(&dyn durable::__private::AnyIndex<#own>, &str); #count] = [#(#erased),*];
@@ -256,7 +258,9 @@ fn check_refusal(method: &Method) -> TokenStream {
     }
     let text = "a subscription is refused with a status: return `Failure`, or implement `ResponseError` for the error";
     quote_spanned! {output.span()=>
-        const _: () = ::core::assert!(Returned::<#output>::IS_FALLIBLE || Returned::<#output>::DESCRIBE_ERROR.is_some(), #text);
+        const _: () = ::core::assert!(
+            Returned::<#output>::IS_FALLIBLE || Returned::<#output>::DESCRIBE_ERROR.is_some(), #text
+        );
     }
 }
 
@@ -275,7 +279,8 @@ fn describe(method: &Method, messages: &Messages) -> TokenStream {
     let subscription = subscription.map(|_| quote!(.subscription(#is_anonymous)));
     let promise = method.promise.as_ref().map(|promise| {
         let (is_promise, ty) = (promises::is_promise(promise), messages.name(method));
-        quote!(.promise(#is_promise, durable::__private::decoder::<<#ty as durable::libproc::prelude::Message>::Result>))
+        let reply = quote!(<#ty as durable::libproc::prelude::Message>::Result);
+        quote!(.promise(#is_promise, durable::__private::decoder::<#reply>))
     });
     quote! {
         durable::__private::Method::new(#name, #wire_name)

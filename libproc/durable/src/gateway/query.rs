@@ -22,7 +22,8 @@ pub(super) fn request_id(query: &str) -> Result<Option<RequestId>> {
         Some(RequestId::dated(ms.parse().ok()?, RequestId::named(random).to_bits()))
     });
     dated.map(Some).ok_or_else(|| {
-        Failure::bad_request("invalid request id: send the milliseconds since 1970, `-`, and at least 8 random characters")
+        let text = "invalid request id: send the milliseconds since 1970, `-`, and at least 8 random characters";
+        Failure::bad_request(text)
     })
 }
 

@@ -37,8 +37,8 @@ impl Store {
         }
     }
 
-    /// Returns up to `most` entities whose entries begin with `value`, which is `NAME/HASH/`, and sort after a position.
-    /// `None`: the index is not complete.
+    /// Returns up to `most` entities whose entries begin with `value`, which is `NAME/HASH/`, and sort after a
+    /// position. `None`: the index is not complete.
     ///
     /// # Errors
     /// If the store or one of the states cannot be read.

@@ -110,4 +110,5 @@ macro_rules! pass_on {
     )* };
 }
 
-pass_on!(OpenOutbox -> Upid, Join -> Joined, Leave -> (), Progress -> Option<ByteBuf>, Admit -> Admission, Reindex -> (), CountSubscribers -> u64);
+pass_on!(OpenOutbox -> Upid, Join -> Joined, Leave -> (), CountSubscribers -> u64);
+pass_on!(Progress -> Option<ByteBuf>, Admit -> Admission, Reindex -> ());

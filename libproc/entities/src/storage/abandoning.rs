@@ -29,7 +29,8 @@ impl EntityStore {
         Ok((work.action, Some(Change::Expunge { name: entry.name, expected: entry.version })))
     }
 
-    /// Gives the caller of a promise its error: adds a reply to `record`, or returns a post. No effect on other actions.
+    /// Gives the caller of a promise its error: adds a reply to `record`, or returns a post. No effect on other
+    /// actions.
     pub(crate) fn abandon(
         &self,
         names: &Names,

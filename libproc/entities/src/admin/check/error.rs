@@ -95,7 +95,7 @@ pub enum CheckError {
     },
     /// A published event does not fit this program.
     #[error(
-        "{kind}/{key} has published an event that cannot be read: {error}: keep its variant and its fields, or delete the entity"
+        "{kind}/{key} has an event that cannot be read: {error}: keep its variant and its fields, or delete the entity"
     )]
     #[non_exhaustive]
     UnreadableEvent {

@@ -143,7 +143,9 @@ impl EntityStore {
                     Some((record, past)) => Ok((!record.is_blank()).then_some((record, past))),
                     None => self.read_with_record(&names).await,
                 };
-                let differs = matches!(&read, Ok(Some((record, past))) if candidate.check_indexes(&names.record, record, past).is_err());
+                let differs = read.iter().flatten().any(|(record, past)| {
+                    candidate.check_indexes(&names.record, record, past).is_err()
+                });
                 candidate.check_entity(&names.record, read)?;
                 if differs {
                     self.check_indexes_again(candidate, &names).await?;

@@ -19,7 +19,7 @@ struct Item {
 #[derive(Debug, Clone, Default)]
 pub(super) struct PendingWork {
     items: BTreeMap<PendingId, Item>,
-    /// The changes since the last write, in their order: each with the item that was removed, or `None` if it was added.
+    /// The changes since the last write, in their order, each with the removed item. `None`: it was added.
     changes: Vec<(PendingId, Option<Item>)>,
     /// Size of all items in bytes, and the number of disconnect posts among them.
     bytes: usize,

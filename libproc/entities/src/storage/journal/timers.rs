@@ -49,7 +49,7 @@ impl Journal {
         self.record.timings.get(name).is_some_and(|timing| timing.delay.length_ms == QUEUED_MS)
     }
 
-    /// Returns the size of all timers and steps in the record in bytes, without those for which `is_replaced` returns true.
+    /// Returns the size of the actions in the record in bytes, without those for which `is_replaced` returns true.
     pub(crate) fn action_bytes(&self, is_replaced: impl Fn(&str) -> bool) -> usize {
         // The result of a step may have any size, and is only stored until its method runs.
         let is_leaving = |name: &str, action: &TimerAction| {
