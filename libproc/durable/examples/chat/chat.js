@@ -22,19 +22,26 @@ const shown = new Set();
 function showLine(position, { Said }) {
   if (!Said || shown.has(position)) return;
   shown.add(position);
-  const item = Object.assign(document.createElement('li'), { textContent: `${Said.name}: ${Said.text}` });
+  const item = document.createElement('li');
+  item.append(Object.assign(document.createElement('bdi'), { textContent: Said.name }), `: ${Said.text}`);
   element('lines').append(item);
   item.scrollIntoView({ block: 'nearest' });
 }
 
 /**
- * Repeats a request until a host has answered it.
- * @param {string} path @param {RequestInit} [options] @returns {Promise<Response>}
+ * Repeats a request until a host has answered it completely. Returns the body, or shows the error and returns null.
+ * @param {string} path @param {RequestInit} [options] @returns {Promise<string | null>}
  */
 async function request(path, options) {
   for (;;) {
     const response = await fetch(path, options).catch(() => null);
-    if (response && ![502, 503, 504].includes(response.status)) return response;
+    const body = (await response?.text().catch(() => null)) ?? null;
+    if (response && body !== null && ![502, 503, 504].includes(response.status)) {
+      if (response.ok) return body;
+      const isJson = response.headers.get('Content-Type')?.includes('json');
+      element('status').textContent = isJson ? JSON.parse(body).error : `HTTP ${response.status}`;
+      return null;
+    }
     await new Promise((resolve) => setTimeout(resolve, 500));
   }
 }
@@ -49,7 +56,7 @@ async function apply(update) {
     online = new Set(update.value);
     if (!update.is_resumed) {
       /** @type {[string, RoomEvent][]} */
-      const history = await (await request(`${room}/lines`)).json();
+      const history = JSON.parse((await request(`${room}/lines`)) ?? '[]');
       shown.clear();
       element('lines').replaceChildren();
       history.forEach(([position, event]) => showLine(position, event));
@@ -78,8 +85,7 @@ element('say').onsubmit = (event) => {
   const id = crypto.getRandomValues(new Uint32Array(4)).join('-');
   element('text').value = '';
   sent = sent.then(async () => {
-    const response = await request(`${room}/lines/${id}`, { method: 'POST', headers: { 'Content-Type': 'application/json' }, body });
-    if (!response.ok) element('status').textContent = (await response.json()).error;
+    await request(`${room}/lines/${id}`, { method: 'POST', headers: { 'Content-Type': 'application/json' }, body });
   });
 };
 connect();
