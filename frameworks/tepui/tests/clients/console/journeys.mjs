@@ -3,6 +3,7 @@
 // With the variables MEMBER and TOKEN, the user is a member of a team with this name and access token, and no operator.
 import readline from 'node:readline';
 import puppeteer from 'puppeteer-core';
+import { exampleJourneys } from './examples.mjs';
 import { pretend } from './pretended.mjs';
 import { programJourneys } from './program.mjs';
 
@@ -68,19 +69,20 @@ const until = async (what) => {
 };
 
 /** Fails if the page is wider than a phone. With the variable PICTURES, saves it in that directory in both sizes and colors. */
-async function picture(name) {
+async function picture(name, tab = page) {
   for (const size of [PHONE, WIDE]) {
-    await page.setViewport(size);
-    if (await page.evaluate(() => document.documentElement.scrollWidth > innerWidth)) throw new Error(`${name} is wider than ${size.width}`);
+    await tab.setViewport(size);
+    if (await tab.evaluate(() => document.documentElement.scrollWidth > innerWidth)) throw new Error(`${name} is wider than ${size.width}`);
     for (const value of process.env.PICTURES ? ['dark', 'light'] : []) {
-      await page.emulateMediaFeatures([{ name: 'prefers-color-scheme', value }]);
-      await page.screenshot({ path: `${process.env.PICTURES}/${journey}-${name}-${size.width}-${value}.png`, fullPage: true });
+      await tab.emulateMediaFeatures([{ name: 'prefers-color-scheme', value }]);
+      await tab.screenshot({ path: `${process.env.PICTURES}/${journey}-${name}-${size.width}-${value}.png`, fullPage: true });
     }
   }
 }
 
 const journeys = {
   ...programJourneys({ page, base, words, sees, lacks, press, type, until, picture }),
+  ...exampleJourneys({ page, base, errors, sees, press, until, picture }),
 
   /** Finds the reason for a failure, opens a terminal next to another task, and drains a machine. */
   async night() {

@@ -2,6 +2,7 @@
 //! this module prepares the clusters. Also checks and lints the scripts of the console, and the service with which
 //! `tepui bench deploy` measures Restate.
 
+mod examples;
 mod program;
 
 use std::fs;
@@ -29,35 +30,60 @@ const LAST_WORDS: &str = "no <b>room</b> left<img src=x onerror=document.title=1
 /// Returns the directory with the tools from npm and our scripts.
 fn install() -> Result<PathBuf, String> {
     program(BROWSER)?;
+    install_packages("console", &script("console"))
+}
+
+/// Returns a directory with the files of `ours`, and the packages that its `package.json` lists.
+fn install_packages(name: &str, ours: &Path) -> Result<PathBuf, String> {
     program("node").and_then(|()| program("npm"))?;
-    let ours = script("console");
     let wanted =
         fs::read_to_string(ours.join("package.json")).map_err(|error| error.to_string())?;
     let mut hasher = DefaultHasher::new();
     wanted.hash(&mut hasher);
-    let name = format!("console-{:x}", hasher.finish());
+    let name = format!("{name}-{:x}", hasher.finish());
     let (place, _turn) = clients::place(&name)?;
     let directory = place.join(name);
     once(&directory, |directory| {
         fs::create_dir_all(directory).map_err(|error| error.to_string())?;
-        copy(&ours, directory);
+        copy(ours, directory);
         let mut npm = Command::new("npm");
-        npm.args(["install", "--no-audit", "--no-fund", "--loglevel=error"]);
+        npm.args(["install", "--include=dev", "--no-audit", "--no-fund", "--loglevel=error"]);
         npm.arg("--prefix").arg(directory);
         succeed(npm)
     })?;
-    copy(&ours, &directory);
+    copy(ours, &directory);
     Ok(directory)
 }
 
-/// Copies the files that differ. Other tests may be reading the others.
+/// Copies the files that differ, without subdirectories. Other tests may be reading the others.
 fn copy(from: &Path, to: &Path) {
-    for entry in fs::read_dir(from).unwrap().flatten() {
+    for entry in fs::read_dir(from).unwrap().flatten().filter(|entry| entry.path().is_file()) {
         let (content, copy) = (fs::read(entry.path()).unwrap(), to.join(entry.file_name()));
         if !fs::read(&copy).is_ok_and(|present| present == content) {
             fs::write(copy, content).unwrap();
         }
     }
+}
+
+/// Returns the root of the repository.
+fn repository() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+}
+
+/// Runs a command that must succeed, and returns its output.
+fn check(command: Command) -> String {
+    let done = finish(command);
+    assert_eq!(done.code, Some(0), "{}{}", done.text(), done.stderr);
+    done.text()
+}
+
+/// Builds an example, and returns a copy without symbols, which is faster to deploy.
+fn stripped(example: &str, directory: &Path) -> PathBuf {
+    let copy = directory.join(example);
+    let mut strip = Command::new("strip");
+    strip.arg(test_rig::built::example(example)).arg("-o").arg(&copy);
+    check(strip);
+    copy
 }
 
 /// A running browser test.
@@ -137,7 +163,7 @@ fn console_scripts_pass_type_checks_lints_and_tests() {
     let Some(directory) = get("the checks of the console", install) else {
         return;
     };
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let root = repository();
     let scripts = directory.join("scripts");
     fs::create_dir_all(&scripts).unwrap();
     copy(&root.join("master/console"), &scripts);
@@ -147,6 +173,12 @@ fn console_scripts_pass_type_checks_lints_and_tests() {
     fs::write(scripts.join("node.js"), format!("{own}export {{}};\n")).unwrap();
     fs::create_dir_all(scripts.join("program")).unwrap();
     copy(&root.join("libproc/durable/page"), &scripts.join("program"));
+    // `main.ts` needs a generated client, so the test of that client checks it.
+    fs::create_dir_all(scripts.join("examples")).unwrap();
+    for file in ["chat/chat.js", "agent/agent.js", "agent/typescript/retrying.ts"] {
+        let source = root.join("libproc/durable/examples").join(file);
+        fs::copy(&source, scripts.join("examples").join(source.file_name().unwrap())).unwrap();
+    }
     let restate = directory.join("restate");
     fs::create_dir_all(&restate).unwrap();
     for name in ["bank.js", "tsconfig.json"] {
@@ -156,15 +188,13 @@ fn console_scripts_pass_type_checks_lints_and_tests() {
     for words in
         [["tsc", "-p", "tsconfig.json"], ["tsc", "-p", "restate"], ["eslint", "scripts", "restate"]]
     {
-        let mut check = Command::new(directory.join("node_modules/.bin").join(words[0]));
-        check.current_dir(&directory).args(&words[1..]);
-        let done = finish(check);
-        assert_eq!(done.code, Some(0), "{}{}", done.text(), done.stderr);
+        let mut tool = Command::new(directory.join("node_modules/.bin").join(words[0]));
+        tool.current_dir(&directory).args(&words[1..]);
+        check(tool);
     }
     let mut units = Command::new("node");
     units.arg("--test").arg(directory.join("units.test.mjs"));
-    let done = finish(units);
-    assert_eq!(done.code, Some(0), "{}{}", done.text(), done.stderr);
+    check(units);
 }
 
 /// Starts a cluster with two agents.

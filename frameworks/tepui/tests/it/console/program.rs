@@ -7,7 +7,7 @@ use std::process::Command;
 use test_rig::http::try_request;
 use test_rig::{Program, eventually, server};
 
-use super::{Journey, install, two_machines};
+use super::{Journey, install, stripped, two_machines};
 use crate::clients::get;
 use crate::support::finish;
 
@@ -15,9 +15,7 @@ use crate::support::finish;
 /// `None`: the test cannot run.
 fn shop(directory: &Path) -> Option<(PathBuf, [(&'static str, String); 4])> {
     get("the console in a browser", install)?;
-    let built = test_rig::built::example("shop");
-    let copy = directory.join("shop");
-    assert!(Command::new("strip").arg(built).arg("-o").arg(&copy).status().unwrap().success());
+    let copy = stripped("shop", directory);
     let (listener, provider) = server::listen();
     server::serve(listener, |_| server::response(503, &[], b""));
     let variables = [
