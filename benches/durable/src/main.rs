@@ -1,4 +1,4 @@
-//! Measures what methods cost: `cargo run --release -p durable-bench [states | delays | page | values | instructions]`.
+//! Measures what methods cost: `cargo run --release -p durable-bench [NAME]`, with a name of [`ALL`].
 //!
 //! Entities use three replicas of the log in this process, with their files in a temporary directory.
 //! `durable-bench database URL [ENTITIES]` uses three hosts and PostgreSQL instead.
@@ -7,19 +7,27 @@
 mod database;
 mod encoding;
 mod entities;
+mod finding;
 mod processes;
 mod rates;
+mod subscribers;
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
+
+const ALL: [&str; 7] =
+    ["states", "delays", "page", "subscribers", "find", "values", "instructions"];
 
 fn main() -> Result {
     #[cfg(feature = "postgres")]
     if std::env::var_os(database::HOST).is_some() {
         return Ok(database::app().serve()?);
     }
+    if let Ok(server) = std::env::var(subscribers::SERVER) {
+        return subscribers::serve(&server);
+    }
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        [] => ["states", "delays", "page", "values", "instructions"].into_iter().try_for_each(run),
+        [] => ALL.into_iter().try_for_each(run),
         [name] => run(name),
         #[cfg(feature = "postgres")]
         ["database", url] => durable::libproc::run_main(database::run(url, 10_000_000)),
@@ -32,7 +40,7 @@ fn main() -> Result {
         [kind, count] => durable::libproc::run_main(rates::only(kind, count.parse()?)),
         // Run under callgrind by `instructions`.
         [written, pattern, count] => processes::send(written, pattern, count.parse()?),
-        _ => Err("expected one of states, delays, page, values and instructions".into()),
+        _ => Err(format!("expected one of {}", ALL.join(", ")).into()),
     }
 }
 
@@ -47,11 +55,10 @@ fn run(name: &str) -> Result {
         "states" => durable::libproc::run_main(entities::states()),
         "delays" => durable::libproc::run_main(entities::delays()),
         "page" => durable::libproc::run_main(entities::page()),
+        "subscribers" => durable::libproc::run_main(subscribers::run()),
+        "find" => durable::libproc::run_main(finding::run()),
         "values" => encoding::run(),
         "instructions" => processes::instructions(),
-        _ => Err(format!(
-            "unknown benchmark `{name}`: expected states, delays, page, values or instructions"
-        )
-        .into()),
+        _ => Err(format!("unknown benchmark `{name}`: expected one of {}", ALL.join(", ")).into()),
     }
 }
