@@ -8,10 +8,10 @@ use std::panic::AssertUnwindSafe;
 use axum_core::response::Response;
 use bytes::Bytes;
 use entities::__private::Method;
-use entities::{CheckError, Entities, Entity, Position, RequestId, Store};
+use entities::{CheckError, Entities, Entity, EntityError, Position, RequestId, Store};
 use futures_util::FutureExt as _;
 use futures_util::future::LocalBoxFuture;
-use libproc::{Accepts, MessageTable as _, MessageVisitor, Node, Wire};
+use libproc::{Accepts, AskError, MessageTable as _, MessageVisitor, Node, Wire};
 use serde_json::{Value, json};
 
 use super::arguments::{self, Argument};
@@ -140,6 +140,7 @@ impl<A: Entity> MessageVisitor<A::Protocol> for Collector<A> {
                         .await
                     {
                         Ok(reply) => reply::to_json(method, &reply),
+                        Err(EntityError::Ask(AskError::Expired)) => Err(query::expired()),
                         Err(error) => Err(failure_of(client.store(), error, A::KIND, &key).await),
                     }
                 })

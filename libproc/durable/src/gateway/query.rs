@@ -27,6 +27,14 @@ pub(super) fn request_id(query: &str) -> Result<Option<RequestId>> {
     })
 }
 
+/// Returns the failure for an id that is too old or too new. A repeat cannot succeed.
+pub(super) fn expired() -> Failure {
+    Failure::bad_request(
+        "the time in the request id is too far from that of the host: correct the client's clock. An earlier attempt \
+         with this id may have been handled",
+    )
+}
+
 pub(super) fn unexpected() -> Failure {
     Failure::bad_request(
         "the URL has a query: send fields as JSON in the body, and write ? in a key as %3F",

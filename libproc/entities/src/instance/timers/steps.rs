@@ -128,9 +128,10 @@ impl<A: Entity> Scope<'_, A> {
         let (name, began) = (name.to_owned(), Instant::now());
         self.defer(OptionFuture::from(noted).then(|_| running), move |_, outcome, scope| {
             scope.inner.activity.end_attempt(&idempotency_key);
-            let error = outcome
-                .as_ref()
-                .map_or(Some("it was dropped"), |it| it.as_ref().err().map(String::as_str));
+            let error =
+                outcome.as_ref().map_or(Some("it was cancelled, or its host has stopped"), |it| {
+                    it.as_ref().err().map(String::as_str)
+                });
             let (entity, cause) = (
                 (A::KIND, scope.inner.site.unescaped_key().clone()),
                 (options.name, Cause::Attempt(number)),
