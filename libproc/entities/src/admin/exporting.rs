@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use libproc::{Pid, Upid};
 use serde_json::{Map, Value, json};
 use state::{Change, Entry, StorageError};
 use tokio::time::{Instant, sleep};
@@ -10,11 +9,11 @@ use values::to_json;
 
 use crate::forms::key::escape;
 use crate::forms::level::is_marker;
+use crate::forms::order::{Order, RELEASE};
 use crate::forms::record::{Names, Record};
 use crate::forms::stored_state::StoredState;
 use crate::host::store::Store;
 use crate::routing::followers;
-use crate::routing::protocol::{Hosting, Unpark, host_id};
 use crate::storage::abandoning::REPLIES_MS;
 use crate::storage::entity_store::EntityStore;
 use crate::storage::erasing::Erase;
@@ -140,7 +139,8 @@ impl Store {
         self.read_level().await?;
         let Some(names) = names_of(kind, key) else { return Ok(false) };
         // Hosts own an unreadable entity briefly in each attempt to start it, and a lost host until its lease expires.
-        let (store, until) = (self.entity_store(), Instant::now() + lease::LENGTH * 3 / 2);
+        let (store, until) = (self.entity_store(), Instant::now() + lease::LENGTH * 2);
+        let mut order = None;
         while let Some(entry) = store.storage.get(&names.record).await? {
             let mut record = Record::from_bytes(&entry.value).unwrap_or_default();
             if let Some(owner) = &record.owner
@@ -149,14 +149,23 @@ impl Store {
                 if Instant::now() >= until {
                     return Err(AdminError::Running { address: owner.address });
                 }
-                if let Ok(host) = Upid::new(host_id(kind), owner.address) {
-                    self.node()
-                        .tell(&Pid::<Hosting>::assume(host), Unpark { key: escape(key).into() });
+                // The entity may only be parked. A command that uses a database cannot reach its host directly.
+                if order.is_none() {
+                    let post =
+                        Order::Discard.addition((kind, &escape(key)), RELEASE, store.now_ms());
+                    order = Some(post.name().to_owned());
+                    store.storage.commit(vec![post]).await?;
                 }
                 sleep(AGAIN).await;
                 continue;
             }
-            let changes = store.deletion(&names, &mut record).await?;
+            let mut changes = store.deletion(&names, &mut record).await?;
+            // It would start the entity again.
+            if let Some(name) = &order
+                && let Some(Entry { name, version, .. }) = store.storage.get(name).await?
+            {
+                changes.push(Change::Expunge { name, expected: version });
+            }
             // A host may change a note about failed starts at any time, which must not fail the commit.
             let (notes, changes): (Vec<_>, Vec<_>) =
                 changes.into_iter().partition(|change| change.name().starts_with(STUCK));

@@ -2,6 +2,9 @@
 
 use crate::forms::post::{OPERATOR, Post};
 
+/// Instead of the name of a timer: stops and releases an entity that has only started for this order. 0.1.6 ignores it.
+pub(crate) const RELEASE: &str = "(release the entity)";
+
 /// A request of an operator about a timer. It is sent as a post, because only the owner of an entity writes its
 /// record.
 #[derive(Clone, Copy)]

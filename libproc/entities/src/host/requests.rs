@@ -11,7 +11,7 @@ use crate::forms::record::Names;
 use crate::instance::direct::HostRequest;
 use crate::routing::protocol::{
     Admission, Admit, CountSubscribers, Find, IsRunning, Join, Joined, KeepRunning, Leave,
-    ListKeys, NotStarted, OpenOutbox, Progress, Reindex, Unpark,
+    ListKeys, NotStarted, OpenOutbox, Progress, Reindex,
 };
 
 /// Maximum number of keys in one reply.
@@ -75,16 +75,6 @@ impl Handler<KeepRunning> for Host {
     type Result = ();
     fn handle(&mut self, KeepRunning { key }: KeepRunning, _: &mut Context<Self>) {
         self.always.insert(key);
-    }
-}
-
-impl Handler<Unpark> for Host {
-    type Result = ();
-    fn handle(&mut self, Unpark { key }: Unpark, ctx: &mut Context<Self>) {
-        // An entity that pauses after a panic is about to start.
-        if !self.entities.contains_key(&key) {
-            self.release_if_parked(key, ctx);
-        }
     }
 }
 

@@ -12,6 +12,8 @@ use crate::node::passivation::Seat;
 pub(crate) struct Activity {
     /// True if the entity was used since the last check for idleness.
     was_used: bool,
+    /// True if it was used since it started.
+    was_ever_used: bool,
     /// Number of asks, futures and streams that the entity waits for.
     waits: u32,
     timers: MemoryTimers,
@@ -42,11 +44,25 @@ pub(crate) struct Waits {
 impl Activity {
     pub(crate) fn new(seat: Option<Seat>) -> Activity {
         let (timers, changes, steps) = Default::default();
-        Activity { was_used: true, waits: 0, timers, changes, steps, is_subscribed: false, seat }
+        Activity {
+            was_used: true,
+            was_ever_used: false,
+            waits: 0,
+            timers,
+            changes,
+            steps,
+            is_subscribed: false,
+            seat,
+        }
     }
 
     pub(crate) fn note_use(&mut self) {
-        self.was_used = true;
+        (self.was_used, self.was_ever_used) = (true, true);
+    }
+
+    /// Returns true if the entity has no work, and was not used since it started.
+    pub(crate) fn is_unused(&self) -> bool {
+        !self.was_ever_used && self.pending() == 0
     }
 
     /// Returns true if the entity has no work, and was not used since the last call.

@@ -28,6 +28,13 @@ impl<A: Entity> Shell<A> {
         ctx.after(A::IDLE, Self::close_if_idle);
     }
 
+    /// Stops the entity if it has done nothing since it started.
+    pub(crate) fn close_if_unused(&mut self, ctx: &mut Context<Self>) {
+        if self.inner.activity.is_unused() && !self.owes_answer() {
+            self.close(ctx);
+        }
+    }
+
     /// Stops the entity to save memory, unless it has work.
     pub(crate) fn make_room(&mut self, ctx: &mut Context<Self>) {
         let has_work = self.inner.activity.pending() > 0

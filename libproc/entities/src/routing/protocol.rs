@@ -36,8 +36,6 @@ protocol! {
         /// Stops all entities of this host, and then the host. Replies when all events are stored
         /// and all entities are released.
         message Close {} -> ();
-        /// Releases the entity with this key if it is parked: owned by this host, but not running.
-        message Unpark { key: String };
 
         // The host passes the following ones to the entity. They fail with `NoProcess` unless it runs here.
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use libproc::prelude::*;
 
-use crate::forms::order::Order;
+use crate::forms::order::{Order, RELEASE};
 use crate::forms::timer_action::{Task, TimerAction};
 use crate::forms::timing::Delay;
 use crate::instance::calls::Stashed;
@@ -306,6 +306,9 @@ impl<A: Entity> Shell<A> {
 
     /// Carries out the order of an operator, unless the timer has succeeded or was set again.
     pub(crate) fn carry_out(&mut self, order: Order, name: &str, ctx: &mut Context<Self>) {
+        if name == RELEASE {
+            self.close_if_unused(ctx);
+        }
         let (now_ms, journal) = (self.inner.site.now_ms(), &mut self.inner.journal);
         let is_promise =
             journal.action_of(name).is_some_and(|it| matches!(it.task, Task::Promise { .. }));
