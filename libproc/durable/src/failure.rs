@@ -134,11 +134,7 @@ impl Failure {
 
     /// Returns the [`ResponseError`] from which this was converted. `None`: it has another origin, or another type.
     pub fn details<E: DeserializeOwned>(&self) -> Option<E> {
-        serde_json::from_str(self.details_json()?).ok()
-    }
-
-    pub(crate) fn details_json(&self) -> Option<&str> {
-        self.details.as_deref()
+        serde_json::from_str(self.details.as_deref()?).ok()
     }
 
     pub(crate) fn with_details(self, json: Option<&[u8]>) -> Failure {

@@ -19,7 +19,7 @@ mod health;
 pub(crate) mod in_memory;
 mod large;
 mod page;
-pub(crate) mod query;
+mod query;
 mod server;
 mod socket;
 mod stalls;
@@ -50,6 +50,7 @@ use tower_service::Service;
 use crate::call::abandoned;
 use crate::client::Client;
 use crate::database::Database;
+use crate::encoded::{ARGUMENTS, Format, MEDIA_TYPE};
 use crate::entity_kinds::EntityKinds;
 use crate::failure::{Failure, json_response};
 use crate::inspector::activity::Activity;
@@ -172,9 +173,10 @@ enum Route<'a> {
         key: String,
         request: Option<RequestId>,
         is_promise: bool,
+        format: Format,
     },
-    /// A subscription with its key, its query and its position.
-    Subscription(&'a Subscriber, String, String, Option<Position>),
+    /// A subscription with its key, its arguments and its position.
+    Subscription(&'a Subscriber, String, (Format, String), Option<Position>),
 }
 
 impl Gateway {
@@ -252,7 +254,11 @@ impl Gateway {
                 return Err(Failure::method("GET", "subscribe with GET"));
             }
             let LastEventId(after) = LastEventId::of(&head.headers)?;
-            return Ok(Route::Subscription(subscribe, key.clone(), query.to_owned(), after));
+            let arguments = match head.headers.get(ARGUMENTS) {
+                Some(text) => (Format::Encoded, text.to_str().unwrap_or_default().to_owned()),
+                None => (Format::Json, query.to_owned()),
+            };
+            return Ok(Route::Subscription(subscribe, key.clone(), arguments, after));
         }
         self.admit(&head.headers, reads)?;
         let parts = parts?;
@@ -276,7 +282,7 @@ impl Gateway {
                 if head.method != Method::POST {
                     return Err(Failure::method("POST", "send messages with POST"));
                 }
-                headers::check_message(&head.headers)?;
+                let format = headers::check_message(&head.headers)?;
                 let named = headers::request_id(&head.headers)?;
                 if named.is_some() && dated.is_some() {
                     return Err(Failure::bad_request(
@@ -288,6 +294,7 @@ impl Gateway {
                     key: key.clone(),
                     request: named.or(dated),
                     is_promise: method.promised.is_some(),
+                    format,
                 })
             }
             _ => Err(Failure::not_found(format!("unknown path: {USAGE}"))),
@@ -343,6 +350,7 @@ impl Gateway {
         if matches!(route, Route::Message { .. } | Route::State(..) | Route::Subscription(..)) {
             self.check_contact()?;
         }
+        let is_encoded = matches!(route, Route::Message { format: Format::Encoded, .. });
         let json = match route {
             // Needs no token, so it must not reveal the errors of the store.
             Route::Health => return self.health().await.map(json_response),
@@ -371,15 +379,19 @@ impl Gateway {
             Route::Subscription(subscribe, key, query, after) => {
                 return subscribe(key, query, after).await;
             }
-            Route::Message { send, key, request, is_promise: false } => {
-                reply(send, key, request, body).await
+            Route::Message { send, key, request, is_promise: false, format } => {
+                reply(send, key, request, (format, body)).await
             }
-            Route::Message { send, key, request, is_promise: true } => tokio::select! {
-                outcome = send(key, request, body) => outcome,
+            Route::Message { send, key, request, is_promise: true, format } => tokio::select! {
+                outcome = send(key, request, (format, body)) => outcome,
                 failure = abandoned(&self.served.client, true) => Err(failure),
             },
         };
-        json.map(json_response).map_err(|failure| self.with_store_error(failure))
+        let body = json.map_err(|failure| self.with_store_error(failure))?;
+        Ok(match is_encoded {
+            true => ([(header::CONTENT_TYPE, MEDIA_TYPE)], body).into_response(),
+            false => json_response(body),
+        })
     }
 }
 
@@ -397,7 +409,12 @@ async fn state(calls: &Calls, key: String) -> Outcome {
     state.unwrap_or_else(|_| Err(Failure::unavailable("the store does not answer")))
 }
 
-async fn reply(send: &Sender, key: String, request: Option<RequestId>, body: Bytes) -> Outcome {
+async fn reply(
+    send: &Sender,
+    key: String,
+    request: Option<RequestId>,
+    body: (Format, Bytes),
+) -> Outcome {
     let reply = timeout(REPLY, send(key, request, body)).await;
     reply.unwrap_or_else(|_| Err(Failure::unknown("the entity did not reply in time")))
 }

@@ -22,8 +22,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::Methods;
 use crate::call::{Delivery, Target, Via};
+use crate::encoded::MEDIA_TYPE;
 use crate::failure::{Failure, RETURNED, Result};
-use crate::reply::is_unwrapped;
 
 /// Time for which a call is repeated after its first failure.
 const REPEATING: Duration = Duration::from_secs(60);
@@ -99,8 +99,8 @@ impl HttpClient {
         message: M,
         delivery: Delivery,
     ) -> Result<M::Result> {
-        let json = self.post(entity, method, arguments(&message)?.into(), delivery).await?;
-        serde_json::from_slice(&json).map_err(|error| {
+        let reply = self.post(entity, method, arguments(&message)?.into(), delivery).await?;
+        M::answer_from_wire(&reply).map_err(|error| {
             Failure::internal(format!(
                 "`{}` has run, but its reply does not fit this version: {error}",
                 method.name
@@ -108,14 +108,14 @@ impl HttpClient {
         })
     }
 
-    /// Returns the JSON of the whole reply of a method, also of its `Err`.
+    /// Returns the encoded reply of a method.
     async fn post(
         &self,
         entity: (&str, &str),
         method: Method,
         body: Bytes,
         delivery: Delivery,
-    ) -> Result<Vec<u8>> {
+    ) -> Result<Bytes> {
         let now_ms =
             (self.now)().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis();
         let query = match delivery {
@@ -129,14 +129,13 @@ impl HttpClient {
         let (mut until, mut may_have_run) = (None, false);
         loop {
             let mut request = self.request(entity, method, &query).method("POST");
-            request = request.header(header::CONTENT_TYPE, "application/json");
+            request = request.header(header::CONTENT_TYPE, MEDIA_TYPE);
             if let Delivery::Keyed(key) = &delivery {
                 request = request.header("idempotency-key", format!("\"{key}\""));
             }
             let began = Instant::now();
-            let answered = timeout(limit, async {
-                whole_reply(method, self.send(request, body.clone()).await?).await
-            });
+            let answered =
+                timeout(limit, async { reply_in(self.send(request, body.clone()).await?).await });
             let failure = match answered
                 .await
                 .unwrap_or_else(|_| Err(Failure::unknown("the host does not answer")))
@@ -164,9 +163,8 @@ impl HttpClient {
 }
 
 fn arguments(message: &impl Wire) -> Result<Vec<u8>> {
-    values::write_json(message).map_err(|error| {
-        Failure::new(422, format!("an argument cannot be written as JSON: {error}"))
-    })
+    values::encode(message, values::Purpose::Arguments)
+        .map_err(|error| Failure::new(422, format!("an argument cannot be sent: {error}")))
 }
 
 /// Returns true if the runtime or a proxy has failed, so that a repeat may succeed.
@@ -182,7 +180,7 @@ async fn collect(body: Body) -> Result<Bytes> {
     Ok(collected?.to_bytes())
 }
 
-/// Returns the failure in a response whose status is not 200.
+/// Returns the failure in a response that has no reply.
 async fn failure_of(response: Response) -> Failure {
     let (head, body) = response.into_parts();
     let body = match collect(body).await {
@@ -213,24 +211,11 @@ fn failure_in(status: u16, body: &[u8]) -> Failure {
     }
 }
 
-/// Reverses [`reply::to_json`](crate::reply::to_json).
-async fn whole_reply(method: Method, response: Response) -> Result<Vec<u8>> {
-    if response.status() == 200 {
-        return Ok(wrapped(method, &collect(response.into_body()).await?));
+async fn reply_in(response: Response) -> Result<Bytes> {
+    match response.headers().get(header::CONTENT_TYPE).is_some_and(|it| it == MEDIA_TYPE) {
+        true => collect(response.into_body()).await,
+        false => Err(failure_of(response).await),
     }
-    let failure = failure_of(response).await;
-    match failure
-        .details_json()
-        .filter(|_| failure.is_returned() && method.describe_error.is_some())
-    {
-        Some(details) => Ok(format!(r#"{{"Err":{details}}}"#).into_bytes()),
-        None => Err(failure),
-    }
-}
-
-/// Returns the JSON of the reply whose response has this value.
-fn wrapped(method: Method, value: &[u8]) -> Vec<u8> {
-    if is_unwrapped(method) { [br#"{"Ok":"#, value, b"}"].concat() } else { value.to_vec() }
 }
 
 /// Growing, random pauses between the attempts of a request.

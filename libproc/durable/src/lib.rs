@@ -16,6 +16,7 @@ mod client;
 mod connection_string;
 mod cx;
 mod database;
+mod encoded;
 mod entity_kinds;
 mod error;
 mod failure;

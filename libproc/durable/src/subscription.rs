@@ -13,8 +13,8 @@ use entities::{Entity, Position};
 use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, Stream, StreamExt as _, empty, unfold};
 use libproc::Wire;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 
 use crate::client::Client;
 use crate::failure::{Failure, Result};
@@ -59,16 +59,6 @@ pub enum Update<S, E> {
         /// `None`: it was broadcast, and is not stored.
         position: Option<Position>,
     },
-}
-
-/// The JSON of an [`Update`], for reading it. An enum with a tag would change how its values are decoded.
-#[derive(Deserialize)]
-#[cfg_attr(not(any(feature = "test", feature = "http-client")), allow(dead_code))]
-pub(crate) struct Fields<T> {
-    pub(crate) value: T,
-    pub(crate) position: Option<Position>,
-    /// `None`: the update is an event.
-    pub(crate) is_resumed: Option<bool>,
 }
 
 /// An update, or an event that is not decoded yet.

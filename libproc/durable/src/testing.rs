@@ -147,7 +147,7 @@ impl Test {
         self.store().now()
     }
 
-    /// Returns a client that calls the program as it would over HTTP: with JSON, and only its public methods.
+    /// Returns a client that calls the program as it would over HTTP, where only its public methods are served.
     pub fn http(&self) -> HttpClient {
         let store = self.store().clone();
         HttpClient::with(in_memory::transport(self.served.clone()), move || store.now())

@@ -35,6 +35,11 @@ impl Fields {
         self.0.is_empty()
     }
 
+    /// Returns the names of the fields.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(|(name, _)| name.as_str())
+    }
+
     /// Returns true if a field has this name.
     #[must_use]
     pub fn has(&self, name: &str) -> bool {

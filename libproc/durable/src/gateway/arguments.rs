@@ -47,6 +47,12 @@ pub(super) fn of<M: DeserializeOwned>() -> Option<Vec<Argument>> {
     Some(names.get()?.iter().map(argument).collect())
 }
 
+/// Returns an argument in an encoded message that is not among the `known` ones.
+pub(super) fn unknown(known: Option<Vec<Argument>>, message: &[u8]) -> Option<String> {
+    let (known, fields) = (known?, values::Fields::of(message)?);
+    fields.names().find(|name| known.iter().all(|it| it.name != *name)).map(str::to_owned)
+}
+
 fn no_data<T>() -> Result<T, Error> {
     Err(Error::custom("no data"))
 }

@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 use super::arguments::{self, Argument};
 use super::query;
 use crate::client::Client;
+use crate::encoded::{self, Format};
 use crate::failure::Failure;
 use crate::health::failure_of;
 use crate::inspector::Outcome;
@@ -26,7 +27,7 @@ use crate::subscription::{self, sse};
 type Answer = LocalBoxFuture<'static, Outcome>;
 
 /// Sends the message in a body to the entity with a key. With an id, the entity handles it once.
-pub(super) type Sender = Box<dyn Fn(String, Option<RequestId>, Bytes) -> Answer>;
+pub(super) type Sender = Box<dyn Fn(String, Option<RequestId>, (Format, Bytes)) -> Answer>;
 
 /// The requests that one kind of entities answers.
 pub(crate) struct Calls {
@@ -37,9 +38,13 @@ pub(crate) struct Calls {
     state: Box<dyn Fn(String) -> Answer>,
 }
 
-/// Subscribes to the entity with a key, with the arguments in a query, from a position.
+/// Subscribes to the entity with a key, with the arguments in a query or a header, from a position.
 pub(super) type Subscriber = Box<
-    dyn Fn(String, String, Option<Position>) -> LocalBoxFuture<'static, Result<Response, Failure>>,
+    dyn Fn(
+        String,
+        (Format, String),
+        Option<Position>,
+    ) -> LocalBoxFuture<'static, Result<Response, Failure>>,
 >;
 
 pub(super) enum Way {
@@ -128,17 +133,23 @@ impl<A: Entity> MessageVisitor<A::Protocol> for Collector<A> {
                 Box::pin(subscribe::<A, M>(client.clone(), key, query, after))
             }))
         } else {
-            Way::Call(Box::new(move |key, request, body| {
+            Way::Call(Box::new(move |key, request, (format, body)| {
                 let (entities, client) = (entities.clone(), client.clone());
                 Box::pin(async move {
-                    let json = object(method.name, body)?;
-                    let message = parse::<M>(method.name, &json)?;
+                    let (message, json) = match format {
+                        Format::Json => {
+                            let json = object(method.name, body)?;
+                            (parse::<M>(method.name, &json)?, Some(json))
+                        }
+                        Format::Encoded => (decode::<M>(method.name, &body)?, None),
+                    };
                     // Only a request with an id can wait for a promise.
                     let request = request.or_else(|| method.promised.map(|_| RequestId::new()));
                     match entities
                         .ask_from_json(&key, (message, json), request, method.is_read)
                         .await
                     {
+                        Ok(reply) if format == Format::Encoded => encoded::reply::<M>(&reply),
                         Ok(reply) => reply::to_json(method, &reply),
                         Err(EntityError::Ask(AskError::Expired)) => Err(query::expired()),
                         Err(error) => Err(failure_of(client.store(), error, A::KIND, &key).await),
@@ -153,17 +164,33 @@ impl<A: Entity> MessageVisitor<A::Protocol> for Collector<A> {
 async fn subscribe<A: Entity, M: Wire>(
     client: Client,
     key: String,
-    query: String,
+    (format, query): (Format, String),
     after: Option<Position>,
 ) -> Result<Response, Failure> {
     let method = reply::method_of::<A>(M::NAME);
     let message = |quotes_all| parse::<M>(method.name, &query::object::<M>(&query, quotes_all)?);
-    // A type that wraps a string can have a value such as `12`.
-    let message = message(false).or_else(|failure| message(true).map_err(|_| failure))?;
-    let snapshot = move |reply| reply::to_json(method, &reply);
+    let message = match format {
+        // A type that wraps a string can have a value such as `12`.
+        Format::Json => message(false).or_else(|failure| message(true).map_err(|_| failure))?,
+        Format::Encoded => decode(method.name, &encoded::from_text(&query).unwrap_or_default())?,
+    };
+    let snapshot = move |reply| match format {
+        Format::Json => reply::to_json(method, &reply),
+        Format::Encoded => Ok(encoded::to_text(&encoded::reply::<M>(&reply)?)),
+    };
     let items =
         subscription::open::<A, M, _, ()>(client, key.into(), (message, after), snapshot).await?;
-    Ok(sse::response(items, Ok, A::published_json))
+    Ok(sse::response(items, Ok, (format == Format::Json).then_some(A::published_json)))
+}
+
+/// Like [`parse`], for an encoded message. Only the names of its arguments are checked.
+fn decode<M: Wire>(name: &str, body: &[u8]) -> Result<M, Failure> {
+    let invalid = |why: String| Failure::bad_request(format!("invalid {name}: {why}"));
+    let message = M::from_wire(body).map_err(|error| invalid(error.to_string()))?;
+    match arguments::unknown(arguments::of::<M>(), body) {
+        Some(argument) => Err(invalid(format!("unknown field `{argument}`"))),
+        None => Ok(message),
+    }
 }
 
 /// Returns the JSON object in the body of a request to the method `name`.

@@ -6,6 +6,7 @@ use entities::RequestId;
 use hyper::http::request::Parts;
 use hyper::{HeaderMap, Version, header};
 
+use crate::encoded::{Format, MEDIA_TYPE};
 use crate::failure::Failure;
 
 /// Types of bodies that are read as JSON. Clients such as `curl -d` and `fetch` send the last three unless they are
@@ -55,14 +56,15 @@ pub(super) fn check_host(head: &Parts, names: Option<&OwnNames>) -> Result<(), F
     }
 }
 
-/// Checks the headers of a message to an entity.
-pub(super) fn check_message(headers: &HeaderMap) -> Result<(), Failure> {
+/// Checks the headers of a message to an entity, and returns the format of its body.
+pub(super) fn check_message(headers: &HeaderMap) -> Result<Format, Failure> {
     let text = |name| {
         let value = headers.get(name)?.to_str().unwrap_or("?");
         Some(value.split(';').next()?.trim().to_ascii_lowercase()).filter(|it| !it.is_empty())
     };
     let is_json = |name: &String| JSON.contains(&name.as_str()) || name.ends_with("+json");
-    if let Some(name) = text(header::CONTENT_TYPE).filter(|name| !is_json(name)) {
+    let other = text(header::CONTENT_TYPE).filter(|name| !is_json(name));
+    if let Some(name) = other.as_ref().filter(|name| *name != MEDIA_TYPE) {
         let text = format!(
             "the body is declared as {name}: send JSON, with Content-Type: application/json"
         );
@@ -85,7 +87,7 @@ pub(super) fn check_message(headers: &HeaderMap) -> Result<(), Failure> {
             "entities have no ETags: remove the header, and let the method check the condition";
         return Err(Failure::new(412, text));
     }
-    Ok(())
+    Ok(if other.is_some() { Format::Encoded } else { Format::Json })
 }
 
 /// Returns the id in `Idempotency-Key`, which may be in quotes.

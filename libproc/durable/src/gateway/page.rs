@@ -15,6 +15,7 @@ use serde_json::{Map, Value, json};
 use super::calls::Way;
 use super::{Gateway, Route, Served};
 use crate::admin::{self, Admin, Backing};
+use crate::encoded::Format;
 use crate::failure::Failure;
 use crate::inspector::activity::STEP_MS;
 use crate::inspector::{Outcome, Question, outcome};
@@ -138,7 +139,9 @@ impl Gateway {
             ("POST", "entities/call") => {
                 let ((kind, key), method) = (entity()?, question.required("method")?);
                 match &self.calls(&kind, &key)?.message(&kind, &method)?.way {
-                    Way::Call(send) => super::reply(send, key, None, question.body).await,
+                    Way::Call(send) => {
+                        super::reply(send, key, None, (Format::Json, question.body)).await
+                    }
                     Way::Subscription(_) => Err(Failure::bad_request(
                         "this method is a subscription: use `GET` on its path",
                     )),

@@ -41,11 +41,6 @@ pub(super) fn unexpected() -> Failure {
     )
 }
 
-/// Returns true if an argument is written as it is, and not as JSON.
-pub(crate) fn is_text<M: Wire>(name: &str) -> bool {
-    arguments::of::<M>().unwrap_or_default().iter().any(|argument| argument.is_text(name))
-}
-
 /// Returns the arguments in a query as a JSON object. `quotes_all`: values that are neither numbers nor booleans by
 /// their type count as text, also if they are valid JSON.
 pub(super) fn object<M: Wire>(query: &str, quotes_all: bool) -> Result<Vec<u8>> {

@@ -1,6 +1,5 @@
 //! Reads a subscription from server-sent events, and connects again after any interruption.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,18 +10,17 @@ use entities::{Entity, Position};
 use futures_util::stream::{StreamExt as _, unfold};
 use http_body_util::BodyExt as _;
 use libproc::Wire;
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::Deserialize;
 use serde_json::Value;
 use tokio::time::{Instant, timeout};
 
 use super::{
     ATTEMPT, HttpClient, Pauses, REPEATING, arguments, failure_in, failure_of, is_transient,
 };
+use crate::encoded::{ARGUMENTS, from_text, to_text};
 use crate::failure::{Failure, Result};
-use crate::gateway::query::is_text;
-use crate::reply::{is_unwrapped, method_of};
-use crate::subscription::{Fields, Item, Items, Publishes, Update, undecodable};
+use crate::reply::method_of;
+use crate::subscription::{Item, Items, Publishes, Update, undecodable};
 
 /// Time without any data after which a connection counts as lost. Hosts send a comment every 15 seconds.
 const SILENCE: Duration = Duration::from_secs(45);
@@ -31,7 +29,7 @@ struct Reader {
     client: HttpClient,
     entity: (&'static str, Arc<str>),
     method: Method,
-    query: String,
+    arguments: Vec<u8>,
     position: Option<Position>,
     body: Body,
     /// Received bytes that have not been read as a line, and how many of them are known to have no line break.
@@ -47,8 +45,10 @@ impl Reader {
             pauses.wait().await;
         }
         loop {
-            let mut request =
-                self.client.request((self.entity.0, &self.entity.1), self.method, &self.query);
+            let mut request = self
+                .client
+                .request((self.entity.0, &self.entity.1), self.method, "")
+                .header(ARGUMENTS, &self.arguments[..]);
             if let Some(position) = self.position {
                 request = request.header("last-event-id", position.to_string());
             }
@@ -112,29 +112,13 @@ impl Reader {
     }
 }
 
-fn fields<T: DeserializeOwned>(json: &[u8]) -> Result<Fields<T>> {
-    serde_json::from_slice(json).map_err(|error| undecodable(&error))
-}
-
-/// Returns the arguments of a message as a query.
-fn query_of<M: Wire>(message: &M) -> Result<String> {
-    let invalid =
-        |error| Failure::new(422, format!("an argument cannot be part of a URL: {error}"));
-    let fields: BTreeMap<String, Value> =
-        serde_json::from_slice(&arguments(message)?).map_err(invalid)?;
-    let pair = |(name, value): (String, Value)| {
-        let text = match value {
-            Value::Null if is_text::<M>(&name) => return None,
-            Value::String(text) if is_text::<M>(&name) => text,
-            other => other.to_string(),
-        };
-        Some(
-            [name, text]
-                .map(|part| utf8_percent_encode(&part, NON_ALPHANUMERIC).to_string())
-                .join("="),
-        )
-    };
-    Ok(fields.into_iter().filter_map(pair).collect::<Vec<_>>().join("&"))
+/// The JSON of an [`Update`] with an [encoded](crate::encoded) value.
+#[derive(Deserialize)]
+struct Fields<'a> {
+    value: &'a str,
+    position: Option<Position>,
+    /// `None`: the update is an event.
+    is_resumed: Option<bool>,
 }
 
 impl HttpClient {
@@ -144,39 +128,33 @@ impl HttpClient {
         (message, position): (M, Option<Position>),
         snapshot: impl Fn(M::Result) -> Result<S> + Copy + Send + 'static,
     ) -> Result<Items<S, <A as Publishes>::Event>> {
-        let (method, query, (body, buffer, searched)) =
-            (method_of::<A>(M::NAME), query_of(&message)?, Default::default());
+        let (method, arguments, (body, buffer, searched)) =
+            (method_of::<A>(M::NAME), to_text(&arguments(&message)?), Default::default());
         let mut reader = Reader {
             client: self,
             entity: (A::KIND, key),
             method,
-            query,
+            arguments,
             position,
             body,
             buffer,
             searched,
         };
         reader.connect(Some(Instant::now() + REPEATING)).await?;
-        let decode = move |json: BytesMut| match fields::<IgnoredAny>(&json)? {
-            Fields { position: Some(position), is_resumed: Some(is_resumed), .. } => {
-                // The value is the last field.
-                let json = match json
-                    .windows(8)
-                    .position(|it| it == br#""value":"#)
-                    .filter(|_| is_unwrapped(method))
-                {
-                    Some(at) => [&json[..at + 8], br#"{"Ok":"#, &json[at + 8..], b"}"].concat(),
-                    None => json.to_vec(),
-                };
-                Ok(Update::Snapshot {
-                    value: snapshot(fields(&json)?.value)?,
-                    position,
-                    is_resumed,
-                })
-            }
-            Fields { position, .. } => {
-                Ok(Update::Event { value: A::__unwrap(fields(&json)?.value), position })
-            }
+        let decode = move |json: BytesMut| {
+            let Fields { value, position, is_resumed } =
+                serde_json::from_slice(&json).map_err(|error| undecodable(&error))?;
+            let value = from_text(value).unwrap_or_default();
+            Ok(match position.zip(is_resumed) {
+                Some((position, is_resumed)) => {
+                    let reply = M::answer_from_wire(&value).map_err(|error| undecodable(&error))?;
+                    Update::Snapshot { value: snapshot(reply)?, position, is_resumed }
+                }
+                None => {
+                    let event = values::decode(&value).map_err(|error| undecodable(&error))?;
+                    Update::Event { value: A::__unwrap(event), position }
+                }
+            })
         };
         let items = unfold(Some(reader), move |reader| async move {
             let mut reader = reader?;

@@ -18,6 +18,7 @@ use serde::de::DeserializeOwned;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
 use super::{Item, Items, Subscription, Update, undecodable};
+use crate::encoded::to_text;
 use crate::failure::{Failure, Result};
 
 pub(crate) const EVENT_STREAM: &str = "text/event-stream";
@@ -93,11 +94,12 @@ fn last_frame(failure: &Failure) -> Bytes {
     format!("{id}event: failure\ndata: {body}\n\n").into()
 }
 
-/// Returns a response with all items. `snapshot` and `encoded` convert their values.
+/// Returns a response with all items. `snapshot` and `to_json` convert their values. Without `to_json`, events stay
+/// [encoded](crate::encoded).
 pub(crate) fn response<S: Send + 'static, E: Serialize + Send + 'static>(
     items: Items<S, E>,
     snapshot: fn(S) -> Json,
-    encoded: fn(&[u8]) -> Json,
+    to_json: Option<fn(&[u8]) -> Json>,
 ) -> Response {
     let render = move |item| match item {
         Item::Update(Update::Snapshot { value, position, is_resumed }) => {
@@ -106,9 +108,10 @@ pub(crate) fn response<S: Send + 'static, E: Serialize + Send + 'static>(
         Item::Update(Update::Event { value, position }) => {
             frame(values::write_json(&value), position, None)
         }
-        Item::Encoded(event) => match event.rendered.get() {
-            Some(rendered) => Ok(rendered.clone()),
-            None => frame(encoded(&event.value), event.position, None)
+        Item::Encoded(event) => match (to_json, event.rendered.get()) {
+            (None, _) => frame(Ok(to_text(&event.value)), event.position, None),
+            (Some(_), Some(rendered)) => Ok(rendered.clone()),
+            (Some(to_json), None) => frame(to_json(&event.value), event.position, None)
                 .inspect(|it| drop(event.rendered.set(it.clone()))),
         },
     };
@@ -167,6 +170,6 @@ impl<S: Serialize + Send + 'static, E: Serialize + DeserializeOwned + Send + 'st
     for Subscription<S, E>
 {
     fn into_response(self) -> Response {
-        response(self.0, |value| values::write_json(&value), event_json::<E>)
+        response(self.0, |value| values::write_json(&value), Some(event_json::<E>))
     }
 }

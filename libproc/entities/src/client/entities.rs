@@ -174,13 +174,13 @@ impl<A: Entity> Entities<A> {
         self.send(key, message, Sending::once::<A>(request, M::NAME)).await
     }
 
-    /// Sends a message that was decoded from `json`, so that the entity gets the same one on any node. It is repeated
-    /// if it only reads, or has an id.
+    /// Sends a message with the `json` from which it was decoded, so that the entity gets the same one on any node. It is
+    /// repeated if it only reads, or has an id.
     #[doc(hidden)]
     pub async fn ask_from_json<M: Wire + Clone>(
         &self,
         key: &str,
-        (message, json): (M, bytes::Bytes),
+        (message, json): (M, Option<bytes::Bytes>),
         request: Option<RequestId>,
         is_read: bool,
     ) -> Result<M::Result, EntityError>
@@ -193,7 +193,7 @@ impl<A: Entity> Entities<A> {
             None => Sending::repeated(None, A::METHODS.is_some()),
             Some(request) => Sending::once::<A>(request, M::NAME),
         };
-        let mut asked = Asked::<A::Protocol, M>::new(message, Some(json))?;
+        let mut asked = Asked::<A::Protocol, M>::new(message, json)?;
         sending.send(&self.router, key, &mut asked).await?;
         asked.into_reply()
     }

@@ -1,5 +1,6 @@
 //! Errors with a status, the client over HTTP, what the page shows, and the check of a new version.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use durable::Update;
@@ -47,7 +48,7 @@ fn key_means_the_same_through_both_clients() {
 }
 
 #[test]
-fn arguments_of_a_subscription_survive_the_query() {
+fn arguments_of_a_subscription_arrive_unchanged() {
     test(async |office, _| {
         for note in [None, Some(""), Some("null"), Some("12"), Some("a+b &c=\"ü\"")] {
             let sent = (vec![1, 2], note.map(str::to_owned));
@@ -58,6 +59,62 @@ fn arguments_of_a_subscription_survive_the_query() {
                 "{note:?}"
             );
         }
+        Ok(())
+    });
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(tag = "type")]
+enum Shape {
+    Route { via: std::net::IpAddr, hops: BTreeMap<(u8, u8), f32> },
+}
+
+/// Values that JSON would change, or could not read again.
+type Odd = (f64, f64, Option<Option<u8>>, u128, Shape);
+
+#[derive(Default, Serialize, Deserialize)]
+struct Mirror {}
+
+#[entity(publishes = Odd)]
+impl Mirror {
+    pub fn echo(&mut self, cx: &Cx<Self>, odd: Odd) -> Odd {
+        cx.publish(odd.clone());
+        odd
+    }
+
+    #[subscription]
+    pub fn watch(&self, odd: Odd) -> Odd {
+        odd
+    }
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct LaterMirror {}
+
+#[entity(kind = "mirror")]
+impl LaterMirror {
+    pub fn echo(&mut self, _odd: Odd, _times: u8) {}
+}
+
+#[test]
+fn any_value_arrives_unchanged_and_no_argument_is_dropped() {
+    App::new("mirrors").entity::<Mirror>().test(async |mirrors| {
+        let shape = Shape::Route { via: [10, 0, 0, 1].into(), hops: [((1, 2), 0.5)].into() };
+        let odd = (f64::NEG_INFINITY, f64::NAN, Some(None), u128::MAX, shape);
+        let mirror = mirrors.http().get::<Mirror>("a");
+        let mut updates = mirror.watch(odd.clone()).await?;
+        let mut received = vec![mirror.echo(odd.clone()).await?];
+        for _ in 0..2 {
+            match next(&mut updates).await? {
+                Update::Snapshot { value, .. } | Update::Event { value, .. } => {
+                    received.push(value)
+                }
+                other => panic!("{other:?}"),
+            }
+        }
+        assert_eq!(format!("{received:?}"), format!("{:?}", [&odd; 3]));
+        let refused = mirrors.http().get::<LaterMirror>("a").echo(odd, 2).await.unwrap_err();
+        assert!(refused.status() == 400 && refused.message().contains("times"), "{refused}");
         Ok(())
     });
 }
@@ -110,7 +167,7 @@ fn page_has_pending_work_and_the_history_since_the_last_deletion() {
 #[derive(Default, Serialize, Deserialize)]
 struct Later {
     #[serde(flatten)]
-    fields: std::collections::BTreeMap<String, Value>,
+    fields: BTreeMap<String, Value>,
 }
 
 #[derive(Default, Serialize, Deserialize)]
