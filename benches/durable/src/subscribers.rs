@@ -158,7 +158,8 @@ pub(crate) async fn run() -> Result {
         let time = running.measure().await?;
         let ratio = time.div_duration_f64(*baseline.get_or_insert(time));
         println!(
-            "{server}, after {history} events: {time:.1?} until {SUBSCRIBERS} subscribers have an event, {ratio:.2} of axum's time"
+            "{server}, after {history} events: {time:.1?} until {SUBSCRIBERS} subscribers have an event, \
+             {ratio:.2} of axum's time"
         );
     }
     Ok(())

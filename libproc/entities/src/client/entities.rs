@@ -174,8 +174,8 @@ impl<A: Entity> Entities<A> {
         self.send(key, message, Sending::once::<A>(request, M::NAME)).await
     }
 
-    /// Sends a message with the `json` from which it was decoded, so that the entity gets the same one on any node. It is
-    /// repeated if it only reads, or has an id.
+    /// Sends a message with the `json` from which it was decoded, so that the entity gets the same one on any node.
+    /// It is repeated if it only reads, or has an id.
     #[doc(hidden)]
     pub async fn ask_from_json<M: Wire + Clone>(
         &self,
