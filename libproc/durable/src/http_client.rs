@@ -228,3 +228,57 @@ impl Pauses {
         sleep(self.0.mul_f64(f64::from(libproc::env::random() as u16) / 65_536.0)).await;
     }
 }
+
+#[cfg(all(test, feature = "test"))]
+#[allow(unreachable_pub, reason = "only public methods are served")]
+mod tests {
+    use parking_lot::Mutex;
+    use rand::rngs::StdRng;
+    use rand::{Rng as _, SeedableRng as _};
+
+    use super::*;
+    use crate::prelude::*;
+
+    #[derive(Default, serde::Serialize, Deserialize)]
+    struct Counter {
+        total: u32,
+    }
+
+    #[entity]
+    impl Counter {
+        pub fn add(&mut self) -> u32 {
+            self.total += 1;
+            self.total
+        }
+    }
+
+    /// Returns a client that loses an eighth of its requests and an eighth of its responses.
+    fn lossy(client: HttpClient, seed: u64) -> HttpClient {
+        let (inner, chance) = (client.transport.clone(), Mutex::new(StdRng::seed_from_u64(seed)));
+        let transport: Transport = Arc::new(move |request| {
+            let fate = chance.lock().random_range(0..8);
+            let sent = (fate != 0).then(|| inner(request));
+            Box::pin(async move {
+                let response = sent.ok_or(Failure::unavailable("no connection"))?.await;
+                if fate == 1 { Err(Failure::unknown("the response was lost")) } else { response }
+            })
+        });
+        HttpClient { transport, ..client }
+    }
+
+    #[test]
+    fn repeated_calls_act_once() {
+        libproc::sim::check(libproc::sim::seeds(2), |seed| {
+            App::new("count").entity::<Counter>().test(async |app| {
+                let counter = lossy(app.http(), seed).get::<Counter>("a");
+                for expected in 1..=100 {
+                    assert_eq!(counter.add().await?, expected);
+                    if expected % 30 == 0 {
+                        app.restart().await;
+                    }
+                }
+                Ok(())
+            });
+        });
+    }
+}

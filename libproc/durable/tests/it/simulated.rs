@@ -22,7 +22,7 @@ use tokio::time::sleep;
 use crate::planted::{Fault, Stalling, Unreliable};
 
 const SECOND: Duration = Duration::from_secs(1);
-const HOSTS: [&str; 3] = ["a", "b", "c"];
+pub(crate) const HOSTS: [&str; 3] = ["a", "b", "c"];
 const KEYS: [&str; 3] = ["x", "y", "z"];
 /// Delay of the timers. Odd jobs are cancelled at about that time, and some others when their steps end.
 const DELAY: Duration = Duration::from_secs(4);

@@ -2,6 +2,7 @@
 
 mod clients;
 mod indexes;
+mod operated;
 mod program;
 mod promises;
 mod simulated;

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
+use durable::entities::Store;
 use durable::prelude::*;
 use durable::{Index, Position, Promise, ResponseError, Subscription, Update};
 use futures_util::StreamExt as _;
@@ -456,6 +457,18 @@ pub async fn inbox(client: &Client, approver: &str) -> durable::Result<Vec<Strin
             return Ok(keys);
         }
     }
+}
+
+/// Like [`inbox`], by reading all expenses whose keys are below `count`.
+pub async fn scanned_inbox(store: &Store, approver: &str, count: u32) -> Vec<String> {
+    let mut scanned = Vec::new();
+    for key in (0..count).map(|number| number.to_string()) {
+        let expense = store.read::<Expense>(&key).await.unwrap();
+        let found = expense.filter(|it| it.approver == approver && it.amount != 0);
+        scanned.extend(found.map(|it| (-it.amount, key)));
+    }
+    scanned.sort();
+    scanned.into_iter().map(|(_, key)| key).collect()
 }
 
 pub type Chat = Subscription<(u64, bool), RoomEvent>;

@@ -16,7 +16,9 @@ use state::{MemoryStorage, Storage as _};
 use tokio::task::spawn_local;
 use tokio::time::{sleep, timeout};
 
-use super::program::{Expense, Job, Lock, Outside, Room, RoomEvent, SECOND, inbox, office};
+use super::program::{
+    Expense, Job, Lock, Outside, Room, RoomEvent, SECOND, inbox, office, scanned_inbox,
+};
 use crate::planted::{Fault, Unreliable};
 use crate::simulated::{disturb, simulate, start};
 
@@ -156,21 +158,8 @@ fn violations(seed: u64, fault: Option<Fault>) -> BTreeSet<&'static str> {
         }
         require(outside.seen(|it| it.most_running <= 2), "attempts never exceed the limit");
         for approver in &KEYS[..2] {
-            let mut scanned = Vec::new();
-            for key in (0..7).map(|number| number.to_string()) {
-                let expense = store.read::<Expense>(&key).await.unwrap();
-                scanned.extend(
-                    expense
-                        .filter(|it| it.approver == *approver && it.amount != 0)
-                        .map(|it| (-it.amount, key)),
-                );
-            }
-            scanned.sort();
-            require(
-                inbox(&client, approver).await
-                    == Ok(scanned.into_iter().map(|(_, key)| key).collect()),
-                "`find` equals a scan",
-            );
+            let scanned = scanned_inbox(&store, approver, 7).await;
+            require(inbox(&client, approver).await == Ok(scanned), "`find` equals a scan");
         }
         for prefix in ["queued/", "permits/", "failed/"] {
             require(memory.names_after(prefix, "", 1).await.unwrap().is_empty(), "no work is left");
