@@ -172,7 +172,7 @@ fn due_timers_run_in_order_and_can_still_be_cancelled() {
 #[test]
 fn overdue_timers_run_before_the_call_that_starts_their_entity() {
     clocks(&IsDown::default()).test(async |test| {
-        let actions: Vec<String> = (0..150).map(|number| number.to_string()).collect();
+        let actions: Vec<String> = (0..900).map(|number| number.to_string()).collect();
         test.get::<Clock>("a").plan(0, actions.clone(), DAY).await?;
         for _ in 0..4 {
             test.pass(DAY / 8).await;
@@ -197,11 +197,12 @@ fn result_of_a_step_follows_earlier_posts_which_can_cancel_it() {
 #[test]
 fn too_many_timers_are_refused() {
     clocks(&IsDown::default()).test(async |test| {
-        let set = |name: u8| test.get::<Clock>("a").set(name.to_string(), "x".repeat(60_000), DAY);
-        for name in [0, 1, 2, 3, 3] {
+        let set =
+            |name: u8| test.get::<Clock>("a").set(name.to_string(), "x".repeat(1_000_000), DAY);
+        for name in (0..16).chain([15]) {
             set(name).await?;
         }
-        assert_eq!(set(4).await.unwrap_err().status(), 507);
+        assert_eq!(set(16).await.unwrap_err().status(), 507);
         Ok(())
     });
 }
