@@ -41,6 +41,11 @@ impl Note {
         if fails { Err(Failure::conflict("as requested")) } else { Ok(self.text.len()) }
     }
 
+    pub fn copy_twice(&mut self, cx: &Cx<Self>, to: String) {
+        cx.post::<Note>(to).write(self.text.repeat(2));
+        self.copies.set(1);
+    }
+
     pub fn status(&mut self) -> Result<(), Status> {
         self.text.clear();
         Err(Status::Refused)
@@ -159,10 +164,10 @@ fn limits_refuse_the_call_and_keep_the_state() {
 #[test]
 fn too_large_a_post_fails_the_call_with_its_reason() {
     notes().test(async |test| {
-        let (note, text) = (test.get::<Note>("a"), "x".repeat(64 << 10));
+        let (note, text) = (test.get::<Note>("a"), "x".repeat(600 << 10));
         note.write(text.clone()).await?;
-        let failure = note.copy("b".into(), false).await.unwrap_err();
-        assert!(failure.status() == 507 && failure.message().contains("above 64 KiB"), "{failure}");
+        let failure = note.copy_twice("b".into()).await.unwrap_err();
+        assert!(failure.status() == 507 && failure.message().contains("exceed 1 MiB"), "{failure}");
         test.settle().await;
         assert_eq!(note.get().await?, Note { text, copies: Cell::new(0) });
         assert_eq!(test.get::<Note>("b").get().await?.text, "");

@@ -1,5 +1,7 @@
 //! Decides whether the effects of a method can be stored. Performs no I/O.
 
+use std::collections::BTreeSet;
+
 use libproc::AskError;
 
 use crate::forms::key::is_valid_key;
@@ -31,7 +33,7 @@ pub(crate) struct Growth {
     inside: usize,
     outside: usize,
     /// Names of the timers that the method replaces or removes.
-    pub(crate) replaced: Vec<String>,
+    pub(crate) replaced: BTreeSet<String>,
 }
 
 impl Growth {
@@ -137,7 +139,7 @@ pub(crate) fn check_effects(level: Level, effects: &[Effect]) -> Result<Growth, 
                 }
                 growth.replaced.extend(outgoing.name.as_deref().map(stored_name));
             }
-            Effect::Cancel(name) => growth.replaced.push(stored_name(name)),
+            Effect::Cancel(name) => _ = growth.replaced.insert(stored_name(name)),
             Effect::Publish { event, .. } if event.len() > VALUE_MAX => {
                 return Err(exceeded(format_args!(
                     "an event exceeds 1 MiB: split it into several events"

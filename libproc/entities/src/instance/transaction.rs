@@ -225,8 +225,8 @@ impl<A: Entity> Scope<'_, A> {
         }
         let (growth, journal) =
             (check_effects(self.inner.site.store().level(), effects)?, &self.inner.journal);
-        let kept = || journal.action_bytes(|name| growth.replaced.iter().any(|it| it == name));
-        growth.admit(kept, journal.pending_bytes())
+        let kept = || journal.action_bytes(|name| growth.replaced.contains(name));
+        growth.admit(kept, journal.pending_bytes(&growth.replaced))
     }
 
     fn send(&mut self, outgoing: Outgoing) {

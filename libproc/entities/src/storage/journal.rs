@@ -249,7 +249,11 @@ impl Journal {
     /// Returns the size of everything that the entity has stored, in bytes.
     pub(crate) fn stored_bytes(&self) -> usize {
         let Sizes { record, snapshot, archives } = self.stored.sizes;
-        record + snapshot + archives + self.replies.weight() + self.pending_bytes()
+        record
+            + snapshot
+            + archives
+            + self.replies.weight()
+            + self.pending_bytes(&Default::default())
     }
 
     /// Called before each handler of the entity.

@@ -1,6 +1,6 @@
 //! The [work outside the record](crate::forms::pending) in the journal.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use state::{Change, Version};
@@ -87,9 +87,11 @@ impl Journal {
         self.pending.items.get(&id).map(|item| &*item.work)
     }
 
-    /// Returns the size of the work outside the record, in bytes.
-    pub(crate) fn pending_bytes(&self) -> usize {
-        self.pending.bytes
+    /// Returns the size of the work outside the record in bytes, without that of the timers with these names.
+    pub(crate) fn pending_bytes(&self, without: &BTreeSet<String>) -> usize {
+        let work_of = |name| self.pending_work(self.record.actions.get(name)?.pending?);
+        let removed = without.iter().filter_map(work_of).map(|work| work.action.size());
+        self.pending.bytes - removed.sum::<usize>()
     }
 
     pub(crate) fn has_disconnect_posts(&self) -> bool {
