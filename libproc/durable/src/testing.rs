@@ -131,10 +131,9 @@ impl Test {
     /// # Panics
     /// If `on_start` fails.
     pub async fn restart(&self) {
-        tokio::join!(
-            self.store().end_attempts(Instant::now()),
-            self.store().clone().close_within(Duration::ZERO)
-        );
+        self.store().end_attempts(Instant::now()).await;
+        sleep(TICK).await;
+        self.store().clone().close_within(Duration::ZERO).await;
         sleep(TICK).await; // the names of the hosts are free once they have exited
         self.served.kinds.host(self.store()).expect("the kinds were hosted before");
         self.start().await.unwrap_or_else(|failure| panic!("{failure:?}"));

@@ -65,7 +65,7 @@ impl<A: Entity> Scope<'_, A> {
         };
         let (options, now_ms) = (options_of::<A>(&action.message), inner.site.now_ms());
         let delay_ms = if inner.activity.attempt_of(idempotency_key).is_some() {
-            LOST_MS.max(pause_ms(earlier))
+            LOST_MS // it has outlasted its pause
         } else if options.concurrency.is_some() {
             let queue = prefix_of(QUEUED, A::KIND, options.name);
             let entry = entry_name(&queue, now_ms, inner.site.key(), idempotency_key);
@@ -142,11 +142,17 @@ impl<A: Entity> Scope<'_, A> {
                 began.elapsed(),
                 error.map(Happened::shortened),
             );
-            // Otherwise it was cancelled or replaced. After it was dropped, its timer starts the next attempt.
+            // Otherwise it was cancelled or replaced.
             let is_own =
                 scope.inner.journal.action_of(&name).is_some_and(|it| it.is_step(&idempotency_key));
-            if let Some(outcome) = outcome.filter(|_| is_own) {
-                scope.end_attempt((&name, &message), number, outcome, then);
+            match outcome {
+                _ if !is_own => {}
+                Some(outcome) => scope.end_attempt((&name, &message), number, outcome, then),
+                // Its host is stopping. The step has not failed, so the next host needs no pause.
+                None => {
+                    let delay = Delay::new(scope.inner.site.now_ms(), STOPPING_MS);
+                    scope.inner.journal.attempt_again(&name, number, delay);
+                }
             }
         });
     }
