@@ -13,8 +13,11 @@ use crate::instance::posts::sending::check_limits;
 /// Maximum size of the arguments of a post or a step, and of a published event, in bytes. The margin is for the
 /// encoding, so that a method can pass on the largest argument that it can receive.
 const VALUE_MAX: usize = (1 << 20) + (4 << 10);
-/// Maximum size of the posts, events and outcomes of one method, in bytes. They are stored in one commit.
+/// Maximum size of the events and outcomes of one method, in bytes. They are stored in one commit, with its posts.
 const OUTPUT_MAX: usize = 4 << 20;
+/// Maximum number of the posts and steps of one method, and their size in bytes.
+const POSTS_MAX: usize = 20_000;
+const POST_BYTES_MAX: usize = 16 << 20;
 /// Size of a post, a timer or an event without its keys and values, in bytes.
 const FIXED_BYTES: usize = 132;
 /// Maximum size of the timers, steps and promises in a record, in bytes. Each commit contains all of them.
@@ -152,9 +155,15 @@ pub(crate) fn check_effects(level: Level, effects: &[Effect]) -> Result<Growth, 
             Effect::Keep(_) | Effect::Delete | Effect::Refuse(_) => {}
         }
     }
-    if other_bytes + if has_few_small_posts { 0 } else { post_bytes } > OUTPUT_MAX {
+    if !has_few_small_posts && (posts > POSTS_MAX || post_bytes > POST_BYTES_MAX) {
         return Err(exceeded(format_args!(
-            "the posts, events and outcomes of promises of one method exceed 4 MiB, and nothing was stored: leave the \
+            "one method has made more than 20,000 posts and steps, or more than 16 MiB of them, and nothing was \
+             stored: leave the rest to a later method"
+        )));
+    }
+    if other_bytes > OUTPUT_MAX {
+        return Err(exceeded(format_args!(
+            "the events and outcomes of promises of one method exceed 4 MiB, and nothing was stored: leave the \
              rest to a later method"
         )));
     }
@@ -186,11 +195,11 @@ mod tests {
     #[test]
     fn posts_may_be_many_or_large_and_keep_their_released_limit() {
         let posts = |count, bytes| fits(count, || post(bytes, false));
-        assert!(posts(1000, 64 << 10) && posts(20_000, 20) && posts(3, 1 << 20));
+        assert!(posts(1000, 64 << 10) && posts(20_000, 600) && posts(15, 1 << 20));
         assert!(
             !posts(1001, 64 << 10)
-                && !posts(40_000, 20)
-                && !posts(5, 1 << 20)
+                && !posts(20_001, 20)
+                && !posts(16, 1 << 20)
                 && !posts(1, 2 << 20)
         );
     }

@@ -135,6 +135,19 @@ fn stopping_host_lets_attempts_end_for_twenty_seconds_and_starts_none() {
 }
 
 #[test]
+fn restarts_add_no_pause_to_a_long_step() {
+    test(async |office, outside| {
+        office.get::<Job>("a").start("long".into(), HOUR).await?;
+        for restarts in 0..12 {
+            office.pass(SECOND).await;
+            assert_eq!(outside.seen(|it| (it.begun.len(), it.running)), (restarts + 1, 1));
+            office.restart().await;
+        }
+        Ok(())
+    });
+}
+
+#[test]
 fn step_calls_other_entities_once_with_its_key() {
     test(async |office, _| {
         office.get::<Job>("a").lock_in_step("door".into()).await?;
@@ -155,7 +168,7 @@ fn large_arguments_survive_a_restart_up_to_their_limits() {
         for (bytes, count, limit) in [
             (1 << 20, 1, "16 MiB"),
             (2 << 20, 1, "1 MiB"),
-            (1 << 20, 5, "4 MiB"),
+            (1 << 20, 16, "more than 16 MiB"),
             (2000, 200, "256 KiB"),
         ] {
             let failure = job.measure(bytes, count, HOUR).await.unwrap_err();

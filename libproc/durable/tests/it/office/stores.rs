@@ -69,6 +69,8 @@ async fn expect_the_same(a: &Client, b: &Client, outside: &Outside) -> durable::
     for key in keys {
         assert_eq!(results(b, key, 3).await.iter().sum::<u64>(), 1 + (2 << 20));
     }
+    a.get::<Job>("large").measure(1 << 20, 15, Duration::ZERO).await?;
+    assert_eq!(results(b, "large", 15).await, [1 << 20; 15]);
     assert!(outside.seen(|it| it.most_running <= 2 && it.completed == 4));
     a.get::<Job>("reports").start("reporting".into(), 10 * MILLISECOND).await?;
     assert_eq!(results(b, "reports", 1).await, [11]);
