@@ -3,12 +3,14 @@
 //!
 //! A call has the content type [`MEDIA_TYPE`], and its response has the whole reply, also an `Err`. A subscription has
 //! its arguments in the header [`ARGUMENTS`], and the value of each update is a text. Both are hexadecimal.
+//! Its refusal has the type [`FAILURE_TYPE`], and like its last event contains the whole [`Failure`].
 
 use libproc::Wire;
 
 use crate::failure::{Failure, Result};
 
 pub(crate) const MEDIA_TYPE: &str = "application/x-tepui-value";
+pub(crate) const FAILURE_TYPE: &str = "application/x-tepui-failure+json";
 pub(crate) const ARGUMENTS: &str = "tepui-arguments";
 
 /// How the values of a request and of its response are written.
@@ -23,6 +25,11 @@ pub(crate) fn reply<M: Wire>(reply: &M::Result) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
     let text = "the message was handled, but its reply cannot be encoded: see the log of the hosts";
     M::answer_to_wire(reply, &mut bytes).then_some(bytes).ok_or(Failure::internal(text))
+}
+
+/// Returns all fields of a failure as JSON.
+pub(crate) fn failure(failure: &Failure) -> String {
+    serde_json::json!(failure).to_string()
 }
 
 /// Returns bytes as a JSON string with hexadecimal digits.

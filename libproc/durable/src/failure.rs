@@ -13,6 +13,7 @@ use libproc::text::Chain;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::encoded::{from_text, to_text};
 use crate::subscription::sse::IsSubscription;
 
 /// The result of a call, of a method that can fail, and of `main`.
@@ -34,6 +35,9 @@ pub struct Failure {
     /// The JSON of the [`ResponseError`] from which it was converted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     details: Option<Box<str>>,
+    /// The same error without the changes of JSON, in [hexadecimal](crate::encoded).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    encoded: Option<Box<str>>,
     #[serde(skip)]
     source: Source,
 }
@@ -62,7 +66,7 @@ pub(crate) const RETURNED: &str = "tepui-returned";
 ///
 /// Over HTTP, the body is `{"error": TEXT, "details": VALUE}`, with the error as text and as JSON. `?` converts it to a
 /// [`Failure`] with the same response.
-pub trait ResponseError: Display + Serialize {
+pub trait ResponseError: Display + Serialize + DeserializeOwned {
     /// Returns a status from 400 to 499. Any other counts as 500.
     fn status(&self) -> u16;
 }
@@ -73,6 +77,7 @@ impl<E: ResponseError> From<E> for Failure {
             error.status(),
             error.to_string(),
             values::write_json(&error).ok().as_deref(),
+            values::encode(&error, values::Purpose::Reply).ok(),
         )
     }
 }
@@ -93,6 +98,7 @@ impl Failure {
             message: message.into(),
             allow: None,
             details: None,
+            encoded: None,
             source: Source::Other,
         }
     }
@@ -134,17 +140,22 @@ impl Failure {
 
     /// Returns the [`ResponseError`] from which this was converted. `None`: it has another origin, or another type.
     pub fn details<E: DeserializeOwned>(&self) -> Option<E> {
-        serde_json::from_str(self.details.as_deref()?).ok()
-    }
-
-    pub(crate) fn with_details(self, json: Option<&[u8]>) -> Failure {
-        Failure { details: json.map(|json| String::from_utf8_lossy(json).into()), ..self }
+        values::decode_unrepaired(&from_text(self.encoded.as_deref()?)?).ok()
     }
 
     /// Creates the failure of a [`ResponseError`].
-    pub(crate) fn of_error(status: u16, text: String, json: Option<&[u8]>) -> Failure {
-        Failure::new(if (400..500).contains(&status) { status } else { 500 }, text)
-            .with_details(json)
+    pub(crate) fn of_error(
+        status: u16,
+        text: String,
+        json: Option<&[u8]>,
+        encoded: Option<Vec<u8>>,
+    ) -> Failure {
+        let as_text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into();
+        Failure {
+            details: json.map(as_text),
+            encoded: encoded.map(|bytes| as_text(&to_text(&bytes))),
+            ..Failure::new(if (400..500).contains(&status) { status } else { 500 }, text)
+        }
     }
 
     pub(crate) fn deleted() -> Failure {

@@ -22,8 +22,9 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::Methods;
 use crate::call::{Delivery, Target, Via};
-use crate::encoded::MEDIA_TYPE;
-use crate::failure::{Failure, RETURNED, Result};
+use crate::encoded::{FAILURE_TYPE, MEDIA_TYPE};
+use crate::failure::{Failure, Result};
+use crate::subscription::undecodable;
 
 /// Time for which a call is repeated after its first failure.
 const REPEATING: Duration = Duration::from_secs(60);
@@ -187,28 +188,23 @@ async fn failure_of(response: Response) -> Failure {
         Ok(body) => body,
         Err(failure) => return failure,
     };
-    let failure = failure_in(head.status.as_u16(), &body);
-    if head.headers.contains_key(RETURNED) { failure.returned() } else { failure }
-}
-
-fn failure_in(status: u16, body: &[u8]) -> Failure {
-    match serde_json::from_slice::<Refusal>(body) {
-        // The details are last, and are kept as text: a `Value` would change large numbers.
-        Ok(Refusal { error }) if (400..600).contains(&status) => {
-            let start = format!(r#"{{"error":{},"details":"#, serde_json::Value::from(&*error));
-            let details = body
-                .trim_ascii()
-                .strip_prefix(start.as_bytes())
-                .and_then(|rest| rest.strip_suffix(b"}"));
-            Failure::new(status, error).with_details(details)
-        }
-        _ => Failure::new(
-            if (400..600).contains(&status) { status } else { 500 },
+    if head.headers.get(header::CONTENT_TYPE).is_some_and(|it| it == FAILURE_TYPE) {
+        return whole_failure(&body).returned();
+    }
+    let status = head.status.as_u16();
+    match (serde_json::from_slice::<Refusal>(&body), (400..600).contains(&status)) {
+        (Ok(Refusal { error }), true) => Failure::new(status, error),
+        (_, is_failure) => Failure::new(
+            if is_failure { status } else { 500 },
             format!(
-                "the server has answered with status {status}, and is not a program with entities: check its URL"
+                "a server that is not a program with entities has answered with status {status}: check the URL"
             ),
         ),
     }
+}
+
+fn whole_failure(json: &[u8]) -> Failure {
+    serde_json::from_slice(json).unwrap_or_else(|error| undecodable(&error))
 }
 
 async fn reply_in(response: Response) -> Result<Bytes> {

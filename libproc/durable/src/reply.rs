@@ -45,7 +45,7 @@ fn unwrap(
         unreachable!("the reply is a `Result`")
     };
     Err(match method.describe_error.and_then(|describe| describe(reply)) {
-        Some((status, text)) => Failure::of_error(status, text, Some(error)),
+        Some((status, text, encoded)) => Failure::of_error(status, text, Some(error), encoded),
         None => serde_json::from_slice::<Failure>(error).expect("the error is a `Failure`"),
     }
     .returned())

@@ -24,7 +24,11 @@ impl<T: 'static, E: ResponseError + 'static> Returned<Result<T, E>> {
     pub const DESCRIBE_ERROR: Option<DescribeError> = Some(|reply| {
         let checked = reply.downcast_ref::<Checked<Result<T, E>, true>>().map(|checked| &checked.0);
         let error = checked.or_else(|| reply.downcast_ref())?.as_ref().err()?;
-        Some((error.status(), error.to_string()))
+        Some((
+            error.status(),
+            error.to_string(),
+            values::encode(error, values::Purpose::Reply).ok(),
+        ))
     });
 }
 

@@ -5,12 +5,13 @@
 
 use std::panic::AssertUnwindSafe;
 
-use axum_core::response::Response;
+use axum_core::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use entities::__private::Method;
 use entities::{CheckError, Entities, Entity, EntityError, Position, RequestId, Store};
 use futures_util::FutureExt as _;
 use futures_util::future::LocalBoxFuture;
+use hyper::header;
 use libproc::{Accepts, AskError, MessageTable as _, MessageVisitor, Node, Wire};
 use serde_json::{Value, json};
 
@@ -179,8 +180,17 @@ async fn subscribe<A: Entity, M: Wire>(
         Format::Encoded => Ok(encoded::to_text(&encoded::reply::<M>(&reply)?)),
     };
     let items =
-        subscription::open::<A, M, _, ()>(client, key.into(), (message, after), snapshot).await?;
-    Ok(sse::response(items, Ok, (format == Format::Json).then_some(A::published_json)))
+        subscription::open::<A, M, _, ()>(client, key.into(), (message, after), snapshot).await;
+    match items {
+        Err(failure) if format == Format::Encoded && failure.is_returned() => {
+            let whole =
+                ([(header::CONTENT_TYPE, encoded::FAILURE_TYPE)], encoded::failure(&failure));
+            Ok((failure.into_response().status(), whole).into_response())
+        }
+        items => {
+            Ok(sse::response(items?, Ok, (format == Format::Json).then_some(A::published_json)))
+        }
+    }
 }
 
 /// Like [`parse`], for an encoded message. Only the names of its arguments are checked.

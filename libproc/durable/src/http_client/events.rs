@@ -11,11 +11,10 @@ use futures_util::stream::{StreamExt as _, unfold};
 use http_body_util::BodyExt as _;
 use libproc::Wire;
 use serde::Deserialize;
-use serde_json::Value;
 use tokio::time::{Instant, timeout};
 
 use super::{
-    ATTEMPT, HttpClient, Pauses, REPEATING, arguments, failure_in, failure_of, is_transient,
+    ATTEMPT, HttpClient, Pauses, REPEATING, arguments, failure_of, is_transient, whole_failure,
 };
 use crate::encoded::{ARGUMENTS, from_text, to_text};
 use crate::failure::{Failure, Result};
@@ -24,6 +23,8 @@ use crate::subscription::{Item, Items, Publishes, Update, undecodable};
 
 /// Time without any data after which a connection counts as lost. Hosts send a comment every 15 seconds.
 const SILENCE: Duration = Duration::from_secs(45);
+/// Maximum size of the encoded arguments, in bytes. They are sent in a header.
+const ARGUMENTS_MAX: usize = 16 << 10;
 
 struct Reader {
     client: HttpClient,
@@ -97,17 +98,7 @@ impl Reader {
                 continue;
             }
             line.advance("data: ".len());
-            if !is_failure {
-                return Ok(line);
-            }
-            let status = serde_json::from_slice::<Value>(&line)
-                .ok()
-                .and_then(|body| body["status"].as_u64());
-            let status = status.and_then(|it| it.try_into().ok()).unwrap_or(500);
-            let body = line
-                .strip_suffix(format!(r#","status":{status}}}"#).as_bytes())
-                .map(|rest| [rest, b"}"].concat());
-            return Err(failure_in(status, body.as_deref().unwrap_or(&line)));
+            return if is_failure { Err(whole_failure(&line)) } else { Ok(line) };
         }
     }
 }
@@ -121,6 +112,11 @@ struct Fields<'a> {
     is_resumed: Option<bool>,
 }
 
+fn header_with(arguments: &[u8]) -> Result<Vec<u8>> {
+    let text = "the arguments of a subscription over HTTP exceed 16 KiB: send large ones in a call";
+    (arguments.len() <= ARGUMENTS_MAX).then(|| to_text(arguments)).ok_or(Failure::new(413, text))
+}
+
 impl HttpClient {
     pub(crate) async fn subscribe<A: Entity + Publishes, M: Wire, S: Send + 'static>(
         self,
@@ -129,7 +125,7 @@ impl HttpClient {
         snapshot: impl Fn(M::Result) -> Result<S> + Copy + Send + 'static,
     ) -> Result<Items<S, <A as Publishes>::Event>> {
         let (method, arguments, (body, buffer, searched)) =
-            (method_of::<A>(M::NAME), to_text(&arguments(&message)?), Default::default());
+            (method_of::<A>(M::NAME), header_with(&arguments(&message)?)?, Default::default());
         let mut reader = Reader {
             client: self,
             entity: (A::KIND, key),

@@ -18,7 +18,7 @@ use serde::de::DeserializeOwned;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
 use super::{Item, Items, Subscription, Update, undecodable};
-use crate::encoded::to_text;
+use crate::encoded::{self, to_text};
 use crate::failure::{Failure, Result};
 
 pub(crate) const EVENT_STREAM: &str = "text/event-stream";
@@ -87,10 +87,13 @@ fn frame(value: Json, position: Option<Position>, is_resumed: Option<bool>) -> R
 }
 
 /// Returns the last text of a stream that has failed. `EventSource` reconnects after it, and then gets the status.
-fn last_frame(failure: &Failure) -> Bytes {
+fn last_frame(failure: &Failure, is_json: bool) -> Bytes {
     let id =
         if *failure == Failure::deleted() { format!("id: {DELETED}\n") } else { String::new() };
-    let body = failure.body(&format!(r#","status":{}"#, failure.status()));
+    let body = match is_json {
+        true => failure.body(&format!(r#","status":{}"#, failure.status())),
+        false => encoded::failure(failure),
+    };
     format!("{id}event: failure\ndata: {body}\n\n").into()
 }
 
@@ -127,7 +130,9 @@ pub(crate) fn response<S: Send + 'static, E: Serialize + Send + 'static>(
             if !matches!(frame, Some(Ok(_))) {
                 items = None;
             }
-            frames.extend(frame.map(|frame| frame.unwrap_or_else(|failure| last_frame(&failure))));
+            frames.extend(frame.map(|frame| {
+                frame.unwrap_or_else(|failure| last_frame(&failure, to_json.is_some()))
+            }));
             bytes += frames.last().map_or(0, Bytes::len);
         }
         Poll::Ready(Some(Ok::<_, Infallible>(match frames.len() {

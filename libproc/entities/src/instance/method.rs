@@ -7,9 +7,9 @@ use libproc::AskError;
 use serde::{Deserialize, Deserializer, Serialize, de};
 use values::Decoder;
 
-/// Returns the HTTP status and the text of the error in a reply. `None`: the method has succeeded.
+/// Returns the HTTP status, the text and the encoding of the error in a reply. `None`: the method has succeeded.
 #[doc(hidden)]
-pub type DescribeError = fn(&dyn Any) -> Option<(u16, String)>;
+pub type DescribeError = fn(&dyn Any) -> Option<(u16, String, Option<Vec<u8>>)>;
 
 /// Describes a method of `#[entity]`.
 #[doc(hidden)]

@@ -59,6 +59,8 @@ fn arguments_of_a_subscription_arrive_unchanged() {
                 "{note:?}"
             );
         }
+        let long = office.http().get::<Room>("a").watch(Vec::new(), Some("x".repeat(20_000)));
+        assert_eq!(long.await.unwrap_err().status(), 413);
         Ok(())
     });
 }
@@ -71,6 +73,16 @@ enum Shape {
 
 /// Values that JSON would change, or could not read again.
 type Odd = (f64, f64, Option<Option<u8>>, u128, Shape);
+
+#[derive(Debug, thiserror::Error, Serialize, Deserialize)]
+#[error("the mirror is broken")]
+struct Broken(Odd);
+
+impl durable::ResponseError for Broken {
+    fn status(&self) -> u16 {
+        409
+    }
+}
 
 #[derive(Default, Serialize, Deserialize)]
 struct Mirror {}
@@ -85,6 +97,15 @@ impl Mirror {
     #[subscription]
     pub fn watch(&self, odd: Odd) -> Odd {
         odd
+    }
+
+    #[subscription]
+    pub fn refuse(&self, odd: Odd) -> Result<(), Broken> {
+        Err(Broken(odd))
+    }
+
+    pub fn fail(&self, odd: Odd) -> durable::Result {
+        Err(Broken(odd).into())
     }
 }
 
@@ -112,7 +133,11 @@ fn any_value_arrives_unchanged_and_no_argument_is_dropped() {
                 other => panic!("{other:?}"),
             }
         }
-        assert_eq!(format!("{received:?}"), format!("{:?}", [&odd; 3]));
+        let refused = mirror.refuse(odd.clone()).await.unwrap_err();
+        for failure in [refused, mirror.fail(odd.clone()).await.unwrap_err()] {
+            received.push(failure.details::<Broken>().unwrap().0);
+        }
+        assert_eq!(format!("{received:?}"), format!("{:?}", [&odd; 5]));
         let refused = mirrors.http().get::<LaterMirror>("a").echo(odd, 2).await.unwrap_err();
         assert!(refused.status() == 400 && refused.message().contains("times"), "{refused}");
         Ok(())
