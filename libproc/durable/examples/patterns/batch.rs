@@ -1,4 +1,4 @@
-//! Collects items, and sends them to the outside together: when there are 100, or a second after the first one.
+//! Collects items, and sends them to the outside together: when there are enough, or a second after the first one.
 
 use std::time::Duration;
 
@@ -6,6 +6,7 @@ use durable::prelude::*;
 use serde::{Deserialize, Serialize};
 
 const ITEMS_MAX: usize = 100;
+const BYTES_MAX: usize = 256 << 10;
 const DELAY: Duration = Duration::from_secs(1);
 
 #[derive(Default, Serialize, Deserialize)]
@@ -19,10 +20,11 @@ pub struct Batch {
 impl Batch {
     pub fn add(&mut self, cx: &Cx<Self>, item: String) {
         self.items.push(item);
-        match self.items.len() {
-            1 => _ = cx.me().flush().after(DELAY).named("flush"),
-            ITEMS_MAX => self.flush(cx),
-            _ => {}
+        let bytes: usize = self.items.iter().map(String::len).sum();
+        if self.items.len() == ITEMS_MAX || bytes >= BYTES_MAX {
+            self.flush(cx);
+        } else if self.items.len() == 1 {
+            cx.me().flush().after(DELAY).named("flush");
         }
     }
 
@@ -56,6 +58,9 @@ fn batch_leaves_when_it_is_full_or_old() {
         assert_eq!(batch.last_sent().await?, ITEMS_MAX);
         app.pass(2 * DELAY).await;
         assert_eq!(batch.last_sent().await?, 3);
+        batch.add("x".repeat(BYTES_MAX)).await?;
+        app.settle().await;
+        assert_eq!(batch.last_sent().await?, 1);
         Ok(())
     });
 }
