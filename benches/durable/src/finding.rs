@@ -26,7 +26,7 @@ const OF_CUSTOMER: Index<Order, (usize, ())> =
 
 #[entity(indexes(OF_CUSTOMER))]
 impl Order {
-    pub fn place(&mut self, customer: usize) -> u64 {
+    pub(crate) fn place(&mut self, customer: usize) -> u64 {
         self.customer = customer;
         1
     }

@@ -37,13 +37,13 @@ impl Room {
     const RETAINED_EVENTS: u64 = u64::MAX;
 
     #[subscription]
-    pub fn join(&self) {}
+    pub(crate) fn join(&self) {}
 
-    pub fn say(&self, cx: &Cx<Self>) {
+    pub(crate) fn say(&self, cx: &Cx<Self>) {
         cx.publish(LINE.into());
     }
 
-    pub fn fill(&self, cx: &Cx<Self>) {
+    pub(crate) fn fill(&self, cx: &Cx<Self>) {
         (0..1000).for_each(|_| cx.publish(LINE.replace('~', "")));
     }
 }
