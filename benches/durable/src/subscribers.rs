@@ -1,5 +1,6 @@
 //! Measures how long an event takes to reach 10,000 clients of server-sent events, beside axum with a broadcast channel
 //! of tokio. Each server is a process of its own.
+#![allow(unreachable_pub, reason = "only public methods are served")]
 
 use std::convert::Infallible;
 use std::io::{BufRead as _, BufReader};
@@ -37,13 +38,13 @@ impl Room {
     const RETAINED_EVENTS: u64 = u64::MAX;
 
     #[subscription]
-    pub(crate) fn join(&self) {}
+    pub fn join(&self) {}
 
-    pub(crate) fn say(&self, cx: &Cx<Self>) {
+    pub fn say(&self, cx: &Cx<Self>) {
         cx.publish(LINE.into());
     }
 
-    pub(crate) fn fill(&self, cx: &Cx<Self>) {
+    pub fn fill(&self, cx: &Cx<Self>) {
         (0..1000).for_each(|_| cx.publish(LINE.replace('~', "")));
     }
 }
