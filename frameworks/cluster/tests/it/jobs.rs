@@ -158,7 +158,7 @@ fn crashes_of_the_queue_repeat_no_run() {
             for round in 0..8 {
                 cluster.sleep(Duration::from_millis(900 + 250 * round)).await;
                 cluster.crash("jobs").await;
-                cluster.sleep(Duration::from_millis(100 + 10 * seed)).await;
+                cluster.sleep(Duration::from_millis(100 + 10 * (seed % 20))).await;
                 cluster.restart("jobs").await;
             }
             all_over(&cluster, &jobs).await;

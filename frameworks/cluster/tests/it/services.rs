@@ -87,7 +87,7 @@ fn replacement_survives_crashes_of_scheduler_and_master() {
             let before = cluster.truth(|truth| truth.started());
             for host in ["services", "master", "services"] {
                 cluster.crash(host).await;
-                cluster.sleep(Duration::from_millis(100 + 10 * seed)).await;
+                cluster.sleep(Duration::from_millis(100 + 10 * (seed % 20))).await;
                 cluster.restart(host).await;
                 restored(&cluster, &services, 9).await;
             }
