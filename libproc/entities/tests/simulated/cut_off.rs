@@ -29,8 +29,8 @@ fn steps_after_delete_are_stored() {
 
         let dissolve = Dissolve { to: "eve".into() };
         accounts.ask("bob", dissolve).await.unwrap();
-        let keys = accounts.keys("", 10).await.unwrap();
-        assert!(!keys.contains(&"bob".to_owned()), "{keys:?}");
+        // Its key may still be listed: a host that has seen it unfinished can start it again, without a state.
+        assert_eq!(bank.store.export("account", "bob").await.unwrap(), None);
     });
 }
 
