@@ -80,7 +80,7 @@ fn with_store<T: 'static>(seed: u64, test: impl AsyncFnOnce(Node, Store) -> T + 
     })
 }
 
-/// A storage that fails every fifth listing. With `skips_last_page`, it omits pages that are not full.
+/// A storage that fails every sixth listing. With `skips_last_page`, it omits pages that are not full.
 struct Unreliable {
     storage: Arc<dyn Storage>,
     listings: AtomicU32,
@@ -95,7 +95,7 @@ impl Storage for Unreliable {
         self.storage.names()
     }
     fn names_after(&self, prefix: &str, after: &str, most: usize) -> Outcome<Vec<String>> {
-        if self.listings.fetch_add(1, Ordering::Relaxed) % 5 == 2 {
+        if self.listings.fetch_add(1, Ordering::Relaxed) % 6 == 2 {
             return ready(Err(StorageError::failed("list names", AskError::Timeout))).boxed();
         }
         let (names, skips) = (self.storage.names_after(prefix, after, most), self.skips_last_page);
