@@ -235,7 +235,9 @@ impl Failure {
                  with a new key",
             ),
             AskError::Erased => Failure::new(410, why.to_string()),
-            AskError::TooLarge => Failure::internal(why.to_string()),
+            AskError::TooLarge => Failure::internal(format!(
+                "{why}. If that is the reply, the method has taken effect: return less"
+            )),
             AskError::Panicked | AskError::Interrupted | AskError::Undecodable => {
                 Failure::internal(format!("{why}: see the log of the hosts"))
             }

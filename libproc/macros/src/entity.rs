@@ -82,7 +82,11 @@ pub(crate) fn expand(options: TokenStream, mut block: ItemImpl) -> TokenStream {
         #client
         #quiet
         const _: () = {
-            use durable::__private::probes::*;
+            // Any other name would hide a type of the program.
+            use durable::__private::probes::{
+                Infallible as _, NotAResult as _, Outcome as __Outcome, Returned as __Returned, WithCauses as _,
+                WithDebug as _, WithDisplay as _, WithoutText as _,
+            };
             #hidden
             #header {
                 type Protocol = #protocol;
@@ -259,7 +263,7 @@ fn check_refusal(method: &Method) -> TokenStream {
     let text = "a subscription is refused with a status: return `Failure`, or implement `ResponseError` for the error";
     quote_spanned! {output.span()=>
         const _: () = ::core::assert!(
-            Returned::<#output>::IS_FALLIBLE || Returned::<#output>::DESCRIBE_ERROR.is_some(), #text
+            __Returned::<#output>::IS_FALLIBLE || __Returned::<#output>::DESCRIBE_ERROR.is_some(), #text
         );
     }
 }
@@ -286,8 +290,8 @@ fn describe(method: &Method, messages: &Messages) -> TokenStream {
         durable::__private::Method::new(#name, #wire_name)
             .public(#is_public)
             .read(#is_read)
-            .fallible(Returned::<#output>::IS_FALLIBLE)
-            .errors(Returned::<#output>::DESCRIBE_ERROR)
+            .fallible(__Returned::<#output>::IS_FALLIBLE)
+            .errors(__Returned::<#output>::DESCRIBE_ERROR)
             #tick #subscription #promise
     }
 }
@@ -304,7 +308,7 @@ fn handler(method: &Method, own: &Type, messages: &Messages) -> TokenStream {
     let call = quote! {
         let #cx = durable::__private::#begin(self, #scope);
         let #value = <#own>::#name(self, #arguments);
-        let #error = (&&&&&Outcome(&#value)).error_text();
+        let #error = (&&&&&__Outcome(&#value)).error_text();
     };
     let finish = quote! {
         let #value: #reply = #wrapped;
@@ -355,7 +359,7 @@ fn step(method: &Method, own: &Type, messages: &mut Messages) -> (TokenStream, T
     let attempt = quote_spanned! {name.span()=>
         ::std::boxed::Box::pin(async move {
             let #value = <#own>::#name(#arguments).await;
-            let error = (&&&&&Outcome(&#value)).error_text();
+            let error = (&&&&&__Outcome(&#value)).error_text();
             let #value = #value.ok().map(|it| -> #checked { durable::libproc::__private::Checked(it) });
             durable::__private::step_outcome(#value, error)
         })

@@ -72,7 +72,7 @@ impl fmt::Display for AdminError {
             AdminError::Running { entity, host } => write!(
                 f,
                 "could not delete {entity}: the entity is running on the host at {host}: delete it with one of its \
-                 methods, or repeat this when it is idle or that host has stopped"
+                 methods, or repeat this when that host has stopped or the entity is idle, by default after ten minutes"
             ),
             AdminError::EarlierHost(host) => write!(
                 f,

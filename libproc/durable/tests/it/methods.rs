@@ -161,6 +161,27 @@ fn limits_refuse_the_call_and_keep_the_state() {
     });
 }
 
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+struct Outcome;
+
+#[derive(Default, Serialize, Deserialize)]
+struct Returned;
+
+#[entity]
+impl Returned {
+    pub fn play(&self, last: Outcome) -> Outcome {
+        last
+    }
+}
+
+#[test]
+fn types_may_have_the_names_of_internal_ones() {
+    App::new("games").entity::<Returned>().test(async |test| {
+        assert_eq!(test.get::<Returned>("a").play(Outcome).await?, Outcome);
+        Ok(())
+    });
+}
+
 #[test]
 fn too_large_a_post_fails_the_call_with_its_reason() {
     notes().test(async |test| {

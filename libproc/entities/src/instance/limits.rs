@@ -157,8 +157,8 @@ pub(crate) fn check_effects(level: Level, effects: &[Effect]) -> Result<Growth, 
     }
     if !has_few_small_posts && (posts > POSTS_MAX || post_bytes > POST_BYTES_MAX) {
         return Err(exceeded(format_args!(
-            "one method has made more than 20,000 posts and steps, or more than 16 MiB of them, and nothing was \
-             stored: leave the rest to a later method"
+            "one method has made more than 20,000 posts and steps, or more than 16 MiB of them with {FIXED_BYTES} bytes \
+             and the key added to each, and nothing was stored: leave the rest to a later method"
         )));
     }
     if other_bytes > OUTPUT_MAX {

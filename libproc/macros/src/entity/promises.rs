@@ -41,13 +41,13 @@ pub(super) fn rewrite(method: &mut Method) -> TokenStream {
             *value = syn::parse_quote! { <#promise as durable::__private::Promised<#is_promise>>::Value };
         }
         (method.output, method.promise) = (output, Some(promise.clone()));
-        valid = quote! { Returned::<#declared>::HAS_OWN_ERROR };
+        valid = quote! { __Returned::<#declared>::HAS_OWN_ERROR };
     } else if method.context().is_none() {
         return TokenStream::new();
     }
     let text = "a method returns its promise as `Result<Promise<T, E>, E>`, with one error type and without an alias \
                 for `Promise`, and cannot be a subscription";
     quote_spanned! {declared.span()=>
-        const _: () = ::core::assert!(!Returned::<#declared>::HAS_PROMISE || #valid, #text);
+        const _: () = ::core::assert!(!__Returned::<#declared>::HAS_PROMISE || #valid, #text);
     }
 }
