@@ -19,6 +19,7 @@ const ENTRIES = 200;
 
 /** @param {Pending} row */
 function when({ what, due_ms, attempts }) {
+  if (what === 'task') return attempts ? `attempt ${attempts} has begun` : 'waits for a machine';
   if (what === 'queued') return 'waits for a permit';
   if (due_ms === null) return what === 'step' ? `attempt ${attempts}` : 'now';
   const left = due_ms - Date.now();
@@ -35,13 +36,13 @@ export function followPending(element, { program, signal }, entity) {
   follow(element, signal, PAUSE_MS, async () => {
     /** @type {{rows: Pending[], has_more: boolean}} */
     const { rows, has_more } = await read('entities/pending', entity);
-    if (!rows.length) return quiet('It has no timer, step, promise or post.');
+    if (!rows.length) return quiet('It has no timer, step, task, promise or post.');
     const cells = (/** @type {Pending} */ row) => [
-      `${row.what === 'queued' ? 'step' : row.what} ${row.method}`, row.name && h('bdi', {}, row.name),
-      row.other && h('bdi', {}, `${row.what === 'post' ? 'from' : 'to'} ${row.other}`), when(row),
+      row.what === 'task' ? 'task' : `${row.what === 'queued' ? 'step' : row.what} ${row.method}`, row.name && h('bdi', {}, row.name),
+      row.other && h('bdi', {}, `${{ post: 'from', task: 'on' }[row.what] ?? 'to'} ${row.other}`), when(row),
       row.what === 'promise' && program().may_change && drop(row),
     ];
-    return [table(['Work', 'Name', 'Other entity', 'When', ''], rows.map(cells)), has_more && quiet('Only the first ones are shown.')];
+    return [table(['Work', 'Name', 'Where', 'When', ''], rows.map(cells)), has_more && quiet('Only the first ones are shown.')];
   });
 }
 

@@ -90,6 +90,16 @@ impl Client {
         &self.0.store
     }
 
+    pub(crate) fn shared(&self) -> &Shared {
+        &self.0.shared
+    }
+
+    /// Lets methods start tasks. Call it before entities are hosted.
+    #[doc(hidden)]
+    pub fn allow_tasks(&self) {
+        self.0.shared.runs_tasks.store(true, std::sync::atomic::Ordering::Relaxed);
+    }
+
     /// Completes when the host begins to stop.
     pub(crate) fn stopped(&self) -> impl Future<Output = ()> + Send + use<> {
         let client = self.clone();

@@ -3,10 +3,11 @@
 use std::cell::RefCell;
 use std::marker::PhantomData;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use entities::__private::{Effect, Message, Outgoing, When, encode, encode_post};
+use entities::__private::{Effect, Message, Outgoing, Queueing, When, encode, encode_post};
 use entities::{Entity, Scope};
 use libproc::metrics::Counter;
 use libproc::{Accepts, AskError, Later, Soon, Wire};
@@ -16,6 +17,7 @@ use tracing::span::EnteredSpan;
 use values::Purpose;
 
 use crate::shared::{self, Shared};
+use crate::tasks::{Exit, Started, Task};
 use crate::{Methods, Promise, Publishes, log};
 
 /// The context of a method: its key, the time, and posts to other entities.
@@ -86,7 +88,32 @@ impl<A> Cx<A> {
         Post { handle: recipient.add(M::NAME, encode_post(&message), false), of: PhantomData }
     }
 
-    /// Removes the timer or the step with this [name](Post::named). No effect if there is none, or if its
+    /// Starts a [task](crate::guide::tasks) once the changes of this method are stored.
+    ///
+    /// In a program that is deployed without `--tasks`, this method stores nothing, and its call fails with status 507.
+    pub fn run(&self, task: Task) -> Run<'_>
+    where
+        A: Methods,
+    {
+        let text = "this program may not start tasks: deploy it with `tepui actors deploy --tasks`";
+        let body = match self
+            .inner
+            .shared
+            .as_ref()
+            .is_some_and(|shared| shared.runs_tasks.load(Relaxed))
+        {
+            true => encode(&"a task", &task, Purpose::Stored),
+            false => Err(AskError::LimitExceeded(Box::new(text.to_owned()))),
+        };
+        let handle = self.inner.recipient(A::KIND_NAME, self.key()).add("task", body, false);
+        let (class, rank) = task.place_in_queue();
+        handle.change(|outgoing| {
+            outgoing.task = Some(Box::new(Queueing { class, rank, on_start: None }))
+        });
+        Run(Post { handle, of: PhantomData })
+    }
+
+    /// Removes the timer, step or task with this [name](Post::named). No effect if there is none, or if its
     /// message has left for another entity. A running attempt continues unless its step is `cancellable`, and its
     /// result is discarded.
     pub fn cancel(&self, name: impl Into<String>) {
@@ -350,6 +377,7 @@ impl<'a> Recipient<'a> {
             when: None,
             name: None,
             on_disconnect: false,
+            task: None,
         }));
         Handle { effects: self.effects, index: effects.len() - 1 }
     }
@@ -414,6 +442,33 @@ impl<'a, R> Post<'a, R> {
         let Then { message, field, .. } = receiver.into_then();
         self.handle.change(|outgoing| outgoing.then = Some((message, field)));
         Post { handle: self.handle, of: PhantomData }
+    }
+}
+
+/// A [task](crate::guide::tasks) that is stored when the method returns, without a further call.
+pub struct Run<'a>(Post<'a, Exit>);
+
+impl Run<'_> {
+    /// Names the task, for [`Cx::cancel`]. It replaces the entity's task, step or timer with the same name, and starts
+    /// when a replaced task has ended.
+    pub fn named(self, name: impl Into<String>) -> Self {
+        Run(self.0.named(name))
+    }
+
+    /// Passes the start of an attempt to a method with a `#[reply]` argument, at most once for each.
+    pub fn on_start(self, receiver: impl ReceivesReply<Started>) -> Self {
+        let Then { message, field, .. } = receiver.into_then();
+        self.0.handle.change(|outgoing| {
+            if let Some(task) = &mut outgoing.task {
+                task.on_start = Some((message, field));
+            }
+        });
+        self
+    }
+
+    /// Passes the end of the task to a method with a `#[reply]` argument, exactly once.
+    pub fn then(self, receiver: impl ReceivesReply<Exit>) -> Self {
+        Run(Post { handle: self.0.then(receiver).handle, of: PhantomData })
     }
 }
 

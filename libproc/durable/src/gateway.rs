@@ -30,10 +30,12 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum_core::response::{IntoResponse, Response};
 use bytes::Bytes;
+use entities::__private::TaskChanges;
 use entities::{Position, RequestId, Store};
 use futures_util::future::{LocalBoxFuture, poll_fn};
 use hyper::body::Incoming;
@@ -114,6 +116,8 @@ pub(crate) struct Served {
     pub(crate) is_deployed: bool,
     /// Changes only if the store is a database.
     pub(crate) contact: watch::Sender<Contact>,
+    /// `None`: no launcher asks this host for tasks.
+    pub(crate) task_changes: Option<Arc<TaskChanges>>,
 }
 
 impl Served {
@@ -135,6 +139,7 @@ impl Served {
             kinds,
             is_deployed: false,
             contact: Default::default(),
+            task_changes: None,
         }
     }
 }

@@ -7,7 +7,7 @@
 //! 5. [`routes`]: webhooks and live views.
 //!
 //! When you need them: [`promises`] for callers that wait, [`subscriptions`] for events and presence, [`indexes`] to
-//! find entities, and [`clients`] in other programs.
+//! find entities, [`clients`] in other programs, and [`tasks`] to run commands.
 //!
 //! Then: [`values`], [`testing`], [`running`], [`upgrades`] and [`postgres`].
 
@@ -33,6 +33,8 @@ pub mod running {}
 pub mod steps {}
 #[doc = include_str!("guide/subscriptions.md")]
 pub mod subscriptions {}
+#[doc = include_str!("guide/tasks.md")]
+pub mod tasks {}
 #[doc = include_str!("guide/testing.md")]
 pub mod testing {}
 #[doc = include_str!("guide/upgrades.md")]

@@ -45,6 +45,7 @@ mod start;
 mod step;
 mod subscription;
 mod supervisor;
+pub mod tasks;
 #[cfg(feature = "test")]
 mod testing;
 mod tokens;
@@ -78,6 +79,7 @@ pub use index::{Cursor, Find, Index, Order, Page};
 /// | `#[step]` | the function is a [step](guide::steps), with the options `timeout`, `concurrency` and `cancellable` |
 /// | `#[subscription]` | the method accepts a [subscriber](guide::subscriptions). With `anonymous`, it needs no token |
 /// | `#[tick(every = "50ms")]` | the method [runs regularly](guide::subscriptions#ticks) while there are subscribers |
+/// | `#[offers]` | the method [places the tasks](guide::tasks#choosing-machines) of the program |
 /// | `#[reply]` on an argument | it receives the [reply](guide::posts#replies) to a post or a step |
 /// | `#[name("Add")]` on a method | its stored name, which by default is `AddItem` for `add_item`. It lets you rename the method |
 /// | `#[serde(default)]` on an argument | it may be missing. It then needs `Debug` and `PartialEq`, too |

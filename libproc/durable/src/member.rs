@@ -65,6 +65,9 @@ pub struct Settings {
     /// True if the program has had data, so hosts refuse a new schema without entities.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub needs_data: bool,
+    /// True if the program may start tasks, and so gets a launcher.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub tasks: bool,
 }
 
 /// The value of [`Settings::VARIABLE`].
@@ -86,7 +89,14 @@ impl Settings {
 
     /// Creates settings with which hosts check the stored entities.
     pub fn new(name: impl Into<String>, protection: Protection) -> Settings {
-        Settings { name: name.into(), protection, force: false, database: None, needs_data: false }
+        Settings {
+            name: name.into(),
+            protection,
+            force: false,
+            database: None,
+            needs_data: false,
+            tasks: false,
+        }
     }
 
     pub(crate) fn place(&self) -> Place {

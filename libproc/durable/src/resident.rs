@@ -9,6 +9,7 @@ pub(crate) mod tests;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::process::exit;
+use std::sync::Arc;
 use std::thread::available_parallelism;
 use std::time::Duration;
 
@@ -27,6 +28,7 @@ use crate::member::{Instance, Settings, variable};
 use crate::peers::{Contact, Credentials, Peers, report_links};
 use crate::place::Purpose;
 use crate::start::{self, Start};
+use crate::tasks::runner;
 use crate::tokens::Tokens;
 pub(crate) use crate::version_check::Check;
 use crate::witness::{Hosted, Witness, hosted, witness_id};
@@ -84,7 +86,8 @@ pub fn run(app: App) -> ! {
         }
         let host =
             Resident::new(app, node, store.memory(memory), Tokens::derived(instance.access), check);
-        host.deployed(database).serve(workers, port, libproc::stop_signal(), || {}).await
+        let host = host.deployed(database).with_launcher(instance.settings.tasks);
+        host.serve(workers, port, libproc::stop_signal(), || {}).await
     });
     match hosted {
         Ok(()) => exit(0),
@@ -167,6 +170,12 @@ impl Resident {
         self
     }
 
+    /// Lets a deployed host start tasks, and answer the launcher of the cluster.
+    pub(crate) fn with_launcher(mut self, has_launcher: bool) -> Resident {
+        self.served.task_changes = has_launcher.then(|| Arc::new(self.served.store.task_changes()));
+        self
+    }
+
     /// Makes this one of several hosts that have only a database in common.
     pub(crate) fn without_masters(
         mut self,
@@ -193,6 +202,9 @@ impl Resident {
         stop: impl Future,
         ready: impl FnOnce(),
     ) -> Result {
+        if !self.served.is_deployed || self.served.task_changes.is_some() {
+            self.served.client.allow_tasks();
+        }
         let mut stop = pin!(stop);
         let started = tokio::select! {
             biased;
@@ -207,6 +219,9 @@ impl Resident {
         if let Some(Ok(server)) = &server {
             ready();
             start::spawn(&self.starts, &self.served.client);
+            if !self.served.is_deployed {
+                runner::spawn(&self.served.client, None);
+            }
             let Served { node, tokens, store, is_deployed, contact, .. } = &self.served;
             tokio::select! {
                 ended = Box::pin(self.host_until(stop)) => outcome = ended,

@@ -3,6 +3,7 @@
 use std::any::{Any, TypeId, type_name};
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use libproc::Node;
 use libproc::metrics::{Counter, Metrics};
@@ -18,6 +19,8 @@ pub(crate) struct Shared {
     /// Names of the kinds that the program hosts.
     kinds: Vec<String>,
     pub(crate) client: WeakClient,
+    /// True if something runs the tasks of the program.
+    pub(crate) runs_tasks: AtomicBool,
     metrics: Metrics,
     counters: Mutex<HashMap<&'static str, Counter>>,
 }
@@ -33,6 +36,7 @@ impl Shared {
             values,
             kinds,
             client,
+            runs_tasks: AtomicBool::new(false),
             metrics: node.metrics(),
             counters: Mutex::default(),
         })
@@ -41,6 +45,10 @@ impl Shared {
     /// Returns the values in the context of a store. `None`: its entities are hosted without an `App`.
     pub(crate) fn of(context: Option<Arc<dyn Any + Send + Sync>>) -> Option<Arc<Shared>> {
         context?.downcast().ok()
+    }
+
+    pub(crate) fn optional<T: 'static>(&self) -> Option<&T> {
+        self.values.get(&TypeId::of::<T>())?.downcast_ref()
     }
 
     pub(crate) fn has_kind(&self, kind: &str) -> bool {
@@ -69,8 +77,7 @@ impl Shared {
 /// If the program has no value of this type.
 #[track_caller]
 pub(crate) fn value<T: 'static>(shared: Option<&Shared>) -> &T {
-    let value = shared.and_then(|shared| shared.values.get(&TypeId::of::<T>()));
-    match value.and_then(|value| value.downcast_ref()) {
+    match shared.and_then(Shared::optional) {
         Some(value) => value,
         None => panic!("the program has no `{}`: pass one to `App::with`", type_name::<T>()),
     }

@@ -1,11 +1,13 @@
 //! Runs a program in a test: in memory, on one thread, with a simulated clock.
 
 use std::ops::Deref;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use entities::{Store, Work};
 use libproc::Node;
 use state::MemoryStorage;
+use tokio::sync::mpsc::UnboundedSender;
 use tokio::time::{Instant, advance, sleep};
 
 use crate::app::App;
@@ -16,6 +18,8 @@ use crate::gateway::{Served, in_memory};
 use crate::http_client::HttpClient;
 use crate::local::private_node;
 use crate::start::Start;
+use crate::tasks::runner::{self, Change};
+use crate::tasks::{Exit, Fake, Verdict};
 use crate::tokens::Tokens;
 
 /// Simulated time between two checks for remaining work.
@@ -36,6 +40,7 @@ pub struct Test {
     client: Client,
     served: Served,
     starts: Vec<Start>,
+    machines: UnboundedSender<Change>,
 }
 
 impl App {
@@ -63,15 +68,36 @@ impl App {
         let (name, kinds, starts) =
             (self.name.clone(), self.kinds.clone(), std::mem::take(&mut self.starts));
         let client = self.host(&node, &store)?;
+        let unanswered = Arc::new(OnceLock::new());
+        let missing = unanswered.clone();
+        let fake =
+            client.shared().optional::<Fake>().cloned().unwrap_or(Fake(Arc::new(move |task| {
+                missing.get_or_init(|| task.argv.join(" "));
+                Box::pin(std::future::ready(Exit::new(
+                    Verdict::Invalid,
+                    "the test has no `App::fake_tasks`",
+                )))
+            })));
+        client.allow_tasks();
+        let machines = runner::spawn(&client, Some(fake));
         let served = Served::new(name, (node.clone(), client.clone()), kinds, Tokens::Fixed(None));
-        let program =
-            || Test { client: client.clone(), served: served.clone(), starts: starts.clone() };
+        let program = || Test {
+            client: client.clone(),
+            served: served.clone(),
+            starts: starts.clone(),
+            machines: machines.clone(),
+        };
         let tested = async {
             program().start().await?;
             test(program()).await
         };
         tested.await.map_err(|it| error::Error::new(format!("{it:?}")))?;
         program().settle().await;
+        if let Some(command) = unanswered.get() {
+            return Err(error::Error::new(format!(
+                "a test runs no processes: answer `{command}` with `App::fake_tasks`"
+            )));
+        }
         let waiting = store.waiting(usize::MAX).await?;
         node.shutdown().await;
         match waiting.into_iter().find(|work| work.what == Work::FailedPost) {
@@ -115,9 +141,10 @@ impl Test {
                 return;
             }
             let next = self.next_work().await.map_or(left, |next| next.min(left));
+            let has_tasks = self.store().task_ids("", 1).await.is_ok_and(|ids| !ids.is_empty());
             match next
                 .checked_sub(CLOSELY)
-                .filter(|far| !far.is_zero() && !self.store().has_subscriptions())
+                .filter(|far| !far.is_zero() && !has_tasks && !self.store().has_subscriptions())
             {
                 Some(far) => advance(far).await,
                 None => sleep(next).await,
@@ -139,6 +166,20 @@ impl Test {
         self.start().await.unwrap_or_else(|failure| panic!("{failure:?}"));
         sleep(RETURNING).await;
         self.settle().await;
+    }
+
+    /// Replaces the machines for [tasks](crate::guide::tasks#tests) by these hostnames, each with its CPUs. By default,
+    /// one machine has room for all tasks. Attempts on machines that are no longer listed are lost.
+    pub fn agents<'a>(&self, agents: impl IntoIterator<Item = (&'a str, f64)>) {
+        let agents =
+            agents.into_iter().map(|(hostname, cpus)| (hostname.to_owned(), cpus)).collect();
+        drop(self.machines.send(Box::new(|machines| *machines = agents)));
+    }
+
+    /// Removes one machine of [`agents`](Test::agents), with its attempts.
+    pub fn lose(&self, hostname: &str) {
+        let hostname = hostname.to_owned();
+        drop(self.machines.send(Box::new(move |machines| _ = machines.remove(&hostname))));
     }
 
     /// Returns the simulated time, as [`Cx::now`](crate::Cx::now) does.

@@ -87,12 +87,10 @@ fn is_hook(method: &Method) -> bool {
 
 fn check(method: &mut Method, block: &ItemImpl) {
     let of_entities = method.step.or(method.fields().find_map(|field| field.reply));
-    if let Some(span) =
-        method.attributes.subscription.or(method.attributes.tick.map(|(span, _)| span))
-    {
+    if let Some(span) = method.attributes.of_method() {
         method.reject(
             span,
-            "only entities have ticks and subscriptions: remove this attribute, or use `#[entity]`",
+            "only entities have ticks, subscriptions and offers: remove this attribute, or use `#[entity]`",
         );
     }
     if let Some(span) = of_entities {

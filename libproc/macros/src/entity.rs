@@ -54,6 +54,7 @@ pub(crate) fn expand(options: TokenStream, mut block: ItemImpl) -> TokenStream {
     let step_options = valid().filter(|method| method.step.is_some()).map(step_options);
     let api = openapi::describe(valid(), &options);
     checks.extend(valid().map(check_refusal));
+    checks.extend(valid().filter(|it| it.attributes.offers.is_some()).map(|it| scheduler(it, own)));
     let (features, beside) = features(&block, &options, &mut messages);
     let kind = kind(&block, name, &options);
     let (client, handles) = handles::write(name, own, &kind, &methods, &mut messages);
@@ -241,6 +242,20 @@ fn features(
         });
     }
     (items, beside)
+}
+
+/// Returns the implementation of `Scheduler` for a method with `#[offers]`.
+fn scheduler(method: &Method, own: &Type) -> TokenStream {
+    let (name, client, offers) = (&method.name, local("client"), local("offers"));
+    quote! {
+        impl durable::tasks::Scheduler for #own {
+            fn __choose(
+                #client: &Self::Client, #offers: durable::tasks::Offers,
+            ) -> durable::Call<durable::tasks::Offers> {
+                #client.#name(#offers)
+            }
+        }
+    }
 }
 
 /// Returns the entry of a step in `Entity::STEPS`.

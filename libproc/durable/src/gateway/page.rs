@@ -19,6 +19,7 @@ use crate::encoded::Format;
 use crate::failure::Failure;
 use crate::inspector::activity::STEP_MS;
 use crate::inspector::{Outcome, Question, outcome};
+use crate::tasks::exchange;
 use crate::tokens::Tokens;
 
 /// Path of the page of a program without masters.
@@ -123,6 +124,14 @@ impl Gateway {
                 let removed = self.served.store.remove_leases_of(&process).await;
                 removed.map_err(Failure::unavailable)?;
                 outcome(&Value::Null)
+            }
+            // Only the launcher sends this. The master does not forward it for users.
+            ("POST", "tasks") if let Some(changes) = &self.served.task_changes => {
+                let invalid = |error: serde_json::Error| Failure::bad_request(error.to_string());
+                let report = serde_json::from_slice(&question.body).map_err(invalid)?;
+                let orders =
+                    exchange::poll(&self.served.client, changes.changed.clone(), report).await?;
+                serde_json::to_vec(&orders).map_err(invalid)
             }
             ("GET", "entities/kinds") => {
                 let described = self.kinds.iter().map(|(name, kind)| {

@@ -12,6 +12,7 @@ mod running;
 mod scheduling;
 mod simulated;
 mod stores;
+mod tasks;
 mod values;
 mod versions;
 

@@ -161,7 +161,7 @@ fn limits_refuse_the_call_and_keep_the_state() {
     });
 }
 
-#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 struct Outcome;
 
 #[derive(Default, Serialize, Deserialize)]

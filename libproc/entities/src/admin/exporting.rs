@@ -88,6 +88,7 @@ impl EntityStore {
             Vec::from_iter(record.published.map(|published| names.obsolete(published)));
         for action in std::mem::take(&mut record.actions).values() {
             let (action, _) = self.whole_action(names, action).await?;
+            changes.extend(self.dequeue(&action).await?);
             changes.extend(self.abandon(names, record, action));
         }
         changes.extend(Replies::new(REPLIES_MS, Vec::new()).move_all(names, record));

@@ -10,4 +10,5 @@ mod health;
 pub(crate) mod levels;
 pub(crate) mod overview;
 pub(crate) mod pending;
+pub(crate) mod tasks;
 pub(crate) mod waiting;

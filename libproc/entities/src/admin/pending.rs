@@ -29,6 +29,7 @@ enum What {
     /// A step that waits for a permit.
     Queued,
     Promise,
+    Task,
     Post,
 }
 
@@ -41,7 +42,7 @@ struct Item {
     /// The name that the program has given it.
     name: Option<String>,
     method: String,
-    /// Receiver of a timer for another entity, or sender of a post, as `KIND/KEY`.
+    /// Receiver of a timer for another entity, or sender of a post, as `KIND/KEY`. For a task, its machine.
     other: Option<String>,
     /// When a timer is due or a promise times out, in milliseconds since 1970.
     due_ms: Option<u64>,
@@ -89,13 +90,14 @@ impl Store {
                 Some(Task::Step { .. }) if is_queued => (What::Queued, None),
                 Some(Task::Step { .. }) => (What::Step, None),
                 Some(Task::Promise { .. }) => (What::Promise, None),
+                Some(Task::Command { hostname, .. }) => (What::Task, hostname.clone()),
                 Some(Task::Post { kind: to, key: of }) if (*to, &**of) != (kind, &*key) => {
                     (What::Timer, Some(format!("{to}/{}", unescape(of))))
                 }
                 Some(Task::Post { .. }) | None => (What::Timer, None),
             };
             // The timer of a step that has begun only guards against the loss of its host.
-            let has_time = what != What::Queued && (what != What::Step || attempts == 0);
+            let has_time = !is_queued && (what != What::Step || attempts == 0);
             Item {
                 what,
                 id: id.clone(),

@@ -16,6 +16,7 @@ pub(crate) mod queued;
 pub(crate) mod record;
 pub(crate) mod schema;
 pub(crate) mod stored_state;
+pub(crate) mod task;
 pub(crate) mod timer_action;
 pub(crate) mod timing;
 pub(crate) mod value;

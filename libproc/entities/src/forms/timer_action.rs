@@ -43,6 +43,14 @@ pub(crate) enum Task {
         /// The request that gets the reply. `None`: the method was posted.
         caller: Option<(RequestId, Fingerprint)>,
     },
+    /// Waits for the end of a [task](crate::forms::task).
+    Command {
+        id: String,
+        /// Receives the start of each attempt.
+        on_start: Option<Box<Continuation>>,
+        /// Machine of the last attempt. `None`: none has begun.
+        hostname: Option<String>,
+    },
 }
 
 impl TimerAction {
@@ -58,7 +66,10 @@ impl TimerAction {
     /// Returns what the record keeps of an action that is stored outside it.
     pub(crate) fn stub(&self, id: PendingId) -> TimerAction {
         let then = self.then.clone().map(|then| Continuation { body: ByteBuf::new(), ..then });
-        let stub = TimerAction::new(self.task.clone(), self.message.clone(), Vec::new(), then);
+        let mut stub = TimerAction::new(self.task.clone(), self.message.clone(), Vec::new(), then);
+        if let Task::Command { on_start: Some(on_start), .. } = &mut stub.task {
+            on_start.body = ByteBuf::new();
+        }
         TimerAction { pending: Some(id), ..stub }
     }
 
@@ -67,15 +78,32 @@ impl TimerAction {
         matches!(&self.task, Task::Step { idempotency_key } if idempotency_key == key)
     }
 
+    /// Returns the id of a task. `None` for other actions.
+    pub(crate) fn task_id(&self) -> Option<&str> {
+        if let Task::Command { id, .. } = &self.task { Some(id) } else { None }
+    }
+
+    /// Returns the methods that receive its replies.
+    pub(crate) fn continuations(&self) -> impl Iterator<Item = &Continuation> {
+        let on_start = if let Task::Command { on_start, .. } = &self.task {
+            on_start.as_deref()
+        } else {
+            None
+        };
+        self.then.iter().chain(on_start)
+    }
+
     /// Returns its approximate size in the record, in bytes.
     pub(crate) fn size(&self) -> usize {
         let key = match &self.task {
-            Task::Post { key, .. } | Task::Step { idempotency_key: key } => key.as_bytes(),
+            Task::Post { key, .. }
+            | Task::Step { idempotency_key: key }
+            | Task::Command { id: key, .. } => key.as_bytes(),
             Task::Promise { caller } => {
                 caller.as_ref().map_or(&[][..], |(_, message)| message.as_bytes())
             }
         };
-        let then = self.then.as_ref().map_or(0, Continuation::size);
+        let then: usize = self.continuations().map(Continuation::size).sum();
         FIXED_BYTES + key.len() + self.message.len() + self.body.len() + then
     }
 }

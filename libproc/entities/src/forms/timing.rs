@@ -13,7 +13,7 @@ pub(crate) const CORRECTION_MS: u64 = 1000;
 
 /// Longest delay in milliseconds: a century. Longer ones would overflow timers.
 const DELAY_MAX_MS: u64 = 100 * 365 * 24 * 3_600_000;
-/// Delay of a step that waits for a permit, in milliseconds. No other timer has it.
+/// Delay of a step that waits for a permit, and of a task, in milliseconds. No other timer has it.
 pub(crate) const QUEUED_MS: u64 = DELAY_MAX_MS + 1;
 
 /// When a program wants a timer to run.

@@ -13,6 +13,7 @@ use crate::instance::writing::HELD_MAX;
 use crate::node::history::Cause;
 use crate::routing::protocol::{
     Admission, Admit, CountSubscribers, Join, Joined, Leave, OpenOutbox, Progress, Reindex,
+    ReportTask,
 };
 
 /// A request of the host, with the place for its answer.
@@ -23,6 +24,7 @@ pub(crate) enum HostRequest {
     Progress(Progress, Answer<Option<ByteBuf>>),
     Admit(Admit, Answer<Admission>),
     Reindex(Reindex, Answer<()>),
+    ReportTask(ReportTask, Answer<()>),
     CountSubscribers(CountSubscribers, Answer<u64>),
 }
 
@@ -87,6 +89,9 @@ impl<A: Entity> Shell<A> {
             }
             HostRequest::Admit(admit, answer) => {
                 self.in_turn(ctx, |shell, ctx| shell.admit(admit, answer, ctx))
+            }
+            HostRequest::ReportTask(report, answer) => {
+                self.in_turn(ctx, |shell, ctx| shell.report_task(report, answer, ctx))
             }
             HostRequest::CountSubscribers(CountSubscribers { .. }, answer) => {
                 answer.send(self.inner.subscriber_count())

@@ -73,7 +73,9 @@ impl Growth {
 }
 
 fn messages(outgoing: &Outgoing) -> impl Iterator<Item = &Message> {
-    std::iter::once(&outgoing.message).chain(outgoing.then.as_ref().map(|(message, _)| message))
+    let receivers =
+        outgoing.then.iter().chain(outgoing.task.iter().flat_map(|task| &task.on_start));
+    std::iter::once(&outgoing.message).chain(receivers.map(|(message, _)| message))
 }
 
 /// Fails if one of these effects cannot be stored at this level.
@@ -84,7 +86,9 @@ pub(crate) fn check_values(level: Level, effects: &[Effect]) -> Result<(), AskEr
         Effect::Send(outgoing) => {
             let subject = format_args!("the post or step `{}`", outgoing.message.name);
             let is_large = messages(outgoing).any(|it| check_limits(it.body.len(), 0).is_err());
-            if outgoing.on_disconnect || is_large && outgoing.needs_timer() {
+            if outgoing.task.is_some() {
+                level.require(Level::Three, &"a task")?;
+            } else if outgoing.on_disconnect || is_large && outgoing.needs_timer() {
                 level.require(Level::Three, &subject)?;
             } else if outgoing.needs_timer() || outgoing.then.is_some() {
                 level.require(Level::Two, &subject)?;
@@ -157,8 +161,8 @@ pub(crate) fn check_effects(level: Level, effects: &[Effect]) -> Result<Growth, 
     }
     if !has_few_small_posts && (posts > POSTS_MAX || post_bytes > POST_BYTES_MAX) {
         return Err(exceeded(format_args!(
-            "one method has made more than 20,000 posts and steps, or more than 16 MiB of them with {FIXED_BYTES} bytes \
-             and the key added to each, and nothing was stored: leave the rest to a later method"
+            "one method has made more than 20,000 posts and steps, or more than 16 MiB of them with {FIXED_BYTES} \
+             bytes and the key added to each, and nothing was stored: leave the rest to a later method"
         )));
     }
     if other_bytes > OUTPUT_MAX {
@@ -184,6 +188,7 @@ mod tests {
             when: None,
             name: None,
             on_disconnect: false,
+            task: None,
         })
     }
 
@@ -206,7 +211,7 @@ mod tests {
 
     #[test]
     fn large_steps_count_outside_the_record() {
-        assert!(fits(3, || post(1 << 20, true)) && !fits(100, || post(4000, true)));
+        assert!(fits(3, || post(1 << 20, true)) && !fits(100, || post(3000, true)));
         let growth = check_effects(Level::Three, &[post(1 << 20, true)]).unwrap();
         assert!(growth.admit(|| 0, 14 << 20).is_ok() && growth.admit(|| 0, 15 << 20).is_err());
         assert!(check_values(Level::Two, &[post(1 << 20, true)]).is_err());

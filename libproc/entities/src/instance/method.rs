@@ -143,7 +143,18 @@ pub enum When {
     At(SystemTime),
 }
 
-/// A post or a step.
+/// The place of a task in the queue.
+#[doc(hidden)]
+pub struct Queueing {
+    /// Equal for tasks with equal needs.
+    pub class: u32,
+    /// The lowest one runs first.
+    pub rank: u8,
+    /// Receives the start of each attempt, in the field with this name.
+    pub on_start: Option<(Message, &'static str)>,
+}
+
+/// A post, a step or a task.
 #[doc(hidden)]
 pub struct Outgoing {
     pub message: Message,
@@ -155,11 +166,17 @@ pub struct Outgoing {
     pub name: Option<String>,
     /// True if it waits for the end of the subscription that the method begins.
     pub on_disconnect: bool,
+    /// `None`: it is not a task. Otherwise the body of the message is its command.
+    pub task: Option<Box<Queueing>>,
 }
 
 impl Outgoing {
     pub(crate) fn needs_timer(&self) -> bool {
-        self.is_step || self.when.is_some() || self.name.is_some() || self.on_disconnect
+        self.is_step
+            || self.when.is_some()
+            || self.name.is_some()
+            || self.on_disconnect
+            || self.task.is_some()
     }
 }
 

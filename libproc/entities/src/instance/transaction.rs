@@ -17,12 +17,13 @@ use crate::forms::key::escape;
 use crate::forms::pending::{Pending, Release};
 use crate::forms::post::Continuation;
 use crate::forms::published::Position;
+use crate::forms::task;
 use crate::forms::timer_action::{Task, TimerAction};
-use crate::forms::timing::Due;
+use crate::forms::timing::{Due, QUEUED_MS};
 use crate::instance::entity::Entity;
 use crate::instance::kind::has_promises;
 use crate::instance::limits::{check_effects, check_values};
-use crate::instance::method::{Effect, Message, Outgoing, When, stored_name};
+use crate::instance::method::{Effect, Message, Outgoing, Queueing, When, stored_name};
 use crate::instance::promises::timer_name;
 use crate::instance::scope::Scope;
 use crate::instance::subscribers::Events;
@@ -233,15 +234,17 @@ impl<A: Entity> Scope<'_, A> {
         let inner = &mut *self.inner;
         if !outgoing.needs_timer() {
             let (then, Message { kind, key, name, body }) =
-                (continuation(&outgoing), outgoing.message);
+                (outgoing.then.as_ref().map(continuation), outgoing.message);
             return inner.send((kind, &escape(&key)), name.to_owned(), body.into(), then);
         }
-        let (action, Outgoing { when, name, is_step, on_disconnect, .. }) =
-            (timer_action(&outgoing), outgoing);
+        let now_ms = inner.journal.handler_time(|| inner.site.now_ms());
+        let (action, Outgoing { when, name, is_step, on_disconnect, task, .. }) =
+            (timer_action(&outgoing, now_ms, inner.journal.length()), outgoing);
         let (journal, name) = (&mut inner.journal, name.as_deref().map(stored_name));
         let due = match when {
             Some(When::After(delay)) => Due::after(delay),
             Some(When::At(time)) => Due::at(time),
+            None if task.is_some() => Due::After(QUEUED_MS),
             None => Due::After(0),
         };
         if let Some(name) = &name {
@@ -254,8 +257,7 @@ impl<A: Entity> Scope<'_, A> {
             return inner.handler.joining().into_iter().for_each(|joining| joining.posts.push(id));
         }
         let name = name.unwrap_or_else(|| journal.new_timer_name());
-        let delay = due.delay(journal.handler_time(|| inner.site.now_ms()));
-        journal.set_action(&name, Some((action, delay)));
+        journal.set_action(&name, Some((action, due.delay(now_ms))));
         if is_step && when.is_none() {
             self.run_action(&name, 0);
         }
@@ -282,24 +284,30 @@ fn replace<A: Entity>(state: &mut A, mut restored: A) {
     *state = restored;
 }
 
-fn timer_action(outgoing: &Outgoing) -> TimerAction {
-    let (message, then) = (&outgoing.message, continuation(outgoing));
-    let task = match outgoing.is_step {
-        true => {
+/// `sequence` orders the tasks of the entity.
+fn timer_action(outgoing: &Outgoing, now_ms: u64, sequence: u64) -> TimerAction {
+    let (message, then) = (&outgoing.message, outgoing.then.as_ref().map(continuation));
+    let task = match outgoing.task.as_deref() {
+        Some(Queueing { class, rank, on_start }) => Task::Command {
+            id: task::new_id(*class, *rank, now_ms, sequence),
+            on_start: on_start.as_ref().map(|receiver| Box::new(continuation(receiver))),
+            hostname: None,
+        },
+        None if outgoing.is_step => {
             let idempotency_key = format!("{:032x}", RequestId::new().to_bits());
             Task::Step { idempotency_key }
         }
-        false => Task::Post { kind: message.kind, key: escape(&message.key).into_owned() },
+        None => Task::Post { kind: message.kind, key: escape(&message.key).into_owned() },
     };
     TimerAction::new(task, message.name.to_owned(), message.body.clone(), then)
 }
 
-fn continuation(outgoing: &Outgoing) -> Option<Continuation> {
-    outgoing.then.as_ref().map(|(message, field)| Continuation {
+fn continuation((message, field): &(Message, &'static str)) -> Continuation {
+    Continuation {
         kind: message.kind,
         key: escape(&message.key).into_owned(),
         message: message.name.to_owned(),
         body: message.body.clone().into(),
         field: (*field).to_owned(),
-    })
+    }
 }

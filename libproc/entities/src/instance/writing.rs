@@ -11,6 +11,7 @@ use libproc::prelude::*;
 use libproc::text::Chain;
 use state::StorageError;
 
+use crate::forms::task::{QUEUE, TASKS};
 use crate::forms::{json, post};
 use crate::instance::entity::Entity;
 use crate::instance::life;
@@ -89,6 +90,11 @@ impl<A: Entity> Inner<A> {
         }
         self.journal.written(&write);
         followers::report(ctx.node(), A::KIND, self.site.key());
+        if self.journal.has_had_tasks()
+            && write.changes.iter().any(|it| it.name().starts_with(TASKS))
+        {
+            followers::report(ctx.node(), QUEUE, "");
+        }
         for (kind, key) in write.receivers {
             if kind == A::KIND {
                 self.site.notify(key);

@@ -59,6 +59,8 @@ protocol! {
         message Admit { key: String, step: String, permit: Option<String> } -> Admission;
         /// Replies when the entity's entries in all indexes are stored.
         message Reindex { key: String } -> ();
+        /// Passes on the start of an attempt of a task, or its encoded end, or both. Replies when that is stored.
+        message ReportTask { key: String, id: String, begun: Option<BegunAttempt>, exit: Option<ByteBuf> } -> ();
         /// Returns the number of the entity's subscribers.
         message CountSubscribers { key: String } -> u64;
     }
@@ -70,6 +72,18 @@ protocol! {
         /// Consecutive events. The instance has sent `first` others before them. `is_deleted`: they are the last ones.
         message Deliver { first: u64, events: Vec<(Option<Position>, ByteBuf)>, is_deleted: bool } -> ();
     }
+}
+
+/// An attempt of a task.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BegunAttempt {
+    /// From 1.
+    pub number: u32,
+    pub hostname: String,
+    /// The encoded argument for the method that receives the start.
+    #[serde(with = "serde_bytes")]
+    pub reply: Vec<u8>,
 }
 
 /// The result of a [`Join`].

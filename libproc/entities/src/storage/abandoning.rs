@@ -5,6 +5,7 @@ use state::{Change, StorageError};
 use crate::forms::pending::Pending;
 use crate::forms::post::{Post, entity_of};
 use crate::forms::record::{Names, Record, decode};
+use crate::forms::task::entry_name;
 use crate::forms::timer_action::{Task, TimerAction};
 use crate::storage::entity_store::EntityStore;
 use crate::storage::replies::Replies;
@@ -27,6 +28,16 @@ impl EntityStore {
         let work: Pending =
             decode(&entry.value).map_err(|_| StorageError::Damaged(entry.name.clone()))?;
         Ok((work.action, Some(Change::Expunge { name: entry.name, expected: entry.version })))
+    }
+
+    /// Returns the change that removes a task from the queue, which kills it. `None` for other actions.
+    pub(crate) async fn dequeue(
+        &self,
+        action: &TimerAction,
+    ) -> Result<Option<Change>, StorageError> {
+        let Some(id) = action.task_id() else { return Ok(None) };
+        let entry = self.storage.get(&entry_name(id)).await?;
+        Ok(entry.map(|entry| Change::Expunge { name: entry.name, expected: entry.version }))
     }
 
     /// Gives the caller of a promise its error: adds a reply to `record`, or returns a post. No effect on other

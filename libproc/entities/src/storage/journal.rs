@@ -4,6 +4,7 @@
 mod derived;
 mod pending;
 mod published;
+mod tasks;
 mod timers;
 mod whole_state;
 
@@ -21,6 +22,7 @@ use crate::forms::level::{Level, SharedLevel};
 use crate::forms::post::Post;
 use crate::forms::published::Published;
 use crate::forms::record::{Names, Record, encode, set};
+use crate::forms::task::entry_name;
 use crate::forms::timer_action::TimerAction;
 use crate::forms::timing::Timing;
 use crate::storage::erasing::Erase;
@@ -86,6 +88,7 @@ pub(crate) struct Journal {
     erases: (Erase, Vec<RequestId>),
     whole: WholeState,
     pending: PendingWork,
+    has_had_tasks: bool,
     /// Size of the posts, events and pending work for the next write, in bytes.
     unwritten_bytes: usize,
     /// Random id in the positions of the events that this instance publishes. `None`: it has published none.
@@ -132,6 +135,8 @@ pub(crate) struct Stored {
     pub(crate) json: Option<Version>,
     /// The entries in indexes.
     pub(crate) indexed: BTreeMap<String, Version>,
+    /// The entries in the queue of tasks, by their ids.
+    pub(crate) tasks: BTreeMap<String, Version>,
     pub(crate) sizes: Sizes,
 }
 
@@ -146,7 +151,7 @@ pub(crate) struct Sizes {
 impl Stored {
     /// Returns the versions of an entity that has only a record.
     pub(crate) fn new(record: Version) -> Stored {
-        let (archives, indexed, sizes) = Default::default();
+        let (archives, indexed, tasks, sizes) = Default::default();
         Stored {
             record,
             snapshot: None,
@@ -155,6 +160,7 @@ impl Stored {
             due: None,
             json: None,
             indexed,
+            tasks,
             sizes,
         }
     }
@@ -203,6 +209,7 @@ impl Journal {
             replies,
             others: Vec::new(),
             has_forgotten: false,
+            has_had_tasks: record.actions.values().any(|action| action.task_id().is_some()),
             receivers: Vec::new(),
             is_unfinished: stored.unfinished.is_some(),
             is_marked: stored.unfinished.is_some(),
@@ -596,6 +603,7 @@ impl Journal {
         changes.extend(
             stored.indexed.iter().map(|(entry, version)| expunge(names.index(entry), *version)),
         );
+        changes.extend(stored.tasks.iter().map(|(id, version)| expunge(entry_name(id), *version)));
         changes.extend(self.record.published.map(|published| names.obsolete(published)));
         Write {
             changes: changes.into(),

@@ -16,6 +16,7 @@ use crate::forms::pending::{Pending, PendingId};
 use crate::forms::record::{Names, Owner, Record, decode, encode, read, set};
 use crate::forms::schema::{Schema, Schemas};
 use crate::forms::stored_state::{Readable, StoredState};
+use crate::forms::task::entry_name;
 use crate::storage::commit::commit;
 use crate::storage::constraints::Constraints;
 use crate::storage::entity_store::EntityStore;
@@ -181,6 +182,17 @@ impl EntityStore {
             let found = record.indexed.iter().zip(Box::pin(try_join_all(read)).await?);
             stored.indexed =
                 found.filter_map(|(entry, version)| Some((entry.clone(), version?))).collect();
+        }
+        if record.actions.values().any(|action| action.task_id().is_some()) {
+            let ids = Vec::from_iter(record.actions.values().filter_map(|action| action.task_id()));
+            let versions =
+                Box::pin(try_join_all(ids.iter().map(|id| version_of(Some(entry_name(id))))))
+                    .await?;
+            stored.tasks = ids
+                .into_iter()
+                .zip(versions)
+                .filter_map(|(id, version)| Some((id.to_owned(), version?)))
+                .collect();
         }
         // An entity with disconnect posts is unfinished.
         let has_pending =

@@ -1,4 +1,4 @@
-//! The attributes `#[step(…)]`, `#[tick(…)]` and `#[subscription(…)]`, and their options.
+//! The attributes `#[step(…)]`, `#[tick(…)]`, `#[subscription(…)]` and `#[offers]`, and their options.
 
 use proc_macro2::Span;
 use syn::meta::ParseNestedMeta;
@@ -25,6 +25,8 @@ pub(crate) struct Attributes {
     /// Position of `#[subscription]`.
     pub(crate) subscription: Option<Span>,
     pub(crate) is_anonymous: bool,
+    /// Position of `#[offers]`.
+    pub(crate) offers: Option<Span>,
 }
 
 impl Default for Attributes {
@@ -37,6 +39,7 @@ impl Default for Attributes {
             tick,
             subscription,
             is_anonymous,
+            offers: None,
         }
     }
 }
@@ -84,9 +87,16 @@ fn options(
 }
 
 impl Attributes {
+    /// Returns the position of an attribute that only a method of an entity can have.
+    pub(crate) fn of_method(&self) -> Option<Span> {
+        self.subscription.or(self.tick.map(|(span, _)| span)).or(self.offers)
+    }
+
     /// Returns true for the attributes that [`read`](Attributes::read) accepts.
     pub(crate) fn knows(attribute: &Attribute) -> bool {
-        ["step", "tick", "subscription"].iter().any(|name| attribute.path().is_ident(name))
+        ["step", "tick", "subscription", "offers"]
+            .iter()
+            .any(|name| attribute.path().is_ident(name))
     }
 
     pub(crate) fn read(&mut self, attribute: &Attribute) -> Result<()> {
@@ -100,6 +110,12 @@ impl Attributes {
                 false => Err(option.error(advice)),
             })?;
             self.tick.map(drop).ok_or_else(|| Error::new(attribute.span(), advice))
+        } else if attribute.path().is_ident("offers") {
+            self.offers = Some(attribute.span());
+            options(
+                attribute,
+                |option| Err(option.error("`#[offers]` has no options: remove this")),
+            )
         } else {
             self.subscription = Some(attribute.span());
             options(attribute, |option| {

@@ -26,12 +26,10 @@ pub(super) fn check(
     let (hooks, mut methods): (Vec<_>, Vec<_>) = functions.into_iter().partition(is_hook);
     for method in methods.iter_mut().filter(|it| it.receiver == Receiver::None && it.step.is_none())
     {
-        if let Some(span) =
-            method.attributes.subscription.or(method.attributes.tick.map(|(span, _)| span))
-        {
+        if let Some(span) = method.attributes.of_method() {
             errors.push(Error::new(
                 span,
-                "ticks and subscriptions are methods: add `&self` or `&mut self`",
+                "only a method can have this attribute: add `&self` or `&mut self`",
             ));
         }
     }
@@ -44,6 +42,7 @@ pub(super) fn check(
         check_attributes(method, options);
         method.check_types(block);
     }
+    check_offers(&mut methods);
     block::check_names(&mut methods);
     errors.extend(methods.iter().filter_map(|method| method.mistake.clone()));
     if let Some(event) =
@@ -95,6 +94,28 @@ fn check_method(method: &mut Method) {
     };
     if let Some((span, text)) = mistake {
         method.reject(span, text);
+    }
+}
+
+fn check_offers(methods: &mut [Method]) {
+    let marked = methods.iter_mut().filter_map(|method| Some((method.attributes.offers?, method)));
+    for (earlier, (span, method)) in marked.enumerate() {
+        let types: Vec<_> =
+            method.fields().filter(|it| it.reply.is_none()).map(|it| &it.ty).collect();
+        let is_plain = method.step.is_none()
+            && method.attributes.tick.is_none()
+            && method.attributes.subscription.is_none();
+        let fits = matches!(types[..], [ty] if syntax::is_named(ty, "Offers"))
+            && method.fields().count() == 1
+            && syntax::is_named(&method.output, "Offers");
+        if earlier > 0 {
+            method.reject(span, "one method chooses the offers: remove this attribute");
+        } else if !is_plain || !fits {
+            method.reject(
+                span,
+                "write this method as `#[offers] fn choose(&self, offers: Offers) -> Offers`",
+            );
+        }
     }
 }
 

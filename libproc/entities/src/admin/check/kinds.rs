@@ -83,6 +83,9 @@ impl Kinds {
                     }
                 }
             }
+            Task::Command { on_start, .. } => {
+                self.check_continuation(on_start.as_deref(), checked)?
+            }
             Task::Step { .. } => match (own.stored_arguments)(message, None) {
                 Some(decoder) => check_arguments(message, body, decoder, checked)?,
                 None => return Err(format!("this version has no step `{message}`")),

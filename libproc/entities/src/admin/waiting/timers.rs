@@ -29,10 +29,9 @@ impl Store {
         let select = |row: Waiting, timer: &TimerAction| {
             let receiver = match timer.task {
                 Task::Post { kind, .. } => kind,
-                Task::Step { .. } | Task::Promise { .. } => &row.kind,
+                Task::Step { .. } | Task::Promise { .. } | Task::Command { .. } => &row.kind,
             };
-            let gets_reply =
-                timer.then.as_ref().is_some_and(|then| is_method(then.kind, &then.message));
+            let gets_reply = timer.continuations().any(|then| is_method(then.kind, &then.message));
             (gets_reply || is_method(receiver, &timer.message)).then_some(row)
         };
         self.entity_store().timers(select).await
@@ -100,6 +99,7 @@ impl EntityStore {
             let mut changes = Vec::new();
             if let Some(action) = &row.pending {
                 let (action, removal) = self.whole_action(&names, action).await?;
+                changes.extend(self.dequeue(&action).await?);
                 // Makes a running instance write, and so start again. Its callers would keep waiting otherwise.
                 if matches!(action.task, Task::Promise { .. }) && record.owner.is_some() {
                     changes.push(Order::Discard.addition(

@@ -56,6 +56,14 @@ impl<A: Entity> Scope<'_, A> {
         let idempotency_key = match &action.task {
             Task::Step { idempotency_key } => idempotency_key,
             Task::Promise { .. } => return inner.end_promise(name, None, self.ctx),
+            // The clock was set forward by a century.
+            Task::Command { .. } => {
+                return inner.journal.attempt_again(
+                    name,
+                    earlier,
+                    Delay::new(inner.site.now_ms(), QUEUED_MS),
+                );
+            }
             Task::Post { kind, key } => {
                 let (kind, key, TimerAction { message, body, then, .. }) =
                     (*kind, key.clone(), action.clone());
@@ -173,16 +181,8 @@ impl<A: Entity> Scope<'_, A> {
         match outcome.and_then(admitted) {
             Ok(result) => {
                 inner.journal.set_action(name, None);
-                match then {
-                    Some(then) if inner.is_own_method(then.kind, &then.key) => {
-                        let body = then.body_with(&result);
-                        let task = Task::Post { kind: then.kind, key: then.key };
-                        let timer = TimerAction::new(task, then.message, body, None);
-                        let delay = Delay::new(inner.site.now_ms(), 0);
-                        inner.journal.set_action(name, Some((timer, delay)));
-                    }
-                    Some(then) => inner.send_reply(&then, &result),
-                    None => {}
+                if let Some(then) = then {
+                    inner.deliver_result((name, inner.site.now_ms()), then, &result);
                 }
             }
             Err(error) => {

@@ -88,6 +88,9 @@ impl Journal {
                 changes.push(set(&self.names.index(entry), version, Vec::new(), None));
             }
         }
+        if self.has_had_tasks {
+            self.write_tasks(stored, changes);
+        }
         if let Some(json) = self.json.take() {
             let version = Version::fresh();
             changes.push(set(&self.names.json(), version, json, stored.json.replace(version)));

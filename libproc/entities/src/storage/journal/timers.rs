@@ -65,6 +65,7 @@ impl Journal {
     pub(crate) fn set_action(&mut self, name: &str, action: Option<(TimerAction, Delay)>) {
         let (action, delay) = action.unzip();
         let is_set = action.is_some();
+        self.has_had_tasks |= action.as_ref().is_some_and(|action| action.task_id().is_some());
         let before = match action {
             Some(action) if self.is_large(action.size()) => {
                 let stub = action.stub(self.next_pending_id());
@@ -76,6 +77,9 @@ impl Journal {
         };
         if let Some(id) = before.as_ref().and_then(|before| before.pending) {
             self.remove_pending(id);
+        }
+        if before.is_some() {
+            self.withdraw_announcement(name);
         }
         if is_set || before.is_some() {
             self.length += 1;

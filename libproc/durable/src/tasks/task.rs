@@ -1,0 +1,274 @@
+//! The description of a task, and the replies about it.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+/// Maximum size of the texts of a task, in bytes.
+const BYTES_MAX: usize = 64 << 10;
+/// Size of a task without its texts, and of each text without its content, in bytes.
+const FIXED_BYTES: usize = 300;
+const ITEM_BYTES: usize = 32;
+const PRIORITIES: RangeInclusive<i8> = -20..=19;
+/// Maximum of each resource, so that sums cannot overflow.
+const AMOUNT_MAX: u64 = 1 << 30;
+
+/// A command with its needs, for [`Cx::run`](crate::Cx::run).
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+#[must_use = "a task only runs if you pass it to `cx.run`"]
+#[allow(missing_docs, reason = "the method with the name of each field describes it")]
+pub struct Task {
+    /// The program and its arguments. For [`shell`](Task::shell), they begin with `sh` and `-c`.
+    pub argv: Vec<String>,
+    pub image: Option<String>,
+    pub cpus: f64,
+    pub mem_mib: u64,
+    pub disk_mib: u64,
+    pub gpus: u32,
+    pub env: BTreeMap<String, String>,
+    pub secrets: BTreeMap<String, String>,
+    pub files: Vec<String>,
+    pub constraints: Vec<String>,
+    pub priority: i8,
+    pub timeout: Option<Duration>,
+    pub retries: u32,
+    pub at_most_once: bool,
+}
+
+impl Task {
+    /// Runs a line with `sh -c`. Pass values from users with [`argv`](Task::argv) or [`env`](Task::env) instead.
+    pub fn shell(line: impl Into<String>) -> Task {
+        Task::argv(["sh", "-c", &line.into()])
+    }
+
+    /// Runs a program with arguments, without a shell.
+    pub fn argv(words: impl IntoIterator<Item = impl AsRef<str>>) -> Task {
+        let (image, env, secrets, files, constraints, timeout) = Default::default();
+        Task {
+            argv: words.into_iter().map(|word| word.as_ref().to_owned()).collect(),
+            cpus: 1.0,
+            mem_mib: 256,
+            disk_mib: 0,
+            gpus: 0,
+            priority: 0,
+            retries: 0,
+            at_most_once: false,
+            image,
+            env,
+            secrets,
+            files,
+            constraints,
+            timeout,
+        }
+    }
+
+    /// Runs it in a container image, named as for `docker pull`.
+    pub fn image(self, image: impl Into<String>) -> Task {
+        Task { image: Some(image.into()), ..self }
+    }
+
+    /// Sets its CPUs (default: 1).
+    pub fn cpus(self, cpus: f64) -> Task {
+        Task { cpus, ..self }
+    }
+
+    /// Sets its memory in MiB (default: 256).
+    pub fn mem_mib(self, mem_mib: u64) -> Task {
+        Task { mem_mib, ..self }
+    }
+
+    /// Sets its disk space in MiB.
+    pub fn disk_mib(self, disk_mib: u64) -> Task {
+        Task { disk_mib, ..self }
+    }
+
+    /// Sets its GPUs.
+    pub fn gpus(self, gpus: u32) -> Task {
+        Task { gpus, ..self }
+    }
+
+    /// Sets an environment variable.
+    pub fn env(mut self, name: impl Into<String>, value: impl Into<String>) -> Task {
+        self.env.insert(name.into(), value.into());
+        self
+    }
+
+    /// Passes a secret with which the program is deployed, in a variable, or in a file if `place` has a `/`.
+    pub fn secret(mut self, place: impl Into<String>, name: impl Into<String>) -> Task {
+        self.secrets.insert(place.into(), name.into());
+        self
+    }
+
+    /// Downloads a file into its directory first. An archive is extracted.
+    pub fn file(mut self, url: impl Into<String>) -> Task {
+        self.files.push(url.into());
+        self
+    }
+
+    /// Adds a rule for its agent, such as `rack:IS:a`.
+    pub fn constraint(mut self, constraint: impl Into<String>) -> Task {
+        self.constraints.push(constraint.into());
+        self
+    }
+
+    /// Sets its priority among the tasks of the program, from -20, which runs first, to 19.
+    pub fn priority(self, priority: i8) -> Task {
+        Task { priority, ..self }
+    }
+
+    /// Sets the time limit of each attempt.
+    pub fn timeout(self, timeout: Duration) -> Task {
+        Task { timeout: Some(timeout), ..self }
+    }
+
+    /// Repeats a failed attempt up to this many times. The pause begins at one second, and doubles up to five minutes.
+    pub fn retries(self, retries: u32) -> Task {
+        Task { retries, ..self }
+    }
+
+    /// Ends with [`Verdict::Lost`] instead of repeating an attempt whose end is unknown.
+    pub fn at_most_once(self) -> Task {
+        Task { at_most_once: true, ..self }
+    }
+
+    /// Returns its approximate size in memory, in bytes.
+    #[doc(hidden)]
+    pub fn bytes(&self) -> usize {
+        FIXED_BYTES + self.texts().map(|text| ITEM_BYTES + text.len()).sum::<usize>()
+    }
+
+    fn texts(&self) -> impl Iterator<Item = &String> {
+        let pairs = self.env.iter().chain(&self.secrets).flat_map(|(name, value)| [name, value]);
+        self.argv.iter().chain(&self.image).chain(&self.files).chain(&self.constraints).chain(pairs)
+    }
+
+    /// Returns why it cannot run anywhere. `None`: it is valid.
+    #[doc(hidden)]
+    pub fn mistake(&self) -> Option<&'static str> {
+        let is_name = |name: &String| !name.is_empty() && !name.contains('=');
+        let amounts = [self.mem_mib, self.disk_mib, self.gpus.into()];
+        let rules = [
+            (self.argv.first().is_some_and(|it| !it.is_empty()), "the command is empty"),
+            (
+                (0.001..=AMOUNT_MAX as f64).contains(&self.cpus),
+                "the CPUs must be a number from 0.001",
+            ),
+            (self.mem_mib > 0, "the memory must be at least 1 MiB"),
+            (
+                amounts.iter().all(|it| *it <= AMOUNT_MAX),
+                "a resource is too large: memory and disk are in MiB",
+            ),
+            (PRIORITIES.contains(&self.priority), "the priority must be from -20 to 19"),
+            (self.timeout != Some(Duration::ZERO), "the time limit is zero"),
+            (self.env.keys().all(is_name), "the name of a variable is empty, or has a `=`"),
+            (self.texts().all(|text| !text.contains('\0')), "a text has the character NUL"),
+            (
+                self.bytes() <= BYTES_MAX + FIXED_BYTES,
+                "the command and its variables exceed 64 KiB: pass a file",
+            ),
+        ];
+        rules.into_iter().find(|(holds, _)| !holds).map(|(_, text)| text)
+    }
+
+    /// Returns a hash of everything that decides where it fits, and its rank among equal tasks.
+    pub(crate) fn place_in_queue(&self) -> (u32, u8) {
+        let amounts = (self.cpus, self.mem_mib, self.disk_mib, self.gpus);
+        let needs = (amounts, &self.constraints, self.image.is_some(), self.secrets.is_empty());
+        (libproc::__private::fnv1a(&format!("{needs:?}")) as u32, self.priority.abs_diff(i8::MIN))
+    }
+}
+
+/// The start of an attempt of a task.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Started {
+    /// Name of its machine.
+    pub hostname: String,
+    /// Number of the attempt, from 1.
+    pub attempt: u32,
+}
+
+/// How a task has ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Verdict {
+    /// The command has exited with 0.
+    Succeeded,
+    /// The command has failed or could not start, and no retries are left.
+    Failed,
+    /// Its last attempt has exceeded the time limit.
+    TimedOut,
+    /// An operator has ended it.
+    Killed,
+    /// It was lost with its machine, and is not repeated.
+    Lost,
+    /// It cannot run as it is described.
+    Invalid,
+}
+
+/// The end of a task, with the details of its last attempt.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Exit {
+    /// How it has ended.
+    pub verdict: Verdict,
+    /// The exit code, or 128 plus the number of the signal that has ended it. `None`: there is none, or it is unknown.
+    pub code: Option<i32>,
+    /// The reason of a failure, for people. Empty after a success.
+    pub reason: String,
+    /// Name of its machine. Empty if it has none.
+    pub hostname: String,
+    /// The last 4 KiB of its standard output, with invalid UTF-8 replaced. Empty if the machine did not answer.
+    pub stdout: String,
+    /// The same for its standard error.
+    pub stderr: String,
+}
+
+impl Started {
+    #[doc(hidden)]
+    pub fn new(hostname: String, attempt: u32) -> Started {
+        Started { hostname, attempt }
+    }
+}
+
+impl Exit {
+    /// Size of each output, in bytes.
+    #[doc(hidden)]
+    pub const TAIL_BYTES: usize = 4 << 10;
+
+    /// Returns the end of a command with this exit code, for [`App::fake_tasks`](crate::App::fake_tasks).
+    pub fn code(code: i32) -> Exit {
+        let exit = match code {
+            0 => Exit::new(Verdict::Succeeded, ""),
+            _ => Exit::new(Verdict::Failed, format!("exited with {code}")),
+        };
+        Exit { code: Some(code), ..exit }
+    }
+
+    /// Sets the standard output, for [`App::fake_tasks`](crate::App::fake_tasks).
+    #[must_use]
+    pub fn stdout(self, stdout: impl Into<String>) -> Exit {
+        Exit { stdout: stdout.into(), ..self }
+    }
+
+    /// Returns true if the command has exited with 0.
+    pub fn is_success(&self) -> bool {
+        self.verdict == Verdict::Succeeded
+    }
+
+    #[doc(hidden)]
+    pub fn new(verdict: Verdict, reason: impl Into<String>) -> Exit {
+        let (code, hostname, stdout, stderr) = Default::default();
+        Exit { verdict, reason: reason.into(), code, hostname, stdout, stderr }
+    }
+
+    /// Returns the end of a task with [`Task::at_most_once`] whose attempt is no longer known.
+    #[doc(hidden)]
+    pub fn lost() -> Exit {
+        Exit::new(Verdict::Lost, "an attempt has begun, and its end is unknown")
+    }
+}

@@ -1,0 +1,119 @@
+//! Selects the *window*: the waiting tasks that a launcher gets. It has the first ones of each class, so that tasks
+//! which fit nowhere block no others. Performs no I/O.
+//!
+//! The id of a task is `CLASS/RANK/KEY`, and its key begins with its time.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Number of waiting tasks in the window, and so also the maximum number of their classes.
+pub(crate) const WINDOW: usize = 1000;
+/// Minimum number of ids that are read for a class, and at once.
+const CLASS_MIN: usize = 10;
+const PAGE_MIN: usize = 64;
+
+fn class(id: &str) -> &str {
+    id.split_once('/').map_or(id, |(class, _)| class)
+}
+
+/// Returns the part of an id that sorts by priority, and then by age.
+pub(super) fn order(id: &str) -> &str {
+    id.split_once('/').map_or(id, |(_, order)| order)
+}
+
+/// Returns the part of an id that is unique by itself.
+pub fn key(id: &str) -> &str {
+    id.rsplit_once('/').map_or(id, |(_, key)| key)
+}
+
+/// Returns when a task was started, in milliseconds since 1970.
+pub(super) fn time_ms(id: &str) -> u64 {
+    key(id).get(..12).and_then(|digits| u64::from_str_radix(digits, 16).ok()).unwrap_or(0)
+}
+
+/// Collects the window from pages of ids.
+pub(super) struct Window<'a> {
+    /// The tasks that have begun, and that no page has had so far.
+    pub(super) unseen: BTreeSet<&'a str>,
+    classes: BTreeMap<String, Vec<String>>,
+    /// Number of waiting tasks that are read for each class.
+    share: usize,
+}
+
+impl<'a> Window<'a> {
+    /// `waiting` is the previous window.
+    pub(super) fn new(waiting: &[String], begun: &'a [String]) -> Window<'a> {
+        let classes = BTreeSet::from_iter(waiting.iter().map(|id| class(id))).len();
+        let (unseen, share) = (begun.iter().map(String::as_str).collect(), WINDOW / classes.max(1));
+        Window { unseen, classes: BTreeMap::new(), share: share.max(CLASS_MIN) }
+    }
+
+    /// Returns the number of ids to read at once.
+    pub(super) fn page_size(&self) -> usize {
+        (self.share + self.unseen.len() + 1).clamp(PAGE_MIN, 2 * WINDOW)
+    }
+
+    /// Adds a page, for which `size` ids were requested. Returns the id after which the next one begins, if there is one.
+    pub(super) fn add(&mut self, page: Vec<String>, size: usize) -> Option<String> {
+        let last = page.last().filter(|_| page.len() >= size).cloned();
+        for id in page.into_iter().filter(|id| !self.unseen.remove(id.as_str())) {
+            let ids = self.classes.entry(class(&id).to_owned()).or_default();
+            if ids.len() < self.share {
+                ids.push(id);
+            }
+        }
+        let last = last.filter(|_| self.classes.len() < WINDOW)?;
+        let is_complete = self.classes.get(class(&last)).is_some_and(|ids| ids.len() == self.share);
+        Some(if is_complete { format!("{}/~", class(&last)) } else { last })
+    }
+
+    /// Returns the ids in the window, by priority and then by age.
+    pub(super) fn ids(&self) -> Vec<&str> {
+        let turn =
+            |at| self.classes.values().filter_map(move |ids| ids.get(at).map(String::as_str));
+        let longest = self.classes.values().map(Vec::len).max().unwrap_or(0);
+        let mut ids = Vec::from_iter((0..longest).flat_map(turn).take(WINDOW));
+        ids.sort_unstable_by_key(|id| order(id));
+        ids
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the window of a queue, the tasks that were not seen, and the number of ids that were read.
+    fn read(
+        queue: &BTreeSet<String>,
+        waiting: &[String],
+        begun: &[String],
+    ) -> (Vec<String>, usize, usize) {
+        let (mut window, mut next, mut count) =
+            (Window::new(waiting, begun), Some(String::new()), 0);
+        while let Some(after) = next {
+            let size = window.page_size();
+            let page = Vec::from_iter(queue.iter().filter(|id| **id > after).take(size).cloned());
+            count += page.len();
+            next = window.add(page, size);
+        }
+        (window.ids().into_iter().map(str::to_owned).collect(), window.unseen.len(), count)
+    }
+
+    #[test]
+    fn long_classes_hide_no_others_and_are_not_read_whole() {
+        let ids = |class: &'static str, count| {
+            (0..count).map(move |time| format!("{class}/80/{time:012x}"))
+        };
+        let queue =
+            BTreeSet::from_iter(ids("a", 20_000).chain(ids("b", 3)).chain(ids("c", 20_000)));
+        let begun = Vec::from_iter(ids("a", 100).chain(ids("gone", 1)));
+        let (first, unseen, _) = read(&queue, &[], &begun);
+        assert_eq!((first.len(), unseen), (WINDOW, 1));
+        assert!(
+            ids("b", 3).all(|id| first.contains(&id)) && first.iter().all(|id| !begun.contains(id))
+        );
+        assert!(first.iter().map(|id| time_ms(id)).is_sorted());
+        let (second, _, count) = read(&queue, &first, &begun);
+        assert!(count < WINDOW && second.iter().all(|id| first.contains(id)), "{count}");
+        assert_eq!(read(&queue, &second, &begun).0, second, "the window is stable");
+    }
+}

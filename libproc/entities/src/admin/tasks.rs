@@ -1,0 +1,178 @@
+//! Reads the [queue of tasks](crate::forms::task), and reports their progress to their entities.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use libproc::prelude::*;
+use state::{StorageError, Version};
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use crate::forms::key::unescape;
+use crate::forms::record::{self, Names, decode, set};
+use crate::forms::task::{QUEUE, RUNNER, Starter, TASKS, entry_name};
+use crate::host::store::Store;
+use crate::routing::followers::{Following, Stored, followers};
+use crate::routing::protocol::{BegunAttempt, ReportTask};
+use crate::storage::lease::is_over;
+
+/// Timeout for reaching the entity of a task.
+const REPORT: Duration = Duration::from_secs(3);
+
+/// A task in the queue.
+#[doc(hidden)]
+pub struct StoredTask {
+    pub id: String,
+    /// Its entity, as `KIND/KEY`.
+    pub entity: String,
+    /// The name that the entity has given it.
+    pub name: Option<String>,
+    /// The encoded command.
+    pub body: Vec<u8>,
+    /// Number of the last attempt that was reported. 0: none was.
+    pub attempts: u32,
+}
+
+/// Changes whenever an entity adds or removes a task. A report can be lost.
+#[doc(hidden)]
+pub struct TaskChanges {
+    pub changed: watch::Receiver<()>,
+    follower: (Node, Pid<Following>),
+}
+
+impl Drop for TaskChanges {
+    fn drop(&mut self) {
+        self.follower.0.terminate(&self.follower.1);
+    }
+}
+
+struct Follower(watch::Sender<()>);
+
+impl Actor for Follower {
+    type Context = Context<Self>;
+
+    fn started(&mut self, ctx: &mut Context<Self>) {
+        if let Err(error) = ctx.node().join(&followers(QUEUE), ctx.upid()) {
+            tracing::error!(%error, "cannot follow the queue of tasks");
+        }
+        self.0.send_replace(());
+    }
+}
+
+impl Process for Follower {
+    type Protocol = Following;
+    const STARTS_TRACES: bool = false;
+}
+
+impl Handler<Stored> for Follower {
+    type Result = ();
+    fn handle(&mut self, _: Stored, _: &mut Context<Self>) {
+        self.0.send_replace(());
+    }
+}
+
+#[doc(hidden)]
+impl Store {
+    pub fn task_changes(&self) -> TaskChanges {
+        let (sender, changed) = watch::channel(());
+        TaskChanges {
+            changed,
+            follower: (self.node().clone(), self.node().spawn_anonymous(Follower(sender))),
+        }
+    }
+
+    /// Returns the first ids of tasks after an id.
+    pub async fn task_ids(&self, after: &str, most: usize) -> Result<Vec<String>, StorageError> {
+        let names =
+            self.entity_store().storage.names_after(TASKS, &entry_name(after), most).await?;
+        Ok(names.iter().map(|name| name[TASKS.len()..].to_owned()).collect())
+    }
+
+    /// `None`: the task has ended or was cancelled.
+    async fn starter_of(&self, id: &str) -> Result<Option<Starter>, StorageError> {
+        let entry = self.entity_store().storage.get(&entry_name(id)).await?;
+        entry
+            .map(|entry| decode(&entry.value).map_err(|_| StorageError::Damaged(entry.name)))
+            .transpose()
+    }
+
+    pub async fn has_task(&self, id: &str) -> Result<bool, StorageError> {
+        Ok(self.entity_store().storage.get(&entry_name(id)).await?.is_some())
+    }
+
+    /// Returns those of these tasks that still exist, in their order.
+    pub async fn tasks(&self, ids: &[String]) -> Result<Vec<StoredTask>, StorageError> {
+        let store = self.entity_store();
+        let starters = try_join_all(ids.iter().map(|id| self.starter_of(id))).await?;
+        let names = starters
+            .iter()
+            .flatten()
+            .map(|Starter(kind, key)| ((*kind, key), Names::new(kind, key)));
+        let names: BTreeMap<_, _> = names.collect();
+        let entries =
+            try_join_all(names.values().map(|names| store.storage.get(&names.record))).await?;
+        // The check of a version reports damaged records. They must not block other tasks.
+        let records = entries.into_iter().map(|entry| record::read(entry).unwrap_or_default());
+        let records: BTreeMap<_, _> = names.keys().zip(records).collect();
+        let mut tasks = Vec::new();
+        for (id, starter) in ids.iter().zip(&starters) {
+            let Some(Starter(kind, key)) = starter else { continue };
+            let record = &records[&(*kind, key)];
+            let Some((name, action)) =
+                record.actions.iter().find(|(_, it)| it.task_id() == Some(id))
+            else {
+                continue;
+            };
+            tasks.push(StoredTask {
+                id: id.clone(),
+                entity: format!("{kind}/{}", unescape(key)),
+                name: name.strip_prefix("scheduled:=").map(str::to_owned),
+                body: store.whole_action(&names[&(*kind, key)], action).await?.0.body.into_vec(),
+                attempts: record.failures.get(name).copied().unwrap_or(0),
+            });
+        }
+        Ok(tasks)
+    }
+
+    /// Tells the entity of a task that an attempt has begun, or that the task has ended with this encoded reply.
+    /// Returns true once that is stored, or if the task no longer exists.
+    pub async fn report_task(
+        &self,
+        id: &str,
+        begun: Option<BegunAttempt>,
+        exit: Option<Vec<u8>>,
+    ) -> bool {
+        let Starter(kind, key) = match self.starter_of(id).await {
+            Ok(Some(starter)) => starter,
+            other => return other.is_ok(),
+        };
+        let report =
+            ReportTask { key: key.clone(), id: id.to_owned(), begun, exit: exit.map(Into::into) };
+        let router = self.entity_store().router(self.node(), kind);
+        router.ask_host_of(&key, report, Instant::now() + REPORT).await.is_ok()
+    }
+
+    /// Makes this host the one that runs tasks as its own processes, unless another one is. Returns true if it is.
+    pub async fn claim_tasks(&self) -> Result<bool, StorageError> {
+        let (store, Some(lease)) = (self.entity_store(), self.lease_id()) else {
+            return Ok(self.is_exclusive());
+        };
+        if self.is_exclusive() {
+            return Ok(true);
+        }
+        let runner = store.storage.get(RUNNER).await?;
+        match &runner {
+            Some(runner) if runner.value == lease.as_bytes() => Ok(true),
+            Some(runner) if !is_over(store, &String::from_utf8_lossy(&runner.value)).await? => {
+                Ok(false)
+            }
+            _ => {
+                store
+                    .storage
+                    .commit(vec![set(RUNNER, Version::fresh(), lease, runner.map(|it| it.version))])
+                    .await
+            }
+        }
+    }
+}

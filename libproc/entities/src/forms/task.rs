@@ -1,0 +1,47 @@
+//! The queue of the commands that entities want to run as tasks. It needs a store of level 3.
+//!
+//! A task is a timer that is never due, with the command as its body. Its entity also writes `tasks/ID`, with the
+//! [`Starter`], and removes that with the timer. An id is `CLASS/RANK/KEY`: tasks of one class have equal needs, and
+//! their ids sort by priority and then by age.
+
+use serde::{Deserialize, Serialize};
+
+use crate::forms::key::{Kind, decode_kind};
+
+pub(crate) const TASKS: &str = "tasks/";
+/// Variable with the lease of the host that runs the tasks of a program without a cluster.
+pub(crate) const RUNNER: &str = "task-runner";
+/// Stands for a kind in the reports about changes of the queue. No kind can have this name.
+pub(crate) const QUEUE: &str = "tepui:tasks";
+/// Beginning of the name of the timer that announces an attempt. The name of its task follows.
+pub(crate) const STARTED: &str = "started:";
+
+/// The kind and the escaped key of the entity that has started a task.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Starter(
+    #[serde(deserialize_with = "decode_kind")] pub(crate) Kind,
+    pub(crate) String,
+);
+
+/// Returns a new id. `sequence` orders the tasks that one entity starts in the same millisecond.
+pub(crate) fn new_id(class: u32, rank: u8, time_ms: u64, sequence: u64) -> String {
+    let (sequence, random) = (sequence & 0xff_ffff, libproc::env::random() as u64 >> 8);
+    format!("{class:08x}/{rank:02x}/{time_ms:012x}{sequence:06x}{random:014x}")
+}
+
+pub(crate) fn entry_name(id: &str) -> String {
+    [TASKS, id].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ids_of_a_class_sort_by_rank_and_then_by_age() {
+        let ids = [(0, 9, 9), (1, 1, 15), (1, 1, 16), (1, 2, 0), (16, 0, 0)];
+        assert!(
+            ids.map(|(rank, time_ms, sequence)| new_id(7, rank, time_ms, sequence)).is_sorted()
+        );
+    }
+}

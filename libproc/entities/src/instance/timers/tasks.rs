@@ -1,0 +1,72 @@
+//! Turns the start and the end of a [task](crate::forms::task) into calls of methods. They run like due timers, so
+//! cancelling the task still wins.
+
+use libproc::prelude::*;
+
+use crate::forms::post::Continuation;
+use crate::forms::task::STARTED;
+use crate::forms::timer_action::{Task, TimerAction};
+use crate::forms::timing::{Delay, QUEUED_MS};
+use crate::instance::entity::Entity;
+use crate::instance::shell::{Inner, Shell};
+use crate::routing::protocol::{BegunAttempt, ReportTask};
+
+impl<A: Entity> Inner<A> {
+    /// Passes a result to a method. One of this entity becomes the timer `name`, which is due at `due_ms`.
+    pub(crate) fn deliver_result(
+        &mut self,
+        (name, due_ms): (&str, u64),
+        then: Continuation,
+        result: &[u8],
+    ) {
+        if !self.is_own_method(then.kind, &then.key) {
+            return self.send_reply(&then, result);
+        }
+        let body = then.body_with(result);
+        let timer = TimerAction::new(
+            Task::Post { kind: then.kind, key: then.key },
+            then.message,
+            body,
+            None,
+        );
+        self.journal.set_action(name, Some((timer, Delay::new(due_ms, 0))));
+    }
+
+    fn note_task(&mut self, ReportTask { id, begun, exit, .. }: ReportTask) {
+        let Some(name) = self.journal.task_name(&id) else { return };
+        let Some(mut action) = self.journal.action_of(&name).cloned() else { return };
+        let Task::Command { on_start, hostname, .. } = &mut action.task else { return };
+        let begun = begun.filter(|begun| begun.number > self.journal.failures_of(&name));
+        let (now_ms, on_start, then) = (self.site.now_ms(), on_start.clone(), action.then.clone());
+        if exit.is_some() {
+            self.journal.set_action(&name, None);
+        } else if let Some(begun) = &begun {
+            *hostname = Some(begun.hostname.clone());
+            let never = Delay::new(now_ms, QUEUED_MS);
+            self.journal.set_action(&name, Some((action, never)));
+            self.journal.attempt_again(&name, begun.number, never);
+        }
+        if let Some((then, BegunAttempt { reply, .. })) = on_start.zip(begun) {
+            self.deliver_result((&[STARTED, &name].concat(), now_ms), *then, &reply);
+        }
+        if let Some((then, exit)) = then.zip(exit) {
+            self.deliver_result((&name, now_ms), then, &exit);
+        }
+    }
+}
+
+impl<A: Entity> Shell<A> {
+    /// Answers when the report is stored. A repeated one, or one about a cancelled task, changes nothing.
+    pub(crate) fn report_task(
+        &mut self,
+        report: ReportTask,
+        answer: Answer<()>,
+        ctx: &mut Context<Self>,
+    ) {
+        // An error means that the entity stops.
+        let _ = self.enter(ctx, |_, scope| {
+            scope.inner.note_task(report);
+            scope.inner.hold(scope.ctx, |_, _| answer.send(()));
+        });
+    }
+}
