@@ -169,6 +169,8 @@ pub struct HostOptions {
     pub force: bool,
     /// See [`Settings::needs_data`].
     pub needs_data: bool,
+    /// True if the program may start tasks.
+    pub tasks: Option<bool>,
     /// True if the deployed options are dropped. The published port stays, because clients depend on it.
     pub reset: bool,
     /// Size limit of the store in bytes. The first host of a version reads all of it, so it gets time for that.
@@ -335,6 +337,8 @@ impl Deployment {
     fn identify(&self, app: &mut Value, part: &str, options: &HostOptions) {
         let mut settings = Settings::new(self.name.as_str(), self.protection);
         (settings.force, settings.needs_data) = (options.force, options.needs_data);
+        let deployed = app["env"][Settings::VARIABLE].as_str().and_then(Settings::from_variable);
+        settings.tasks = options.tasks.or(deployed.map(|it| it.tasks)).unwrap_or(false);
         settings.database.clone_from(&self.database);
         if self.database.is_some() {
             app["labels"][DATABASE_LABEL] = json!("");

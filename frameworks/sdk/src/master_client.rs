@@ -31,6 +31,12 @@ impl MasterClient {
         MasterClient { node: node.clone(), master: master.into() }
     }
 
+    /// Returns the arguments of [`new`](MasterClient::new).
+    #[doc(hidden)]
+    pub fn parts(&self) -> (&Node, &Master) {
+        (&self.node, &self.master)
+    }
+
     /// Returns whether the client uses HTTP, and so may not be a node of the cluster.
     pub fn uses_http(&self) -> bool {
         matches!(self.master, Master::Http(_))

@@ -270,6 +270,12 @@ impl<F: Framework + ?Sized> Remote<F> {
         &self.master
     }
 
+    /// Returns its state, for other frameworks in its process. `None`: it has none.
+    #[doc(hidden)]
+    pub fn state(&self) -> Option<&State> {
+        self.state.as_ref()
+    }
+
     /// Asks the framework to stop: see [`Framework::on_interrupted`].
     pub fn interrupt(&self, interrupt: Interrupt) -> bool {
         self.interrupt_with(interrupt, false)

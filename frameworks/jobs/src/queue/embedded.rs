@@ -67,6 +67,11 @@ impl<O: Origin> Queue<O> {
         }
     }
 
+    /// Returns whether a job exists and is not held.
+    pub fn may_start(&self, id: JobId) -> bool {
+        self.jobs.get(&id).is_some_and(Job::may_start)
+    }
+
     /// Removes the job that ended first, and returns it.
     pub fn take_ended(&mut self, calls: &mut Calls) -> Option<Job<O>> {
         let id = self.ended.pop_front()?;

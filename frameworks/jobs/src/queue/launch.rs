@@ -82,6 +82,23 @@ impl<O: Origin> Queue<O> {
         Launched { tasks, is_full }
     }
 
+    /// Launches those of these jobs with one run that wait and fit an offer, in their order. The caller has to accept
+    /// the offer with their tasks.
+    pub fn launch_on(&mut self, offer: &Offer, jobs: Vec<JobId>, calls: &mut Calls) -> Vec<Task> {
+        let (mut left, mut tasks, mut bytes) = (offer.resources.clone(), Vec::new(), 0);
+        for run in jobs.into_iter().map(|job| RunId { job, place: 0 }) {
+            if !is_full(&tasks, bytes)
+                && let Some(used) = self.room(run, offer, &left)
+                && let Some(task) = self.launch(run, used.clone(), offer, calls)
+            {
+                left -= &used;
+                bytes += self.jobs.get(&run.job).map_or(0, |job| job.spec.bytes());
+                tasks.push(task);
+            }
+        }
+        tasks
+    }
+
     /// Returns the job after which the request of an offer is named, and the number of runs that the offer is for. All
     /// runs of that job may have been launched meanwhile: the request also stands for the equal runs of later jobs of
     /// the user.

@@ -7,4 +7,4 @@ pub(crate) mod wanted;
 
 pub(crate) use naming::{RoleFlag, SchedulerFlag, options};
 pub(crate) use start::{Kept, StartFlags};
-pub(crate) use uploading::{place_with_volumes, upload};
+pub(crate) use uploading::{check_launchers, place_with_volumes, upload};

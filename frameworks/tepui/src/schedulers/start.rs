@@ -35,6 +35,9 @@ pub(crate) struct StartFlags {
     /// Further roles in which the scheduler runs tasks.
     #[arg(skip)]
     pub(crate) other_roles: Vec<Role>,
+    /// Further labels of the framework.
+    #[arg(skip)]
+    pub(crate) labels: Vec<&'static str>,
 }
 
 /// Name, port and state of a scheduler.
@@ -63,6 +66,18 @@ fn earlier_states(state: &KeptIn) -> Vec<KeptIn> {
 }
 
 impl StartFlags {
+    /// Describes a framework in the role of the scheduler.
+    pub(crate) fn info(&self, name: &str) -> FrameworkInfo {
+        let mut info = FrameworkInfo::new(name).role(self.role.clone());
+        info.checkpoint = true; // tasks continue while their agent restarts
+        // Services are replaced, and jobs finish, before a draining agent kills them.
+        info.labels = info.labels.with(DRAIN_LABEL, DRAIN_WAIT);
+        if self.gpus {
+            info.capabilities.insert(FrameworkCapability::GpuResources);
+        }
+        info
+    }
+
     /// Runs a scheduler until it is stopped. Prints its address as `ID@ip:port` once it serves.
     ///
     /// # Errors
@@ -94,27 +109,14 @@ impl StartFlags {
             Some(ip) => options.ip(ip),
             None => options,
         };
-        let info = FrameworkInfo::new(kept.name).role(self.role.clone());
+        let mut info = self.info(kept.name);
         let reserves_for = kept.reserves_for.filter(|_| self.role.is_any());
         let more = reserves_for.and_then(|role| Role::new(role).ok());
-        let mut info = FrameworkInfo {
-            roles: info
-                .roles
-                .iter()
-                .cloned()
-                .chain(more)
-                .chain(self.other_roles.iter().cloned())
-                .collect(),
-            checkpoint: true, // tasks continue while their agent restarts
-            // Services are replaced, and jobs finish, before a draining agent kills them.
-            labels: info.labels.with(DRAIN_LABEL, DRAIN_WAIT),
-            ..info
-        };
+        info.roles.extend(more.into_iter().chain(self.other_roles.iter().cloned()));
+        info.labels =
+            self.labels.iter().fold(info.labels, |labels, name| labels.with(*name, "yes"));
         if self.supervised {
             info.labels = info.labels.with(api::work::SUPERVISED_LABEL, "yes");
-        }
-        if self.gpus {
-            info.capabilities.insert(FrameworkCapability::GpuResources);
         }
         let opened = |node: &libproc::Node, framework| {
             if let KeptIn::File(file) = kept.state {

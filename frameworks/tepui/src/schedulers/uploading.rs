@@ -51,6 +51,18 @@ pub(crate) async fn place_with_volumes<F: Served>(
     Ok(())
 }
 
+/// Fails if a scheduler has an earlier version, which would leave the tasks of programs waiting.
+pub(crate) async fn check_launchers<F: Served>(scheduler: &SchedulerClient<F>) -> Result<()> {
+    let (_, info) = Box::pin(at_master(scheduler, "tasks are sent")).await?;
+    if info.labels.get(launcher::LABEL).is_none() {
+        bail!(
+            "the {} has an earlier version, which cannot run the tasks of programs: upgrade it",
+            F::WHAT
+        );
+    }
+    Ok(())
+}
+
 /// Returns the master of a scheduler, and its framework there. `why` begins the sentence that explains the need for it.
 async fn at_master<F: Served>(
     scheduler: &SchedulerClient<F>,

@@ -31,6 +31,7 @@ mod named_volumes;
 mod postgres;
 mod printed;
 mod problems;
+mod program_tasks;
 mod published;
 mod python;
 mod recipes;

@@ -67,6 +67,9 @@ pub(super) struct Args {
     /// Rule for the agents of hosts, such as rack:IS:r1. Replaces the deployed rules. Repeatable
     #[arg(long = "constraint", value_name = "FIELD:OPERATOR[:VALUE]", value_parser = flags::value::<Constraint>)]
     constraints: Vec<Constraint>,
+    /// Let the program start tasks, with its role, its user and its secrets. --tasks=false kills them
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    tasks: Option<bool>,
     /// Drop the deployed options of the hosts, such as their variables. Keeps their port
     #[arg(long)]
     reset: bool,
@@ -136,6 +139,9 @@ pub(super) async fn run(args: &Args) -> Result<()> {
             cluster.role
         );
     }
+    if args.tasks == Some(true) {
+        crate::schedulers::check_launchers(&cluster.services).await?;
+    }
     let mut program =
         BuiltProgram { args, name: &name, cluster: &cluster, executable, backup, member: None };
     let (mut signals, mut stage) = (daemon::signals()?, Stage::Upload);
@@ -166,7 +172,7 @@ fn options_of(args: &Args, name: &str) -> Result<DeployOptions> {
     hosts.secrets =
         args.secrets.iter().map(|(place, name)| (place.clone(), name.to_string())).collect();
     hosts.constraints.clone_from(&args.constraints);
-    (hosts.force, hosts.reset) = (args.force, args.reset);
+    (hosts.force, hosts.reset, hosts.tasks) = (args.force, args.reset, args.tasks);
     if hosts.env.get(STORE_VARIABLE).is_some_and(|url| names_database(url)) {
         bail!("deployed hosts do not read {STORE_VARIABLE}: name the database with --store");
     }

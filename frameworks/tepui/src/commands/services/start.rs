@@ -8,6 +8,7 @@ use sdk::{KeptIn, Remote};
 use services::dns::Server;
 use services::protocol::SERVICES_PORT;
 use services::scheduler::{SLOT_ROLE, ServiceScheduler};
+use types::FrameworkInfo;
 
 use crate::schedulers::{Kept, StartFlags};
 use crate::{commands, flags};
@@ -61,12 +62,16 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
             reserves_for: Some(SLOT_ROLE),
         };
         let opened = |scheduler: Remote<ServiceScheduler>| {
+            let info = FrameworkInfo { user: sdk::submitter(), ..args.start.info("") };
+            tokio::spawn(launcher::supervise(scheduler.clone(), info));
             if let Some(names) = names {
                 tokio::spawn(names.run(scheduler));
             }
         };
         let scheduler = ServiceScheduler::new(args.start.role.clone());
-        args.start.serve(scheduler, kept, opened).await
+        let mut start = args.start.clone();
+        start.labels.push(launcher::LABEL);
+        start.serve(scheduler, kept, opened).await
     })
 }
 

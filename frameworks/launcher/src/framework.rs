@@ -1,0 +1,382 @@
+//! The launcher of one program. It is a pure framework: all its effects are calls.
+//!
+//! The store of the program has all tasks. This has a window of the waiting ones in memory, and stores a task from its
+//! first launch until the program has forgotten it.
+
+mod choosing;
+mod record;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::master::AgentSummary;
+use durable::tasks::exchange::{
+    Added, EVENTS_MAX, Event, Orders, Report, UNDELIVERED, VERSION, key,
+};
+use durable::tasks::{Exit, Started, Verdict};
+use jobs::ids::{JobId, RunId};
+use jobs::job::{Run, RunState};
+use jobs::queue::{Limits, Queue};
+use sdk::{Calls, Framework, Kept, Subscribed, TaskUpdate};
+use tokio::sync::Notify;
+use types::{Filters, Offer, OfferId, TaskId, TaskRequest};
+
+use crate::terms::Terms;
+use choosing::{EXPIRY, Held};
+use record::{OfProgram, Record};
+
+/// Maximum number of tasks that were never launched. Twice the window, which changes while answers are on their way.
+const WAITING_MAX: usize = 2000;
+/// Number of other tasks from which no further one is launched.
+const BEGUN_MAX: usize = 10_000;
+/// Maximum size of all tasks, in bytes.
+const BYTES_MAX: usize = 8 << 20;
+/// Maximum length of an entity with a name, in bytes.
+const NAMES_MAX: usize = 64 << 10;
+/// Interval at which the master is asked for its agents.
+const SURVEY: Duration = Duration::from_secs(15);
+
+enum Stage {
+    Open(JobId),
+    /// The program has forgotten it, and it is being killed.
+    Stopping(JobId),
+    /// It has ended, with the sandbox that has its output.
+    Ended(Box<(Option<Started>, Exit)>, Option<Place>),
+}
+
+/// The address of an agent, and a task on it.
+pub(crate) type Place = (String, TaskId);
+
+struct Known {
+    added: Arc<Added>,
+    stage: Stage,
+    /// Number of the last attempt that the program has confirmed.
+    confirmed: u32,
+    /// Time before which its event is not repeated, by the steady clock.
+    silent_until_ms: u64,
+}
+
+pub(crate) struct Launcher {
+    program: String,
+    /// `None`: the program may no longer start tasks.
+    terms: Option<Terms>,
+    queue: Queue<OfProgram>,
+    /// By the keys in their ids.
+    tasks: BTreeMap<String, Known>,
+    /// Keys of the named tasks in the queue, by their entities and names.
+    named: BTreeMap<(String, String), BTreeSet<String>>,
+    bytes: usize,
+    /// `None`: the program has not said whether it has a scheduler.
+    has_scheduler: Option<bool>,
+    held: Held,
+    /// Notified when the next report has news.
+    news: Arc<Notify>,
+}
+
+/// Returns true if an id has the form that hosts give it.
+fn is_valid(id: &str) -> bool {
+    let is_digits = |part: &str| part.bytes().all(|byte| byte.is_ascii_hexdigit());
+    id.len() <= 64 && key(id).len() == 32 && id.split('/').all(is_digits)
+}
+
+fn only_run(job: JobId) -> RunId {
+    RunId { job, place: 0 }
+}
+
+impl Launcher {
+    pub(crate) fn new(program: &str, news: Arc<Notify>) -> Launcher {
+        let (terms, tasks, named, bytes, has_scheduler, held) = Default::default();
+        let queue = Queue::embedded(Limits::default());
+        Launcher {
+            program: program.to_owned(),
+            terms,
+            queue,
+            tasks,
+            named,
+            bytes,
+            has_scheduler,
+            held,
+            news,
+        }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.tasks.is_empty()
+    }
+
+    pub(crate) fn framework_id(&self) -> Option<types::FrameworkId> {
+        self.queue.framework_id().cloned()
+    }
+
+    fn run_of(&self, known: &Known) -> Option<&Run> {
+        let (Stage::Open(job) | Stage::Stopping(job)) = known.stage else { return None };
+        self.queue.job(job)?.runs.first()
+    }
+
+    fn is_unlaunched(&self, known: &Known) -> bool {
+        self.run_of(known).is_some_and(|run| {
+            run.attempt == known.confirmed
+                && run.state == RunState::Queued
+                && run.failures + run.losses == 0
+        })
+    }
+
+    /// Sets what later tasks may use. Without terms, all tasks are killed.
+    pub(crate) fn set_terms(&mut self, terms: Option<Terms>, calls: &mut Calls) {
+        if terms.is_none() || terms != self.terms {
+            let is_outdated = |known: &&Known| terms.is_none() || self.is_unlaunched(known);
+            let ids = Vec::from_iter(
+                self.tasks.values().filter(is_outdated).map(|it| it.added.id.clone()),
+            );
+            ids.iter().for_each(|id| self.forget(id, calls));
+        }
+        self.terms = terms;
+    }
+
+    fn event(&self, known: &Known) -> Option<(Event, Option<Place>)> {
+        let (started, exit, place) = match &known.stage {
+            Stage::Open(_) => (record::started(self.run_of(known)?), None, None),
+            Stage::Stopping(_) => return None,
+            Stage::Ended(end, place) => (end.0.clone(), Some(end.1.clone()), place.clone()),
+        };
+        let started = started.filter(|started| started.attempt > known.confirmed);
+        (started.is_some() || exit.is_some())
+            .then(|| (Event { id: known.added.id.clone(), started, exit }, place))
+    }
+
+    /// Returns the next report, and for each of its events the sandbox whose output it still lacks.
+    pub(crate) fn report(&mut self, calls: &Calls) -> (Report, Vec<Option<Place>>) {
+        let mut report = Report {
+            version: VERSION,
+            room_bytes: BYTES_MAX.saturating_sub(self.bytes),
+            ..Report::default()
+        };
+        for known in self.tasks.values() {
+            match known.stage {
+                Stage::Stopping(_) => &mut report.stopping,
+                _ if self.is_unlaunched(known) => &mut report.waiting,
+                _ => &mut report.begun,
+            }
+            .push(known.added.id.clone());
+        }
+        let due = self.tasks.values().filter(|known| known.silent_until_ms <= calls.steady_ms());
+        let places;
+        (report.events, places) =
+            due.filter_map(|known| self.event(known)).take(EVENTS_MAX).unzip();
+        report.offers = self.offers(calls.now_ms());
+        (report, places)
+    }
+
+    /// Carries out the answer to a report with these events. Nothing in it is trusted.
+    pub(crate) fn obey(&mut self, events: &[Event], orders: Orders, calls: &mut Calls) {
+        let confirmed = BTreeSet::from_iter(orders.confirmed);
+        for Event { id, started, exit } in events {
+            let Some(known) = self.tasks.get_mut(key(id)) else { continue };
+            match started.as_ref().filter(|_| exit.is_none() && confirmed.contains(id)) {
+                Some(started) => known.confirmed = started.attempt,
+                None => known.silent_until_ms = calls.steady_ms() + UNDELIVERED.as_millis() as u64,
+            }
+        }
+        orders.forgotten.iter().for_each(|id| self.forget(id, calls));
+        for id in &orders.withdrawn {
+            if self.tasks.get(key(id)).is_some_and(|known| self.is_unlaunched(known)) {
+                self.forget(id, calls);
+            }
+        }
+        let is_new = |known: &&Known| {
+            self.is_unlaunched(known) || matches!(known.stage, Stage::Ended(_, None))
+        };
+        let room = WAITING_MAX.saturating_sub(self.tasks.values().filter(is_new).count());
+        orders.added.into_iter().take(room).for_each(|added| self.add(added, calls));
+        self.has_scheduler = Some(orders.has_scheduler);
+        self.place(&orders.accepted, calls);
+    }
+
+    fn add(&mut self, mut added: Added, calls: &mut Calls) {
+        let (entity, name) = added.names();
+        let has_room =
+            self.bytes + added.bytes() <= BYTES_MAX && entity.len() + name.len() <= NAMES_MAX;
+        let is_new = is_valid(&added.id) && !self.tasks.contains_key(key(&added.id));
+        let Some(terms) = self.terms.as_ref().filter(|_| has_room && is_new) else { return };
+        added.attempts = added.attempts.min(u32::MAX / 2);
+        let job = match terms.job(&added.task) {
+            Ok(_) if added.task.at_most_once && added.attempts > 0 => Err(Exit::lost()),
+            job => job.map_err(|error| Exit::new(Verdict::Invalid, error.to_string())),
+        };
+        match job {
+            Ok(spec) => {
+                let run = Run { attempt: added.attempts, ..Run::default() };
+                self.submit(Record::new(added, spec, &self.program, run), calls);
+            }
+            Err(exit) => self.insert(Arc::new(added), Stage::Ended(Box::new((None, exit)), None)),
+        }
+    }
+
+    fn insert(&mut self, added: Arc<Added>, stage: Stage) {
+        self.bytes += added.bytes();
+        let known = Known { confirmed: added.attempts, added, stage, silent_until_ms: 0 };
+        self.tasks.insert(key(&known.added.id).to_owned(), known);
+    }
+
+    fn submit(&mut self, Record { added, spec, run }: Record, calls: &mut Calls) {
+        let is_stopping = run.active().is_some_and(|active| active.killing);
+        let origin = OfProgram {
+            program: self.program.as_str().into(),
+            added: added.clone(),
+            spec: spec.clone(),
+        };
+        let job = self.queue.add(spec, origin, run, calls);
+        self.insert(
+            added.clone(),
+            if is_stopping { Stage::Stopping(job) } else { Stage::Open(job) },
+        );
+        self.line_up(&added, true);
+    }
+
+    /// Adds or removes a named task. Lets one with the same name start only while no other one is on a machine.
+    fn line_up(&mut self, added: &Added, is_added: bool) {
+        let Some(name) = added.name.clone() else { return };
+        let names = (added.entity.clone(), name);
+        let mut keys = self.named.remove(&names).unwrap_or_default();
+        let _ = if is_added {
+            keys.insert(key(&added.id).to_owned())
+        } else {
+            keys.remove(key(&added.id))
+        };
+        let tasks = Vec::from_iter(keys.iter().filter_map(|key| self.tasks.get(key)));
+        let is_busy =
+            tasks.iter().any(|known| self.run_of(known).is_some_and(|run| run.active().is_some()));
+        for known in &tasks {
+            if let Stage::Open(job) = known.stage {
+                let is_held =
+                    is_busy && self.run_of(known).is_some_and(|run| run.active().is_none());
+                self.queue.set_held(job, is_held);
+            }
+        }
+        if !keys.is_empty() {
+            self.named.insert(names, keys);
+        }
+    }
+
+    fn forget(&mut self, id: &str, calls: &mut Calls) {
+        let Some(known) = self.tasks.get(key(id)) else { return };
+        let (is_active, is_stored) = (
+            self.run_of(known).is_some_and(|run| run.active().is_some()),
+            !self.is_unlaunched(known),
+        );
+        let Some(known) = self.tasks.get_mut(key(id)) else { return };
+        match known.stage {
+            Stage::Stopping(_) => return,
+            Stage::Open(job) if is_active => {
+                known.stage = Stage::Stopping(job);
+                self.queue.kill(only_run(job), calls);
+                return;
+            }
+            Stage::Open(job) => drop(self.queue.withdraw(job, calls)),
+            Stage::Ended(..) => {}
+        }
+        self.remove(id, is_stored, calls);
+    }
+
+    fn remove(&mut self, id: &str, is_stored: bool, calls: &mut Calls) {
+        let Some(known) = self.tasks.remove(key(id)) else { return };
+        self.bytes -= known.added.bytes();
+        self.line_up(&known.added, false);
+        if is_stored {
+            calls.expunge(record::name(id));
+        }
+    }
+
+    /// Takes the tasks that have ended out of the queue.
+    fn collect(&mut self, calls: &mut Calls) {
+        while let Some(job) = self.queue.take_ended(calls) {
+            let added = job.origin.added.clone();
+            match self.tasks.get_mut(key(&added.id)) {
+                Some(known) if matches!(known.stage, Stage::Open(_)) => {
+                    let (exit, place) = record::end(&job);
+                    known.stage =
+                        Stage::Ended(Box::new((record::started(&job.runs[0]), exit)), place);
+                    known.silent_until_ms = 0;
+                    self.line_up(&added, false);
+                }
+                Some(_) | None => self.remove(&added.id, true, calls),
+            }
+            self.news.notify_one();
+        }
+    }
+
+    fn may_launch(&self) -> bool {
+        self.has_scheduler.is_some()
+            && self.tasks.len() < BEGUN_MAX + self.queue.counts().0 as usize
+    }
+}
+
+impl Framework for Launcher {
+    fn on_restored(&mut self, mut kept: Kept, calls: &mut Calls) -> Result<(), state::Error> {
+        for (_, record) in kept.take_all_up_to::<Record, { record::FORMAT }>(record::PREFIX)? {
+            self.submit(record, calls);
+        }
+        self.collect(calls);
+        Ok(())
+    }
+
+    fn on_subscribed(&mut self, subscribed: Subscribed, calls: &mut Calls) {
+        self.queue.subscribed(subscribed, calls);
+    }
+
+    fn requests(&self, _: &Calls) -> Option<Vec<TaskRequest>> {
+        Some(if self.may_launch() { self.queue.requests() } else { Vec::new() })
+    }
+
+    fn on_offers(&mut self, offers: Vec<Offer>, calls: &mut Calls) {
+        for offer in offers {
+            match self.has_scheduler.filter(|_| self.may_launch()) {
+                None => calls.decline(&offer),
+                Some(true) => self.hold(offer, calls),
+                Some(false) => {
+                    let launched = self.queue.fill(&offer, calls);
+                    let filters = if launched.is_full { Filters::NONE } else { Filters::default() };
+                    calls.accept_with_filters(&offer, launched.tasks, filters);
+                }
+            }
+        }
+    }
+
+    fn on_rescinded(&mut self, offer_id: OfferId, _: &mut Calls) {
+        self.held.remove(&offer_id);
+    }
+
+    fn on_update(&mut self, update: TaskUpdate, calls: &mut Calls) {
+        let Some((key, attempt)) = record::attempt_of(&update.task_id) else { return };
+        match self.tasks.get(key).map(|known| &known.stage) {
+            Some(&(Stage::Open(job) | Stage::Stopping(job))) => {
+                self.queue.updated((only_run(job), attempt), &update, calls);
+                self.collect(calls);
+                if self.tasks.get(key).is_some_and(|known| self.event(known).is_some()) {
+                    self.news.notify_one();
+                }
+            }
+            _ if !update.state.is_terminal() => calls.kill(&update.task_id),
+            _ => {}
+        }
+    }
+
+    fn watches_agents(&self) -> Option<Duration> {
+        Some(SURVEY)
+    }
+
+    fn on_agents(&mut self, agents: Vec<AgentSummary>, _: &mut Calls) {
+        self.queue.set_agents(agents);
+    }
+
+    fn on_timer(&mut self, token: u64, calls: &mut Calls) {
+        match token {
+            EXPIRY => self.decline_expired(calls),
+            _ => self.queue.woken(token, calls),
+        }
+        self.collect(calls);
+    }
+}

@@ -1,0 +1,57 @@
+//! Sends a report to a host of a program, on the port of its node.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use anyhow::{Result, anyhow, ensure};
+use api::programs::ProgramKey;
+use bytes::Bytes;
+use durable::tasks::exchange::{Orders, PATH, POLL};
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::client::conn::http1::handshake;
+use hyper::{Request, header};
+use hyper_util::rt::TokioIo;
+use libproc::__private::derive_security;
+use tokio::time::timeout;
+
+/// Maximum size of an answer in bytes: the added tasks, and the ids of all known ones.
+const ANSWER_MAX: usize = 6 << 20;
+/// Time limit for opening a connection, and for an answer after the time that its host may wait.
+const CONNECT: Duration = Duration::from_secs(2);
+const ANSWER: Duration = Duration::from_secs(10);
+/// Maximum length of a host's error in the log, in bytes.
+const ERROR_MAX: usize = 300;
+
+/// Returns the orders of a host, and their size in bytes.
+pub(crate) async fn ask(
+    host: SocketAddr,
+    (key, is_tls): (&ProgramKey, bool),
+    report: Bytes,
+) -> Result<(Orders, usize)> {
+    let security =
+        derive_security(key.as_ref(), is_tls.then(|| libproc::source_ip(host)).transpose()?)?;
+    let mut request = Request::post(PATH).header(header::HOST, host.to_string());
+    if let Some(authorization) = security.http_authorization() {
+        request = request.header(header::AUTHORIZATION, authorization);
+    }
+    let stream = timeout(CONNECT, libproc::http::connect(host, &security)).await??;
+    let (mut sender, connection) = handshake(TokioIo::new(stream)).await?;
+    let answer = async move {
+        let (head, body) =
+            sender.send_request(request.body(Full::new(report))?).await?.into_parts();
+        let json = Limited::new(body, ANSWER_MAX)
+            .collect()
+            .await
+            .map_err(|error| anyhow!(error))?
+            .to_bytes();
+        let text = || String::from_utf8_lossy(&json[..json.len().min(ERROR_MAX)]).into_owned();
+        ensure!(head.status.is_success(), "status {}: {:?}", head.status, text());
+        Ok((
+            serde_json::from_slice(&json)
+                .map_err(|error| anyhow!("invalid JSON at byte {}", error.column()))?,
+            json.len(),
+        ))
+    };
+    // The connection ends with the sender.
+    timeout(POLL + ANSWER, async { tokio::join!(answer, connection).0 }).await?
+}

@@ -1,0 +1,243 @@
+//! Starts a launcher for each program with `--tasks`, passes its reports and orders, and ends it with the program.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use api::programs::ProgramKey;
+use bytes::Bytes;
+use durable::tasks::Exit;
+use durable::tasks::exchange::Report;
+use futures_util::future::{join, join_all};
+use libproc::{Pid, Upid};
+use sdk::{Remote, Sandbox, Starting};
+use services::path::PathId;
+use services::scheduler::ServiceScheduler;
+use state::State;
+use tokio::sync::{Notify, watch};
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep, timeout};
+use types::{FrameworkId, FrameworkInfo};
+
+use crate::below::below;
+use crate::framework::{Launcher, Place};
+use crate::hosts;
+use crate::terms::Terms;
+
+/// Beginning of the names of all variables of launchers, in the state of the scheduler.
+const STATES: &str = "launchers/";
+/// Maximum number of launchers.
+const PROGRAMS_MAX: usize = 100;
+/// Interval at which the apps are read, and pause after a failure.
+const PAUSE: Duration = Duration::from_millis(500);
+/// Time for which no host may answer before that is logged, and the key is read again.
+const SILENCE: Duration = Duration::from_secs(60);
+/// Time limit for reading the output of a task.
+const OUTPUT: Duration = Duration::from_secs(2);
+/// Pause after an exchange, and the bytes that add as much again. They bound the work that a program can cause.
+const GAP: Duration = Duration::from_millis(2);
+const GAP_BYTES: usize = 16 << 10;
+
+/// A program with `--tasks`, and the nodes of its hosts.
+type Deployed = (Terms, Vec<SocketAddr>);
+
+fn deployed(scheduler: &ServiceScheduler) -> BTreeMap<String, Deployed> {
+    let root = PathId::root();
+    let programs = scheduler.services_in(&root).filter_map(|service| {
+        let terms = Terms::of(&service.wanted.as_ref()?.app)?;
+        let instances = service.members.iter().filter_map(|id| scheduler.instance(*id));
+        let hosts =
+            instances.filter_map(|it| Some(SocketAddr::new(it.place.ip()?, *it.ports.first()?)));
+        Some((terms.program.clone(), (terms, hosts.collect())))
+    });
+    programs.collect()
+}
+
+/// Returns the programs whose launchers have stored something.
+async fn stored(state: Option<&State>) -> Result<BTreeSet<String>> {
+    let Some(state) = state else { return Ok(BTreeSet::new()) };
+    let names = below(state, STATES.to_owned()).names().await?;
+    Ok(names.iter().filter_map(|name| Some(name.split_once('/')?.0.to_owned())).collect())
+}
+
+/// Runs the launchers of the programs of a scheduler, until it ends. Their frameworks are like `info`.
+pub async fn supervise(scheduler: Remote<ServiceScheduler>, info: FrameworkInfo) {
+    let mut launchers: BTreeMap<String, (watch::Sender<Option<Deployed>>, JoinHandle<()>)> =
+        BTreeMap::new();
+    // Those of removed programs have tasks to kill.
+    let mut has_read_state = false;
+    while let Some(mut programs) = scheduler.ask(|scheduler, _| deployed(scheduler)).await {
+        let earlier = if has_read_state { None } else { stored(scheduler.state()).await.ok() };
+        has_read_state |= earlier.is_some();
+        launchers.retain(|_, (_, task)| !task.is_finished());
+        for name in earlier.into_iter().flatten().chain(programs.keys().cloned()) {
+            if !launchers.contains_key(&name) && launchers.len() < PROGRAMS_MAX {
+                let (sender, deployed) = watch::channel(programs.get(&name).cloned());
+                let info = FrameworkInfo { name: format!("{name}-tasks"), ..info.clone() };
+                let program =
+                    Program { name: name.clone(), scheduler: scheduler.clone(), info, deployed };
+                launchers.insert(name, (sender, tokio::spawn(program.run())));
+            }
+        }
+        for (name, (sender, _)) in &launchers {
+            let now = programs.remove(name);
+            sender.send_if_modified(|before| std::mem::replace(before, now.clone()) != now);
+        }
+        sleep(PAUSE).await;
+    }
+    launchers.values().for_each(|(_, task)| task.abort());
+}
+
+struct Program {
+    name: String,
+    scheduler: Remote<ServiceScheduler>,
+    info: FrameworkInfo,
+    /// `None`: the program was removed, or may no longer start tasks.
+    deployed: watch::Receiver<Option<Deployed>>,
+}
+
+/// The conversation with the hosts of a program.
+struct Contact {
+    /// The key, with the user to whom it belongs. `None`: it was not read yet.
+    key: Option<(ProgramKey, String)>,
+    /// Index of the host to ask.
+    turn: usize,
+    answered: Instant,
+}
+
+impl Program {
+    /// Runs the launcher, and another one whenever that fails, until the program has gone.
+    async fn run(mut self) {
+        while let Err(error) = Box::pin(self.launch()).await {
+            tracing::warn!(program = self.name, "its launcher starts again: {error:#}");
+            sleep(10 * PAUSE).await;
+        }
+    }
+
+    async fn launch(&mut self) -> Result<()> {
+        let state =
+            self.scheduler.state().map(|state| below(state, format!("{STATES}{}/", self.name)));
+        let ((node, master), news) = (self.scheduler.master().parts(), Arc::new(Notify::new()));
+        let (launcher, starting) = (
+            Launcher::new(&self.name, news.clone()),
+            Starting { within: None, state: state.clone() },
+        );
+        let mut handle =
+            sdk::start_with(node, master.clone(), launcher, self.info.clone(), starting)?;
+        let launcher = handle.remote();
+        tokio::select! {
+            ended = handle.ended() => bail!("it has ended: {}", ended?.0),
+            Some(()) = self.serve(&launcher, &news) => {}
+        }
+        launcher.ask(|_, calls| calls.stop()).await;
+        handle.ended().await?;
+        if let Some(state) = state {
+            sdk::clear_state(&state).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns when the program has gone, and none of its tasks is left. `None`: the launcher has ended.
+    async fn serve(&mut self, launcher: &Remote<Launcher>, news: &Notify) -> Option<()> {
+        let mut contact = Contact { key: None, turn: 0, answered: Instant::now() };
+        loop {
+            let deployed = self.deployed.borrow_and_update().clone();
+            let terms = deployed.as_ref().map(|(terms, _)| terms.clone());
+            let is_done = launcher.ask(|launcher, calls| {
+                launcher.set_terms(terms, calls);
+                launcher.is_empty() && calls.framework_id().is_some()
+            });
+            let deployed = match (is_done.await?, deployed) {
+                (_, Some(deployed)) => deployed,
+                (true, None) => return Some(()),
+                (false, None) => {
+                    sleep(PAUSE).await;
+                    continue;
+                }
+            };
+            match self.exchange(launcher, news, deployed, &mut contact).await {
+                Ok(bytes) => {
+                    contact.answered = Instant::now();
+                    sleep(GAP * (1 + bytes / GAP_BYTES) as u32).await;
+                }
+                Err(error) => {
+                    tracing::debug!(program = self.name, "its launcher has no orders: {error:#}");
+                    if contact.answered.elapsed() >= SILENCE {
+                        tracing::warn!(
+                            program = self.name,
+                            "its launcher reaches none of its hosts: {error:#}"
+                        );
+                        (contact.key, contact.answered) = (None, Instant::now());
+                    }
+                    contact.turn += 1;
+                    sleep(PAUSE).await;
+                }
+            }
+        }
+    }
+
+    /// Sends one report, and returns the bytes that were sent and received.
+    async fn exchange(
+        &mut self,
+        launcher: &Remote<Launcher>,
+        news: &Notify,
+        (terms, hosts): Deployed,
+        contact: &mut Contact,
+    ) -> Result<usize> {
+        let host = *hosts.get(contact.turn % hosts.len().max(1)).context("it has no host")?;
+        if contact.key.is_none() {
+            let role = self.info.roles.first().cloned().unwrap_or_default();
+            let opened = sdk::programs::open(self.scheduler.master(), &role, &self.name).await?;
+            contact.key = Some((opened.key, opened.user));
+        }
+        // A member must not get the credentials of another user's program by deploying an app with its name.
+        let (key, user) = contact.key.as_ref().context("it has no key")?;
+        ensure!(*user == terms.user, "its key belongs to another user");
+        let reported =
+            launcher.ask(|launcher, calls| (launcher.report(calls), launcher.framework_id()));
+        let ((mut report, places), framework_id) = reported.await.context("it has ended")?;
+        if let Some(framework_id) = framework_id {
+            let exits = report
+                .events
+                .iter_mut()
+                .zip(places)
+                .filter_map(|(event, place)| event.exit.as_mut().zip(place));
+            join_all(exits.map(|(exit, place)| self.add_output(exit, &framework_id, place))).await;
+        }
+        let json = Bytes::from(serde_json::to_vec(&report)?);
+        let Report { events, offers, .. } = report;
+        let is_poll = events.is_empty() && offers.is_none();
+        let (orders, bytes) = tokio::select! {
+            biased;
+            answer = hosts::ask(host, (key, terms.is_tls), json.clone()) => answer?,
+            () = news.notified(), if is_poll => return Ok(json.len()),
+            _ = self.deployed.changed(), if is_poll => return Ok(json.len()),
+        };
+        launcher.ask(move |launcher, calls| launcher.obey(&events, orders, calls)).await;
+        Ok(json.len() + bytes)
+    }
+
+    async fn add_output(
+        &self,
+        exit: &mut Exit,
+        framework_id: &FrameworkId,
+        (agent, task_id): Place,
+    ) {
+        let Some(agent) =
+            agent.parse().ok().and_then(|address| Upid::new(api::AGENT, address).ok())
+        else {
+            return;
+        };
+        let (node, framework_id) =
+            (self.scheduler.master().parts().0.clone(), framework_id.clone());
+        let sandbox = Sandbox { node, agent: Pid::assume(agent), framework_id, task_id };
+        let tail = async |path| {
+            let read = timeout(OUTPUT, sandbox.tail(path, Exit::TAIL_BYTES as u32)).await;
+            String::from_utf8_lossy(&read.ok().and_then(Result::ok).unwrap_or_default())
+                .into_owned()
+        };
+        (exit.stdout, exit.stderr) = join(tail("stdout"), tail("stderr")).await;
+    }
+}
