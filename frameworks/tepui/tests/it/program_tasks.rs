@@ -69,7 +69,7 @@ fn jobs_of_a_program_run_once_through_an_upgrade_and_end_with_their_permission()
     );
     assert_eq!(run("tepui logs retz/job/1"), "[] 1\n");
     let explained = finish(cluster.shell(folder.path(), "tepui explain retz/job/huge"));
-    assert_contains!(String::from_utf8_lossy(&explained.stdout), "cpus:64");
+    assert_contains!(String::from_utf8_lossy(&explained.stdout), "needs 64 cpus");
 
     for seconds in ["7001", "7002"] {
         submit(seconds, &format!("exec sleep {seconds}"), 0.1).ok_json();
