@@ -5,7 +5,7 @@ use std::process::Command;
 use durable::tasks::{Exit, Verdict};
 use serde_json::{Value, json};
 use test_rig::http::try_request;
-use test_rig::{Identity, assert_contains, built, ports, retry};
+use test_rig::{Identity, assert_contains, built, ports, processes, retry};
 
 use crate::support::{Cluster, PATIENCE, eventually, finish};
 
@@ -55,7 +55,8 @@ fn jobs_of_a_program_run_once_through_an_upgrade_and_end_with_their_permission()
         retry("the job changes its state", PATIENCE, read)
     };
     let exit_of = |key: &str| serde_json::from_value::<Exit>(await_state(key, "Ended")).unwrap();
-    let sleepers = |seconds: &str| cluster.place.processes_with(&["sleep", seconds]);
+    let mark = |key: &str| format!("{}/{key}", folder.path().display());
+    let sleepers = |key: &str| processes::with_variable("JOB", &mark(key));
 
     assert_contains!(submit("1", "true", 1.0).text(), "--tasks");
     run("tepui actors deploy retz --tasks");
@@ -71,20 +72,20 @@ fn jobs_of_a_program_run_once_through_an_upgrade_and_end_with_their_permission()
     let explained = finish(cluster.shell(folder.path(), "tepui explain retz/job/huge"));
     assert_contains!(String::from_utf8_lossy(&explained.stdout), "needs 64 cpus");
 
-    for seconds in ["7001", "7002"] {
-        submit(seconds, &format!("exec sleep {seconds}"), 0.1).ok_json();
-        await_state(seconds, "Running");
+    for key in ["kept", "cancelled"] {
+        submit(key, &format!("exec env JOB={} sleep 1000", mark(key)), 0.1).ok_json();
+        await_state(key, "Running");
     }
-    let before = retry("the job runs", PATIENCE, || sleepers("7001").pop().ok_or("no process"));
+    let before = retry("the job runs", PATIENCE, || sleepers("kept").pop().ok_or("no process"));
     run("tepui actors deploy retz --env=EDITION=2");
-    post("7002/kill", json!({})).ok_json();
-    eventually("the cancelled job has ended", || sleepers("7002").is_empty());
-    assert_eq!(sleepers("7001"), [before]);
+    post("cancelled/kill", json!({})).ok_json();
+    eventually("the cancelled job has ended", || sleepers("cancelled").is_empty());
+    assert_eq!(sleepers("kept"), [before]);
 
     run("tepui actors deploy retz --tasks=false");
-    eventually("the job has ended", || sleepers("7001").is_empty());
+    eventually("the job has ended", || sleepers("kept").is_empty());
     run("tepui actors deploy retz --tasks");
-    eventually("the job runs again", || sleepers("7001").len() == 1);
+    eventually("the job runs again", || sleepers("kept").len() == 1);
     run("tepui actors remove retz --delete-data");
-    eventually("the job has ended with its program", || sleepers("7001").is_empty());
+    eventually("the job has ended with its program", || sleepers("kept").is_empty());
 }
