@@ -32,8 +32,10 @@ const STATES: &str = "launchers/";
 const PROGRAMS_MAX: usize = 100;
 /// Interval at which the apps are read, and pause after a failure.
 const PAUSE: Duration = Duration::from_millis(500);
-/// Time for which no host may answer before that is logged, and the key is read again.
+/// Time for which no host may answer before that is logged.
 const SILENCE: Duration = Duration::from_secs(60);
+/// Number of failed exchanges after which the key is read again.
+const KEY_TURNS: usize = 4;
 /// Time limit for reading the output of a task.
 const OUTPUT: Duration = Duration::from_secs(2);
 /// Pause after an exchange, and the bytes that add as much again. They bound the work that a program can cause.
@@ -169,9 +171,11 @@ impl Program {
                             program = self.name,
                             "its launcher reaches none of its hosts: {error:#}"
                         );
-                        (contact.key, contact.answered) = (None, Instant::now());
+                        contact.answered = Instant::now();
                     }
+                    // The program may have been deployed again, with a new key.
                     contact.turn += 1;
+                    contact.key.take_if(|_| contact.turn.is_multiple_of(KEY_TURNS));
                     sleep(PAUSE).await;
                 }
             }

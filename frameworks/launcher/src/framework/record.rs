@@ -91,7 +91,7 @@ impl Origin for OfProgram {
     }
 
     fn request(&self, _: JobId) -> String {
-        self.spec.title()
+        format!("task {}", self.spec.title())
     }
 
     fn title(&self, _: RunId, spec: &Spec) -> Option<String> {

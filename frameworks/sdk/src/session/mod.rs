@@ -540,7 +540,7 @@ impl MasterSession {
         let acknowledge = acknowledge.map(|(update_id, agent_id)| {
             let task_id = status.task_id.clone();
             Output::Tell(ToMaster::Acknowledge(Acknowledge {
-                framework_id,
+                framework_id: framework_id.clone(),
                 agent_id,
                 task_id,
                 update_id,
@@ -550,8 +550,9 @@ impl MasterSession {
             self.refusals.progressed();
         }
         let shown = self.tasks.updated(&status);
+        let kill = self.tasks.lost_kill(&status).map(|kill| tell_kill(&framework_id, kill));
         let show = shown.then_some(Output::Show(Event::Update(status)));
-        show.into_iter().chain(acknowledge).collect()
+        show.into_iter().chain(acknowledge).chain(kill).collect()
     }
 
     fn tick(&mut self) -> Vec<Output> {

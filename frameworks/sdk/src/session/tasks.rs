@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use api::master::ReconcileTask;
-use types::{AgentId, KillPolicy, Reason, TaskId, TaskInfo, TaskState, TaskStatus, UpdateId};
+use types::{AgentId, KillPolicy, Reason, Source, TaskId, TaskInfo, TaskState, TaskStatus, UpdateId};
 
 use super::recent::Recent;
 
@@ -154,6 +154,14 @@ impl Tasks {
         self.known.values().filter_map(|known| known.kill.clone()).collect()
     }
 
+    /// Returns the kill of a task that the master has just reported as running. A new master drops the kills of tasks
+    /// whose agents have not reregistered yet.
+    pub(crate) fn lost_kill(&self, status: &TaskStatus) -> Option<Kill> {
+        let is_spared = status.source == Source::Master
+            && matches!(status.state, TaskState::Staging | TaskState::Starting | TaskState::Running);
+        self.known.get(&status.task_id).filter(|_| is_spared)?.kill.clone()
+    }
+
     /// Records the agent of a task.
     pub(crate) fn is_on(&mut self, task_id: TaskId, agent_id: AgentId) {
         self.known.entry(task_id).or_default().agent_id = Some(agent_id);
@@ -217,7 +225,7 @@ fn question(task_id: &TaskId, agent_id: Option<AgentId>) -> ReconcileTask {
 
 #[cfg(test)]
 mod tests {
-    use types::{CommandInfo, Resources, Source};
+    use types::{CommandInfo, Resources};
 
     use super::*;
 

@@ -282,6 +282,12 @@ fn tasks_and_kills_are_repeated_after_lost_master() {
     };
     let expected = [tell_questions(vec![question("t")]), Output::Tell(ToMaster::Kill(kill))];
     assert_eq!(outputs[1..], expected);
+
+    // The master only learns about the task when its agent has reregistered.
+    let answer = |state| Input::Updated(TaskStatus::new(task_id("t"), state, Source::Master, 0));
+    assert!(!scene.step(answer(TaskState::Unreachable)).contains(&expected[1]));
+    assert!(scene.step(answer(TaskState::Running)).contains(&expected[1]));
+    assert!(!scene.step(answer(TaskState::Killing)).contains(&expected[1]));
 }
 
 #[test]
