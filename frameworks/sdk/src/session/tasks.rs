@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use api::master::ReconcileTask;
-use types::{AgentId, KillPolicy, Reason, Source, TaskId, TaskInfo, TaskState, TaskStatus, UpdateId};
+use types::{
+    AgentId, KillPolicy, Reason, Source, TaskId, TaskInfo, TaskState, TaskStatus, UpdateId,
+};
 
 use super::recent::Recent;
 
@@ -158,7 +160,10 @@ impl Tasks {
     /// whose agents have not reregistered yet.
     pub(crate) fn lost_kill(&self, status: &TaskStatus) -> Option<Kill> {
         let is_spared = status.source == Source::Master
-            && matches!(status.state, TaskState::Staging | TaskState::Starting | TaskState::Running);
+            && matches!(
+                status.state,
+                TaskState::Staging | TaskState::Starting | TaskState::Running
+            );
         self.known.get(&status.task_id).filter(|_| is_spared)?.kill.clone()
     }
 
