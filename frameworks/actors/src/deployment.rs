@@ -38,7 +38,8 @@ const NAME_MAX: usize = 100;
 /// Keeps hosts on at least two machines. A higher number would block replacements while one of three machines is away.
 const SPREAD: [&str; 3] = ["hostname", "GROUP_BY", "2"];
 /// Fields of the constraints that follow from an executable.
-const PLATFORM: [&str; 3] = ["@arch", "@glibc", "@uploads"];
+#[doc(hidden)]
+pub const PLATFORM: [&str; 3] = ["@arch", "@glibc", "@uploads"];
 /// Minimum memory of a replica in MiB, for the process itself.
 const REPLICA_MEM_MIN: u64 = 128;
 /// Minimum size of a replica's volume in MiB. The log is only compacted when it has some length.

@@ -6,6 +6,8 @@
 mod choosing;
 mod record;
 #[cfg(test)]
+mod simulation;
+#[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -42,17 +42,19 @@ const OUTPUT: Duration = Duration::from_secs(2);
 const GAP: Duration = Duration::from_millis(2);
 const GAP_BYTES: usize = 16 << 10;
 
-/// A program with `--tasks`, and the nodes of its hosts.
-type Deployed = (Terms, Vec<SocketAddr>);
-
-fn deployed(scheduler: &ServiceScheduler) -> BTreeMap<String, Deployed> {
+/// Returns the programs with `--tasks`.
+fn deployed(scheduler: &ServiceScheduler) -> BTreeMap<String, Terms> {
     let root = PathId::root();
     let programs = scheduler.services_in(&root).filter_map(|service| {
-        let terms = Terms::of(&service.wanted.as_ref()?.app)?;
-        let instances = service.members.iter().filter_map(|id| scheduler.instance(*id));
-        let hosts =
-            instances.filter_map(|it| Some(SocketAddr::new(it.place.ip()?, *it.ports.first()?)));
-        Some((terms.program.clone(), (terms, hosts.collect())))
+        let mut terms = Terms::of(&service.wanted.as_ref()?.app)?;
+        for host in service.members.iter().filter_map(|id| scheduler.instance(*id)) {
+            terms
+                .hosts
+                .extend(host.place.ip().zip(host.ports.first().copied()).map(SocketAddr::from));
+            let app = service.history.get(&host.config);
+            terms.builds.extend(app.map(|app| (host.config.to_string(), app.clone())));
+        }
+        Some((terms.program.clone(), terms))
     });
     programs.collect()
 }
@@ -66,7 +68,7 @@ async fn stored(state: Option<&State>) -> Result<BTreeSet<String>> {
 
 /// Runs the launchers of the programs of a scheduler, until it ends. Their frameworks are like `info`.
 pub async fn supervise(scheduler: Remote<ServiceScheduler>, info: FrameworkInfo) {
-    let mut launchers: BTreeMap<String, (watch::Sender<Option<Deployed>>, JoinHandle<()>)> =
+    let mut launchers: BTreeMap<String, (watch::Sender<Option<Terms>>, JoinHandle<()>)> =
         BTreeMap::new();
     // Those of removed programs have tasks to kill.
     let mut has_read_state = false;
@@ -97,7 +99,7 @@ struct Program {
     scheduler: Remote<ServiceScheduler>,
     info: FrameworkInfo,
     /// `None`: the program was removed, or may no longer start tasks.
-    deployed: watch::Receiver<Option<Deployed>>,
+    deployed: watch::Receiver<Option<Terms>>,
 }
 
 /// The conversation with the hosts of a program.
@@ -146,7 +148,7 @@ impl Program {
         let mut contact = Contact { key: None, turn: 0, answered: Instant::now() };
         loop {
             let deployed = self.deployed.borrow_and_update().clone();
-            let terms = deployed.as_ref().map(|(terms, _)| terms.clone());
+            let terms = deployed.clone();
             let is_done = launcher.ask(|launcher, calls| {
                 launcher.set_terms(terms, calls);
                 launcher.is_empty() && calls.framework_id().is_some()
@@ -187,10 +189,11 @@ impl Program {
         &mut self,
         launcher: &Remote<Launcher>,
         news: &Notify,
-        (terms, hosts): Deployed,
+        terms: Terms,
         contact: &mut Contact,
     ) -> Result<usize> {
-        let host = *hosts.get(contact.turn % hosts.len().max(1)).context("it has no host")?;
+        let host =
+            *terms.hosts.get(contact.turn % terms.hosts.len().max(1)).context("it has no host")?;
         if contact.key.is_none() {
             let role = self.info.roles.first().cloned().unwrap_or_default();
             let opened = sdk::programs::open(self.scheduler.master(), &role, &self.name).await?;

@@ -1,24 +1,32 @@
 //! What the tasks of a program may use. Everything here comes from the definition of its hosts. Performs no I/O.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
 
-use actors::deployment::{HOSTS, group};
+use actors::deployment::{HOSTS, PLATFORM, group};
 use actors::member::{Protection, Settings};
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use api::programs::program_of_secret;
 use durable::tasks::Task;
+use durable::tasks::exchange::VERSION_VARIABLE;
 use jobs::spec::{Command, Spec};
+use sdk::TaskSpec;
 use sdk::retry::Retries;
 use services::app::{App, Variable};
 use types::Resources;
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Terms {
     pub(crate) program: String,
     pub(crate) user: String,
     pub(crate) is_tls: bool,
     /// Names of the secrets that its hosts get, without its key.
     pub(crate) secrets: BTreeSet<String>,
+    /// The nodes of its hosts.
+    pub(crate) hosts: Vec<SocketAddr>,
+    /// The definitions of these hosts by their versions. Workers are made from them.
+    pub(crate) builds: BTreeMap<String, Arc<App>>,
 }
 
 impl Terms {
@@ -34,14 +42,35 @@ impl Terms {
             is_tls: settings.protection == Protection::Tls,
             secrets: secrets.filter(|name| program_of_secret(name).is_none()).collect(),
             program: settings.name,
+            hosts: Vec::new(),
+            builds: BTreeMap::new(),
         })
     }
 
-    /// Returns the job for a task, or the reason why it cannot run.
-    pub(crate) fn job(&self, task: &Task) -> Result<Spec> {
-        if let Some(mistake) = task.mistake() {
-            bail!(mistake);
-        }
+    /// Returns the job for a worker: the executable, the variables and the secrets of the hosts with this version.
+    fn worker(&self, version: &str) -> Result<Spec> {
+        let is_own = |app: &&Arc<App>| app.user.as_ref() == Some(&self.user);
+        let app = self
+            .builds
+            .get(version)
+            .filter(is_own)
+            .context("no host has the version of this worker any more")?;
+        let mut spec =
+            Spec::new(Command::Shell(app.cmd.clone().context("the hosts have no command")?));
+        let TaskSpec { env, secrets, image, mut constraints, .. } = app.task_spec();
+        // The others are about the machines of the hosts.
+        constraints.retain(|it| PLATFORM.contains(&it.field()));
+        spec.task = TaskSpec { env, secrets, image, constraints, ports: 1, ..spec.task };
+        let peers = Vec::from_iter(self.hosts.iter().map(SocketAddr::to_string)).join(",");
+        spec.task.env.extend([
+            ("TEPUI_PEERS".to_owned(), peers),
+            (VERSION_VARIABLE.to_owned(), version.to_owned()),
+        ]);
+        spec.uris = app.files();
+        Ok(spec)
+    }
+
+    fn command(&self, task: &Task) -> Result<Spec> {
         let mut spec = Spec::new(match &task.argv[..] {
             [shell, option, line] if shell == "sh" && option == "-c" => {
                 Command::Shell(line.clone())
@@ -54,21 +83,35 @@ impl Terms {
                 "the program lacks the secret {name:?}: deploy it with --secret"
             );
         }
+        let own = &mut spec.task;
+        (own.image, own.env, own.secrets) =
+            (task.image.clone(), task.env.clone(), task.secrets.clone());
+        own.require_agents_for(task.files.iter().map(String::as_str));
+        spec.files.clone_from(&task.files);
+        Ok(spec)
+    }
+
+    /// Returns the job for a task, or the reason why it cannot run.
+    pub(crate) fn job(&self, task: &Task) -> Result<Spec> {
+        if let Some(mistake) = task.mistake() {
+            bail!(mistake);
+        }
+        let mut spec = match &task.worker {
+            Some(version) => self.worker(version)?,
+            None => self.command(task)?,
+        };
         let need = Resources::new().cpus(task.cpus).mem_mib(task.mem_mib).disk_mib(task.disk_mib);
         let own = &mut spec.task;
         (own.need, own.timeout) = (need.gpus(task.gpus.into()), task.timeout);
-        (own.image, own.env, own.secrets) =
-            (task.image.clone(), task.env.clone(), task.secrets.clone());
         own.run_as = Some(self.user.clone());
-        own.constraints =
-            task.constraints.iter().map(|text| text.parse()).collect::<Result<_, _>>()?;
+        for text in &task.constraints {
+            own.constraints.push(text.parse()?);
+        }
         ensure!(
             !own.has_siblings(),
             "a constraint compares several tasks: choose their machines with `#[offers]`"
         );
-        own.require_agents_for(task.files.iter().map(String::as_str));
-        (spec.user, spec.files, spec.priority) =
-            (self.user.clone(), task.files.clone(), task.priority);
+        (spec.user, spec.priority) = (self.user.clone(), task.priority);
         (spec.retries, spec.at_most_once) = (Retries::up_to(task.retries), task.at_most_once);
         spec.validate()?;
         Ok(spec)
@@ -103,6 +146,31 @@ pub(crate) mod tests {
             Terms::of(&App { id: "/other/hosts".parse().unwrap(), ..hosts(Some(true)) }),
             None
         );
+    }
+
+    #[test]
+    fn worker_gets_the_command_and_the_key_of_its_hosts_whatever_the_task_says() {
+        let terms =
+            Terms { builds: [("v1".to_owned(), Arc::new(hosts(Some(true))))].into(), ..terms() };
+        let mut task = Task::shell("cat key")
+            .env("LD_PRELOAD", "x")
+            .secret("S", "other")
+            .file("http://x/y")
+            .image("z");
+        task.worker = Some("v1".to_owned());
+        let Spec { command, task: own, files, uris, .. } = terms.job(&task).unwrap();
+        assert_eq!(
+            (command, files, own.image),
+            (Command::Shell("exec ./retz".to_owned()), vec![], None)
+        );
+        assert_eq!(uris[0].value, "http://files/retz");
+        assert_eq!(
+            Vec::from_iter(own.secrets.into_values()),
+            ["db".to_owned(), key_secret("retz")]
+        );
+        assert!(!own.env.contains_key("LD_PRELOAD"));
+        task.worker = Some("v2".to_owned());
+        assert!(terms.job(&task).unwrap_err().to_string().contains("no host has the version"));
     }
 
     #[test]

@@ -49,6 +49,7 @@ const FILES: &[File] = &[
     script!("overview.js"),
     script!("plot.js"),
     script!("server.js"),
+    script!("tasks.js"),
     script!("versions.js"),
     script!("waiting.js"),
     script!("work.js"),

@@ -6,6 +6,7 @@ import { entity } from './entity.js';
 import { hosts } from './hosts.js';
 import { overview } from './overview.js';
 import { CONSOLE, Refused, hasCredentials, read, signIn } from './server.js';
+import { tasks } from './tasks.js';
 import { versions } from './versions.js';
 import { waiting } from './waiting.js';
 
@@ -18,6 +19,7 @@ const VIEWS = {
   entities: ['Entities', true, entities],
   entity: ['Entities', true, entity],
   waiting: ['Waiting', true, waiting],
+  tasks: ['Tasks', true, tasks],
   hosts: ['Hosts', false, hosts],
   versions: ['Versions', false, versions],
 };

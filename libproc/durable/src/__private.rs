@@ -4,7 +4,7 @@ pub mod probes;
 
 use std::time::Duration;
 
-pub use entities::__private::{Method, NoEvent, PreparedStep, StepOptions, codec};
+pub use entities::__private::{Method, Needs, NoEvent, PreparedStep, StepOptions, codec};
 pub use values::{Decoder, decoder};
 
 pub use crate::__with_openapi as with_openapi;

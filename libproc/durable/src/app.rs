@@ -19,7 +19,7 @@ use crate::gateway::{self, Routes};
 use crate::shared::Values;
 use crate::start::{self, Start};
 use crate::supervisor::Supervisor;
-use crate::{error, local, resident};
+use crate::{error, local, resident, workers};
 
 type MakeRoutes = Box<dyn FnOnce(Client) -> Routes + Send>;
 
@@ -118,7 +118,8 @@ impl App {
         let client = Client::new(node, store.clone(), &self.kinds, self.values);
         self.kinds.host(store)?;
         start::spawn(&self.starts, &client);
-        if self.kinds.iter().any(|kind| kind.has_steps) {
+        workers::request(&client);
+        if self.kinds.iter().any(|kind| !kind.steps.is_empty()) {
             store.spawn(Box::pin(client.stopped())); // keeps the client for them
         }
         Ok(client)

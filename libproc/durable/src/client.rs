@@ -15,6 +15,7 @@ use crate::call::{Call, Target, Via};
 use crate::entity_kinds::EntityKinds;
 use crate::failure::{Failure, Result};
 use crate::shared::{self, Shared, Values};
+use crate::workers::WorkerStep;
 
 /// Calls and watches the entities of a program, wherever they run. Cheap to clone.
 #[derive(Clone)]
@@ -34,6 +35,7 @@ struct Inner {
     /// The `Entities<A>` of each type `A`.
     entities: HashMap<TypeId, Box<dyn Any + Send + Sync>>,
     shared: Arc<Shared>,
+    worker_steps: Vec<WorkerStep>,
     /// True once the host is stopping.
     is_ending: watch::Sender<bool>,
 }
@@ -45,7 +47,8 @@ impl Client {
             let shared = Shared::new(node, values, kinds.names(), WeakClient(own.clone()));
             store.set_context(shared.clone());
             let entities = kinds.iter().map(|kind| (kind.entities)(node)).collect();
-            Inner { store, entities, shared, is_ending: watch::Sender::new(false) }
+            let worker_steps = WorkerStep::all(kinds);
+            Inner { store, entities, shared, worker_steps, is_ending: watch::Sender::new(false) }
         }))
     }
 
@@ -92,6 +95,10 @@ impl Client {
 
     pub(crate) fn shared(&self) -> &Shared {
         &self.0.shared
+    }
+
+    pub(crate) fn worker_steps(&self) -> &[WorkerStep] {
+        &self.0.worker_steps
     }
 
     /// Lets methods start tasks. Call it before entities are hosted.

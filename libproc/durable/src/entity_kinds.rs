@@ -2,12 +2,14 @@
 
 use std::any::{Any, TypeId};
 
+use entities::__private::{PreparedStep, StepOptions};
 use entities::{Entities, Entity, Store, StoreError};
 use libproc::Node;
 
 use crate::client::Client;
 use crate::error::{Error, Result};
 use crate::gateway::Calls;
+use crate::workers::{self, Pool};
 
 /// The kinds, in the order of their registration.
 #[derive(Clone, Default)]
@@ -20,7 +22,8 @@ pub(crate) struct EntityKind {
     /// Key of the only entity of this kind. `None`: any key is valid.
     pub(crate) single: Option<String>,
     pub(crate) calls: fn(&Node, &Client) -> Calls,
-    pub(crate) has_steps: bool,
+    pub(crate) steps: &'static [StepOptions],
+    pub(crate) prepare_step: fn(&str, &[u8]) -> PreparedStep,
     pub(crate) indexes: &'static [&'static str],
     /// `None`: it does not use `#[entity]`.
     #[cfg(feature = "openapi")]
@@ -42,7 +45,8 @@ impl EntityKinds {
             name: A::KIND,
             single,
             calls: Calls::of::<A>,
-            has_steps: !A::STEPS.is_empty(),
+            steps: A::STEPS,
+            prepare_step: A::prepare_step,
             indexes: A::INDEXES,
             #[cfg(feature = "openapi")]
             methods: A::METHODS,
@@ -64,6 +68,10 @@ impl EntityKinds {
                 None => store.host::<A>().map(drop),
             },
         });
+        // The constant spares other programs the compilation of this kind.
+        if const { workers::are_needed(A::STEPS) } && self.single_key(Pool::KIND).is_none() {
+            self.add::<Pool>(None);
+        }
     }
 
     /// Returns true if there is no kind.

@@ -7,7 +7,8 @@
 //! 5. [`routes`]: webhooks and live views.
 //!
 //! When you need them: [`promises`] for callers that wait, [`subscriptions`] for events and presence, [`indexes`] to
-//! find entities, [`clients`] in other programs, and [`tasks`] to run commands.
+//! find entities, [`clients`] in other programs, [`tasks`] to run commands, and [`workers`] to compute on
+//! other machines.
 //!
 //! Then: [`values`], [`testing`], [`running`], [`upgrades`] and [`postgres`].
 
@@ -41,3 +42,5 @@ pub mod testing {}
 pub mod upgrades {}
 #[doc = include_str!("guide/values.md")]
 pub mod values {}
+#[doc = include_str!("guide/workers.md")]
+pub mod workers {}

@@ -1,8 +1,7 @@
 #![doc = include_str!("../README.md")]
 #![cfg_attr(test, allow(clippy::unwrap_used, reason = "a test may panic"))]
 
-#[cfg(test)]
-#[allow(unused_extern_crates, reason = "`#[entity]` names this crate, also in its tests")]
+#[allow(unused_extern_crates, reason = "`#[entity]` names this crate")]
 extern crate self as durable;
 
 #[doc(hidden)]
@@ -51,6 +50,7 @@ mod testing;
 mod tokens;
 mod version_check;
 mod witness;
+mod workers;
 
 pub use app::App;
 pub use call::Call;
@@ -76,7 +76,7 @@ pub use index::{Cursor, Find, Index, Order, Page};
 ///
 /// | in the block | meaning |
 /// | --- | --- |
-/// | `#[step]` | the function is a [step](guide::steps), with the options `timeout`, `concurrency` and `cancellable` |
+/// | `#[step]` | the function is a [step](guide::steps#options). With `cpus`, it runs in [workers](guide::workers) |
 /// | `#[subscription]` | the method accepts a [subscriber](guide::subscriptions). With `anonymous`, it needs no token |
 /// | `#[tick(every = "50ms")]` | the method [runs regularly](guide::subscriptions#ticks) while there are subscribers |
 /// | `#[offers]` | the method [places the tasks](guide::tasks#choosing-machines) of the program |

@@ -28,10 +28,12 @@ use crate::member::{Instance, Settings, variable};
 use crate::peers::{Contact, Credentials, Peers, report_links};
 use crate::place::Purpose;
 use crate::start::{self, Start};
+use crate::tasks::exchange::{VERSION_VARIABLE, WORKER_VARIABLE};
 use crate::tasks::runner;
 use crate::tokens::Tokens;
 pub(crate) use crate::version_check::Check;
 use crate::witness::{Hosted, Witness, hosted, witness_id};
+use crate::workers::{self, WorkerStep};
 
 /// Interval at which a starting host reports that it waits for the store.
 const REPORT: Duration = Duration::from_secs(10);
@@ -56,6 +58,9 @@ pub fn run(app: App) -> ! {
     let hosted = libproc::run_main(async {
         let instance = Instance::from_env()?;
         check_program(&app.name, &instance.settings, &app.kinds)?;
+        if std::env::var_os(WORKER_VARIABLE).is_some() {
+            return Box::pin(workers::serve_as_task(app, instance)).await;
+        }
         let cpus: f64 = variable("MARATHON_APP_RESOURCE_CPUS")?;
         let port = Port::bind(SocketAddr::new(instance.http_ip(), variable("PORT1")?))?;
         let memory =
@@ -68,9 +73,10 @@ pub fn run(app: App) -> ! {
         let check = match instance.settings.force {
             true => Check::Skipped,
             // All hosts with the same definition have the same version.
-            false => Check::Deployed(variable("MARATHON_APP_VERSION").ok()),
+            false => Check::Deployed(variable(VERSION_VARIABLE).ok()),
         };
         let store = opened.store(&node).await?;
+        store.set_worker_version(variable(VERSION_VARIABLE).unwrap_or_default());
         // The master reports the exit of this process under the same id.
         if let [Ok(container), Ok(task)] =
             ["TEPUI_CONTAINER_ID", "MESOS_TASK_ID"].map(std::env::var)
@@ -126,6 +132,12 @@ fn check_program(name: &str, settings: &Settings, kinds: &EntityKinds) -> Result
     if kinds.is_empty() {
         return Err(Error::new(format!(
             "{name} has no entities, so there is nothing to deploy: register them with `entity`, or just run it"
+        )));
+    }
+    if let Some(step) = WorkerStep::all(kinds).first().filter(|_| !settings.tasks) {
+        return Err(Error::new(format!(
+            "the step {} runs in workers, which are tasks: deploy with --tasks",
+            step.name()
         )));
     }
     kinds.check_names()
@@ -219,6 +231,7 @@ impl Resident {
         if let Some(Ok(server)) = &server {
             ready();
             start::spawn(&self.starts, &self.served.client);
+            workers::request(&self.served.client);
             if !self.served.is_deployed {
                 runner::spawn(&self.served.client, None);
             }

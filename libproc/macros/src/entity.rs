@@ -12,7 +12,7 @@ use syn::ext::IdentExt as _;
 use syn::spanned::Spanned as _;
 use syn::{Error, ItemImpl, Type, Visibility};
 
-use self::attributes::Attributes;
+use self::attributes::{Attributes, Needs};
 use crate::block::{self, Method, Receiver};
 use crate::messages::{self, Messages, local};
 use crate::options::Options;
@@ -260,13 +260,20 @@ fn scheduler(method: &Method, own: &Type) -> TokenStream {
 
 /// Returns the entry of a step in `Entity::STEPS`.
 fn step_options(method: &Method) -> TokenStream {
-    let (name, Attributes { timeout_ms, concurrency, is_cancellable, .. }) =
-        (&method.wire_name, method.attributes);
-    let concurrency = match concurrency {
+    let (name, attributes) = (&method.wire_name, &method.attributes);
+    let (timeout_ms, is_cancellable) = (attributes.timeout_ms(), attributes.is_cancellable);
+    let workers = attributes.needs.as_ref().map(|Needs { cpus, mem_mib, gpus, constraints }| {
+        quote! {
+            .in_workers(durable::__private::Needs {
+                cpus: #cpus, mem_mib: #mem_mib, gpus: #gpus, constraints: &[#(#constraints),*],
+            })
+        }
+    });
+    let concurrency = match attributes.concurrency() {
         Some(limit) => quote!(::core::option::Option::Some(#limit)),
         None => quote!(::core::option::Option::None),
     };
-    quote! { durable::__private::StepOptions::new(#name, #timeout_ms, #concurrency, #is_cancellable) }
+    quote! { durable::__private::StepOptions::new(#name, #timeout_ms, #concurrency, #is_cancellable) #workers }
 }
 
 /// Returns the check that the `Err` of a subscription has a status. Empty for other methods.

@@ -12,7 +12,7 @@ use crate::terms::tests::terms;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-fn cluster(seed: u64) -> Cluster<Launcher> {
+pub(super) fn cluster(seed: u64) -> Cluster<Launcher> {
     let room = Resources::new().cpus(4.0).mem_mib(4096);
     let cluster = Cluster::new(seed, || Launcher::new("retz", Arc::default()));
     ["a", "b", "c"].into_iter().fold(cluster, |cluster, name| cluster.agent(name, room.clone()))
@@ -266,7 +266,8 @@ proptest! {
         }
         for launched in cluster.tasks().values() {
             let text = format!("{:?}", launched.task);
-            prop_assert!(text.contains(r#"user: Some("ada")"#) && !text.contains(r#"name: "tepui.program-key"#), "{text}");
+            prop_assert!(text.contains(r#"user: Some("ada")"#), "{text}");
+            prop_assert!(!text.contains(r#"name: "tepui.program-key"#), "{text}");
         }
         cluster.visit(|launcher, calls| launcher.set_terms(None, calls));
         prop_assert!(cluster.until(60 * SECOND, Launcher::is_empty));

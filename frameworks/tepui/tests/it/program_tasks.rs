@@ -1,91 +1,188 @@
-//! The example `retz` on a cluster, as a member deploys it.
+//! The examples `retz` and `farm` on a cluster, as a member deploys them.
 
 use std::process::Command;
 
 use durable::tasks::{Exit, Verdict};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use serde_json::{Value, json};
-use test_rig::http::try_request;
+use test_rig::http::{Message, try_request};
 use test_rig::{Identity, assert_contains, built, ports, processes, retry};
 
+use crate::console::Journey;
 use crate::support::{Cluster, PATIENCE, eventually, finish};
+
+/// A cluster with two teams, and the folder of a member of `shop` with the executable of an example.
+struct Member {
+    cluster: Cluster,
+    folder: tempfile::TempDir,
+}
+
+/// The HTTP port of a deployed example.
+struct Jobs {
+    address: String,
+    authorization: String,
+}
+
+impl Member {
+    fn with(example: &str) -> Member {
+        let resources =
+            format!("--agent-resources=cpus:4;mem:4096;disk:9000;ports:{}", ports::for_tasks());
+        let cluster = Cluster::typed_by(Identity::Token, &["--agents=1", &resources], &[]);
+        let (folder, mut strip) = (tempfile::tempdir().unwrap(), Command::new("strip"));
+        strip.arg(built::example(example)).arg("-o").arg(folder.path().join(example));
+        assert_eq!(finish(strip).code, Some(0));
+        Member { cluster, folder }
+    }
+
+    fn run(&self, line: &str) -> String {
+        let done = finish(self.cluster.shell(self.folder.path(), line));
+        assert_eq!(done.code, Some(0), "{line}: {}", done.stderr);
+        done.text()
+    }
+
+    fn run_as_operator(&self, line: &str) -> String {
+        let mut command = self.cluster.command(&line.split(' ').collect::<Vec<_>>());
+        command.current_dir(&self.folder);
+        let done = finish(command);
+        assert_eq!(done.code, Some(0), "{line}: {}", done.stderr);
+        done.text()
+    }
+
+    /// Returns a value that no variable of another test has.
+    fn mark(&self, key: &str) -> String {
+        format!("{}/{key}", self.folder.path().display())
+    }
+}
+
+impl Jobs {
+    /// `actors` runs a subcommand of `tepui actors`.
+    fn deploy(name: &str, flags: &str, actors: impl Fn(&str) -> String) -> Jobs {
+        let [address] = ports::addresses().map(|address| address.to_string());
+        actors(&format!(
+            "deploy {name} --hosts=1 --replicas=1 --store-size=8MB {flags} -p {address}"
+        ));
+        let authorization = actors(&format!("token {name}")).trim().replace("Authorization: ", "");
+        Jobs { address, authorization }
+    }
+
+    fn request(&self, line: &str, body: &Value) -> Message {
+        let headers = [("Authorization", self.authorization.as_str())];
+        retry("a host answers", PATIENCE, || {
+            try_request(&self.address, line, &headers, body.to_string().as_bytes())
+        })
+    }
+
+    fn post(&self, path: &str, body: &Value) -> Message {
+        self.request(&format!("POST /job/{path}"), body)
+    }
+
+    /// Waits until the state of a job has something other than 0 at this JSON pointer.
+    fn await_field(&self, key: &str, pointer: &str) -> Value {
+        retry("the job changes its state", PATIENCE, || {
+            let state = self.request(&format!("GET /job/{key}"), &json!({})).json();
+            state.pointer(pointer).filter(|it| **it != 0).cloned().ok_or(state)
+        })
+    }
+}
 
 #[test]
 fn jobs_of_a_program_run_once_through_an_upgrade_and_end_with_their_permission() {
-    let cluster = Cluster::typed_by(
-        Identity::Token,
-        &["--agents=1", "--agent-resources=cpus:4;mem:4096;disk:9000"],
-        &[],
-    );
-    let folder = tempfile::tempdir().unwrap();
-    let mut strip = Command::new("strip");
-    strip.arg(built::example("retz")).arg("-o").arg(folder.path().join("retz"));
-    assert_eq!(finish(strip).code, Some(0));
-    let run = |line: &str| {
-        let done = finish(cluster.shell(folder.path(), line));
-        assert_eq!(done.code, Some(0), "{line}: {}", done.stderr);
-        String::from_utf8(done.stdout).unwrap()
-    };
-    let [port] = ports::free();
-    let address = format!("127.0.0.1:{port}");
-    run(&format!(
-        "tepui actors deploy retz --hosts=1 --replicas=1 --store-size=8MB --env=PRIVATE=1 -p {address}"
-    ));
-    let token = run("tepui actors token retz");
-    let token = token.trim().trim_start_matches("Authorization: ");
-    let post = |path: &str, body: Value| {
-        let headers = [("Authorization", token)];
-        let send = || {
-            try_request(
-                &address,
-                &format!("POST /job/{path}"),
-                &headers,
-                body.to_string().as_bytes(),
-            )
-        };
-        retry("a host answers", PATIENCE, send)
-    };
+    let member = Member::with("retz");
+    let jobs =
+        Jobs::deploy("retz", "--env=PRIVATE=1", |line| member.run(&format!("tepui actors {line}")));
     let submit = |key: &str, cmd: &str, cpus: f64| {
-        post(&format!("{key}/submit"), json!({"cmd": cmd, "cpus": cpus}))
+        jobs.post(&format!("{key}/submit"), &json!({"cmd": cmd, "cpus": cpus}))
     };
-    let await_state = |key: &str, name: &str| {
-        let read = || {
-            let state = post(&format!("{key}/state"), json!({})).ok_json();
-            state.get(name).cloned().ok_or(state)
-        };
-        retry("the job changes its state", PATIENCE, read)
-    };
-    let exit_of = |key: &str| serde_json::from_value::<Exit>(await_state(key, "Ended")).unwrap();
-    let mark = |key: &str| format!("{}/{key}", folder.path().display());
-    let sleepers = |key: &str| processes::with_variable("JOB", &mark(key));
+    let sleepers = |key: &str| processes::with_variable("JOB", &member.mark(key));
 
     assert_contains!(submit("1", "true", 1.0).text(), "--tasks");
-    run("tepui actors deploy retz --tasks");
+    member.run("tepui actors deploy retz --tasks");
     submit("huge", "true", 64.0).ok_json();
     submit("1", "echo [$PRIVATE$TEPUI_PROGRAM_KEY] $TEPUI_TASK_ATTEMPT; echo no >&2; exit 3", 1.0)
         .ok_json();
-    let exit = exit_of("1");
+    let exit: Exit = serde_json::from_value(jobs.await_field("1", "/state/Ended")).unwrap();
     assert_eq!(
         (exit.verdict, exit.code, &*exit.stdout, &*exit.stderr),
         (Verdict::Failed, Some(3), "[] 1\n", "no\n")
     );
-    assert_eq!(run("tepui logs retz/job/1"), "[] 1\n");
-    let explained = finish(cluster.shell(folder.path(), "tepui explain retz/job/huge"));
-    assert_contains!(String::from_utf8_lossy(&explained.stdout), "needs 64 cpus");
+    assert_eq!(member.run("tepui logs retz/job/1"), "[] 1\n");
+    assert_contains!(member.run("tepui explain retz/job/huge || true"), "needs 64 cpus");
 
     for key in ["kept", "cancelled"] {
-        submit(key, &format!("exec env JOB={} sleep 1000", mark(key)), 0.1).ok_json();
-        await_state(key, "Running");
+        submit(key, &format!("echo I am {key}; exec env JOB={} sleep 1000", member.mark(key)), 0.1)
+            .ok_json();
+        jobs.await_field(key, "/state/Running");
+    }
+    let token = member.run("cat $TEPUI_TOKEN_FILE");
+    let variables = [("MEMBER", "shop-dev"), ("TOKEN", token.trim())];
+    if let Some(journey) = Journey::begin_with("tasks", &member.cluster.master, &[], &variables) {
+        journey.arrive();
     }
     let before = retry("the job runs", PATIENCE, || sleepers("kept").pop().ok_or("no process"));
-    run("tepui actors deploy retz --env=EDITION=2");
-    post("cancelled/kill", json!({})).ok_json();
+    member.run("tepui actors deploy retz --env=EDITION=2");
+    jobs.post("cancelled/kill", &json!({})).ok_json();
     eventually("the cancelled job has ended", || sleepers("cancelled").is_empty());
     assert_eq!(sleepers("kept"), [before]);
 
-    run("tepui actors deploy retz --tasks=false");
+    member.run("tepui actors deploy retz --tasks=false");
     eventually("the job has ended", || sleepers("kept").is_empty());
-    run("tepui actors deploy retz --tasks");
+    member.run("tepui actors deploy retz --tasks");
     eventually("the job runs again", || sleepers("kept").len() == 1);
-    run("tepui actors remove retz --delete-data");
+    member.run("tepui actors remove retz --delete-data");
     eventually("the job has ended with its program", || sleepers("kept").is_empty());
+}
+
+#[test]
+fn programs_of_two_teams_have_their_own_tasks_which_outlast_a_revoked_member() {
+    let member = Member::with("retz");
+    let ours = Jobs::deploy("retz", "--tasks", |line| member.run(&format!("tepui actors {line}")));
+    let theirs = Jobs::deploy("retz", "--tasks", |line| {
+        member.run_as_operator(&format!("actors {line} --role=data"))
+    });
+    member.run_as_operator("admin access remove shop-dev");
+    for (jobs, role) in [(ours, "shop"), (theirs, "data")] {
+        jobs.post("1/submit", &json!({"cmd": "echo $MESOS_ALLOCATION_ROLE", "cpus": 1})).ok_json();
+        assert_eq!(jobs.await_field("1", "/state/Ended/stdout"), format!("{role}\n"));
+    }
+}
+
+#[test]
+fn workers_stay_warm_outlast_their_hosts_and_are_replaced_after_a_crash_and_an_upgrade() {
+    let member = Member::with("farm");
+    let flags = format!("--tasks --env=EDITION={}", member.mark("1"));
+    let jobs = Jobs::deploy("farm", &flags, |line| member.run(&format!("tepui actors {line}")));
+    let submit = |key: &str, seconds: u32, after: &[&str]| {
+        jobs.post(
+            &format!("{key}/submit"),
+            &json!({"seconds": seconds, "toolchain": "gcc", "after": after}),
+        )
+        .ok_json()
+    };
+    let workers = |edition: &str| {
+        let all = processes::with_variable("EDITION", &member.mark(edition)).into_iter();
+        Vec::from_iter(all.filter(|pid| processes::variable(*pid, "TEPUI_WORKER").is_some()))
+    };
+    assert_eq!(workers("1"), [0; 0]);
+    submit("app", 0, &["lib"]);
+    submit("lib", 0, &[]);
+    assert_contains!(jobs.await_field("app", "/result/Ok").to_string(), "(lib:cold())");
+
+    submit("crashed", 5, &[]);
+    jobs.await_field("crashed", "/percent");
+    workers("1").into_iter().for_each(|pid| kill(Pid::from_raw(pid), Signal::SIGKILL).unwrap());
+    assert_eq!(jobs.await_field("crashed", "/result/Ok"), "crashed:cold()");
+
+    // It only finds a warm cache in the present worker.
+    submit("long", 20, &[]);
+    jobs.await_field("long", "/percent");
+    member.run(&format!("tepui actors deploy farm --env=EDITION={}", member.mark("2")));
+    assert_eq!(jobs.await_field("long", "/result/Ok"), "long:warm()");
+    submit("new", 0, &[]);
+    assert_eq!(jobs.await_field("new", "/result/Ok"), "new:cold()");
+    eventually("only workers of the new version are left", || {
+        workers("1").is_empty() && !workers("2").is_empty()
+    });
+    member.run("tepui actors remove farm --delete-data");
+    eventually("the workers have ended with their program", || workers("2").is_empty());
 }

@@ -1,4 +1,5 @@
-//! The endpoints that read the store: numbers of entities, keys, and waiting work. They need no types of entities.
+//! The endpoints that read the store: numbers of entities, keys, waiting work and tasks. They need no types
+//! of entities.
 //!
 //! The master serves one page for the hosts of all releases, so these endpoints keep their released form, and translate
 //! it to requests of [`admin`](crate::admin).
@@ -7,6 +8,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
+use entities::__private::StoredTask;
 use entities::{Condition, Store, Usage};
 use serde::Deserialize as _;
 use serde_json::{Value, json};
@@ -17,6 +19,7 @@ use crate::admin::{
     Admin, Answers as _, Decision, EntityName, Request, Resolved, Row, Rows, Scope, Selection, ask,
 };
 use crate::failure::Failure;
+use crate::tasks::exchange::{first_tasks, key};
 
 /// Number of keys in one answer.
 const KEYS: usize = 50;
@@ -51,6 +54,7 @@ impl Stored {
             ("GET", "store/census") => self.census(PAUSE_FACTOR).await,
             ("GET", "store/keys") => self.keys(question).await,
             ("GET", "store/waiting") => self.waiting(question).await,
+            ("GET", "store/tasks") => self.tasks().await,
             ("POST", "store/retry") => self.resolve(question, Decision::Retry).await,
             ("POST", "store/drop") => self.resolve(question, Decision::Drop).await,
             _ => Err(question.unknown()),
@@ -104,6 +108,18 @@ impl Stored {
             ask!(self.admin, request => Waiting).map_err(Failure::unavailable)?;
         outcome(
             &json!({"rows": rows.iter().map(described).collect::<Value>(), "has_more": more > 0}),
+        )
+    }
+
+    async fn tasks(&self) -> Outcome {
+        let (ids, has_more) = first_tasks(&self.store, ROWS).await.map_err(Failure::unavailable)?;
+        let tasks = self.store.tasks(&ids).await.map_err(Failure::unavailable)?;
+        let row = |StoredTask { id, entity, name, attempts, hostname, .. }: StoredTask| {
+            let key = key(&id);
+            json!({"key": key, "entity": entity, "name": name, "attempts": attempts, "hostname": hostname})
+        };
+        outcome(
+            &json!({"rows": tasks.into_iter().map(row).collect::<Value>(), "has_more": has_more}),
         )
     }
 

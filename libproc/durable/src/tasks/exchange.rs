@@ -7,8 +7,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use entities::__private::{BegunAttempt, StoredTask};
+use entities::Store;
 use futures_util::future::{join, join_all, try_join_all};
 use serde::{Deserialize, Serialize};
+use state::StorageError;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 use values::Purpose;
@@ -33,6 +35,11 @@ pub const UNDELIVERED: Duration = Duration::from_secs(10);
 pub const EVENTS_MAX: usize = 256;
 /// Maximum [size](Task::bytes) of the tasks in one answer. Its JSON has at most six times as many bytes.
 pub const ADDED_BYTES_MAX: usize = 512 << 10;
+/// Variable with the version of a deployed host, or of a worker.
+pub const VERSION_VARIABLE: &str = "MARATHON_APP_VERSION";
+/// Variable that makes the executable of the hosts a worker. Its value is the id of the task and then its
+/// [`argv`](Task::argv), as a list in JSON.
+pub const WORKER_VARIABLE: &str = "TEPUI_WORKER";
 /// Number of tasks that are read at once.
 const READ_MAX: usize = 128;
 
@@ -105,11 +112,16 @@ impl Added {
 
     /// Returns the variables that the attempt with this number gets besides those of its task.
     pub fn variables(&self, attempt: u32) -> Vec<(&'static str, String)> {
-        vec![
+        let mut variables = vec![
             ("TEPUI_TASK_KEY", key(&self.id).to_owned()),
             ("TEPUI_TASK_ATTEMPT", attempt.to_string()),
             ("TEPUI_TASK_CPUS", self.task.cpus.to_string()),
-        ]
+        ];
+        if self.task.worker.is_some() {
+            let words = Vec::from_iter([&self.id].into_iter().chain(&self.task.argv));
+            variables.push((WORKER_VARIABLE, serde_json::json!(words).to_string()));
+        }
+        variables
     }
 }
 
@@ -155,7 +167,7 @@ async fn added(client: &Client, ids: &[String], mut room_bytes: usize) -> Result
         let mut invalid = Vec::new();
         let mut is_full = false;
         for stored in client.store().tasks(ids).await.map_err(Failure::unavailable)? {
-            let StoredTask { id, entity, name, body, attempts } = stored;
+            let StoredTask { id, entity, name, body, attempts, .. } = stored;
             // A host of the version that has stored it can read it.
             let Ok(task) = values::decode::<Task>(&body) else { continue };
             let added = Added { id, entity, name, task, attempts };
@@ -181,14 +193,30 @@ async fn added(client: &Client, ids: &[String], mut room_bytes: usize) -> Result
     Ok(all)
 }
 
-/// Compares the tasks of a launcher with the store.
-async fn compare(client: &Client, report: &Report) -> Result<Orders> {
-    let (store, mut window) = (client.store(), Window::new(&report.waiting, &report.begun));
+async fn fill(window: &mut Window<'_>, store: &Store) -> std::result::Result<(), StorageError> {
     let mut next = Some(String::new());
     while let Some(after) = next {
         let size = window.page_size();
-        next = window.add(store.task_ids(&after, size).await.map_err(Failure::unavailable)?, size);
+        next = window.add(store.task_ids(&after, size).await?, size);
     }
+    Ok(())
+}
+
+/// Returns the ids of the tasks with the highest priority and age, and whether there are more.
+pub(crate) async fn first_tasks(
+    store: &Store,
+    most: usize,
+) -> std::result::Result<(Vec<String>, bool), StorageError> {
+    let mut window = Window::new(&[], &[]);
+    fill(&mut window, store).await?;
+    let ids = window.ids();
+    Ok((ids.iter().take(most).map(|id| (*id).to_owned()).collect(), ids.len() > most))
+}
+
+/// Compares the tasks of a launcher with the store.
+async fn compare(client: &Client, report: &Report) -> Result<Orders> {
+    let (store, mut window) = (client.store(), Window::new(&report.waiting, &report.begun));
+    fill(&mut window, store).await.map_err(Failure::unavailable)?;
     let found = try_join_all(window.unseen.iter().map(|id| store.has_task(id)))
         .await
         .map_err(Failure::unavailable)?;

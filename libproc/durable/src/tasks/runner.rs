@@ -1,4 +1,5 @@
-//! Runs the tasks of a program without a cluster: as processes of one host, or as the fakes of a test.
+//! Runs the tasks of a program without a cluster: as processes of one host, or as the fakes of a test. Workers
+//! are part of that host.
 
 mod machines;
 
@@ -13,7 +14,7 @@ use tokio::time::sleep;
 
 use super::exchange::{Added, POLL, answer};
 use super::{Exit, Fake, Verdict, process};
-use crate::{Client, Failure, Result};
+use crate::{Client, Failure, Result, workers};
 use machines::{Action, Machines};
 
 /// Interval at which an empty queue is read, in case a report about its change was lost.
@@ -63,7 +64,12 @@ pub(crate) fn spawn(client: &Client, fake: Option<Fake>) -> mpsc::UnboundedSende
     sender
 }
 
-async fn attempt(added: Added, fake: Option<Fake>, stop: oneshot::Receiver<()>) -> (String, Exit) {
+async fn attempt(
+    client: Client,
+    added: Added,
+    fake: Option<Fake>,
+    stop: oneshot::Receiver<()>,
+) -> (String, Exit) {
     let (mut task, mut has_timed_out) = (added.task.clone(), false);
     task.env.extend(
         added.variables(added.attempts).into_iter().map(|(name, value)| (name.to_owned(), value)),
@@ -77,6 +83,11 @@ async fn attempt(added: Added, fake: Option<Fake>, stop: oneshot::Receiver<()>) 
         }
     };
     let exit = match fake {
+        _ if task.worker.is_some() => tokio::select! {
+            biased;
+            () = stop => Exit::new(Verdict::Killed, "it was stopped"),
+            exit = workers::serve_in_host(&client, &added, fake.is_none()) => exit,
+        },
         Some(Fake(run)) => tokio::select! {
             biased;
             () = stop => Exit::new(Verdict::Killed, "it was stopped"),
@@ -125,7 +136,8 @@ impl Runner {
             match action {
                 Action::Start(added) => {
                     let (id, (stop, stopped)) = (added.id.clone(), oneshot::channel());
-                    let (running, handle) = abortable(attempt(*added, self.fake.clone(), stopped));
+                    let (running, handle) =
+                        abortable(attempt(self.client.clone(), *added, self.fake.clone(), stopped));
                     self.controls.insert(id, (Some(stop), handle));
                     self.attempts.push(Box::pin(running));
                 }

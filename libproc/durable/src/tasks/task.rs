@@ -36,6 +36,10 @@ pub struct Task {
     pub timeout: Option<Duration>,
     pub retries: u32,
     pub at_most_once: bool,
+    /// For a worker, the version of the hosts whose executable it runs. `argv` is then its step and its number.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub worker: Option<String>,
 }
 
 impl Task {
@@ -56,6 +60,7 @@ impl Task {
             priority: 0,
             retries: 0,
             at_most_once: false,
+            worker: None,
             image,
             env,
             secrets,
@@ -108,7 +113,7 @@ impl Task {
         self
     }
 
-    /// Adds a rule for its agent, such as `rack:IS:a`.
+    /// Adds a rule for its agent, such as `rack:IS:a`. Rules that compare several tasks, such as `UNIQUE`, are invalid.
     pub fn constraint(mut self, constraint: impl Into<String>) -> Task {
         self.constraints.push(constraint.into());
         self
@@ -142,7 +147,13 @@ impl Task {
 
     fn texts(&self) -> impl Iterator<Item = &String> {
         let pairs = self.env.iter().chain(&self.secrets).flat_map(|(name, value)| [name, value]);
-        self.argv.iter().chain(&self.image).chain(&self.files).chain(&self.constraints).chain(pairs)
+        self.argv
+            .iter()
+            .chain(&self.image)
+            .chain(&self.files)
+            .chain(&self.constraints)
+            .chain(&self.worker)
+            .chain(pairs)
     }
 
     /// Returns why it cannot run anywhere. `None`: it is valid.
@@ -176,7 +187,9 @@ impl Task {
     /// Returns a hash of everything that decides where it fits, and its rank among equal tasks.
     pub(crate) fn place_in_queue(&self) -> (u32, u8) {
         let amounts = (self.cpus, self.mem_mib, self.disk_mib, self.gpus);
-        let needs = (amounts, &self.constraints, self.image.is_some(), self.secrets.is_empty());
+        let step = self.worker.as_ref().and(self.argv.first());
+        let needs =
+            (amounts, &self.constraints, self.image.is_some(), self.secrets.is_empty(), step);
         (libproc::__private::fnv1a(&format!("{needs:?}")) as u32, self.priority.abs_diff(i8::MIN))
     }
 }

@@ -11,7 +11,7 @@ pub(crate) const WINDOW: usize = 1000;
 const CLASS_MIN: usize = 10;
 const PAGE_MIN: usize = 64;
 
-fn class(id: &str) -> &str {
+pub(crate) fn class(id: &str) -> &str {
     id.split_once('/').map_or(id, |(class, _)| class)
 }
 
@@ -52,7 +52,7 @@ impl<'a> Window<'a> {
         (self.share + self.unseen.len() + 1).clamp(PAGE_MIN, 2 * WINDOW)
     }
 
-    /// Adds a page, for which `size` ids were requested. Returns the id after which the next one begins, if there is one.
+    /// Adds a page, for which `size` ids were requested. Returns the id after which the next one begins, if any.
     pub(super) fn add(&mut self, page: Vec<String>, size: usize) -> Option<String> {
         let last = page.last().filter(|_| page.len() >= size).cloned();
         for id in page.into_iter().filter(|id| !self.unseen.remove(id.as_str())) {

@@ -15,6 +15,7 @@ mod stores;
 mod tasks;
 mod values;
 mod versions;
+mod workers;
 
 // The tests of the examples. Cargo builds an example either as a program or as a test, and `running` needs the program.
 #[allow(dead_code, reason = "only its tests run")]

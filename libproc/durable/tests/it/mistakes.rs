@@ -42,6 +42,32 @@ const MISTAKES: &[(&str, &str)] = &[
         "unknown option: expected `timeout",
     ),
     (
+        "#[entity] impl Cart {
+            #[step(cpus = 4, mem = 2048)] // here
+            async fn render() -> Result<(), String> { Ok(()) }
+        }",
+        "expected a size",
+    ),
+    (
+        "#[entity] impl Cart {
+            #[step(concurrency = 500, cpus = 0.5)] // here
+            async fn render() -> Result<(), String> { Ok(()) }
+        }",
+        "at most 400 workers",
+    ),
+    (
+        "#[entity] impl Cart {
+            #[offers] // here
+            fn choose(&self, offers: durable::tasks::Offers) {}
+        }",
+        "write this method as `#[offers]",
+    ),
+    (
+        "#[entity] impl Cart {}
+        fn app() -> App { App::new(\"shop\").scheduler::<Cart>(\"main\") } // here",
+        "chooses no offers",
+    ),
+    (
         "#[entity(publishes = u8)] impl Cart {
             #[tick(every = \"1ms\")] // here
             fn advance(&mut self) {}

@@ -12,3 +12,4 @@ pub(crate) mod overview;
 pub(crate) mod pending;
 pub(crate) mod tasks;
 pub(crate) mod waiting;
+pub(crate) mod workers;

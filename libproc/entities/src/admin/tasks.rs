@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use crate::forms::key::unescape;
 use crate::forms::record::{self, Names, decode, set};
 use crate::forms::task::{QUEUE, RUNNER, Starter, TASKS, entry_name};
+use crate::forms::timer_action::Task;
 use crate::host::store::Store;
 use crate::routing::followers::{Following, Stored, followers};
 use crate::routing::protocol::{BegunAttempt, ReportTask};
@@ -32,9 +33,11 @@ pub struct StoredTask {
     pub body: Vec<u8>,
     /// Number of the last attempt that was reported. 0: none was.
     pub attempts: u32,
+    /// Machine of that attempt.
+    pub hostname: Option<String>,
 }
 
-/// Changes whenever an entity adds or removes a task. A report can be lost.
+/// Changes whenever an entity changes a queue. A report can be lost.
 #[doc(hidden)]
 pub struct TaskChanges {
     pub changed: watch::Receiver<()>,
@@ -47,14 +50,15 @@ impl Drop for TaskChanges {
     }
 }
 
-struct Follower(watch::Sender<()>);
+/// Follows the reports with this topic.
+struct Follower(watch::Sender<()>, String);
 
 impl Actor for Follower {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Context<Self>) {
-        if let Err(error) = ctx.node().join(&followers(QUEUE), ctx.upid()) {
-            tracing::error!(%error, "cannot follow the queue of tasks");
+        if let Err(error) = ctx.node().join(&followers(&self.1), ctx.upid()) {
+            tracing::error!(%error, topic = self.1, "cannot follow a queue");
         }
         self.0.send_replace(());
     }
@@ -75,10 +79,14 @@ impl Handler<Stored> for Follower {
 #[doc(hidden)]
 impl Store {
     pub fn task_changes(&self) -> TaskChanges {
+        self.changes_of_queue(QUEUE.to_owned())
+    }
+
+    pub(crate) fn changes_of_queue(&self, topic: String) -> TaskChanges {
         let (sender, changed) = watch::channel(());
         TaskChanges {
             changed,
-            follower: (self.node().clone(), self.node().spawn_anonymous(Follower(sender))),
+            follower: (self.node().clone(), self.node().spawn_anonymous(Follower(sender, topic))),
         }
     }
 
@@ -129,6 +137,11 @@ impl Store {
                 entity: format!("{kind}/{}", unescape(key)),
                 name: name.strip_prefix("scheduled:=").map(str::to_owned),
                 body: store.whole_action(&names[&(*kind, key)], action).await?.0.body.into_vec(),
+                hostname: if let Task::Command { hostname, .. } = &action.task {
+                    hostname.clone()
+                } else {
+                    None
+                },
                 attempts: record.failures.get(name).copied().unwrap_or(0),
             });
         }

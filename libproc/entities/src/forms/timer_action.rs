@@ -37,6 +37,9 @@ pub(crate) enum Task {
     },
     Step {
         idempotency_key: String,
+        /// Id of the task that runs the current attempt. `None`: no worker has the step.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        worker: Option<String>,
     },
     /// Ends a promise that the method of the message has returned. The body is the reply after a timeout.
     Promise {
@@ -75,7 +78,12 @@ impl TimerAction {
 
     /// Returns true for the step with this idempotency key.
     pub(crate) fn is_step(&self, key: &str) -> bool {
-        matches!(&self.task, Task::Step { idempotency_key } if idempotency_key == key)
+        matches!(&self.task, Task::Step { idempotency_key, .. } if idempotency_key == key)
+    }
+
+    /// Returns the worker that runs a step. `None`: no worker does, or it is another action.
+    pub(crate) fn worker(&self) -> Option<&str> {
+        if let Task::Step { worker, .. } = &self.task { worker.as_deref() } else { None }
     }
 
     /// Returns the id of a task. `None` for other actions.
@@ -97,7 +105,7 @@ impl TimerAction {
     pub(crate) fn size(&self) -> usize {
         let key = match &self.task {
             Task::Post { key, .. }
-            | Task::Step { idempotency_key: key }
+            | Task::Step { idempotency_key: key, .. }
             | Task::Command { id: key, .. } => key.as_bytes(),
             Task::Promise { caller } => {
                 caller.as_ref().map_or(&[][..], |(_, message)| message.as_bytes())

@@ -96,6 +96,8 @@ impl Queues {
         self.skipped.retain(|_, until| *until > Instant::now());
         self.abandoned.retain(|_, since| since.elapsed() < 10 * ABANDONED);
         let mut pause = SWEEP;
+        // Workers read their queues by themselves.
+        steps.retain(|step| !self.steps.iter().any(|own| own.name == step && own.needs.is_some()));
         for step in steps {
             let slots = self.free_slots(&step, lease, is_sweep).await?;
             pause = pause.min(self.admit(&step, slots).await?);

@@ -13,7 +13,7 @@ use crate::instance::writing::HELD_MAX;
 use crate::node::history::Cause;
 use crate::routing::protocol::{
     Admission, Admit, CountSubscribers, Join, Joined, Leave, OpenOutbox, Progress, Reindex,
-    ReportTask,
+    ReportTask, ToWorker, Work,
 };
 
 /// A request of the host, with the place for its answer.
@@ -25,6 +25,7 @@ pub(crate) enum HostRequest {
     Admit(Admit, Answer<Admission>),
     Reindex(Reindex, Answer<()>),
     ReportTask(ReportTask, Answer<()>),
+    Work(Work, Answer<ToWorker>),
     CountSubscribers(CountSubscribers, Answer<u64>),
 }
 
@@ -92,6 +93,9 @@ impl<A: Entity> Shell<A> {
             }
             HostRequest::ReportTask(report, answer) => {
                 self.in_turn(ctx, |shell, ctx| shell.report_task(report, answer, ctx))
+            }
+            HostRequest::Work(work, answer) => {
+                self.in_turn(ctx, |shell, ctx| shell.answer_worker(work, answer, ctx))
             }
             HostRequest::CountSubscribers(CountSubscribers { .. }, answer) => {
                 answer.send(self.inner.subscriber_count())

@@ -95,9 +95,25 @@ pub struct StepOptions {
     pub concurrency: Option<u32>,
     /// True if an attempt ends with its step.
     pub is_cancellable: bool,
+    /// `None`: attempts run on the host of their entity, and not in workers.
+    pub needs: Option<Needs>,
+}
+
+/// The resources of each worker of a step.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy)]
+pub struct Needs {
+    pub cpus: f64,
+    pub mem_mib: u64,
+    pub gpus: u32,
+    pub constraints: &'static [&'static str],
 }
 
 impl StepOptions {
+    pub const fn in_workers(self, needs: Needs) -> Self {
+        StepOptions { needs: Some(needs), ..self }
+    }
+
     pub const fn new(
         name: &'static str,
         timeout_ms: u64,
@@ -109,6 +125,7 @@ impl StepOptions {
             timeout: Duration::from_millis(timeout_ms),
             concurrency,
             is_cancellable,
+            needs: None,
         }
     }
 }

@@ -295,7 +295,7 @@ fn timer_action(outgoing: &Outgoing, now_ms: u64, sequence: u64) -> TimerAction 
         },
         None if outgoing.is_step => {
             let idempotency_key = format!("{:032x}", RequestId::new().to_bits());
-            Task::Step { idempotency_key }
+            Task::Step { idempotency_key, worker: None }
         }
         None => Task::Post { kind: message.kind, key: escape(&message.key).into_owned() },
     };

@@ -1,6 +1,7 @@
 //! Messages to the hosts of entities, and to the feeds of their subscribers.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use libproc::{AskError, Upid, protocol};
 use serde::{Deserialize, Serialize};
@@ -61,6 +62,9 @@ protocol! {
         message Reindex { key: String } -> ();
         /// Passes on the start of an attempt of a task, or its encoded end, or both. Replies when that is stored.
         message ReportTask { key: String, id: String, begun: Option<BegunAttempt>, exit: Option<ByteBuf> } -> ();
+        /// A request about the step with this idempotency key, from the worker whose task has this id. It may be
+        /// repeated.
+        message Work { key: String, step: String, worker: String, request: FromWorker } -> ToWorker;
         /// Returns the number of the entity's subscribers.
         message CountSubscribers { key: String } -> u64;
     }
@@ -95,6 +99,28 @@ pub(crate) enum Joined {
     Refused(ByteBuf),
     /// The entity has its maximum number of subscribers.
     Full,
+}
+
+/// The request in a [`Work`].
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) enum FromWorker {
+    /// Assigns a queued step to a worker of this version.
+    Claim { version: String },
+    /// Asks whether this attempt is still wanted.
+    Check { attempt: u32 },
+    /// Ends this attempt with its encoded result, or with the text of its error.
+    Finish { attempt: u32, outcome: Result<ByteBuf, String>, took: Duration },
+}
+
+/// The answer to a [`Work`]. It is sent when all its changes are stored.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum ToWorker {
+    /// The worker has this attempt. Only the answer to a claim has the arguments.
+    Assigned { attempt: u32, body: ByteBuf },
+    /// The step does not wait, and the worker does not have it.
+    Unassigned,
+    /// The step waits for a worker of another version.
+    OtherVersion,
 }
 
 /// The result of an [`Admit`].

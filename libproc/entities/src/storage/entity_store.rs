@@ -80,6 +80,8 @@ pub(crate) struct EntityStore {
     pub(crate) declared: tokio::sync::Mutex<BTreeMap<String, String>>,
     /// See [`Store::set_context`](crate::Store::set_context).
     pub(crate) context: OnceLock<Arc<dyn Any + Send + Sync>>,
+    /// See [`Store::set_worker_version`](crate::Store::set_worker_version).
+    pub(crate) worker_version: OnceLock<String>,
     clock: Clock,
     /// True while the [`Store`](crate::Store) closes.
     pub(crate) is_closing: Arc<AtomicBool>,
@@ -120,6 +122,7 @@ impl EntityStore {
             permits: Permits::default(),
             declared: tokio::sync::Mutex::default(),
             context: OnceLock::new(),
+            worker_version: OnceLock::new(),
             clock,
             is_closing: Arc::default(),
         }

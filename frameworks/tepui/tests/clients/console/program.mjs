@@ -109,6 +109,15 @@ export function programJourneys({ page, base, words, sees, lacks, press, type, u
       await sees('1 program down', 'Affects users');
     },
 
+    /** The tasks of the example `retz`, as a member: one has ended, one runs, and one fits nowhere. */
+    async tasks() {
+      await page.goto(`${base}programs/shop/retz/#/tasks`);
+      await sees('job/kept', 'running', 'job/huge', 'waiting', 'Why they wait', '64 cpus', 'Ended attempts', 'retz/job/1', 'failed');
+      await picture('tasks');
+      await page.evaluate(() => [...document.querySelectorAll('tr')].find((row) => row.innerText.includes('job/kept'))?.querySelector('a[href*="#/task/"]')?.click());
+      await sees('I am kept');
+    },
+
     /** A member who may only view sees figures, but neither data nor buttons. */
     async viewer() {
       await page.goto(`${base}programs/shop/shop`);

@@ -87,7 +87,7 @@ fn stripped(example: &str, directory: &Path) -> PathBuf {
 }
 
 /// A running browser test.
-struct Journey {
+pub(crate) struct Journey {
     child: Child,
     stdin: ChildStdin,
     lines: Receiver<String>,
@@ -101,7 +101,7 @@ impl Journey {
     }
 
     /// [`begin`](Journey::begin) with variables for the script.
-    fn begin_with(
+    pub(crate) fn begin_with(
         name: &str,
         address: &str,
         words: &[&str],
@@ -142,7 +142,7 @@ impl Journey {
         self.stdin.write_all(b"\n").unwrap();
     }
 
-    fn arrive(mut self) {
+    pub(crate) fn arrive(mut self) {
         assert_eq!(self.line(), "arrived");
         self.child.wait().unwrap(); // the script ends after its browser
     }
@@ -199,7 +199,8 @@ fn console_scripts_pass_type_checks_lints_and_tests() {
 
 /// Starts a cluster with two agents.
 fn two_machines(flags: &[&str]) -> (Cluster, tempfile::TempDir) {
-    let agent = "--agent-resources=cpus:4;mem:2048;ports:[21000-22000]";
+    let agent =
+        &format!("--agent-resources=cpus:4;mem:2048;ports:{}", test_rig::ports::for_tasks());
     let place = tempfile::tempdir().unwrap();
     // An empty home directory: start files of the user's shell would interfere.
     let home = ("HOME", place.path().as_os_str());

@@ -308,7 +308,7 @@ mod tests {
             assert_eq!(record.to_bytes(), encode(&record), "{record:?}");
         }
         let step = TimerAction {
-            task: Task::Step { idempotency_key: "key".to_owned() },
+            task: Task::Step { idempotency_key: "key".to_owned(), worker: None },
             message: "charge".to_owned(),
             body: ByteBuf::from([0x80]),
             then: None,

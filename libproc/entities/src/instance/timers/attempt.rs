@@ -16,7 +16,8 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::forms::key::escape;
 use crate::node::meters::Meter;
 use crate::routing::error::EntityError;
-use crate::routing::protocol::{Hosting, Progress, host_id};
+use crate::routing::protocol::{FromWorker, Hosting, Progress, ToWorker, Work, host_id};
+use crate::routing::router::Router;
 use crate::storage::lease::Lease;
 use crate::storage::permits::Permit;
 
@@ -26,6 +27,8 @@ const PAUSE_MAX_MS: u64 = 300_000;
 /// Time for which an attempt may outlast the lease of its host, and the interval at which it checks that lease.
 const WITHOUT_LEASE: Duration = Duration::from_secs(10);
 const CHECK: Duration = Duration::from_secs(2);
+/// Time for which a call from a worker waits while its entity moves to another host.
+const MOVING: Duration = Duration::from_secs(60);
 
 /// One attempt of a step.
 #[doc(hidden)]
@@ -40,6 +43,8 @@ pub struct Attempt {
     /// See [`Store::set_context`](crate::Store::set_context).
     pub context: Option<Arc<dyn Any + Send + Sync>>,
     pub(crate) node: Node,
+    /// The id of its worker, and the way to its entity. `None`: it runs on the entity's host.
+    pub(crate) worker: Option<(Arc<str>, Arc<Router>)>,
 }
 
 /// The encoded result of an attempt, or the text of its error.
@@ -95,7 +100,24 @@ impl Conditions {
 }
 
 impl Attempt {
-    /// Runs the attempt. A panic and the time limit are errors like any other. `None`: it was dropped.
+    /// Runs the attempt. A panic and the time limit are errors like any other.
+    pub async fn run_within(self, prepared: PreparedStep, limit: Duration) -> StepOutcome {
+        let running = AssertUnwindSafe(async { prepared?(self).await }).catch_unwind();
+        match timeout(limit, running).await {
+            Ok(Ok(outcome)) => outcome,
+            Ok(Err(panic)) => {
+                let text = panic.downcast_ref::<String>().map(String::as_str);
+                let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
+                Err(format!("it has panicked: {}", text.unwrap_or("without a message")))
+            }
+            Err(_) => Err(format!(
+                "no result within {} s: raise the limit with `#[step(timeout = …)]`",
+                limit.as_secs_f64()
+            )),
+        }
+    }
+
+    /// Runs the attempt on the host of its entity. `None`: it was dropped.
     pub(crate) fn run(
         self,
         prepared: PreparedStep,
@@ -103,28 +125,28 @@ impl Attempt {
     ) -> BoxFuture<'static, Option<StepOutcome>> {
         Box::pin(async move {
             let (began, limit) = (Instant::now(), conditions.timeout);
-            let running = AssertUnwindSafe(async { prepared?(self).await }).catch_unwind();
             let ended = tokio::select! {
                 biased;
                 () = conditions.ended() => None,
-                ended = timeout(limit, running) => Some(ended),
+                ended = self.run_within(prepared, limit) => Some(ended),
             };
             drop(conditions.permit.take()); // only now that the future is dropped
-            let outcome = match ended? {
-                Ok(Ok(outcome)) => outcome,
-                Ok(Err(panic)) => {
-                    let text = panic.downcast_ref::<String>().map(String::as_str);
-                    let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
-                    Err(format!("it has panicked: {}", text.unwrap_or("without a message")))
-                }
-                Err(_) => Err(format!(
-                    "no result within {} s: raise the limit with `#[step(timeout = …)]`",
-                    limit.as_secs_f64()
-                )),
-            };
+            let outcome = ended?;
             conditions.meter.inspect(|meter| meter.record(began.elapsed(), outcome.is_err()));
             Some(outcome)
         })
+    }
+
+    /// Sends a request of the attempt's worker for up to `within`, and returns the host that has answered.
+    pub(crate) async fn ask_as_worker(
+        &self,
+        request: FromWorker,
+        within: Duration,
+    ) -> Result<(Pid<Hosting>, ToWorker), EntityError> {
+        let (worker, router) = self.worker.as_ref().expect("only workers call this");
+        let (key, step) = (escape(&self.entity_key), self.idempotency_key.clone());
+        let work = Work { key: key.to_string(), step, worker: worker.to_string(), request };
+        router.ask_host_of(&key, work, Instant::now() + within).await
     }
 
     /// Calls a method of the attempt's entity at most once. `None`: the attempt is no longer current.
@@ -146,7 +168,14 @@ impl Attempt {
         message: &str,
         body: Vec<u8>,
     ) -> Result<Option<ByteBuf>, EntityError> {
-        let Ok(host) = Upid::new(host_id(self.kind), self.node.address()) else { return Ok(None) };
+        let host = if self.worker.is_some() {
+            self.ask_as_worker(FromWorker::Check { attempt: self.number }, MOVING).await?.0
+        } else {
+            let Ok(own) = Upid::new(host_id(self.kind), self.node.address()) else {
+                return Ok(None);
+            };
+            Pid::assume(own)
+        };
         let progress = Progress {
             key: escape(&self.entity_key).into_owned(),
             step: self.idempotency_key.clone(),
@@ -154,8 +183,9 @@ impl Attempt {
             message: message.to_owned(),
             body: ByteBuf::from(body),
         };
-        match self.node.ask(&Pid::<Hosting>::assume(host), progress).await {
-            Err(AskError::NoProcess | AskError::Lost) => Ok(None), // the instance has ended
+        match self.node.ask(&host, progress).await {
+            // The instance has ended, and the attempts on its host with it.
+            Err(AskError::NoProcess | AskError::Lost) if self.worker.is_none() => Ok(None),
             answer => answer.map_err(EntityError::Ask),
         }
     }

@@ -4,3 +4,4 @@ pub(crate) mod attempt;
 pub(crate) mod due;
 pub(crate) mod steps;
 mod tasks;
+mod workers;

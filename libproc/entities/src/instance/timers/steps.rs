@@ -6,7 +6,7 @@
 //! be cancelled until its method runs.
 //!
 //! A step with a limit of concurrency first enters a [queue](crate::forms::queued), and its timer rests until a host
-//! admits it.
+//! admits it, or a [worker](super::workers) claims it.
 
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, OptionFuture};
@@ -16,7 +16,7 @@ use state::Version;
 use tokio::time::Instant;
 
 use crate::forms::post::Continuation;
-use crate::forms::queued::{QUEUED, entry_name, prefix_of};
+use crate::forms::queued::{QUEUED, entry_name, prefix_of, topic};
 use crate::forms::record::set;
 use crate::forms::timer_action::{Task, TimerAction};
 use crate::forms::timing::{Delay, QUEUED_MS};
@@ -29,20 +29,21 @@ use crate::instance::timers::attempt::{Attempt, Conditions, StepOutcome, pause_m
 use crate::node::background::run_in_background;
 use crate::node::history::{Cause, Happened};
 use crate::node::meters::count_queued;
+use crate::routing::followers;
 use crate::routing::protocol::{Admission, Admit, Progress};
 use crate::storage::permits::Permit;
 use crate::storage::stuck::{Stuck, Work};
 
 /// Time after which another host repeats an attempt that was lost with its host, in milliseconds. The host of an
 /// attempt extends it.
-const LOST_MS: u64 = 5000;
+pub(super) const LOST_MS: u64 = 5000;
 /// Delay of a step on a host that is stopping, in milliseconds. Its entity has usually moved by then.
 const STOPPING_MS: u64 = 500;
 /// Number of attempts after which a step is reported when its entity has lost a host.
 const CUT_OFF_MAX: u32 = 2;
 
 /// Returns the options of a step. One that this version lacks fails at once.
-fn options_of<A: Entity>(step: &str) -> StepOptions {
+pub(super) fn options_of<A: Entity>(step: &str) -> StepOptions {
     let found = A::STEPS.iter().find(|options| options.name == step);
     found.copied().unwrap_or(StepOptions::new("", 1000, None, false))
 }
@@ -54,7 +55,8 @@ impl<A: Entity> Scope<'_, A> {
         let inner = &mut *self.inner;
         let Some(action) = inner.journal.action_of(name) else { return };
         let idempotency_key = match &action.task {
-            Task::Step { idempotency_key } => idempotency_key,
+            Task::Step { worker: Some(_), .. } => return self.watch_worker(name, earlier),
+            Task::Step { idempotency_key, .. } => idempotency_key,
             Task::Promise { .. } => return inner.end_promise(name, None, self.ctx),
             // The clock was set forward by a century.
             Task::Command { .. } => {
@@ -80,7 +82,10 @@ impl<A: Entity> Scope<'_, A> {
             inner.journal.add(set(&entry, Version::fresh(), Vec::new(), None));
             inner.hold(self.ctx, move |inner, ctx| {
                 count_queued(ctx.node(), A::KIND, options.name, &inner.site.store().meters);
-                inner.site.store().permits.changed(A::KIND).notify_one();
+                match options.needs {
+                    Some(_) => followers::report(ctx.node(), &topic(A::KIND, options.name), ""),
+                    None => inner.site.store().permits.changed(A::KIND).notify_one(),
+                }
             });
             QUEUED_MS
         } else if inner.site.store().starts_no_attempts() {
@@ -93,8 +98,9 @@ impl<A: Entity> Scope<'_, A> {
 
     fn begin_attempt(&mut self, name: &str, earlier: u32, permit: Option<Permit>) {
         let inner = &mut *self.inner;
-        let Some(TimerAction { task: Task::Step { idempotency_key }, message, body, then, .. }) =
-            inner.journal.action_of(name).cloned()
+        let Some(TimerAction {
+            task: Task::Step { idempotency_key, .. }, message, body, then, ..
+        }) = inner.journal.action_of(name).cloned()
         else {
             return;
         };
@@ -127,6 +133,7 @@ impl<A: Entity> Scope<'_, A> {
             number,
             context: store.context.get().cloned(),
             node: self.ctx.node().clone(),
+            worker: None,
         };
         // Such an attempt has left no error of its own.
         let was_cut_off = earlier >= CUT_OFF_MAX && inner.site.taken_over_ms().is_some();
@@ -165,7 +172,7 @@ impl<A: Entity> Scope<'_, A> {
         });
     }
 
-    fn end_attempt(
+    pub(super) fn end_attempt(
         &mut self,
         (name, step): (&str, &str),
         attempts: u32,
@@ -251,8 +258,10 @@ impl<A: Entity> Shell<A> {
         let (store, lease) = (self.inner.site.store().clone(), self.inner.site.lease().id.clone());
         let permit = match self.inner.queued_step(&step) {
             Some(_) if store.starts_no_attempts() => return answer.send(Admission::Postponed),
-            // The sender has a version without the limit.
-            Some((_, options)) if options.concurrency.is_some() && permit.is_none() => {
+            // The sender has a version without the limit, or without workers.
+            Some((_, options))
+                if options.needs.is_some() || options.concurrency.is_some() && permit.is_none() =>
+            {
                 return answer.send(Admission::Postponed);
             }
             Some(_) if let Some(permit) = permit => permit,
@@ -294,6 +303,10 @@ impl<A: Entity> Shell<A> {
         let is_current = inner.activity.attempt_of(&step).is_some_and(|(name, number)| {
             number == attempt
                 && inner.journal.action_of(name).is_some_and(|action| action.is_step(&step))
+        }) || inner.journal.actions("").any(|(name, action)| {
+            action.is_step(&step)
+                && action.worker().is_some()
+                && inner.journal.failures_of(name) == attempt
         });
         match is_current {
             true => self.call_directly((&message, &body), Direct::Progress(answer), ctx),

@@ -1,0 +1,128 @@
+//! Decides how many workers a step has.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime};
+
+use entities::__private::pause_ms;
+use serde::{Deserialize, Serialize};
+
+use crate::prelude::*;
+use crate::tasks::{Exit, Task};
+
+/// Number of the last characters of a worker's standard error that are kept after a failure.
+const LAST_WORDS: usize = 500;
+
+/// The workers of the step whose name is its key. It only exists while it has some, or cannot start any.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Pool {
+    /// By their numbers.
+    workers: BTreeMap<u64, Worker>,
+    /// Number of the last worker.
+    count: u64,
+    /// Number of the workers in a row that have ended before they were ready.
+    failed_starts: u32,
+    /// `None`: no pause after a failed start delays the next one.
+    paused_until: Option<SystemTime>,
+    /// How the last worker has ended that did not exit by itself.
+    last_failure: Option<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Worker {
+    version: Option<String>,
+    /// True once it has reached the hosts. From then on, it ends by itself.
+    is_ready: bool,
+}
+
+/// The state of a queue.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct Demand {
+    pub(super) waiting: usize,
+    /// Number of those that an idle worker would have claimed by now.
+    pub(super) overdue: usize,
+    /// Maximum number of workers.
+    pub(super) most: usize,
+}
+
+impl Demand {
+    /// Returns how many workers of a version should be starting, besides those that are `ready`. So their number at
+    /// most doubles, and a full cluster holds few waiting ones. `others` have other versions.
+    fn starting(self, ready: usize, others: usize) -> usize {
+        let wanted = if ready == 0 { self.waiting.min(1) } else { self.overdue.min(ready) };
+        wanted.min(self.most.saturating_sub(ready + others))
+    }
+}
+
+#[entity(kind = "tepui_workers")]
+impl Pool {
+    /// Starts workers like `task`, or cancels those that are not ready and no longer needed.
+    pub(crate) fn demand(&mut self, cx: &Cx<Self>, task: Task, demand: Demand) {
+        // Those of other versions may wait for hosts that no longer exist.
+        let is_needed = |worker: &Worker| {
+            worker.is_ready || demand.waiting > 0 && worker.version == task.worker
+        };
+        let has_own = self.workers.values().any(|worker| worker.version == task.worker);
+        if demand.waiting == 0 || !has_own && self.workers.len() >= demand.most {
+            self.workers
+                .extract_if(.., |_, it| !is_needed(it))
+                .for_each(|(number, _)| cx.cancel(number.to_string()));
+        }
+        let own = Vec::from_iter(self.workers.values().filter(|it| it.version == task.worker));
+        let (ready, others) =
+            (own.iter().filter(|it| it.is_ready).count(), self.workers.len() - own.len());
+        let missing = demand.starting(ready, others).saturating_sub(own.len() - ready);
+        if self.paused_until.is_none_or(|until| until <= cx.now()) {
+            for number in (self.count + 1..).take(missing) {
+                let mut task = task.clone();
+                task.argv.push(number.to_string());
+                self.workers
+                    .insert(number, Worker { version: task.worker.clone(), is_ready: false });
+                self.count = number;
+                cx.run(task).named(number.to_string()).then(cx.me().ended(number));
+            }
+        }
+        if demand.waiting == 0 && self.workers.is_empty() {
+            cx.delete();
+        }
+    }
+
+    /// Returns false if this worker was cancelled.
+    pub(crate) fn ready(&mut self, number: u64) -> bool {
+        let Some(worker) = self.workers.get_mut(&number) else { return false };
+        (worker.is_ready, self.failed_starts, self.paused_until) = (true, 0, None);
+        true
+    }
+
+    fn ended(&mut self, cx: &Cx<Self>, number: u64, #[reply] exit: Exit) {
+        if self.workers.remove(&number).is_some_and(|worker| !worker.is_ready) {
+            self.failed_starts = self.failed_starts.saturating_add(1);
+            self.paused_until =
+                Some(cx.now() + Duration::from_millis(pause_ms(self.failed_starts)));
+        }
+        if !exit.is_success() {
+            let skipped = exit.stderr.trim().chars().count().saturating_sub(LAST_WORDS);
+            let words = String::from_iter(exit.stderr.trim().chars().skip(skipped));
+            tracing::warn!(exit.reason, exit.hostname, stderr = words, "a worker has failed");
+            self.last_failure =
+                Some([&*exit.hostname, &exit.reason, &words].join("\n").trim().to_owned());
+        } else if self.workers.is_empty() {
+            cx.delete();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn workers_double_up_to_the_overdue_steps_and_the_limit() {
+        let starting = |waiting, overdue, ready, others| {
+            Demand { waiting, overdue, most: 10 }.starting(ready, others)
+        };
+        assert_eq!([0, 1, 2, 4, 8, 10].map(|ready| starting(99, 99, ready, 0)), [1, 1, 2, 4, 2, 0]);
+        assert_eq!(starting(5, 0, 0, 0), 1, "the first one starts at once");
+        assert_eq!(starting(5, 0, 1, 0), 0, "a warm one may take them");
+        assert_eq!((starting(9, 3, 4, 0), starting(9, 9, 0, 10), starting(0, 0, 0, 0)), (3, 0, 0));
+    }
+}

@@ -1,0 +1,150 @@
+//! One worker: it runs one attempt at a time, and decides when it ends.
+
+use std::time::Duration;
+
+use entities::__private::{Assignment, Claim};
+use entities::Store;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout};
+
+use super::{Pool, WorkerStep, thread};
+use crate::error::{Error, Result};
+use crate::member::{Instance, JOIN, variable};
+use crate::tasks::exchange::{Added, VERSION_VARIABLE, WORKER_VARIABLE};
+use crate::tasks::window::class;
+use crate::tasks::{Exit, Verdict};
+use crate::{App, Client};
+
+/// Time for which it accepts steps. It then returns its resources, so that other roles get their shares.
+const LIFE: Duration = Duration::from_secs(600);
+/// Time limit of its task, without that of its last attempt. The margin is for hosts that do not answer.
+pub(super) const LONGEST: Duration = Duration::from_secs(1200);
+/// Time without steps after which it ends, and the same while other tasks of its program wait.
+const IDLE: Duration = Duration::from_secs(60);
+const YIELDING: Duration = Duration::from_secs(3);
+/// Interval at which an idle worker reads the queue.
+const POLL: Duration = Duration::from_secs(1);
+/// Time for which an attempt may block after it was cancelled, or has timed out.
+const GRACE: Duration = Duration::from_secs(5);
+/// Numbers of the ids and of the tasks that it reads to find a waiting one.
+const IDS_MAX: usize = 1000;
+const TASKS_MAX: usize = 64;
+
+struct Worker<'a> {
+    client: &'a Client,
+    step: &'a WorkerStep,
+    /// Id of its task.
+    id: &'a str,
+    /// False in tests, whose clock does not wait for other threads.
+    uses_threads: bool,
+}
+
+impl Worker<'_> {
+    /// Returns true if a command, or a worker of another step, may be waiting for resources.
+    async fn others_wait(&self) -> bool {
+        let store = self.client.store();
+        let mut ids = store.task_ids("", IDS_MAX).await.unwrap_or_default();
+        ids.retain(|id| class(id) != class(self.id));
+        ids.len() > TASKS_MAX
+            || store.tasks(&ids).await.is_ok_and(|all| all.iter().any(|it| it.attempts == 0))
+    }
+
+    /// Fails if the attempt still blocks its thread.
+    async fn run(&self, assignment: Assignment) -> Result {
+        let (WorkerStep { options, prepare, .. }, began) = (self.step, Instant::now());
+        let (prepared, (running, ended)) =
+            (prepare(options.name, &assignment.body), oneshot::channel());
+        let prepared = if self.uses_threads {
+            thread::isolated(prepared, running)
+        } else {
+            drop(running);
+            prepared
+        };
+        let outcome = tokio::select! {
+            biased;
+            outcome = assignment.attempt.clone().run_within(prepared, options.timeout) => Some(outcome),
+            () = assignment.cancelled() => None,
+        };
+        let (took, has_ended) = (began.elapsed(), timeout(GRACE, ended).await.is_ok());
+        if let Some(outcome) = outcome {
+            let finished = assignment.finish(outcome, took);
+            match has_ended {
+                true => finished.await,
+                false => drop(timeout(POLL, finished).await),
+            }
+        }
+        let text = "an attempt still blocks 5 s after it was cancelled or has timed out, so its worker ends";
+        has_ended.then_some(()).ok_or_else(|| Error::new(text))
+    }
+
+    async fn serve(&self, number: u64, version: &str) -> Result {
+        let (store, WorkerStep { kind, options, .. }) = (self.client.store(), self.step);
+        let ready = self.client.get::<Pool>(self.step.name()).ready(number).await;
+        if !ready
+            .map_err(|error| Error::new(format!("a worker cannot reach its hosts: {error:?}")))?
+        {
+            return Ok(());
+        }
+        let mut changes = store.step_changes(kind, options.name);
+        let mut queue = store.step_queue((kind, options.name), self.id, version);
+        let (began, mut idle_since) = (Instant::now(), Instant::now());
+        while began.elapsed() < LIFE {
+            changes.changed.mark_unchanged();
+            let (claim, idle) = (queue.claim().await, idle_since.elapsed());
+            match claim {
+                Ok(Claim::Assigned(assignment)) => {
+                    self.run(assignment).await?;
+                    idle_since = Instant::now();
+                }
+                Ok(Claim::OtherVersion) => break,
+                _ if idle >= IDLE || idle >= YIELDING && self.others_wait().await => break,
+                Ok(Claim::Empty) | Err(_) => drop(timeout(POLL, changes.changed.changed()).await),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Serves as the worker whose task has this id and these arguments.
+async fn serve(
+    client: &Client,
+    (id, argv): (&str, &[String]),
+    version: &str,
+    uses_threads: bool,
+) -> Result {
+    let unknown = || Error::new(format!("this version has no worker {argv:?}"));
+    let [name, number] = argv else { return Err(unknown()) };
+    let step =
+        client.worker_steps().iter().find(|step| step.name() == *name).ok_or_else(unknown)?;
+    Worker { client, step, id, uses_threads }
+        .serve(number.parse().map_err(|_| unknown())?, version)
+        .await
+}
+
+/// Runs a worker within the host of a program without a cluster.
+pub(crate) async fn serve_in_host(client: &Client, added: &Added, uses_threads: bool) -> Exit {
+    match Box::pin(serve(client, (&added.id, &added.task.argv), "", uses_threads)).await {
+        Ok(()) => Exit::code(0),
+        Err(error) => Exit::new(Verdict::Failed, format!("{error:?}")),
+    }
+}
+
+/// Makes this process a worker of a deployed program.
+pub(crate) async fn serve_as_task(app: App, instance: Instance) -> Result {
+    let words: Vec<String> =
+        serde_json::from_str(&variable::<String>(WORKER_VARIABLE)?).unwrap_or_default();
+    let (id, argv) =
+        words.split_first().ok_or_else(|| Error::new(format!("{WORKER_VARIABLE} is invalid")))?;
+    let node = instance.bind().await?;
+    if timeout(JOIN, node.members_when(|members| members.len() > 1)).await.is_err() {
+        let text = format!(
+            "no host answers at {:?}: check that this machine can reach these ports",
+            instance.seeds
+        );
+        return Err(Error::new(text));
+    }
+    let client = Client::new(&node, Store::of_members(&node), &app.kinds, app.values);
+    let served = serve(&client, (id, argv), &variable::<String>(VERSION_VARIABLE)?, true).await;
+    node.shutdown().await;
+    served
+}
