@@ -2,6 +2,7 @@
 //!
 //! Entities use three replicas of the log in this process, with their files in a temporary directory.
 //! `durable-bench database URL [ENTITIES]` uses three hosts and PostgreSQL instead.
+//! `tepui up -- durable-bench tasks tepui` deploys a program, and compares its tasks with jobs.
 
 #[cfg(feature = "postgres")]
 mod database;
@@ -11,6 +12,7 @@ mod finding;
 mod processes;
 mod rates;
 mod subscribers;
+mod tasks;
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
@@ -22,6 +24,9 @@ fn main() -> Result {
     if std::env::var_os(database::HOST).is_some() {
         return Ok(database::app().serve()?);
     }
+    if std::env::var_os(tasks::HOST).is_some() {
+        return Ok(tasks::app().serve()?);
+    }
     if let Ok(server) = std::env::var(subscribers::SERVER) {
         return subscribers::serve(&server);
     }
@@ -29,6 +34,7 @@ fn main() -> Result {
     match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         [] => ALL.into_iter().try_for_each(run),
         [name] => run(name),
+        ["tasks", tepui] => durable::libproc::run_main(tasks::run(tepui.as_ref())),
         #[cfg(feature = "postgres")]
         ["database", url] => durable::libproc::run_main(database::run(url, 10_000_000)),
         #[cfg(feature = "postgres")]
