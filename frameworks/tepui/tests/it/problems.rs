@@ -14,7 +14,8 @@ fn named(problems: &Json) -> BTreeSet<String> {
 
 #[test]
 fn status_console_and_metrics_have_the_same_problems() {
-    let cluster = Cluster::up(&["--agent-resources=cpus:4;mem:2048;ports:[21000-22000]"], &[]);
+    let agent = format!("--agent-resources=cpus:4;mem:2048;ports:{}", test_rig::ports::for_tasks());
+    let cluster = Cluster::up(&[&agent], &[]);
     let run = |line: &str| cluster.run(&line.split(' ').collect::<Vec<_>>());
     let folder = tempfile::tempdir().unwrap();
     let apply = |app: Json, flags: &str| {

@@ -1,7 +1,7 @@
-//! Deploys the bank with the same two apps as `tepui actors deploy`.
+//! Deploys a program of the demo with the same two apps as `tepui actors deploy`.
 //!
-//! That command would upload the executable, which has hundreds of megabytes in a debug build. The bank is part of
-//! `tepui`, which each agent has, so its hosts need no upload.
+//! That command would upload the executable, which has hundreds of megabytes in a debug build. The programs are part
+//! of `tepui`, which each agent has, so their hosts need no upload.
 
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
@@ -9,22 +9,21 @@ use std::time::{Duration, Instant};
 use actors::deployment::{self, Build, Deployment, HostOptions, StoreShape};
 use actors::member::{Access, Protection};
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use durable::App;
 use durable::hosting::client_of;
 use entities::Condition;
 use libproc::Node;
 use serde_json::{Value, json};
 use services::path::PathId;
-use services::protocol::{Apply, Peers, Show};
-use services::scheduler::Impossibles;
+use services::protocol::{Apply, Peers, Remove, Show};
+use services::scheduler::{Impossibles, LeftVolumes};
 use services::view::AppView;
 use tokio::time::sleep;
 use types::Role;
 
-use super::bank::{self, NAME};
 use crate::client::Client as Master;
 use crate::commands::compose;
 use crate::commands::services::Client as Services;
-use crate::output;
 
 /// Number of replicas of a store that survives the loss of a machine.
 pub(super) const REPLICAS: u16 = 3;
@@ -35,7 +34,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// Interval at which a starting app is checked.
 const INTERVAL: Duration = Duration::from_millis(50);
 
-/// The running bank, and a client of it.
+/// A running program, and a client of it.
 pub(super) struct Deployed {
     pub(super) client: durable::Client,
     pub(super) role: Role,
@@ -45,56 +44,65 @@ pub(super) struct Deployed {
 }
 
 impl Deployed {
-    /// Starts the store and the hosts on a cluster with this number of agents, and waits until they are ready.
-    pub(super) async fn start(master: &Master, agents: u16) -> Result<Deployed> {
-        let began = Instant::now();
+    /// Starts the store and the hosts for this number of agents, and waits until they are ready.
+    pub(super) async fn start(
+        master: &Master,
+        app: &App,
+        agents: u16,
+        options: &HostOptions,
+    ) -> Result<Deployed> {
+        let name = app.name();
         let services: Services = master.scheduler().await?;
         let role = compose::role(&services, master).await?;
         let user = master.submitter();
-        let opened = sdk::programs::create(&master.sdk(), &role, NAME, user.as_deref()).await;
+        let opened = sdk::programs::create(&master.sdk(), &role, name, user.as_deref()).await;
         let opened =
-            opened.map_err(|error| anyhow!("could not create the key of {NAME}: {error}"))?;
+            opened.map_err(|error| anyhow!("could not create the key of {name}: {error}"))?;
         let protection = Protection::of(master.security());
-        let deployment = Deployment::new(NAME, &opened.user, protection)?;
+        let deployment = Deployment::new(name, &opened.user, protection)?;
 
         let replicas = if agents < REPLICAS { 1 } else { REPLICAS };
         let shape = StoreShape::new(None, Some(replicas.into()), Some(STORE_SIZE))?;
         let store = run_app(&services, &deployment.store(None, shape, &[])).await?;
-        let group = deployment::group(NAME)?.parse()?;
+        let group = deployment::group(name)?.parse()?;
         let seeds = services.ask_patiently(Peers { group }).await?;
         let node =
             Access::new(&opened.key, protection).join(Ipv4Addr::LOCALHOST.into(), &seeds).await;
         let node =
-            node.map_err(|error| anyhow!("could not reach the store of {NAME}: {error:?}"))?;
-        let client = client_of(&node, bank::app().kinds());
+            node.map_err(|error| anyhow!("could not reach the store of {name}: {error:?}"))?;
+        let client = client_of(&node, app.kinds());
         let electing = Instant::now();
         while client.store().condition().await == Condition::Unavailable {
             ensure!(
                 electing.elapsed() < TIMEOUT,
-                "the replicas of {NAME} have not elected a leader"
+                "the replicas of {name} have not elected a leader"
             );
             sleep(INTERVAL).await;
         }
         client.store().create().await?;
 
-        let mut hosts = deployment.hosts(None, &Build::default(), &HostOptions::default())?;
-        hosts["cmd"] = json!("exec \"$TEPUI\" demo host");
+        let mut hosts = deployment.hosts(None, &Build::default(), options)?;
+        hosts["cmd"] = json!(format!("exec \"$TEPUI\" demo host {name}"));
         hosts["fetch"] = json!([]);
         if agents > 1 {
             deployment::spread(&mut hosts);
         }
         let hosts = run_app(&services, &hosts).await?;
-        let copies =
-            if replicas == 1 { "1 replica".to_owned() } else { format!("{replicas} replicas") };
-        let seconds = began.elapsed().as_secs_f64();
-        output::line(&format!(
-            "   deployed in {seconds:.1} s: {} hosts run the accounts, and their store has {copies}",
-            hosts.ready()
-        ))?;
         Ok(Deployed { client, role, store, hosts, node })
     }
 
-    /// Disconnects the client, which the other nodes would otherwise report as lost. The bank keeps running.
+    /// Removes the hosts and the store, with their data.
+    pub(super) async fn remove(self, master: &Master) -> Result<()> {
+        let (services, apps): (Services, _) =
+            (master.scheduler().await?, [&self.hosts, &self.store].map(|it| it.app.id.clone()));
+        self.leave().await;
+        for path in apps {
+            services.ask(Remove { path, force: true, volumes: Some(LeftVolumes::Deleted) }).await?;
+        }
+        Ok(())
+    }
+
+    /// Disconnects the client, which the other nodes would otherwise report as lost. The program keeps running.
     pub(super) async fn leave(self) {
         self.node.shutdown().await;
     }

@@ -1,19 +1,22 @@
-//! A small framework, and two instances of it that compete for a cluster.
+//! Lets the [newcomer](super::newcomer) compete with a framework that has filled the cluster.
 
 use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, bail, ensure};
+use actors::deployment::HostOptions;
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use sdk::Remote;
 use sdk::prelude::*;
 use tokio::time::sleep;
 use types::ResourceName;
 
+use super::deployment::Deployed;
+use super::newcomer::{self, Sleepers};
 use crate::client::Client;
 use crate::output;
 
 /// Names of the frameworks.
-const NAMES: [&str; 2] = ["first", "newcomer"];
+const NAMES: [&str; 2] = ["first", "newcomer-tasks"];
 /// Interval at which the master is asked for the CPUs in use.
 const INTERVAL: Duration = Duration::from_millis(50);
 /// Number of samples of which the share is the average: about three seconds.
@@ -26,7 +29,6 @@ const FAIR: RangeInclusive<f64> = 0.38..=0.62;
 
 /// A framework with unlimited work: it starts a task on each offer.
 struct Greedy {
-    command: &'static str,
     /// The first task that has failed. `None`: there is no failure.
     failure: Option<String>,
 }
@@ -38,7 +40,7 @@ impl Framework for Greedy {
             match offer.resources.count(&need) {
                 0 => calls.decline(&offer),
                 _ => {
-                    let task = Task::command(self.command, &need);
+                    let task = Task::command("sleep 3", &need);
                     calls.accept_with_filters(&offer, [task], Filters::NONE);
                 }
             }
@@ -55,17 +57,17 @@ impl Framework for Greedy {
 
 /// Prints how two frameworks divide `cpus`. Fails unless each gets half.
 pub(super) async fn show(master: &Client, line: sdk::Master, cpus: u32) -> Result<()> {
-    let start = |name: &str, command| {
-        let framework = Greedy { command, failure: None };
-        let handle = sdk::start(&master.node, line.clone(), framework, FrameworkInfo::new(name))?;
-        anyhow::Ok(handle.remote())
-    };
-    let all = f64::from(cpus);
-    let mut frameworks = vec![start(NAMES[0], "sleep 3")?];
+    let mut options = HostOptions::default();
+    (options.tasks, options.hosts) = (Some(true), Some(1));
+    let deployed = Deployed::start(master, &newcomer::app(), 1, &options).await?;
+    let (sleepers, all) = (deployed.client.get::<Sleepers>("main"), f64::from(cpus));
+    let first =
+        sdk::start(&master.node, line, Greedy { failure: None }, FrameworkInfo::new(NAMES[0]))?
+            .remote();
     let measured = async {
         wait_for(master, 0, all).await?;
         output::line(&format!("   the first framework uses all {cpus} CPUs, and wants more"))?;
-        frameworks.push(start(NAMES[1], "sleep 1")?);
+        sleepers.start(2 * cpus).await.map_err(|failure| anyhow!("{failure}"))?;
         let seconds = wait_for(master, 1, all / 2.0).await?.as_secs_f64();
         output::line(&format!(
             "   the newcomer has {} of them after {seconds:.1} s, although no task was killed",
@@ -74,9 +76,11 @@ pub(super) async fn show(master: &Client, line: sdk::Master, cpus: u32) -> Resul
         average_share(master).await
     };
     let share = measured.await;
-    for framework in frameworks {
-        stop(&framework).await?;
+    stop(&first).await?;
+    if let Some(failure) = sleepers.stop().await.map_err(|failure| anyhow!("{failure}"))? {
+        bail!("a task of the newcomer has failed: {failure}");
     }
+    deployed.remove(master).await?;
     let share = share?;
     let percent = 100.0 * share;
     ensure!(

@@ -8,6 +8,7 @@ mod failover;
 mod fair_share;
 mod loads;
 mod messages;
+mod newcomer;
 mod sharing;
 mod tour;
 
@@ -52,7 +53,7 @@ struct ClusterFlags {
     #[arg(long, default_value = "3", value_name = "COUNT",
           value_parser = RangedU64ValueParser::<u16>::new().range(1..=u64::from(AGENTS_MAX)))]
     agents: u16,
-    /// Connect the frameworks of the demo through the v1 HTTP API of the master
+    /// Connect the frameworks that use the SDK through the v1 HTTP API of the master
     #[arg(long)]
     http: bool,
     #[command(flatten)]
@@ -69,9 +70,12 @@ Examples:
 ")]
     Wordcount(Box<ClusterFlags>),
     Sharing(sharing::Args),
-    /// Runs a host of the bank. The agents of the demo start it
+    /// Runs a host of a program of the demo. Its agents start it
     #[command(hide = true)]
-    Host,
+    Host {
+        #[arg(default_value = bank::NAME)]
+        program: String,
+    },
 }
 
 /// Runs the demo.
@@ -83,8 +87,9 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
         None => super::alone(tour::run(args)).map(|()| ExitCode::SUCCESS),
         Some(What::Wordcount(flags)) => count_words(flags),
         Some(What::Sharing(args)) => sharing::run(args),
-        Some(What::Host) => {
-            bank::app().serve().map_err(|failure| anyhow!("{failure}"))?;
+        Some(What::Host { program }) => {
+            let app = if program == newcomer::NAME { newcomer::app() } else { bank::app() };
+            app.serve().map_err(|failure| anyhow!("{failure}"))?;
             Ok(ExitCode::SUCCESS)
         }
     }

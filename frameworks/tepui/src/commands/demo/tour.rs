@@ -2,7 +2,9 @@
 
 use std::cell::Cell;
 use std::future::pending;
+use std::time::Instant;
 
+use actors::deployment::HostOptions;
 use anyhow::{Context as _, Result};
 use local::{AgentResources, Cluster, Schedulers};
 use types::Resources;
@@ -15,8 +17,10 @@ use crate::client::{Client, MasterFlag};
 use crate::commands::up;
 use crate::output;
 
-/// CPUs that each agent offers. An even number, so that two frameworks can have equal shares.
+/// CPUs of each agent for tasks. An even number, so that two frameworks can have equal shares.
 const CPUS: u32 = 2;
+/// Further CPUs of each agent, for the host and the store of the newcomer.
+const SPARE_CPUS: f64 = 0.75;
 /// Directory of the sources, from the root of the repository.
 const SOURCES: &str = "frameworks/tepui/src/commands/demo";
 
@@ -24,7 +28,7 @@ const SOURCES: &str = "frameworks/tepui/src/commands/demo";
 pub(super) async fn run(args: &Args) -> Result<()> {
     let mut supervisor = Supervisor::new()?;
     let mut plan = up::plan(args.cluster.agents, &args.cluster.security);
-    let resources = Resources::new().cpus(CPUS.into()).mem_mib(2_048);
+    let resources = Resources::new().cpus(f64::from(CPUS) + SPARE_CPUS).mem_mib(2_048);
     plan.resources = Some(AgentResources { resources, named: Vec::new() });
     plan.schedulers = Schedulers::Included;
     let mut cluster = [Cluster::new(plan)?];
@@ -53,7 +57,7 @@ async fn live(args: &Args, cluster: &mut [Cluster; 1], supervisor: &mut Supervis
         heading("1. Actors: one sends numbers, and another adds them up", "messages.rs")?;
         messages::show().await?;
 
-        heading("2. Frameworks: a newcomer gets half of a full cluster", "fair_share.rs")?;
+        heading("2. Frameworks: a newcomer gets half of a full cluster", "newcomer.rs")?;
         let line = match args.cluster.http {
             true => master.http_master().await?.into(),
             false => master.line(),
@@ -61,7 +65,15 @@ async fn live(args: &Args, cluster: &mut [Cluster; 1], supervisor: &mut Supervis
         fair_share::show(&master, line, u32::from(count) * CPUS).await?;
 
         heading("3. Stateful actors: accounts keep their money when a machine fails", "bank.rs")?;
-        let deployed = Deployed::start(&master, count).await?;
+        let began = Instant::now();
+        let deployed =
+            Deployed::start(&master, &bank::app(), count, &HostOptions::default()).await?;
+        let (seconds, hosts, replicas) =
+            (began.elapsed().as_secs_f64(), deployed.hosts.ready(), deployed.store.ready());
+        let noun = if replicas == 1 { "replica" } else { "replicas" };
+        output::line(&format!(
+            "   deployed in {seconds:.1} s: {hosts} hosts run the accounts, and their store has {replicas} {noun}"
+        ))?;
         let shown = failover::show(&master, &deployed, &agents, &killed).await;
         let scheme = if master.security().is_tls() { "https" } else { "http" };
         let page = api::programs::page(&deployed.role, bank::NAME);
