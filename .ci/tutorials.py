@@ -35,13 +35,13 @@ BLOCK = re.compile(r"^```(\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 PATIENCE = 1200
 # Words in commands that a reader replaces, and where they are in earlier output.
 PLACEHOLDERS = {"PID": r"^agent-3 +\S+ +(\d+)", "AGENT": r"^(\S+-S\d+) .* disconnected "}
-# Replaces `cargo run` and `cargo test` for the scheduler. Linking the SDK that the workspace has built saves minutes.
+# Replaces `cargo run` and `cargo test` for the scheduler. Linking the crates that the workspace has built saves minutes.
 PREBUILT_CARGO = """#!/bin/sh
 compile() {{
     rustc --edition=2024 -Dwarnings {crates} -o program src/main.rs "$@"
 }}
 case "$*" in
-    build) compile -Cstrip=symbols ;;
+    build) compile -Cstrip=symbols && mkdir -p target/debug && cp program "target/debug/${{PWD##*/}}" ;;
     run) compile && exec ./program ;;
     test) compile --test && exec ./program ;;
     *) exec '{cargo}' "$@" ;;
@@ -150,7 +150,7 @@ class Reader:
             return command
         user = self.cluster.operator if command.startswith("tepui admin") else self.cluster.member
         command = command.replace("localhost", MASTER).replace("$(family PID)", str(self.cluster.machines[2].shell.pid))
-        command = command.replace("curl ", 'curl -H "$(tepui actors token bank)" ')
+        command = command.replace("curl ", f'curl -H "$(tepui actors token {self.directory.name})" ')
         return re.sub(r"\b(tepui|curl) ", rf"{user} \g<0>", command)
 
     def type(self, command: str, expected: list[str], loosen: Callable[[str], str] = str) -> None:
@@ -201,6 +201,9 @@ def new_reader(cluster: Cluster | None = None) -> Iterator[Reader]:
     """Provides a reader in an empty directory, and ends its commands afterwards."""
     with tempfile.TemporaryDirectory() as work:
         reader = Reader(Path(work), cluster)
+        # As in a terminal.
+        (reader.work / ".curlrc").write_text("no-progress-meter\n")
+        os.environ["CURL_HOME"] = work
         try:
             yield reader
         finally:
@@ -212,14 +215,18 @@ def prepend_path(directory: Path) -> None:
     os.environ["PATH"] = f"{directory}:{os.environ['PATH']}"
 
 
-def prebuilt_crates(built: Path, work: Path) -> str:
-    """Returns the options of rustc for the latest build of the SDK, and for the builds of the crates that it uses."""
+def prebuilt_crates(built: Path, work: Path, names: list[str]) -> str:
+    """Returns the options of rustc for the latest builds of these crates, and for the builds of those that they use."""
+    def latest(name: str) -> Path:
+        builds = sorted(built.glob(f"deps/lib{name}-*.rlib"), key=os.path.getmtime, reverse=True)
+        # The tutorial needs the feature `test`.
+        return next(it for it in builds if name != "durable" or b"Test6settle" in it.read_bytes())
+
     search = f"-Ldependency={built}/deps"
-    newest = [f"--extern={name}={max(built.glob(f'deps/lib{name}-*.rlib'), key=os.path.getmtime)}"
-              for name in ["sdk", "executor"]]
+    newest = [f"--extern={name}={latest(name)}" for name in names]
     linked = subprocess.check_output(
         ["rustc", "--edition=2024", "--print=link-args", "-Clinker=true", *newest, search, "-"],
-        input="use {executor as _, sdk as _}; fn main() {}", text=True, cwd=work,
+        input="".join(f"use {name} as _;" for name in names) + "fn main() {}", text=True, cwd=work,
     )
     used = re.findall(r'"([^"]*/lib(libproc|serde|serde_json)-\w+\.rlib)"', linked)
     return shlex.join([search, *newest, *(f"--extern={name}={path}" for path, name in used)])
@@ -227,18 +234,20 @@ def prebuilt_crates(built: Path, work: Path) -> str:
 
 def follow_scheduler(reader: Reader, built: Path) -> None:
     path, cargo = os.environ["PATH"], reader.work / "cargo"
-    cargo.write_text(PREBUILT_CARGO.format(crates=prebuilt_crates(built, reader.work), cargo=shutil.which("cargo")))
+    script = partial(PREBUILT_CARGO.format, cargo=shutil.which("cargo"))
+    cargo.write_text(script(crates=prebuilt_crates(built, reader.work, ["durable"])))
     cargo.chmod(0o755)
     prepend_path(reader.work)
     reader.follow("TUTORIAL-SCHEDULER.md")
     if reader.cluster:
+        cargo.write_text(script(crates=prebuilt_crates(built, reader.work, ["sdk", "executor"])))
         run_complete_scheduler(reader, reader.cluster)
     os.environ["PATH"] = path
 
 
 def run_complete_scheduler(reader: Reader, cluster: Cluster) -> None:
-    """Runs the scheduler of FRAMEWORKS.md as a member and as an operator, and reads its page as the member."""
-    page = (ROOT / "docs/FRAMEWORKS.md").read_text()
+    """Runs the scheduler of the guide of the SDK as a member and as an operator, and reads its page as the member."""
+    page = (ROOT / "frameworks/sdk/src/guide/complete.md").read_text()
     (reader.directory / "src/main.rs").write_text(page.split("```rust,ignore\n")[1].split("```")[0])
     reader.type("cargo build", [])
     start, counts = "./program --end-tasks 'to be' be # keeps running", '{"be":2,"to":1}'
@@ -261,9 +270,6 @@ def run_complete_scheduler(reader: Reader, cluster: Cluster) -> None:
 
 
 def follow_actors(reader: Reader) -> None:
-    # As in a terminal.
-    (reader.work / ".curlrc").write_text("no-progress-meter\n")
-    os.environ["CURL_HOME"] = str(reader.work)
     reader.follow("TUTORIAL-ACTORS.md")
     reader.type("cargo fmt --check", [])
     for page in ["README.md", "libproc/durable/README.md"]:

@@ -18,10 +18,10 @@ const PAGES: [&str; 10] = [
     "libproc/README.md",
     "frameworks/actors/README.md",
     "frameworks/examples/README.md",
-    "docs/FRAMEWORKS.md",
-    "docs/FRAMEWORK-QUEUES.md",
-    "docs/FRAMEWORK-STATE.md",
-    "docs/EXECUTORS.md",
+    "frameworks/sdk/src/guide/complete.md",
+    "frameworks/sdk/src/guide/queues.md",
+    "frameworks/sdk/src/guide/state.md",
+    "frameworks/sdk/src/guide/executors.md",
     "docs/SECURITY.md",
 ];
 /// Prefix of the command that adds dependencies.

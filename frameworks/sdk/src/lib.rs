@@ -1,5 +1,8 @@
 //! SDK for frameworks: you write the decisions, the SDK handles the session with the master.
 //!
+//! Most frameworks are simpler as entities that start tasks: see the crate `durable`. This one is for Apache Mesos,
+//! reservations and executors, and has a [guide].
+//!
 //! A framework is a struct that decides what to do when resources are offered or tasks change. The SDK
 //! subscribes again after a disconnection, acknowledges updates, hides repeated ones, and reconciles until every
 //! task has ended.
@@ -69,7 +72,7 @@
 //!
 //! # State
 //! [`Calls::store`] saves values before any call that follows it takes effect. A restarted framework gets them
-//! back, together with its id: see [`Options::kept_in`] and the manual, `docs/FRAMEWORK-STATE.md`.
+//! back, together with its id: see [`Options::kept_in`] and [`guide::state`].
 //!
 //! # Data that stays on its machine
 //! [`Calls::operate`] reserves resources for a role and creates persistent volumes, also together with the task that
@@ -117,14 +120,6 @@
 #![cfg_attr(test, allow(clippy::unwrap_used, reason = "a test may panic"))]
 #![warn(clippy::match_bool)]
 
-/// Runs the examples of the manual as tests.
-#[cfg(doctest)]
-#[doc = include_str!("../../../docs/FRAMEWORKS.md")]
-#[doc = include_str!("../../../docs/FRAMEWORK-QUEUES.md")]
-#[doc = include_str!("../../../docs/FRAMEWORK-STATE.md")]
-#[doc = include_str!("../../../docs/EXECUTORS.md")]
-pub struct Manual;
-
 mod address;
 mod arguments;
 pub mod attempt;
@@ -135,6 +130,7 @@ mod error;
 pub mod executable;
 mod executors;
 mod framework;
+pub mod guide;
 pub mod http;
 mod keeping;
 mod leading;

@@ -10,7 +10,7 @@ use state::{MemoryStorage, State};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// Runs each command successfully once. Same framework as in `docs/FRAMEWORK-STATE.md`.
+/// Runs each command successfully once. Same framework as in `sdk::guide::state`.
 #[derive(Default)]
 struct Jobs(BTreeMap<u32, Job>);
 
