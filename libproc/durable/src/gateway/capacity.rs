@@ -75,7 +75,10 @@ pub(super) struct Occupancy {
     excess: Ticket,
     /// Has a clone for each [body](Occupancy::enter_body) in progress. Their sockets count as served.
     bodies: Ticket,
+    /// Has a clone for each [WebSocket](Occupancy::enter_websocket). They also count as streams.
+    websockets: Ticket,
     affordable_streams: Affordable,
+    affordable_websockets: Affordable,
     affordable_bodies: Affordable,
 }
 
@@ -94,16 +97,18 @@ impl Affordable {
 
 impl Occupancy {
     pub(super) fn new(capacity: Capacity) -> Occupancy {
-        let (served, streams, excess, bodies) = Default::default();
-        let [affordable_streams, affordable_bodies] =
-            [STREAMS_MIN, BODIES_MIN].map(|it| Affordable(Cell::new(it)));
+        let (served, streams, excess, bodies, websockets) = Default::default();
+        let [affordable_streams, affordable_websockets, affordable_bodies] =
+            [STREAMS_MIN, STREAMS_MIN, BODIES_MIN].map(|it| Affordable(Cell::new(it)));
         Occupancy {
             capacity,
             served,
             streams,
             excess,
             bodies,
+            websockets,
             affordable_streams,
+            affordable_websockets,
             affordable_bodies,
         }
     }
@@ -151,6 +156,16 @@ impl Occupancy {
         let most = (self.capacity.served * STREAMS_PER_CONNECTION).min(self.capacity.sockets);
         let streams = count(&self.streams);
         self.affordable_streams.allows(streams, memory_percent) && streams < most - most / 8
+    }
+
+    /// Counts a WebSocket. `None`: there is no memory for it. With the default buffer of axum it needs that of about
+    /// 30 other streams, so their earlier number proves nothing.
+    pub(super) fn enter_websocket(
+        &self,
+        memory_percent: impl Fn() -> Option<usize>,
+    ) -> Option<Ticket> {
+        let has_memory = self.affordable_websockets.allows(count(&self.websockets), memory_percent);
+        has_memory.then(|| self.websockets.clone())
     }
 
     pub(super) fn stream_ticket(&self) -> Ticket {
@@ -208,5 +223,7 @@ mod tests {
         assert_eq!(streams(&port, || Some(70)).len(), STREAMS_MIN);
         assert_eq!(streams(&port, || Some(69)).len(), 10_752);
         assert_eq!(streams(&port, || Some(70)).len(), 10_752);
+        let websockets = Vec::from_iter(from_fn(|| port.enter_websocket(|| Some(70))));
+        assert_eq!(websockets.len(), STREAMS_MIN);
     }
 }

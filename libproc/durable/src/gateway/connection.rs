@@ -27,7 +27,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::capacity::Admitted;
+use super::capacity::{Admitted, Ticket};
 use super::large::Unread;
 use super::server::{Listening, Phase};
 use super::socket::Socket;
@@ -325,9 +325,9 @@ impl Connection {
     ) -> Result<Response, Failure> {
         let _running = (!self.is_ending()).then(|| self.port.routes.subscribe());
         let upgrade = request.headers().get(header::UPGRADE);
-        if upgrade.is_some_and(|it| it.as_bytes().eq_ignore_ascii_case(b"websocket")) {
-            self.admit_stream()?;
-        }
+        let is_websocket =
+            upgrade.is_some_and(|it| it.as_bytes().eq_ignore_ascii_case(b"websocket"));
+        let ticket = is_websocket.then(|| self.admit_websocket()).transpose()?;
         // Events are refused after their route has run, so the request must be safe to repeat.
         let may_stream = request.method() == Method::GET
             && request.version() == Version::HTTP_11
@@ -336,6 +336,14 @@ impl Connection {
         let response = AssertUnwindSafe(routes(request)).catch_unwind();
         let text = "the route has panicked: see the log of the hosts";
         let response = self.receive(response).await?.map_err(|_| Failure::internal(text))?;
+        if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+            let memory = self.port.gateway.served.store.memory_limit();
+            let mut admits = self.port.large.clone().writes(move || memory_percent(memory));
+            self.socket.limit_writes(move |bytes| {
+                let _kept_until_closed = &ticket;
+                admits(bytes)
+            });
+        }
         self.send_long(response, may_stream)
     }
 
@@ -365,6 +373,13 @@ impl Connection {
         let is_admitted = self.port.occupancy.admits_stream(|| self.memory_percent());
         self.lacks_room.set(!is_admitted);
         if is_admitted { Ok(()) } else { Err(self.crowded()) }
+    }
+
+    fn admit_websocket(&self) -> Result<Ticket, Failure> {
+        self.admit_stream()?;
+        let ticket = self.port.occupancy.enter_websocket(|| self.memory_percent());
+        self.lacks_room.set(ticket.is_none());
+        ticket.ok_or_else(|| self.crowded())
     }
 
     /// Counts a response whose body the route produces piece by piece. Without room, it is refused if its request is

@@ -1,8 +1,8 @@
-//! Limits the memory of large bodies whose size is known: requests that entities handle, and responses that clients
-//! have not read.
+//! Limits the memory of large bodies whose size is known: requests that entities handle, responses that clients have
+//! not read, and messages of WebSockets.
 
-use std::cell::Cell;
-use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -21,16 +21,16 @@ pub(super) struct LargeBodies {
     /// Has a permit for each byte.
     requests: Semaphore,
     /// Size of the unread responses in bytes, and the size that is always allowed.
-    unread: Rc<Cell<usize>>,
+    unread: Arc<AtomicUsize>,
     unread_min: usize,
 }
 
 /// Counts a response until it is dropped.
-pub(super) struct Unread(Rc<Cell<usize>>, usize);
+pub(super) struct Unread(Arc<AtomicUsize>, usize);
 
 impl Drop for Unread {
     fn drop(&mut self) {
-        self.0.update(|bytes| bytes - self.1);
+        self.0.fetch_sub(self.1, Relaxed);
     }
 }
 
@@ -39,7 +39,7 @@ impl LargeBodies {
     pub(super) fn new(memory: usize) -> LargeBodies {
         let requests =
             Semaphore::new((memory / REQUESTS_DIVISOR).clamp(REQUESTS_MIN, Semaphore::MAX_PERMITS));
-        LargeBodies { requests, unread: Rc::default(), unread_min: memory / RESPONSES_DIVISOR }
+        LargeBodies { requests, unread: Arc::default(), unread_min: memory / RESPONSES_DIVISOR }
     }
 
     /// Waits until a request of this size may be handled. `None`: it is small.
@@ -54,12 +54,28 @@ impl LargeBodies {
         memory_percent: impl Fn() -> Option<usize>,
     ) -> Option<(Unread, bool)> {
         let has_room = || {
-            self.unread.get() <= self.unread_min
+            self.unread.load(Relaxed) <= self.unread_min
                 || memory_percent().is_none_or(|it| it < RESPONSES_PERCENT)
         };
         let has_room = (bytes >= LARGE).then(has_room)?;
-        self.unread.update(|unread| unread + bytes);
+        self.unread.fetch_add(bytes, Relaxed);
         Some((Unread(self.unread.clone(), bytes), has_room))
+    }
+
+    /// Returns the function that admits the writes of one WebSocket, by their sizes. The largest one counts as an
+    /// unread response until the function is dropped, because the buffer of a WebSocket never shrinks.
+    pub(super) fn writes(
+        self: Arc<Self>,
+        memory_percent: impl Fn() -> Option<usize>,
+    ) -> impl FnMut(usize) -> bool {
+        let mut largest: Option<(Unread, bool)> = None;
+        move |bytes| {
+            if largest.as_ref().is_none_or(|(Unread(_, counted), _)| *counted < bytes) {
+                drop(largest.take());
+                largest = self.admit_response(bytes, &memory_percent);
+            }
+            largest.as_ref().is_none_or(|(_, has_room)| *has_room)
+        }
     }
 }
 
@@ -80,6 +96,17 @@ mod tests {
         assert!(bodies.admit_response(LARGE - 1, || Some(99)).is_none());
         drop(held);
         assert!(admit(99).1);
+    }
+
+    #[test]
+    fn largest_message_of_a_websocket_counts_until_it_closes() {
+        let bodies = Arc::new(LargeBodies::new(64 * MIB));
+        let open = || bodies.clone().writes(|| Some(99));
+        let (mut first, mut second) = (open(), open());
+        assert!(first(5 * MIB) && second(5 * MIB) && first(1) && first(5 * MIB) && first(6 * MIB));
+        assert!(open()(LARGE - 1) && !open()(LARGE));
+        drop(first);
+        assert!(open()(LARGE));
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
@@ -83,7 +84,7 @@ impl Server {
                 let listener = TcpListener::from_std(listener)?;
                 let occupancy = Occupancy::new(served.capacity);
                 let unsent = Unsent::new(served.store.memory_limit() / UNSENT_DIVISOR);
-                let large = LargeBodies::new(served.store.memory_limit());
+                let large = Arc::new(LargeBodies::new(served.store.memory_limit()));
                 let gateway = Rc::new(Gateway::new(served, routes));
                 let inspected = Rc::clone(&gateway);
                 spawn_local(Rc::clone(&gateway).sample_activity());
@@ -136,7 +137,7 @@ pub(super) struct Listening {
     pub(super) routes: watch::Sender<()>,
     pub(super) occupancy: Occupancy,
     pub(super) unsent: Unsent,
-    pub(super) large: LargeBodies,
+    pub(super) large: Arc<LargeBodies>,
 }
 
 impl Listening {
