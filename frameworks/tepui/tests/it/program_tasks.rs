@@ -7,6 +7,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
 use test_rig::http::{Message, try_request};
+use test_rig::postgres::Postgres;
 use test_rig::{Identity, assert_contains, built, ports, processes, retry};
 
 use crate::console::Journey;
@@ -59,9 +60,9 @@ impl Jobs {
     /// `actors` runs a subcommand of `tepui actors`.
     fn deploy(name: &str, flags: &str, actors: impl Fn(&str) -> String) -> Jobs {
         let [address] = ports::addresses().map(|address| address.to_string());
-        actors(&format!(
-            "deploy {name} --hosts=1 --replicas=1 --store-size=8MB {flags} -p {address}"
-        ));
+        let replicas =
+            if flags.contains("--store=") { "" } else { " --replicas=1 --store-size=8MB" };
+        actors(&format!("deploy {name} --hosts=1{replicas} {flags} -p {address}"));
         let authorization = actors(&format!("token {name}")).trim().replace("Authorization: ", "");
         Jobs { address, authorization }
     }
@@ -185,4 +186,26 @@ fn workers_stay_warm_outlast_their_hosts_and_are_replaced_after_a_crash_and_an_u
     });
     member.run("tepui actors remove farm --delete-data");
     eventually("the workers have ended with their program", || workers("2").is_empty());
+}
+
+#[test]
+fn worker_finds_a_new_host_in_the_database_after_the_only_one_has_crashed() {
+    let Some(postgres) = Postgres::start() else { return };
+    let (member, url) = (Member::with("farm"), postgres.url());
+    let store = format!("'--store={}?sslmode=disable'", url.split_once('?').unwrap().0);
+    postgres.set_password("of-test");
+    member.run("printf of-test | tepui secrets set db");
+    member.run(&format!("TEPUI_STORE_PASSWORD=of-test ./farm --tepui --init {store}"));
+    let flags = format!("--tasks {store} --store-password=db --env=EDITION={}", member.mark("1"));
+    let jobs = Jobs::deploy("farm", &flags, |line| member.run(&format!("tepui actors {line}")));
+    jobs.post("a/submit", &json!({"seconds": 8, "toolchain": "gcc", "after": []})).ok_json();
+    jobs.await_field("a", "/percent");
+    let (workers, hosts): (Vec<_>, Vec<_>) = processes::with_variable("EDITION", &member.mark("1"))
+        .into_iter()
+        .partition(|pid| processes::variable(*pid, "TEPUI_WORKER").is_some());
+    kill(Pid::from_raw(hosts[0]), Signal::SIGKILL).unwrap();
+    // A second attempt of this worker would find a warm cache.
+    assert_eq!(jobs.await_field("a", "/result/Ok"), "a:cold()");
+    assert!(processes::variable(workers[0], "TEPUI_WORKER").is_some());
+    member.run("tepui actors remove farm");
 }

@@ -1,15 +1,19 @@
 //! One worker: it runs one attempt at a time, and decides when it ends.
 
+use std::convert::Infallible;
+use std::future::pending;
 use std::time::Duration;
 
 use entities::__private::{Assignment, Claim};
 use entities::Store;
+use libproc::Node;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{Pool, WorkerStep, thread};
 use crate::error::{Error, Result};
-use crate::member::{Instance, JOIN, variable};
+use crate::member::{Instance, JOIN, Settings, variable};
+use crate::place::Purpose;
 use crate::tasks::exchange::{Added, VERSION_VARIABLE, WORKER_VARIABLE};
 use crate::tasks::window::class;
 use crate::tasks::{Exit, Verdict};
@@ -24,6 +28,8 @@ const IDLE: Duration = Duration::from_secs(60);
 const YIELDING: Duration = Duration::from_secs(3);
 /// Interval at which an idle worker reads the queue.
 const POLL: Duration = Duration::from_secs(1);
+/// Interval at which it checks that a host answers, and the timeout of that check.
+const SEARCH: Duration = Duration::from_secs(5);
 /// Time for which an attempt may block after it was cancelled, or has timed out.
 const GRACE: Duration = Duration::from_secs(5);
 /// Numbers of the ids and of the tasks that it reads to find a waiting one.
@@ -129,6 +135,26 @@ pub(crate) async fn serve_in_host(client: &Client, added: &Added, uses_threads: 
     }
 }
 
+/// Greets the hosts that have leases in a database.
+async fn greet_hosts(node: &Node, settings: &Settings) -> Result {
+    let store = settings.place().open(&settings.name, Purpose::Read).await?.store(node).await?;
+    let _ = node.meet(store.stored_leases().await?.iter().map(|lease| lease.address).collect());
+    Ok(())
+}
+
+/// Searches for hosts while the known ones do not answer. With replicas, it learns of new hosts from those instead.
+async fn follow_hosts(node: &Node, store: &Store, settings: &Settings) -> Infallible {
+    while settings.database.is_some() {
+        sleep(SEARCH).await;
+        if !matches!(timeout(SEARCH, store.task_ids("", 1)).await, Ok(Ok(_)))
+            && let Ok(Err(error)) = timeout(JOIN, greet_hosts(node, settings)).await
+        {
+            tracing::warn!(?error, "cannot find the hosts in the database, retrying");
+        }
+    }
+    pending().await
+}
+
 /// Makes this process a worker of a deployed program.
 pub(crate) async fn serve_as_task(app: App, instance: Instance) -> Result {
     let words: Vec<String> =
@@ -144,7 +170,11 @@ pub(crate) async fn serve_as_task(app: App, instance: Instance) -> Result {
         return Err(Error::new(text));
     }
     let client = Client::new(&node, Store::of_members(&node), &app.kinds, app.values);
-    let served = serve(&client, (id, argv), &variable::<String>(VERSION_VARIABLE)?, true).await;
+    let version = variable::<String>(VERSION_VARIABLE)?;
+    let served = tokio::select! {
+        served = serve(&client, (id, argv), &version, true) => served,
+        never = Box::pin(follow_hosts(&node, client.store(), &instance.settings)) => match never {},
+    };
     node.shutdown().await;
     served
 }
