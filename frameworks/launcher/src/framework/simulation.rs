@@ -162,7 +162,10 @@ impl World {
         }
         let mut orders = poll(&self.host.as_ref()?.1, watch::channel(()).1, report).await.ok()?;
         match self.planted {
-            Some(Planted::AnswerFromMemory) => orders.added.extend(self.sent.last().cloned()),
+            Some(Planted::AnswerFromMemory) => {
+                let attempts = self.sent.len() as u32; // the simulated master panics at a repeated id
+                orders.added.extend(self.sent.last().map(|it| Added { attempts, ..it.clone() }));
+            }
             Some(Planted::NoSecondScan) => {
                 orders.added.retain(|new| self.sent.iter().all(|it| it.id != new.id))
             }

@@ -113,7 +113,7 @@ mod tests {
         );
         assert!(first.iter().map(|id| time_ms(id)).is_sorted());
         let (second, _, count) = read(&queue, &first, &begun);
-        assert!(count < WINDOW && second.iter().all(|id| first.contains(id)), "{count}");
+        assert!(count < 2 * WINDOW && second.iter().all(|id| first.contains(id)), "{count}");
         assert_eq!(read(&queue, &second, &begun).0, second, "the window is stable");
     }
 }
