@@ -35,7 +35,6 @@ use std::time::Duration;
 
 use axum_core::response::{IntoResponse, Response};
 use bytes::Bytes;
-use entities::__private::TaskChanges;
 use entities::{Position, RequestId, Store};
 use futures_util::future::{LocalBoxFuture, poll_fn};
 use hyper::body::Incoming;
@@ -60,6 +59,7 @@ use crate::inspector::stored::Stored;
 use crate::inspector::{Outcome, Question};
 use crate::peers::Contact;
 use crate::subscription::sse::LastEventId;
+use crate::tasks::endpoint::Endpoint;
 use crate::tokens::{self, Tokens};
 use crate::witness::WORKER;
 use calls::{Public, Sender, Subscriber, Way};
@@ -117,7 +117,7 @@ pub(crate) struct Served {
     /// Changes only if the store is a database.
     pub(crate) contact: watch::Sender<Contact>,
     /// `None`: no launcher asks this host for tasks.
-    pub(crate) task_changes: Option<Arc<TaskChanges>>,
+    pub(crate) tasks: Option<Arc<Endpoint>>,
 }
 
 impl Served {
@@ -139,7 +139,7 @@ impl Served {
             kinds,
             is_deployed: false,
             contact: Default::default(),
-            task_changes: None,
+            tasks: None,
         }
     }
 }

@@ -28,6 +28,7 @@ use crate::member::{Instance, Settings, variable};
 use crate::peers::{Contact, Credentials, Peers, report_links};
 use crate::place::Purpose;
 use crate::start::{self, Start};
+use crate::tasks::endpoint::Endpoint;
 use crate::tasks::exchange::{VERSION_VARIABLE, WORKER_VARIABLE};
 use crate::tasks::runner;
 use crate::tokens::Tokens;
@@ -184,7 +185,7 @@ impl Resident {
 
     /// Lets a deployed host start tasks, and answer the launcher of the cluster.
     pub(crate) fn with_launcher(mut self, has_launcher: bool) -> Resident {
-        self.served.task_changes = has_launcher.then(|| Arc::new(self.served.store.task_changes()));
+        self.served.tasks = has_launcher.then(|| Arc::new(Endpoint::new(&self.served.store)));
         self
     }
 
@@ -214,7 +215,7 @@ impl Resident {
         stop: impl Future,
         ready: impl FnOnce(),
     ) -> Result {
-        if !self.served.is_deployed || self.served.task_changes.is_some() {
+        if !self.served.is_deployed || self.served.tasks.is_some() {
             self.served.client.allow_tasks();
         }
         let mut stop = pin!(stop);

@@ -1,5 +1,6 @@
 //! [Runs commands](crate::guide::tasks) from methods: as processes of this machine, or as tasks of a cluster.
 
+pub(crate) mod endpoint;
 #[doc(hidden)]
 pub mod exchange;
 mod offers;

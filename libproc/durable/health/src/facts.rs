@@ -49,6 +49,9 @@ pub struct HostFacts {
     pub has_yielded: bool,
     /// The serving hosts with which it has had no contact for several seconds.
     pub unreachable: BTreeSet<SocketAddr>,
+    /// True if it may start tasks, and no launcher has asked it for them for a minute. A launcher asks only one host,
+    /// so this is only reported to the master, which sees all of them.
+    pub lacks_launcher: bool,
 }
 
 /// The processes of a program, as their scheduler or their leases show them.

@@ -65,6 +65,8 @@ pub enum Code {
     HostCutOff,
     /// Hosts with entities cannot reach each other.
     HostsDivided,
+    /// No launcher starts the tasks of the program.
+    LauncherAbsent,
     /// The store or its waiting work could not be checked.
     StoreUnchecked,
     /// A code of a later release.
@@ -85,6 +87,7 @@ impl Code {
             Code::HostBlocked => "host-blocked",
             Code::HostCutOff => "host-cut-off",
             Code::HostsDivided => "hosts-divided",
+            Code::LauncherAbsent => "launcher-absent",
             Code::StoreUnchecked => "store-unchecked",
             Code::Other => "other",
         }

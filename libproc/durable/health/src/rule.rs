@@ -111,7 +111,15 @@ fn of_hosts(facts: &Facts) -> impl Iterator<Item = (Code, String)> {
             "in {name}, {hosts} cannot reach {others}, {effect}: check the network between them"
         ))
     };
+    let lacks_launcher = facts.hosts.values().all(|host| host.lacks_launcher);
+    let absent = hosts_with(facts, |_| lacks_launcher).map(|hosts| {
+        format!(
+            "{name} cannot start or kill tasks, because the scheduler of services has not contacted {hosts} for a \
+             minute: check its log, and that its role has at most 100 programs with --tasks"
+        )
+    });
     let all = [
+        (Code::LauncherAbsent, absent),
         (Code::HostBlocked, blocked),
         (Code::HostCutOff, cut(true, "and will run no entities meanwhile")),
         (Code::HostsDivided, cut(false, "so calls time out")),

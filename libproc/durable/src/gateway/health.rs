@@ -63,7 +63,12 @@ impl Gateway {
     /// Answers the master. `None`: the path is that of another endpoint.
     pub(super) async fn facts_for_master(&self, path: &str) -> Option<Outcome> {
         match path {
-            "health/host" => Some(outcome(&json!(self.own_facts()))),
+            "health/host" => {
+                let mut facts = self.own_facts();
+                facts.lacks_launcher =
+                    self.served.tasks.as_ref().is_some_and(|tasks| tasks.lacks_launcher());
+                Some(outcome(&json!(facts)))
+            }
             "health/store" => {
                 let report = Box::pin(store_report(&self.served.store)).await;
                 Some(outcome(&json!(report)))

@@ -19,7 +19,6 @@ use crate::encoded::Format;
 use crate::failure::Failure;
 use crate::inspector::activity::STEP_MS;
 use crate::inspector::{Outcome, Question, outcome};
-use crate::tasks::exchange;
 use crate::tokens::Tokens;
 
 /// Path of the page of a program without masters.
@@ -126,11 +125,10 @@ impl Gateway {
                 outcome(&Value::Null)
             }
             // Only the launcher sends this. The master does not forward it for users.
-            ("POST", "tasks") if let Some(changes) = &self.served.task_changes => {
+            ("POST", "tasks") if let Some(tasks) = &self.served.tasks => {
                 let invalid = |error: serde_json::Error| Failure::bad_request(error.to_string());
                 let report = serde_json::from_slice(&question.body).map_err(invalid)?;
-                let orders =
-                    exchange::poll(&self.served.client, changes.changed.clone(), report).await?;
+                let orders = tasks.answer(&self.served.client, report).await?;
                 serde_json::to_vec(&orders).map_err(invalid)
             }
             ("GET", "entities/kinds") => {

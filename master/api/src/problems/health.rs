@@ -204,6 +204,7 @@ mod tests {
         let lost = json!({"has_lost_lease": true, "store_error": "read-only"});
         let divided = json!({"unreachable": ["10.0.0.1:1"]});
         let yielded = json!({"has_yielded": true});
+        let unasked = json!({"lacks_launcher": true});
         for (reports, state, failed, expected, fails_probe) in [
             (vec![&well, &well], SERVING, 0, "healthy ", false),
             (vec![&well, &well], SERVING, 1, "degraded entity-work-failed", false),
@@ -213,6 +214,8 @@ mod tests {
             (vec![&lost, &lost], SERVING, 0, "down store-not-serving", false),
             (vec![&well, &divided], SERVING, 0, "degraded hosts-divided", false),
             (vec![&well, &yielded], SERVING, 0, "degraded host-cut-off", true),
+            (vec![&well, &unasked], SERVING, 0, "healthy ", false),
+            (vec![&unasked, &unasked], SERVING, 0, "degraded launcher-absent", false),
             (vec![], None, 0, "unknown store-unchecked", false),
         ] {
             let store = Store { program: "bank".to_owned(), ..Store::default() };
