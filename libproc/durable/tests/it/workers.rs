@@ -6,6 +6,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use durable::Test;
+use durable::entities::__private::Claim;
+use durable::entities::Store;
+use durable::libproc::{Node, run_alone};
 use durable::prelude::*;
 use durable::tasks::{Exit, Task};
 use rand::rngs::StdRng;
@@ -15,6 +18,8 @@ use serde_json::{Value, json};
 use test_rig::http::try_request;
 use test_rig::{Program, eventually};
 use tokio::time::sleep;
+
+use crate::planted::Stalling;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -236,6 +241,31 @@ fn only_the_loss_of_a_machine_repeats_an_attempt_and_cancelling_ends_it() {
             Ok(())
         });
     }
+}
+
+#[test]
+fn worker_gets_a_step_only_with_its_version_and_after_the_assignment_is_stored() {
+    let claims = run_alone(async {
+        tokio::time::pause();
+        let node = durable::hosting::private_node(Node::builder()).await.unwrap();
+        let storage = Stalling::new(state::MemoryStorage::default());
+        let store = Store::exclusive(&node, storage.clone()).await.unwrap();
+        let client = App::new("film").entity::<Frame>().host(&node, &store).unwrap();
+        client.allow_tasks();
+        store.ready().await;
+        storage.stall_commits_with("unstored");
+        let mut claims = Vec::new();
+        for (worker, version) in [("stored", ""), ("outdated", "earlier"), ("unstored", "")] {
+            client.get::<Frame>(&worker[..1]).start(0, String::new()).await.unwrap();
+            sleep(SECOND).await;
+            claims.push(
+                store.step_queue(("frame", "Render"), worker, version).claim().await.unwrap(),
+            );
+        }
+        assert!(storage.take_stalled());
+        Ok(claims)
+    });
+    assert!(matches!(claims.unwrap()[..], [Claim::Assigned(_), Claim::OtherVersion, Claim::Empty]));
 }
 
 #[test]
