@@ -170,7 +170,7 @@ fn violations(seed: u64, fault: Option<Fault>) -> BTreeSet<&'static str> {
 
 #[test]
 fn properties_hold_despite_faults() {
-    sim::check(sim::seeds(1), |seed| assert_eq!(violations(seed, None), BTreeSet::new()));
+    sim::check(sim::seeds(5), |seed| assert_eq!(violations(seed, None), BTreeSet::new()));
 }
 
 #[test]
