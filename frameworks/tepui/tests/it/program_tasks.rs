@@ -143,8 +143,11 @@ fn programs_of_two_teams_have_their_own_tasks_which_outlast_a_revoked_member() {
     });
     member.run_as_operator("admin access remove shop-dev");
     for (jobs, role) in [(ours, "shop"), (theirs, "data")] {
-        jobs.post("1/submit", &json!({"cmd": "echo $MESOS_ALLOCATION_ROLE", "cpus": 1})).ok_json();
-        assert_eq!(jobs.await_field("1", "/state/Ended/stdout"), format!("{role}\n"));
+        jobs.post("1/submit", &json!({"cmd": "printf $MESOS_FRAMEWORK_ID", "cpus": 1})).ok_json();
+        let id = jobs.await_field("1", "/state/Ended/stdout");
+        let listed =
+            member.cluster.run(&["ps", "--all", "--json", "-f", id.as_str().unwrap()]).json();
+        assert_eq!((&listed[0]["role"], &listed[1]), (&json!(role), &Value::Null));
     }
 }
 
