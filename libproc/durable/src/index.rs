@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::fmt::{self, Write as _};
 use std::future::IntoFuture;
+use std::hash::Hash;
 use std::marker::PhantomData;
 use std::str::FromStr;
 use std::time::SystemTime;
@@ -29,9 +30,20 @@ impl<A, V: Serialize, O: Order> Index<A, (V, O)> {
     /// Creates an index. `entry` returns the value and the order of a state, or `None` to leave it out. It must depend
     /// only on the stored fields. When its results change, the index needs a new name.
     ///
+    /// The value needs `Hash`. That excludes `HashMap` and `HashSet`, whose JSON differs each time: use `BTreeMap` and
+    /// `BTreeSet`.
+    ///
+    /// ```compile_fail,E0277
+    /// type Tags = std::collections::HashSet<String>;
+    /// durable::Index::new("tags", |tags: &Tags| Some((tags.clone(), ())));
+    /// ```
+    ///
     /// # Panics
     /// Unless the name has 1 to 64 ASCII letters, digits, `_` and `-`.
-    pub const fn new(name: &'static str, entry: fn(&A) -> Option<(V, O)>) -> Self {
+    pub const fn new(name: &'static str, entry: fn(&A) -> Option<(V, O)>) -> Self
+    where
+        V: Hash,
+    {
         let mut rest = name.as_bytes();
         while let [b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'_' | b'-', tail @ ..] = rest {
             rest = tail;

@@ -6,7 +6,7 @@ use durable::Index;
 use durable::prelude::*;
 use serde::{Deserialize, Serialize};
 
-#[derive(Default, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[derive(Default, Clone, Copy, PartialEq, Hash, Serialize, Deserialize)]
 pub enum Status {
     #[default]
     Open,
