@@ -36,7 +36,7 @@ export function followPending(element, { program, signal }, entity) {
   follow(element, signal, PAUSE_MS, async () => {
     /** @type {{rows: Pending[], has_more: boolean}} */
     const { rows, has_more } = await read('entities/pending', entity);
-    if (!rows.length) return quiet('It has no timer, step, task, promise or post.');
+    if (!rows.length) return quiet('It has no timer, step, task, promise or post, except for posts that wait for a subscriber to disconnect.');
     const cells = (/** @type {Pending} */ row) => [
       row.what === 'task' ? 'task' : `${row.what === 'queued' ? 'step' : row.what} ${row.method}`, row.name && h('bdi', {}, row.name),
       row.other && h('bdi', {}, `${{ post: 'from', task: 'on' }[row.what] ?? 'to'} ${row.other}`), when(row),

@@ -211,9 +211,12 @@ impl<A: Entity> Inner<A> {
     pub(crate) fn set_released_timers(&mut self) {
         let (now_ms, released) = (self.site.now_ms(), &mut self.subscribers().released);
         for id in Vec::from_iter(released.drain(..released.len().min(RELEASED_MAX))) {
-            // A missing one was cancelled or replaced.
+            // A missing one was cancelled or replaced. Of those with one name, only the last one runs.
             if let Some(work) = self.journal.remove_pending(id)
                 && let Pending { action, on_disconnect: Some(release) } = Arc::unwrap_or_clone(work)
+                && release.name.as_deref().is_none_or(|name| {
+                    self.journal.disconnect_posts().all(|(_, other)| other != Some(name))
+                })
             {
                 let name = release.name.unwrap_or_else(|| self.journal.new_timer_name());
                 self.journal.set_action(&name, Some((action, release.due.delay(now_ms))));

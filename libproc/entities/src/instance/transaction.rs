@@ -162,7 +162,7 @@ impl<A: Entity> Scope<'_, A> {
                 Effect::Cancel(name) => {
                     let name = stored_name(&name);
                     self.inner.journal.set_action(&name, None);
-                    self.inner.journal.cancel_disconnect_post(&name);
+                    self.inner.journal.cancel_disconnect_posts(&name);
                 }
                 Effect::Keep(event) => {
                     has_changed = true;
@@ -247,8 +247,8 @@ impl<A: Entity> Scope<'_, A> {
             None if task.is_some() => Due::After(QUEUED_MS),
             None => Due::After(0),
         };
-        if let Some(name) = &name {
-            journal.cancel_disconnect_post(name);
+        if let Some(name) = name.as_ref().filter(|_| !on_disconnect) {
+            journal.cancel_disconnect_posts(name);
         }
         if on_disconnect {
             name.iter().for_each(|name| journal.set_action(name, None));

@@ -171,6 +171,9 @@ fn named_disconnect_post_is_replaced_by_a_return() {
         let second = room.linger("ada".into()).await?;
         drop(first);
         office.pass(100 * SECOND).await;
+        drop(room.linger("ada".into()).await?);
+        office.pass(100 * SECOND).await;
+        assert_eq!(room.online().await?.len(), 1, "an older connection is still open");
         drop(second);
         office.pass(50 * SECOND).await;
         let third = room.linger("ada".into()).await?;

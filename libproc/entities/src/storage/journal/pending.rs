@@ -105,9 +105,9 @@ impl Journal {
             .filter_map(|(id, item)| Some((*id, item.work.on_disconnect.as_ref()?.name.as_deref())))
     }
 
-    /// Removes the disconnect post whose timer would have this name.
-    pub(crate) fn cancel_disconnect_post(&mut self, name: &str) {
-        if self.has_disconnect_posts()
+    /// Removes the disconnect posts whose timers would have this name.
+    pub(crate) fn cancel_disconnect_posts(&mut self, name: &str) {
+        while self.has_disconnect_posts()
             && let Some((id, _)) = { self.disconnect_posts().find(|(_, own)| *own == Some(name)) }
         {
             self.remove_pending(id);
