@@ -18,6 +18,8 @@ use crate::subscription::{self, Publishes, Subscribe};
 
 /// Time for which a stopping host keeps waiting for promises.
 const STOPPING: Duration = Duration::from_secs(20);
+/// Time for which the last host keeps waiting after its steps, for their results and for posts. Its port is closed.
+const CLOSING: Duration = Duration::from_secs(1);
 
 /// The entity that a handle calls.
 #[derive(Clone)]
@@ -162,7 +164,11 @@ pub(crate) async fn abandoned(client: &Client, is_promise: bool) -> Failure {
         return std::future::pending().await;
     }
     Box::pin(client.stopped()).await;
-    Box::pin(sleep(STOPPING)).await;
+    let closed = async {
+        client.closed().await;
+        sleep(CLOSING).await;
+    };
+    let _ = Box::pin(tokio::time::timeout(STOPPING, closed)).await;
     Failure::unknown("this host is stopping, and the promise is still open")
 }
 

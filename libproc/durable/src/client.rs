@@ -38,6 +38,8 @@ struct Inner {
     worker_steps: Vec<WorkerStep>,
     /// True once the host is stopping.
     is_ending: watch::Sender<bool>,
+    /// True once the last host takes no further calls, and runs no steps.
+    is_closed: watch::Sender<bool>,
 }
 
 impl Client {
@@ -48,7 +50,8 @@ impl Client {
             store.set_context(shared.clone());
             let entities = kinds.iter().map(|kind| (kind.entities)(node)).collect();
             let worker_steps = WorkerStep::all(kinds);
-            Inner { store, entities, shared, worker_steps, is_ending: watch::Sender::new(false) }
+            let (is_ending, is_closed) = Default::default();
+            Inner { store, entities, shared, worker_steps, is_ending, is_closed }
         }))
     }
 
@@ -117,6 +120,16 @@ impl Client {
     /// Ends the subscriptions, and the streams of [`watch`](Client::watch).
     pub(crate) fn announce_end(&self) {
         self.0.is_ending.send_replace(true);
+    }
+
+    /// Completes after [`announce_closing`](Client::announce_closing).
+    pub(crate) async fn closed(&self) {
+        drop(self.0.is_closed.subscribe().wait_for(|is_closed| *is_closed).await);
+    }
+
+    /// Lets calls give up their promises, because no further call or step can resolve them.
+    pub(crate) fn announce_closing(&self) {
+        self.0.is_closed.send_replace(true);
     }
 
     fn target(&self, key: &str) -> Target {

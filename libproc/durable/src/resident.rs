@@ -302,6 +302,7 @@ impl Resident {
         } else {
             // Steps may still call entities, and requests may wait for their results.
             tokio::join!(lingered, store.finish_steps());
+            self.served.client.announce_closing();
             server.finish().await;
             if timeout(LAST_ENTITIES, store.clone().retire()).await.is_err() {
                 tracing::warn!("ending without the entities that have not stopped in time");
