@@ -102,7 +102,8 @@ impl Terms {
         };
         let need = Resources::new().cpus(task.cpus).mem_mib(task.mem_mib).disk_mib(task.disk_mib);
         let own = &mut spec.task;
-        (own.need, own.timeout) = (need.gpus(task.gpus.into()), task.timeout);
+        own.need = need.gpus(task.gpus.into());
+        own.timeout = task.timeout.filter(|limit| *limit <= types::MAX_TASK_DURATION);
         own.run_as = Some(self.user.clone());
         for text in &task.constraints {
             own.constraints.push(text.parse()?);
@@ -114,6 +115,8 @@ impl Terms {
         (spec.user, spec.priority) = (self.user.clone(), task.priority);
         (spec.retries, spec.at_most_once) = (Retries::up_to(task.retries), task.at_most_once);
         spec.validate()?;
+        // The master ignores all requests of a framework if one is invalid.
+        spec.task.request("", 1).validate()?;
         Ok(spec)
     }
 }

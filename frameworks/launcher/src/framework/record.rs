@@ -17,8 +17,8 @@ use super::Place;
 pub(super) const PREFIX: &str = "task/";
 /// The latest format of a [`Record`].
 pub(super) const FORMAT: u32 = 1;
-/// Maximum length of the name under which users find a task, in characters.
-const TITLE_MAX: usize = 60;
+/// Maximum length of the name under which users find a task, in bytes. That of a request can have 1,024.
+const TITLE_MAX: usize = 512;
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct Record {
@@ -36,9 +36,9 @@ pub(super) struct OfProgram {
 
 impl Record {
     pub(super) fn new(added: Added, spec: Spec, program: &str, run: Run) -> Record {
-        let entity =
-            added.entity.chars().take(TITLE_MAX).map(|it| if it.is_control() { '?' } else { it });
-        let spec = Spec { name: Some(format!("{program}/{}", String::from_iter(entity))), ..spec };
+        let mut title = format!("{program}/{}", added.entity.replace(char::is_control, "?"));
+        title.truncate(title.floor_char_boundary(TITLE_MAX));
+        let spec = Spec { name: Some(title), ..spec };
         Record { added: Arc::new(added), spec: Arc::new(spec), run }
     }
 }

@@ -335,6 +335,19 @@ fn tasks_wait_for_room_and_one_that_fits_nowhere_blocks_none() {
     check_event(event, UNDISTURBED);
 }
 
+#[test]
+fn endless_time_limits_and_long_keys_give_valid_requests() {
+    simulate(1, None, async |world| {
+        let huge = task(0, 1).cpus(64.0);
+        world.submit(0, huge.clone().timeout(Duration::MAX)).await;
+        world.client().get::<Job>("k".repeat(151)).submit(1, huge.cpus(65.0)).await.unwrap();
+        world.pass(5).await;
+        let requests = world.cluster.visit(|launcher, calls| launcher.requests(calls)).unwrap();
+        assert_eq!(Vec::from_iter(requests.iter().map(|it| it.validate().is_ok())), [true; 2]);
+        assert!(requests.iter().any(|it| it.name.ends_with(&"k".repeat(151))));
+    });
+}
+
 /// Submits, replaces and cancels tasks between events that must repeat nothing. Returns the violated property.
 async fn check_properties(world: &mut World) -> Result<(), &'static str> {
     world.loss = 0.3;

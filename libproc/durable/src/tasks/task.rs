@@ -124,7 +124,7 @@ impl Task {
         Task { priority, ..self }
     }
 
-    /// Sets the time limit of each attempt.
+    /// Sets the time limit of each attempt. One above ten years means no limit.
     pub fn timeout(self, timeout: Duration) -> Task {
         Task { timeout: Some(timeout), ..self }
     }
