@@ -48,7 +48,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
         for text in &args.tasks {
             match args.all {
                 true => meant.extend(all_running(text, &tasks)?),
-                false => meant.push(running(text, &tasks).map_err(advise_all)?),
+                false => meant.push(only_running(text, &tasks)?),
             }
         }
         for found in meant {
@@ -65,6 +65,21 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
             output::json(&killed)?;
         }
         Ok(ExitCode::SUCCESS)
+    })
+}
+
+/// Finds a task like [`running`], or else by a name that only one running task has.
+fn only_running<'a>(text: &str, tasks: &'a [TaskSummary]) -> Result<&'a TaskSummary> {
+    running(text, tasks).or_else(|error| {
+        let mut named =
+            tasks.iter().filter(|one| one.task.name == text && !one.task.state.is_terminal());
+        match (named.next().filter(|_| !error.is::<ids::Ambiguous>()), named.next()) {
+            (None, _) => Err(advise_all(error)),
+            (Some(only), None) => Ok(only),
+            (Some(_), Some(_)) => {
+                Err(anyhow!("several tasks are called {text}: name an id, or use --all"))
+            }
+        }
     })
 }
 

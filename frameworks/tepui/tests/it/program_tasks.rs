@@ -125,6 +125,8 @@ fn jobs_of_a_program_run_once_through_an_upgrade_and_end_with_their_permission()
     jobs.post("cancelled/kill", &json!({})).ok_json();
     eventually("the cancelled job has ended", || sleepers("cancelled").is_empty());
     assert_eq!(sleepers("kept"), [before]);
+    member.run("tepui kill retz/job/kept");
+    eventually("the job has another attempt", || sleepers("kept").iter().any(|pid| *pid != before));
 
     member.run("tepui actors deploy retz --tasks=false");
     eventually("the job has ended", || sleepers("kept").is_empty());
