@@ -13,6 +13,8 @@ use std::sync::Arc;
 
 use entities::Entity;
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use crate::{App, Call, Client, Methods, Result};
 
@@ -32,7 +34,11 @@ pub trait Scheduler: Methods {
 type Choosing = dyn Fn(&Client, Offers) -> Call<Offers> + Send + Sync;
 
 /// Calls the scheduler of the program.
-struct Choose(Box<Choosing>);
+struct Choose {
+    call: Box<Choosing>,
+    /// The error of the last call, and its time. `None`: that call has succeeded.
+    failed: Mutex<Option<(String, Instant)>>,
+}
 
 /// Stands for the processes of tasks in a test.
 #[derive(Clone)]
@@ -48,7 +54,8 @@ impl App {
             A::__choose(&client.get::<A>(&key), offers).at_most_once()
         };
         let is_added = self.kinds.iter().any(|kind| kind.name == A::KIND);
-        if is_added { self } else { self.entity::<A>() }.with(Choose(Box::new(choose)))
+        if is_added { self } else { self.entity::<A>() }
+            .with(Choose { call: Box::new(choose), failed: Mutex::default() })
     }
 
     /// Answers the attempts of tasks in a [test](App::test), which starts no processes. The future of a task is dropped
@@ -65,7 +72,10 @@ impl App {
 
 /// Returns the choice of the program's scheduler. `None`: the program has none.
 async fn choice(client: &Client, offers: Offers) -> Option<Result<Offers>> {
-    let call = (client.shared().optional::<Choose>()?.0)(client, offers);
-    let chosen = tokio::time::timeout(exchange::CHOOSING, call).await;
-    Some(chosen.unwrap_or_else(|_| Err(crate::Failure::internal("it has not answered within 2 s"))))
+    let Choose { call, failed } = client.shared().optional()?;
+    let chosen = tokio::time::timeout(exchange::CHOOSING, call(client, offers)).await;
+    let chosen =
+        chosen.unwrap_or_else(|_| Err(crate::Failure::internal("it has not answered within 2 s")));
+    *failed.lock() = chosen.as_ref().err().map(|error| (error.to_string(), Instant::now()));
+    Some(chosen)
 }

@@ -67,6 +67,8 @@ pub enum Code {
     HostsDivided,
     /// No launcher starts the tasks of the program.
     LauncherAbsent,
+    /// The method that chooses offers panics, or is too slow.
+    OffersFailing,
     /// The store or its waiting work could not be checked.
     StoreUnchecked,
     /// A code of a later release.
@@ -88,6 +90,7 @@ impl Code {
             Code::HostCutOff => "host-cut-off",
             Code::HostsDivided => "hosts-divided",
             Code::LauncherAbsent => "launcher-absent",
+            Code::OffersFailing => "offers-failing",
             Code::StoreUnchecked => "store-unchecked",
             Code::Other => "other",
         }

@@ -118,7 +118,12 @@ fn of_hosts(facts: &Facts) -> impl Iterator<Item = (Code, String)> {
              minute: check its log, and that its role has at most 100 programs with --tasks"
         )
     });
+    let failing = facts.hosts.values().find_map(|host| host.scheduler_error.as_ref());
+    let failing = failing.map(|error| {
+        format!("{name} starts no tasks, because its method with `#[offers]` fails: {error}")
+    });
     let all = [
+        (Code::OffersFailing, failing),
         (Code::LauncherAbsent, absent),
         (Code::HostBlocked, blocked),
         (Code::HostCutOff, cut(true, "and will run no entities meanwhile")),

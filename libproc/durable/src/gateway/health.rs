@@ -65,8 +65,9 @@ impl Gateway {
         match path {
             "health/host" => {
                 let mut facts = self.own_facts();
-                facts.lacks_launcher =
-                    self.served.tasks.as_ref().is_some_and(|tasks| tasks.lacks_launcher());
+                if let Some(tasks) = &self.served.tasks {
+                    tasks.add_facts(&self.served.client, &mut facts);
+                }
                 Some(outcome(&json!(facts)))
             }
             "health/store" => {

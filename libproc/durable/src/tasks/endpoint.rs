@@ -1,17 +1,22 @@
-//! Answers the launcher of the cluster, and notices its absence.
+//! Answers the launcher of the cluster, and notices why no task can start.
 
 use std::time::Duration;
 
 use entities::__private::TaskChanges;
 use entities::Store;
+use program_health::HostFacts;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::Choose;
 use super::exchange::{Orders, Report, poll};
 use crate::{Client, Result};
 
 /// Time without a report after which the launcher counts as absent.
 const ABSENT: Duration = Duration::from_secs(60);
+/// Time for which an error of the scheduler is reported, and its maximum length in characters.
+const RECENT: Duration = Duration::from_secs(30);
+const ERROR_MAX: usize = 300;
 
 /// The endpoint of a deployed host for the [exchange](super::exchange).
 pub(crate) struct Endpoint {
@@ -30,7 +35,11 @@ impl Endpoint {
         poll(client, self.changes.changed.clone(), report).await
     }
 
-    pub(crate) fn lacks_launcher(&self) -> bool {
-        self.asked.borrow().elapsed() >= ABSENT
+    pub(crate) fn add_facts(&self, client: &Client, facts: &mut HostFacts) {
+        facts.lacks_launcher = self.asked.borrow().elapsed() >= ABSENT;
+        let failed = client.shared().optional::<Choose>().and_then(|it| it.failed.lock().clone());
+        let recent = failed.filter(|(_, time)| time.elapsed() < RECENT);
+        facts.scheduler_error =
+            recent.map(|(text, _)| text.replace('\n', " ").chars().take(ERROR_MAX).collect());
     }
 }

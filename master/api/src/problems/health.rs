@@ -204,6 +204,7 @@ mod tests {
         let lost = json!({"has_lost_lease": true, "store_error": "read-only"});
         let divided = json!({"unreachable": ["10.0.0.1:1"]});
         let yielded = json!({"has_yielded": true});
+        let choosing = json!({"scheduler_error": "it has panicked"});
         let unasked = json!({"lacks_launcher": true});
         for (reports, state, failed, expected, fails_probe) in [
             (vec![&well, &well], SERVING, 0, "healthy ", false),
@@ -214,6 +215,7 @@ mod tests {
             (vec![&lost, &lost], SERVING, 0, "down store-not-serving", false),
             (vec![&well, &divided], SERVING, 0, "degraded hosts-divided", false),
             (vec![&well, &yielded], SERVING, 0, "degraded host-cut-off", true),
+            (vec![&well, &choosing], SERVING, 0, "degraded offers-failing", false),
             (vec![&well, &unasked], SERVING, 0, "healthy ", false),
             (vec![&unasked, &unasked], SERVING, 0, "degraded launcher-absent", false),
             (vec![], None, 0, "unknown store-unchecked", false),
