@@ -162,10 +162,7 @@ impl World {
         }
         let mut orders = poll(&self.host.as_ref()?.1, watch::channel(()).1, report).await.ok()?;
         match self.planted {
-            Some(Planted::AnswerFromMemory) => {
-                let attempts = self.sent.len() as u32; // the simulated master panics at a repeated id
-                orders.added.extend(self.sent.last().map(|it| Added { attempts, ..it.clone() }));
-            }
+            Some(Planted::AnswerFromMemory) => orders.added.extend(self.sent.last().cloned()),
             Some(Planted::NoSecondScan) => {
                 orders.added.retain(|new| self.sent.iter().all(|it| it.id != new.id))
             }
@@ -424,9 +421,13 @@ fn properties_hold_by_seed() {
 fn each_planted_fault_is_found() {
     use Planted::*;
     for planted in [AnswerFromMemory, SilenceIsEmpty, NoSecondScan, MatchByName, TrustTheAnswer] {
-        assert!(
-            (0..30).any(|seed| simulate(seed, Some(planted), check_properties).is_err()),
-            "{planted:?}"
-        );
+        // The simulated master panics if a task id is used again.
+        let is_found = |seed| match std::panic::catch_unwind(|| {
+            simulate(seed, Some(planted), check_properties)
+        }) {
+            Ok(checked) => checked.is_err(),
+            Err(panic) => panic.downcast::<String>().unwrap().ends_with("is launched twice"),
+        };
+        assert!((0..30).any(is_found), "{planted:?}");
     }
 }
