@@ -251,6 +251,7 @@ fn scheduler_places_all_tasks_and_its_panic_only_delays_them() {
         app.agents([("a", 1.0), ("b", 1.0), ("c", 1.0)]);
         app.get::<Placer>("main").set_panics(true).await?;
         for (key, name) in [("1", "c"), ("2", "c"), ("3", "b")] {
+            app.pass(SECOND).await; // tasks of different entities within a millisecond have any order
             app.get::<Job>(key).run(Some(name.into()), takes(600)).await?;
         }
         app.pass(20 * SECOND).await;
