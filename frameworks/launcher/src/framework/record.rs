@@ -65,7 +65,7 @@ pub(super) fn started(run: &Run) -> Option<Started> {
     Some(Started::new(place.hostname.clone(), run.attempt + 1))
 }
 
-/// Returns the end of a job without its output, and the sandbox with that.
+/// Returns the exit of a job, and the sandbox from which its output must still be read.
 pub(super) fn end(job: &Job<OfProgram>) -> (Exit, Option<Place>) {
     let Some((run, over)) = job.runs.first().and_then(|run| Some((run, run.over()?))) else {
         return (Exit::lost(), None);

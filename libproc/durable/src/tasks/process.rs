@@ -28,7 +28,7 @@ const LINE_MAX: u64 = 8 << 10;
 
 type Tail = Arc<Mutex<Vec<u8>>>;
 
-/// Prints an output in a thread, and returns its growing end. `open` is dropped when the output has ended.
+/// Prints a pipe in a thread, and returns a shared buffer with its last bytes. Drops `open` when the pipe closes.
 fn follow(
     output: impl Read + Send + 'static,
     label: &str,
