@@ -38,6 +38,11 @@ impl ClientRights {
         Ok(rights.default_role(&rights.roles()).map_err(choose)?.unwrap_or_else(Role::any))
     }
 
+    /// Returns whether the client may run tasks in a role.
+    pub(crate) fn works_in(&self, role: &Role) -> bool {
+        self.0.as_ref().is_none_or(|it| it.everything || it.has(api::access::Level::Run, role))
+    }
+
     /// Returns whether a grant in a role lets the client run tasks as root, and as no other user.
     pub(crate) fn is_only_root(&self, role: &Role) -> bool {
         let Some(rights) = &self.0 else { return false };

@@ -7,7 +7,7 @@ use api::agent::Attach;
 
 use crate::client::{Client, MasterFlag};
 use crate::commands::exec::agent_of;
-use crate::commands::kill::{find_all, newest_running};
+use crate::commands::kill::{find_all, newest_running, remove_namesakes};
 use crate::terminal_session::{InputSource, SessionKind, TerminalSession, connect};
 
 /// Prints the output of a running task from now on, and exits with its exit code.
@@ -42,7 +42,8 @@ pub(crate) struct Args {
 pub(crate) fn run(args: &Args) -> Result<ExitCode> {
     super::alone(async {
         let client = Client::new(&args.master).await?;
-        let tasks = find_all(&client, args.framework.as_deref(), true).await?;
+        let mut tasks = find_all(&client, args.framework.as_deref(), true).await?;
+        remove_namesakes(&client, &args.task, &mut tasks).await?;
         let found = newest_running(&args.task, &tasks)?;
         let agent = agent_of(found)?;
         let (sitter, printed) = TerminalSession::new();

@@ -10,7 +10,7 @@ use libproc::Pid;
 use types::CommandInfo;
 
 use crate::client::{Client, MasterFlag, pid_at};
-use crate::commands::kill::{find_all, newest_running};
+use crate::commands::kill::{find_all, newest_running, remove_namesakes};
 use crate::exit;
 use crate::terminal_session::{InputSource, SessionKind, TerminalSession, connect, window};
 use crate::variables::EnvFlags;
@@ -104,7 +104,8 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
     };
     super::alone(async {
         let client = Client::new(&args.master).await?;
-        let tasks = find_all(&client, args.framework.as_deref(), true).await?;
+        let mut tasks = find_all(&client, args.framework.as_deref(), true).await?;
+        remove_namesakes(&client, &args.task, &mut tasks).await?;
         let found = newest_running(&args.task, &tasks)?;
         let agent = agent_of(found)?;
         let (sitter, printed) = TerminalSession::new();

@@ -1,12 +1,14 @@
 //! `tepui kill`: ends tasks.
 
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use anyhow::{Error, Result, anyhow};
 use api::master::{KillTask, TaskSummary};
-use types::{Task, TaskState};
+use types::{Role, Task, TaskState};
 
 use crate::client::{Client, MasterFlag};
+use crate::rights::ClientRights;
 use crate::{format, ids, output};
 
 /// Ends tasks with SIGTERM, and after their grace period with SIGKILL.
@@ -42,7 +44,10 @@ pub(crate) struct Args {
 pub(crate) fn run(args: &Args) -> Result<ExitCode> {
     super::alone(async {
         let client = Client::new(&args.master).await?;
-        let tasks = find_all(&client, args.framework.as_deref(), true).await?;
+        let mut tasks = find_all(&client, args.framework.as_deref(), true).await?;
+        for text in &args.tasks {
+            remove_namesakes(&client, text, &mut tasks).await?;
+        }
         let mut killed = Vec::new();
         let mut meant = Vec::new();
         for text in &args.tasks {
@@ -152,6 +157,27 @@ pub(crate) fn is_called(task: &Task, text: &str) -> bool {
     task.name == text || ids::is_instance(id, text) || ids::is_of_app(id, text)
 }
 
+/// Removes the tasks of other teams that have this name, if the client's own team has one too. Returns their roles.
+///
+/// # Errors
+/// Fails if the master does not answer.
+pub(crate) async fn remove_namesakes(
+    client: &Client,
+    text: &str,
+    tasks: &mut Vec<TaskSummary>,
+) -> Result<BTreeSet<Role>> {
+    let named = tasks.iter().filter(|one| is_called(&one.task, text));
+    let roles = BTreeSet::from_iter(named.map(|one| one.task.role.clone()));
+    if roles.len() < 2 {
+        return Ok(BTreeSet::new());
+    }
+    let rights = ClientRights::of(client).await?;
+    let (own, others): (BTreeSet<_>, _) = roles.into_iter().partition(|role| rights.works_in(role));
+    let others = if own.is_empty() { own } else { others };
+    tasks.retain(|one| !others.contains(&one.task.role) || !is_called(&one.task, text));
+    Ok(others)
+}
+
 /// Returns the time of the first status of a task.
 pub(crate) fn began(one: &TaskSummary) -> Option<u64> {
     one.task.started_ms()
@@ -186,7 +212,7 @@ pub(crate) async fn find_all(
 
 #[cfg(test)]
 mod tests {
-    use types::{AgentId, CommandInfo, FrameworkId, Resources, Role, TaskId, TaskInfo};
+    use types::{AgentId, CommandInfo, FrameworkId, Resources, TaskId, TaskInfo};
 
     use super::*;
 

@@ -19,7 +19,7 @@ use types::TaskId;
 pub(crate) use self::several::of_all;
 use self::timed::{NoTimes, Opened};
 use crate::client::{Client, MasterFlag};
-use crate::commands::kill::{began, find_all, is_called};
+use crate::commands::kill::{began, find_all, is_called, remove_namesakes};
 use crate::run::printer::{Stream, emit};
 use crate::{ids, output};
 
@@ -159,10 +159,12 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
     super::alone(async {
         let client = Client::new(&args.master).await?;
         let framework = args.framework.as_deref();
-        let named = |one: &TaskSummary| {
-            one.task.name == args.task || one.task.task_id.as_str().starts_with(&args.task)
+        let mut tasks = find_all(&client, framework, true).await?;
+        let others = remove_namesakes(&client, &args.task, &mut tasks).await?;
+        let named = |TaskSummary { task, .. }: &TaskSummary| {
+            !others.contains(&task.role)
+                && (task.name == args.task || task.task_id.as_str().starts_with(&args.task))
         };
-        let tasks = find_all(&client, framework, true).await?;
         if !tasks.iter().any(|one| named(one) || is_called(&one.task, &args.task))
             && let Some(run) = run::find(&client, &args.task, &tasks).await?
         {
