@@ -136,8 +136,8 @@ impl TaskSpec {
     pub fn request(&self, name: impl Into<String>, count: u32) -> TaskRequest {
         // A task keeps its resources until its grace period has passed.
         let longer = self.options.stop_timeout.unwrap_or_default().saturating_sub(USUAL_GRACE);
-        let held =
-            |limit: Duration| limit.saturating_add(longer).min(limit.max(types::MAX_TASK_DURATION));
+        // With a longer limit, the master would ignore all requests of the framework.
+        let held = |limit: Duration| limit.saturating_add(longer).min(types::MAX_TASK_DURATION);
         TaskRequest {
             ports: self.offered_ports(),
             constraints: self.constraints().cloned().collect(),
