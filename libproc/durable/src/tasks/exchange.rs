@@ -194,7 +194,7 @@ async fn added(client: &Client, ids: &[String], mut room_bytes: usize) -> Result
 }
 
 async fn fill(window: &mut Window<'_>, store: &Store) -> std::result::Result<(), StorageError> {
-    let mut next = Some(String::new());
+    let mut next = Some(window.start.clone());
     while let Some(after) = next {
         let size = window.page_size();
         next = window.add(store.task_ids(&after, size).await?, size);
@@ -207,7 +207,7 @@ pub(crate) async fn first_tasks(
     store: &Store,
     most: usize,
 ) -> std::result::Result<(Vec<String>, bool), StorageError> {
-    let mut window = Window::new(&[], &[]);
+    let mut window = Window::new(&[], &[], 0);
     fill(&mut window, store).await?;
     let ids = window.ids();
     Ok((ids.iter().take(most).map(|id| (*id).to_owned()).collect(), ids.len() > most))
@@ -215,7 +215,8 @@ pub(crate) async fn first_tasks(
 
 /// Compares the tasks of a launcher with the store.
 async fn compare(client: &Client, report: &Report) -> Result<Orders> {
-    let (store, mut window) = (client.store(), Window::new(&report.waiting, &report.begun));
+    let store = client.store();
+    let mut window = Window::new(&report.waiting, &report.begun, libproc::env::unix_ms());
     fill(&mut window, store).await.map_err(Failure::unavailable)?;
     let found = try_join_all(window.unseen.iter().map(|id| store.has_task(id)))
         .await
