@@ -2,7 +2,7 @@
 //!
 //! Entities use three replicas of the log in this process, with their files in a temporary directory.
 //! `durable-bench database URL [ENTITIES]` uses three hosts and PostgreSQL instead.
-//! `tepui up -- durable-bench tasks tepui` deploys a program, and compares its tasks with jobs.
+//! `tepui up --schedulers --agent-resources="cpus:8" -- durable-bench tasks tepui` compares tasks with jobs.
 
 #[cfg(feature = "postgres")]
 mod database;

@@ -25,6 +25,8 @@ const WAITING: u32 = 100_000;
 const EACH: u32 = 10;
 /// Time for which writes are counted while tasks wait.
 const WATCHED: Duration = Duration::from_secs(70);
+/// Maximum number of such periods. In the first ones, workers end and stored replies expire.
+const PERIODS_MAX: u32 = 15;
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Work {
@@ -142,12 +144,15 @@ pub(crate) async fn run(tepui: &Path) -> Result {
         );
     }
     let started = rate(&client, 0, Work::Waiting, WAITING).await?;
-    sleep(WATCHED).await; // the workers end
-    let before = written_by_replicas()?;
-    sleep(WATCHED).await;
-    let bytes = written_by_replicas()? - before;
-    println!(
-        "{WAITING} waiting tasks: {started:.0} added per second, and then {bytes} bytes written in {WATCHED:?}"
-    );
+    println!("{WAITING} waiting tasks: {started:.0} added per second");
+    for _ in 0..PERIODS_MAX {
+        let before = written_by_replicas()?;
+        sleep(WATCHED).await;
+        let bytes = written_by_replicas()? - before;
+        println!("{bytes} bytes written in {WATCHED:?}");
+        if bytes == 0 {
+            break;
+        }
+    }
     output(tepui, &format!("actors remove {NAME} --delete-data")).map(drop)
 }

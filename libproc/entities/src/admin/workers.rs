@@ -35,6 +35,8 @@ pub struct StepQueue {
     version: String,
     /// The entries whose claims have no answer, each with the time of its next claim. The worker may have these steps.
     unanswered: BTreeMap<String, (Instant, Entry)>,
+    /// Last time at which another worker was faster. `None`: never.
+    collided: Option<Instant>,
 }
 
 /// The result of [`StepQueue::claim`].
@@ -97,6 +99,7 @@ impl Store {
             worker: worker.into(),
             version: version.to_owned(),
             unanswered: BTreeMap::new(),
+            collided: None,
         }
     }
 }
@@ -106,10 +109,14 @@ impl StepQueue {
     pub async fn claim(&mut self) -> Result<Claim, StorageError> {
         let due = self.unanswered.values().filter(|(from, _)| *from <= Instant::now());
         let mut entries = Vec::from_iter(due.map(|(_, entry)| entry.clone()).take(1));
+        // With short steps, all workers would otherwise claim the same one again.
+        let is_contended =
+            entries.is_empty() && self.collided.is_some_and(|at| at.elapsed() < PAUSE);
         let storage = self.store.entity_store().storage.clone();
         let page = storage.page(&self.prefix, "", CHOICE + self.unanswered.len()).await?.entries;
         entries.extend(page.into_iter().filter(|it| !self.unanswered.contains_key(&it.name)));
-        let (mut index, mut found) = (0, Claim::Empty);
+        let any = |entries: &[Entry]| libproc::env::random() as usize % entries.len().max(1);
+        let (mut index, mut found) = (if is_contended { any(&entries) } else { 0 }, Claim::Empty);
         while index < entries.len() {
             let entry = entries.remove(index);
             self.unanswered.remove(&entry.name);
@@ -125,7 +132,7 @@ impl StepQueue {
                         let attempt = Attempt { number, ..attempt };
                         return Ok(Claim::Assigned(Assignment { attempt, body: body.into_vec() }));
                     }
-                    index = libproc::env::random() as usize % entries.len().max(1);
+                    (index, self.collided) = (any(&entries), Some(Instant::now()));
                     continue;
                 }
                 Err(error) => {
