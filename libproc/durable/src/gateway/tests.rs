@@ -354,3 +354,27 @@ fn last_host_keeps_its_entities_until_routes_have_ended() {
         Ok(())
     });
 }
+
+#[test]
+fn last_host_gives_up_the_promises_that_nothing_can_resolve() {
+    static BEGUN: Notify = Notify::const_new();
+    run_test(async {
+        let host = Deployment::new(Protection::None);
+        let wait = async |State(bank): State<crate::Client>| {
+            BEGUN.notify_one();
+            // Without a time limit, unlike a call.
+            bank.closed().await;
+            "closed"
+        };
+        let router = axum::Router::new().route("/wait", get(wait));
+        let app = App::new("bank").entity::<Account>().routes(|bank| router.with_state(bank));
+        let host = host.start_app(app).await?;
+        let mut client = Client::connect(host.http).await;
+        let stop = async {
+            BEGUN.notified().await;
+            host.stop().await;
+        };
+        assert_eq!(tokio::join!(client.send("GET /wait", ""), stop).0, (200, "closed".to_owned()));
+        Ok(())
+    });
+}
