@@ -24,6 +24,7 @@ use jobs::job::{Run, RunState};
 use jobs::queue::{Limits, Queue};
 use sdk::{Calls, Framework, Kept, Subscribed, TaskUpdate};
 use tokio::sync::Notify;
+use tokio::sync::mpsc::UnboundedSender;
 use types::{Filters, Offer, OfferId, TaskId, TaskRequest};
 
 use crate::terms::Terms;
@@ -40,6 +41,8 @@ const BYTES_MAX: usize = 8 << 20;
 const NAMES_MAX: usize = 64 << 10;
 /// Interval at which the master is asked for its agents.
 const SURVEY: Duration = Duration::from_secs(15);
+/// Time for which an offer is declined in favour of a host. The master has the changed requests by then.
+const GIVING_WAY: Duration = Duration::from_millis(200);
 
 enum Stage {
     Open(JobId),
@@ -76,6 +79,10 @@ pub(crate) struct Launcher {
     held: Held,
     /// Notified when the next report has news.
     news: Arc<Notify>,
+    /// Receives the offers, and returns them through [`admit`](Launcher::admit). `None`: they are used at once.
+    pub(crate) admission: Option<UnboundedSender<Offer>>,
+    /// True while a host or a replica needs the free room.
+    gives_way: bool,
 }
 
 /// Returns true if an id has the form that hosts give it.
@@ -102,6 +109,8 @@ impl Launcher {
             has_scheduler,
             held,
             news,
+            admission: None,
+            gives_way: false,
         }
     }
 
@@ -310,6 +319,24 @@ impl Launcher {
         }
     }
 
+    /// Uses offers, unless the tasks have to give way from now on. Returns true if a task is running.
+    pub(crate) fn admit(&mut self, offers: Vec<Offer>, gives_way: bool, calls: &mut Calls) -> bool {
+        self.gives_way = gives_way;
+        for offer in offers {
+            match self.has_scheduler.filter(|_| self.may_launch()) {
+                _ if gives_way => calls.decline_for(&offer, GIVING_WAY),
+                None => calls.decline(&offer),
+                Some(true) => self.hold(offer, calls),
+                Some(false) => {
+                    let launched = self.queue.fill(&offer, calls);
+                    let filters = if launched.is_full { Filters::NONE } else { Filters::default() };
+                    calls.accept_with_filters(&offer, launched.tasks, filters);
+                }
+            }
+        }
+        self.queue.counts().1 > 0
+    }
+
     fn may_launch(&self) -> bool {
         self.has_scheduler.is_some()
             && self.tasks.len() < BEGUN_MAX + self.queue.counts().0 as usize
@@ -330,20 +357,17 @@ impl Framework for Launcher {
     }
 
     fn requests(&self, _: &Calls) -> Option<Vec<TaskRequest>> {
-        Some(if self.may_launch() { self.queue.requests() } else { Vec::new() })
+        let mut requests = if self.may_launch() { self.queue.requests() } else { Vec::new() };
+        for request in requests.iter_mut().filter(|_| self.gives_way) {
+            request.waits_for = Some("a host or a replica of its program to start".to_owned());
+        }
+        Some(requests)
     }
 
     fn on_offers(&mut self, offers: Vec<Offer>, calls: &mut Calls) {
-        for offer in offers {
-            match self.has_scheduler.filter(|_| self.may_launch()) {
-                None => calls.decline(&offer),
-                Some(true) => self.hold(offer, calls),
-                Some(false) => {
-                    let launched = self.queue.fill(&offer, calls);
-                    let filters = if launched.is_full { Filters::NONE } else { Filters::default() };
-                    calls.accept_with_filters(&offer, launched.tasks, filters);
-                }
-            }
+        match &self.admission {
+            Some(admission) => offers.into_iter().for_each(|offer| drop(admission.send(offer))),
+            None => _ = self.admit(offers, self.gives_way, calls),
         }
     }
 

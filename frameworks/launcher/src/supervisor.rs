@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use api::programs::ProgramKey;
+use api::programs::{LABEL, ProgramKey, TASKS_LABEL};
 use bytes::Bytes;
 use durable::tasks::Exit;
 use durable::tasks::exchange::Report;
@@ -16,11 +16,12 @@ use sdk::{Remote, Sandbox, Starting};
 use services::path::PathId;
 use services::scheduler::ServiceScheduler;
 use state::State;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 use types::{FrameworkId, FrameworkInfo};
 
+use crate::admission::admit;
 use crate::below::below;
 use crate::framework::{Launcher, Place};
 use crate::hosts;
@@ -46,8 +47,11 @@ const GAP_BYTES: usize = 16 << 10;
 fn deployed(scheduler: &ServiceScheduler) -> BTreeMap<String, Terms> {
     let root = PathId::root();
     let programs = scheduler.services_in(&root).filter_map(|service| {
-        let mut terms = Terms::of(&service.wanted.as_ref()?.app)?;
-        for host in service.members.iter().filter_map(|id| scheduler.instance(*id)) {
+        let wanted = &service.wanted.as_ref().filter(|it| it.app.labels.contains_key(LABEL))?.app;
+        let hosts = || service.members.iter().filter_map(|id| scheduler.instance(*id));
+        let running = hosts().filter_map(|host| service.history.get(&host.config));
+        let mut terms = Terms::during_change(wanted, running.map(|app| &**app))?;
+        for host in hosts() {
             terms
                 .hosts
                 .extend(host.place.ip().zip(host.ports.first().copied()).map(SocketAddr::from));
@@ -79,7 +83,8 @@ pub async fn supervise(scheduler: Remote<ServiceScheduler>, info: FrameworkInfo)
         for name in earlier.into_iter().flatten().chain(programs.keys().cloned()) {
             if !launchers.contains_key(&name) && launchers.len() < PROGRAMS_MAX {
                 let (sender, deployed) = watch::channel(programs.get(&name).cloned());
-                let info = FrameworkInfo { name: format!("{name}-tasks"), ..info.clone() };
+                let labels = info.labels.clone().with(TASKS_LABEL, &name);
+                let info = FrameworkInfo { name: format!("{name}-tasks"), labels, ..info.clone() };
                 let program =
                     Program { name: name.clone(), scheduler: scheduler.clone(), info, deployed };
                 launchers.insert(name, (sender, tokio::spawn(program.run())));
@@ -124,16 +129,20 @@ impl Program {
         let state =
             self.scheduler.state().map(|state| below(state, format!("{STATES}{}/", self.name)));
         let ((node, master), news) = (self.scheduler.master().parts(), Arc::new(Notify::new()));
-        let (launcher, starting) = (
+        let (mut launcher, starting) = (
             Launcher::new(&self.name, news.clone()),
             Starting { within: None, state: state.clone() },
         );
+        let (admission, arrivals) = mpsc::unbounded_channel();
+        launcher.admission = Some(admission);
         let mut handle =
             sdk::start_with(node, master.clone(), launcher, self.info.clone(), starting)?;
-        let launcher = handle.remote();
+        let (launcher, name, scheduler) =
+            (handle.remote(), self.name.clone(), self.scheduler.clone());
         tokio::select! {
             ended = handle.ended() => bail!("it has ended: {}", ended?.0),
             Some(()) = self.serve(&launcher, &news) => {}
+            Some(()) = admit(&name, &scheduler, &launcher, arrivals) => {}
         }
         launcher.ask(|_, calls| calls.stop()).await;
         handle.ended().await?;
@@ -246,5 +255,10 @@ impl Program {
                 .into_owned()
         };
         (exit.stdout, exit.stderr) = join(tail("stdout"), tail("stderr")).await;
+        // The agent logs its downloads there. They only matter if the command has not run.
+        if exit.code.is_some() {
+            let lines = exit.stderr.split_inclusive('\n');
+            exit.stderr = lines.skip_while(|line| line.starts_with("fetcher: ")).collect();
+        }
     }
 }

@@ -47,6 +47,19 @@ impl Terms {
         })
     }
 
+    /// Returns what the wanted definition or that of a running host permits. So a permission ends with the last host
+    /// that has it, and a change that is rolled back takes none away.
+    pub(crate) fn during_change<'a>(
+        wanted: &'a App,
+        running: impl Iterator<Item = &'a App>,
+    ) -> Option<Terms> {
+        let apps = [wanted].into_iter().chain(running.filter(|app| app.user == wanted.user));
+        apps.filter_map(Terms::of).reduce(|mut all, other| {
+            all.secrets.extend(other.secrets);
+            all
+        })
+    }
+
     /// Returns the job for a worker: the executable, the variables and the secrets of the hosts with this version.
     fn worker(&self, version: &str) -> Result<Spec> {
         let is_own = |app: &&Arc<App>| app.user.as_ref() == Some(&self.user);
@@ -149,6 +162,22 @@ pub(crate) mod tests {
             Terms::of(&App { id: "/other/hosts".parse().unwrap(), ..hosts(Some(true)) }),
             None
         );
+    }
+
+    #[test]
+    fn permissions_end_with_the_last_host_that_has_them() {
+        let (old, without_tasks) = (hosts(Some(true)), hosts(Some(false)));
+        let without_secrets = App { secrets: Default::default(), ..old.clone() };
+        let of_other_user = App { user: Some("bob".to_owned()), ..without_secrets.clone() };
+        let secrets = |wanted, running| {
+            Some(Terms::during_change(wanted, [running].into_iter())?.secrets.len())
+        };
+        assert_eq!([&without_tasks, &without_secrets].map(|new| secrets(new, &old)), [Some(1); 2]);
+        assert_eq!(
+            [&without_tasks, &without_secrets].map(|new| secrets(new, new)),
+            [None, Some(0)]
+        );
+        assert_eq!(secrets(&of_other_user, &old), Some(0));
     }
 
     #[test]

@@ -132,6 +132,11 @@ pub struct Remedy {
 }
 
 impl Explanation {
+    /// Returns true if the end of other tasks would make room.
+    pub fn waits_for_tasks(&self) -> bool {
+        self.remedies.iter().any(|it| ["WAIT", "STOP_OTHERS"].contains(&it.code.as_str()))
+    }
+
     /// Returns the name with a capital letter, to begin a sentence.
     pub fn title(&self) -> String {
         let mut rest = self.name.chars();

@@ -177,6 +177,12 @@ impl Snapshot {
             Some(self.agent_facts(self.cluster.agent(&check.agent)?, check, &request.role))
         });
         let running = framework.into_iter().flat_map(|framework| framework.running(&request.name));
+        if framework.is_some_and(|it| it.info.labels.get(api::programs::TASKS_LABEL).is_some()) {
+            // The tasks of programs have no such options.
+            outlook.remedies.retain(|it| {
+                !matches!(it, allocator::Remedy::Urgent(_) | allocator::Remedy::Preemptible(_))
+            });
+        }
         let in_the_way = remedies::seen_tasks(&self.cluster, &outlook.remedies);
         Facts {
             framework_id: id.clone(),

@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::Result;
 use api::explain::{ExplainQuery, Explanation};
 use api::master::Explain;
+use api::programs::{LABEL, TASKS_LABEL};
 use client::STDERR;
 use libproc::env::Instant;
 use sdk::FailedTask;
@@ -16,7 +17,7 @@ use services::scheduler::{Deployed, Failure};
 use services::view::AppView;
 
 use super::program::Program;
-use super::rollout::{FAILURES, Rollout, Setback};
+use super::rollout::{BEHIND_TASKS, FAILURES, Rollout, Setback};
 use super::room::{self, Part};
 use super::site::Site;
 
@@ -61,11 +62,23 @@ impl Site<'_> {
     ) -> Result<Result<AppView, Box<Failed>>> {
         let (since, mut rollout) = (Instant::now(), Rollout::new(change, definition.clone()));
         let app = &definition.id;
-        let mut printed = BTreeSet::new();
+        let (mut printed, mut has_named_tasks) = (BTreeSet::new(), false);
         let (mut next_reading, mut checked) = (CHECKED.0, 0);
         loop {
             let view = self.services.ask_patiently(Show { app: app.clone() }).await?;
             let waiting = self.waiting(app).await;
+            rollout.has_tasks = waiting.iter().any(Explanation::waits_for_tasks)
+                && self.has_tasks(definition).await;
+            if rollout.has_tasks
+                && since.elapsed() > CHECKED.0
+                && !std::mem::replace(&mut has_named_tasks, true)
+            {
+                let minutes = BEHIND_TASKS.as_secs() / 60;
+                self.here.note(&format!(
+                    "{app}: waits up to {minutes} minutes for the room of a task of the program. `tepui explain \
+                     {app}` names the tasks, and `tepui kill` ends their attempts"
+                ));
+            }
             if let Some(program) = program
                 && part == Part::Host
                 && since.elapsed() >= next_reading
@@ -135,6 +148,16 @@ impl Site<'_> {
         };
         let answer = self.master.ask(Explain { query }).await;
         answer.ok().and_then(Result::ok).unwrap_or_default()
+    }
+
+    /// Returns true if the program of an app has running tasks.
+    async fn has_tasks(&self, app: &App) -> bool {
+        let Some(name) = app.labels.get(LABEL) else { return false };
+        self.master.frameworks().await.unwrap_or_default().iter().any(|it| {
+            it.tasks > 0
+                && it.info.labels.get(TASKS_LABEL) == Some(name)
+                && it.info.roles.contains(self.role)
+        })
     }
 
     async fn describe(&self, part: Part, view: &AppView, setback: &Setback) -> String {

@@ -12,6 +12,8 @@ use services::view::AppView;
 pub(super) const FAILURES: usize = 3;
 /// Time for which an instance may find no room. The master may not have freed the resources of an ended task yet.
 const NO_ROOM: Duration = Duration::from_secs(3);
+/// Time for which an instance may wait for the end of its program's tasks. Workers accept steps for ten minutes.
+pub(super) const BEHIND_TASKS: Duration = Duration::from_secs(15 * 60);
 /// Maximum time without progress while no instance starts or ends.
 const IDLE: Duration = Duration::from_secs(30);
 /// Maximum time without progress while an instance starts or ends. Covers a download, and the grace period of its
@@ -49,6 +51,8 @@ pub(super) struct Rollout {
     moved: Duration,
     /// Time since which an instance has found no room. `None`: none waits for that.
     no_room: Option<Duration>,
+    /// True while tasks of the program run. They leave their room to the instances when they end.
+    pub(super) has_tasks: bool,
 }
 
 impl Rollout {
@@ -61,6 +65,7 @@ impl Rollout {
             ready: Default::default(),
             moved: Duration::ZERO,
             no_room: None,
+            has_tasks: false,
         }
     }
 
@@ -122,10 +127,14 @@ impl Rollout {
         }
         let frees_room = view.tasks.iter().any(|it| it.state == "TASK_KILLING");
         match waiting.iter().find(|it| lacks_room(it) && !frees_room) {
-            Some(explanation) if now - *self.no_room.get_or_insert(now) >= NO_ROOM => {
-                return Some(Err(Setback::NoRoom(Box::new(explanation.clone()))));
+            Some(explanation) => {
+                let waited = now - *self.no_room.get_or_insert(now);
+                if self.has_tasks && explanation.waits_for_tasks() && waited < BEHIND_TASKS {
+                    self.advanced(now);
+                } else if waited.min(now - self.ready.1) >= NO_ROOM {
+                    return Some(Err(Setback::NoRoom(Box::new(explanation.clone()))));
+                }
             }
-            Some(_) => {}
             None => self.no_room = None,
         }
         if view.tasks.iter().any(|task| !task.ready) {
@@ -151,7 +160,7 @@ fn lacks_room(explanation: &Explanation) -> bool {
 
 #[cfg(test)]
 pub(super) mod tests {
-    use api::explain::Reason;
+    use api::explain::{Reason, Remedy};
     use serde_json::{Value, json};
     use services::app::read_app;
     use services::path::PathId;
@@ -308,6 +317,22 @@ pub(super) mod tests {
         assert_eq!(rollout.look(&view, &waiting("FULL"), at(10)), None);
         let last = rollout.look(&view, &waiting("FULL"), at(13));
         assert!(matches!(last, Some(Err(Setback::NoRoom(_)))));
+    }
+
+    #[test]
+    fn instance_waits_for_the_end_of_its_programs_tasks() {
+        let gives_up_at = |code: &str, tasks_end| {
+            let remedies = vec![Remedy { code: code.to_owned(), text: String::new() }];
+            let waiting = [Explanation { waiting: 1, remedies, ..Explanation::default() }];
+            let (mut rollout, view) = (rollout(), deploying(&[(OLD, true)]));
+            (0..2_000).find(|second| {
+                rollout.has_tasks = *second <= tasks_end;
+                rollout.look(&view, &waiting, at(*second)).is_some()
+            })
+        };
+        assert_eq!(gives_up_at("WAIT", 2_000), Some(902));
+        assert_eq!(gives_up_at("WAIT", 100), Some(103));
+        assert_eq!(gives_up_at("ADD_AGENT", 2_000), Some(3));
     }
 
     #[test]

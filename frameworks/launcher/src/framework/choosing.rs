@@ -1,6 +1,7 @@
 //! Holds offers while the scheduler of a program chooses, and launches what it has accepted.
 
 use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
 
 use durable::tasks::exchange::{CHOOSING, key};
 use durable::tasks::{self, Offers, Placed, Waiting};
@@ -14,6 +15,8 @@ use super::{Launcher, Stage};
 pub(super) const EXPIRY: u64 = u64::MAX;
 /// Maximum number of held offers.
 const HELD_MAX: usize = 100;
+/// Time after the last declined offer at which all return. The master alone would double that time with each refusal.
+const REVIVAL: Duration = Duration::from_secs(4);
 
 #[derive(Default)]
 pub(super) struct Held {
@@ -23,12 +26,20 @@ pub(super) struct Held {
     next: u64,
     /// Number of the first offer that no report has had.
     unreported: u64,
+    /// Time at which declined offers are requested again, by the steady clock. `None`: none was declined.
+    revival_ms: Option<u64>,
 }
 
 impl Held {
     #[cfg(test)]
     pub(super) fn is_empty(&self) -> bool {
         self.offers.is_empty()
+    }
+
+    fn decline(&mut self, offer: &Offer, calls: &mut Calls) {
+        calls.decline(offer);
+        self.revival_ms = Some(calls.steady_ms() + REVIVAL.as_millis() as u64);
+        calls.after(REVIVAL, EXPIRY);
     }
 
     pub(super) fn remove(&mut self, id: &OfferId) {
@@ -51,7 +62,7 @@ fn described(number: u64, offer: &Offer) -> tasks::Offer {
 impl Launcher {
     pub(super) fn hold(&mut self, offer: Offer, calls: &mut Calls) {
         if self.held.offers.len() >= HELD_MAX {
-            return calls.decline(&offer);
+            return self.held.decline(&offer, calls);
         }
         self.held
             .offers
@@ -63,10 +74,13 @@ impl Launcher {
 
     pub(super) fn decline_expired(&mut self, calls: &mut Calls) {
         let now_ms = calls.steady_ms();
-        for (_, (offer, _)) in
-            self.held.offers.extract_if(.., |_, (_, until_ms)| *until_ms <= now_ms + 1)
-        {
+        let expired = self.held.offers.extract_if(.., |_, (_, until_ms)| *until_ms <= now_ms + 1);
+        for (_, (offer, _)) in expired {
+            // Without a revival: a program that does not answer gets offers less and less often.
             calls.decline(&offer);
+        }
+        if self.held.revival_ms.take_if(|at_ms| *at_ms <= now_ms + 1).is_some() {
+            calls.revive();
         }
     }
 
@@ -120,7 +134,11 @@ impl Launcher {
                 if let Stage::Open(job) = known.stage { Some(job) } else { None }
             });
             let launched = self.queue.launch_on(&offer, Vec::from_iter(jobs), calls);
-            calls.accept(&offer, launched);
+            if launched.is_empty() {
+                self.held.decline(&offer, calls);
+            } else {
+                calls.accept(&offer, launched);
+            }
         }
     }
 }

@@ -122,6 +122,7 @@ fn jobs_of_a_program_run_once_through_an_upgrade_and_end_with_their_permission()
     }
     let before = retry("the job runs", PATIENCE, || sleepers("kept").pop().ok_or("no process"));
     member.run("tepui actors deploy retz --env=EDITION=2");
+    member.run("! tepui actors deploy retz --tasks=false --cpus=64");
     jobs.post("cancelled/kill", &json!({})).ok_json();
     eventually("the cancelled job has ended", || sleepers("cancelled").is_empty());
     assert_eq!(sleepers("kept"), [before]);
@@ -137,12 +138,50 @@ fn jobs_of_a_program_run_once_through_an_upgrade_and_end_with_their_permission()
 }
 
 #[test]
+fn hosts_precede_the_waiting_tasks_of_their_program_in_a_full_cluster() {
+    let member = Member::with("retz");
+    // Beside the replica and the host, one job has room.
+    let flags = format!("--tasks --cpus=1.9 --env=EDITION={}", member.mark("1"));
+    let jobs = Jobs::deploy("retz", &flags, |line| member.run(&format!("tepui actors {line}")));
+    for key in ["a", "b", "c"] {
+        let cmd = format!("exec env JOB={} sleep 1000", member.mark("job"));
+        jobs.post(&format!("{key}/submit"), &json!({"cmd": cmd, "cpus": 1.5})).ok_json();
+    }
+    let sleepers = || processes::with_variable("JOB", &member.mark("job"));
+    let hosts = || processes::with_variable("EDITION", &member.mark("1"));
+    eventually("a job runs", || sleepers().len() == 1);
+    let crashed = hosts()[0];
+    kill(Pid::from_raw(crashed), Signal::SIGKILL).unwrap();
+    eventually("the host is replaced", || hosts().iter().any(|pid| *pid != crashed));
+
+    std::thread::scope(|scope| {
+        let upgrade = member
+            .cluster
+            .shell(member.folder.path(), "tepui actors deploy retz --env=EDITION=2 2>notes");
+        let upgrade = scope.spawn(|| finish(upgrade).code);
+        let notes =
+            || std::fs::read_to_string(member.folder.path().join("notes")).unwrap_or_default();
+        eventually("the upgrade waits", || notes().contains("for the room of a task"));
+        assert_contains!(member.run("tepui explain || true"), "a host or a replica of its program");
+        kill(Pid::from_raw(sleepers()[0]), Signal::SIGKILL).unwrap();
+        assert_eq!(upgrade.join().unwrap(), Some(0), "{}", notes());
+    });
+    eventually("the next job runs", || sleepers().len() == 1);
+    member.run("tepui actors remove retz --delete-data");
+}
+
+#[test]
 fn programs_of_two_teams_have_their_own_tasks_which_outlast_a_revoked_member() {
     let member = Member::with("retz");
     let ours = Jobs::deploy("retz", "--tasks", |line| member.run(&format!("tepui actors {line}")));
     let theirs = Jobs::deploy("retz", "--tasks", |line| {
         member.run_as_operator(&format!("actors {line} --role=data"))
     });
+    for (jobs, role) in [(&ours, "shop"), (&theirs, "data")] {
+        jobs.post("twin/submit", &json!({"cmd": format!("echo {role}"), "cpus": 1})).ok_json();
+        jobs.await_field("twin", "/state/Ended");
+    }
+    assert_eq!(member.run("tepui logs retz/job/twin"), "shop\n");
     member.run_as_operator("admin access remove shop-dev");
     for (jobs, role) in [(ours, "shop"), (theirs, "data")] {
         jobs.post("1/submit", &json!({"cmd": "printf $MESOS_FRAMEWORK_ID", "cpus": 1})).ok_json();
@@ -208,6 +247,12 @@ fn worker_finds_a_new_host_in_the_database_after_the_only_one_has_crashed() {
     let (workers, hosts): (Vec<_>, Vec<_>) = processes::with_variable("EDITION", &member.mark("1"))
         .into_iter()
         .partition(|pid| processes::variable(*pid, "TEPUI_WORKER").is_some());
+    // The next host must not have the address that the worker knows.
+    let port = processes::variable(hosts[0], "PORT0").unwrap();
+    let squatter = json!({"id": "/squatter", "cmd": "sleep 1000", "cpus": 0.1, "mem": 32, "requirePorts": true,
+                          "ports": [port.parse::<u16>().unwrap()]});
+    std::fs::write(member.folder.path().join("app.json"), squatter.to_string()).unwrap();
+    member.run("tepui services apply app.json");
     kill(Pid::from_raw(hosts[0]), Signal::SIGKILL).unwrap();
     // A second attempt of this worker would find a warm cache.
     assert_eq!(jobs.await_field("a", "/result/Ok"), "a:cold()");
