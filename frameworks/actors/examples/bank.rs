@@ -1,4 +1,4 @@
-//! The second program in the README of this crate: accounts as entities, and a team that adds them up.
+//! A program with the earlier macros: accounts as entities, and a team that adds them up.
 #![cfg_attr(any(), rustfmt::skip)] // the same text as there
 #![allow(missing_docs, unreachable_pub, reason = "as a user writes it")]
 

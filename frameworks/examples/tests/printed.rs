@@ -12,14 +12,13 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The pages that contain programs.
-const PAGES: [&str; 10] = [
+const PAGES: [&str; 9] = [
     "README.md",
     "libproc/durable/README.md",
     "libproc/README.md",
     "frameworks/actors/README.md",
     "frameworks/examples/README.md",
     "frameworks/sdk/src/guide/complete.md",
-    "frameworks/sdk/src/guide/queues.md",
     "frameworks/sdk/src/guide/state.md",
     "frameworks/sdk/src/guide/executors.md",
     "docs/SECURITY.md",

@@ -18,15 +18,6 @@ mod once;
 mod parcel;
 mod stream;
 
-/// Runs the examples in the chapters of libproc's guide about this crate.
-#[cfg(doctest)]
-#[doc = include_str!("../../src/guide/delivery.md")]
-struct Guide;
-
-#[cfg(doctest)]
-#[doc = include_str!("../../src/guide/streams.md")]
-struct StreamsChapter;
-
 pub use again::at_least_once;
 pub use interest::{Interest, Interested, ask_while_wanted};
 pub use once::{Replies, RequestId};

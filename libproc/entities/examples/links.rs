@@ -4,7 +4,7 @@
 //!     cargo run -p entities --example links -- HTTP NODE OTHERS...
 //!
 //! `HTTP` is the address for browsers, `NODE` that of this node, and `OTHERS` those of the other
-//! nodes. The last chapter of libproc's guide has the three commands, and requests to try.
+//! nodes. `curl --json '{"url": "https://www.rust-lang.org"}' HTTP/rust` creates a link.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -11,7 +11,7 @@
 //! | [clusters] | members, groups, look-ups and placement |
 //! | [delivery] | messages to groups, at-least-once delivery, cancellation, large messages |
 //! | [streams] | producers that are faster than their consumers; streams as fields and answers |
-//! | [upgrading] | new messages and stored state while old and new nodes work together |
+//! | [upgrading] | new messages while old and new nodes work together |
 //! | [testing] | simulated time, probes, filters, network faults, seeds |
 //! | [tuning] | workers, turns, full mailboxes, blocking work, connections |
 //! | [embedding] | use beside `#[tokio::main]`, in axum handlers, and with actix |
@@ -19,9 +19,8 @@
 //! | [tracing] | what a request has caused on all nodes, in Jaeger or Grafana Tempo |
 //! | [semantics] | the exact guarantees |
 //! | [coming_from] | the terms of OTP, Akka, Orleans, ractor, kameo, actix and libprocess |
-//! | [entities] | reference for the macro `entity!`: events, and all ways to send and to wait |
 //! | [single] | an entity of which the cluster always runs exactly one |
-//! | [standalone] | without a cluster manager: stores, seeds, leases, and the order of [stopping] |
+//! | [stopping] | SIGTERM, and the order of a graceful shutdown |
 //!
 //! # Frequent questions
 //! - [What happens at SIGTERM, and in which order do I stop?](stopping)
@@ -63,23 +62,22 @@ pub mod deploying {}
 /// This chapter has moved to the crate `durable`.
 pub mod surviving {}
 
-// The examples of these chapters need crates that depend on this one, and are tested there.
-#[cfg(not(doctest))]
-#[doc = include_str!("entities.md")]
+/// See the crate `durable`, or for earlier programs the macro `entity!` of the crate `entities`.
 pub mod entities {}
 
-#[cfg(not(doctest))]
+/// See the crate `durable`, or for earlier programs `Store` of the crate `entities`.
+pub mod standalone {}
+
 #[doc = include_str!("single.md")]
 pub mod single {}
 
-#[cfg(not(doctest))]
 #[doc = include_str!("delivery.md")]
 pub mod delivery {}
 
-#[cfg(not(doctest))]
 #[doc = include_str!("streams.md")]
 pub mod streams {}
 
+// The crate `entities` tests the examples of this chapter.
 #[cfg(not(doctest))]
 #[doc = include_str!("upgrading.md")]
 pub mod upgrading {}
@@ -90,6 +88,7 @@ pub mod testing {}
 #[doc = include_str!("tuning.md")]
 pub mod tuning {}
 
+// The crate `entities` tests the examples of this chapter.
 #[cfg(not(doctest))]
 #[doc = include_str!("embedding.md")]
 pub mod embedding {}
@@ -97,21 +96,15 @@ pub mod embedding {}
 #[doc = include_str!("operating.md")]
 pub mod operating {}
 
-#[cfg(not(doctest))]
 #[doc = include_str!("tracing.md")]
 pub mod tracing {}
 
-#[cfg(not(doctest))]
 #[doc = include_str!("stopping.md")]
 pub mod stopping {}
 
 #[doc = include_str!("semantics.md")]
 pub mod semantics {}
 
-#[cfg(not(doctest))]
 #[doc = include_str!("coming_from.md")]
 pub mod coming_from {}
 
-#[cfg(not(doctest))]
-#[doc = include_str!("standalone.md")]
-pub mod standalone {}

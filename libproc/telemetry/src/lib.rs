@@ -16,8 +16,8 @@
 //!
 //! Each handled message becomes a span, with the ids that `libproc` passes from node to node. So
 //! the spans of all nodes form one trace. Spans opened with `tracing` belong to it too, and events
-//! logged in a handler appear in its span. The chapter `tracing` of libproc's guide has a complete
-//! program.
+//! logged in a handler appear in its span. The chapter `tracing` of libproc's guide lists what
+//! a span contains.
 //!
 //! # Settings
 //! The exporter uses OTLP over HTTP with protobuf, and reads the standard variables:
@@ -53,13 +53,6 @@
 //!     .init();
 //! # Ok::<(), telemetry::TelemetryError>(())
 //! ```
-
-/// Runs the examples in the chapter of libproc's guide about this crate.
-#[cfg(doctest)]
-mod guide {
-    #[doc = include_str!("../../src/guide/tracing.md")]
-    struct Tracing;
-}
 
 mod client;
 mod fields;

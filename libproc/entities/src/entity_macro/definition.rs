@@ -1,7 +1,7 @@
 //! The macro `entity!`: a protocol together with the handlers of an entity.
 
 /// Declares a protocol together with the handlers of an [`Entity`](crate::Entity), in the same way
-/// as [`libproc::process!`] for a process.
+/// as [`libproc::process!`] for a process. New programs use `#[entity]` of the crate `durable`.
 ///
 /// ```
 /// use entities::{Entity, entity};
@@ -37,6 +37,13 @@
 ///
 /// An `async fn` can wait for processes, entities and any future. Other messages wait until it
 /// completes. Its `scope` is an [`AsyncScope`](crate::AsyncScope).
+///
+/// # Rules
+/// - Change stored fields only with [`Scope::keep`](crate::Scope::keep). Debug builds panic otherwise.
+/// - After a panic, the entity restarts without its timers in memory and its promised answers.
+/// - Let `async` handlers ask in one direction only. Under contention, asks in a circle often fail with `Deadlock`.
+/// - The ask of an interrupted handler may have taken effect. Store a [`RequestId`](crate::RequestId) first, and
+///   repeat the ask with `ask_once`. If all parts must happen, use [`Scope::post`](crate::Scope::post) instead.
 #[macro_export]
 macro_rules! entity {
     ($(#[$page:meta])* $v:vis protocol $name:ident for $entity:ident { $($content:tt)* }) => {
