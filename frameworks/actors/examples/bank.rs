@@ -1,5 +1,5 @@
 //! A program with the earlier macros: accounts as entities, and a team that adds them up.
-#![cfg_attr(any(), rustfmt::skip)] // the same text as there
+#![cfg_attr(any(), rustfmt::skip)] // as in the manual of 0.1.6
 #![allow(missing_docs, unreachable_pub, reason = "as a user writes it")]
 
 use actors::prelude::*;

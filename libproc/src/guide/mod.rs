@@ -107,4 +107,3 @@ pub mod semantics {}
 
 #[doc = include_str!("coming_from.md")]
 pub mod coming_from {}
-

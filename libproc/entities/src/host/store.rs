@@ -50,8 +50,8 @@ const LENGTH_MIN: Duration = Duration::from_millis(500);
 
 /// The store of entities, as used by one node. Cheap to clone.
 ///
-/// The node keeps its lease while a handler blocks only if it has a
-/// [reserved worker](libproc::NodeBuilder::reserve_worker). ZooKeeper suits thousands of entities at most.
+/// With a [reserved worker](libproc::NodeBuilder::reserve_worker), the node keeps its lease while a handler blocks.
+/// ZooKeeper suits thousands of entities at most.
 #[derive(Clone)]
 pub struct Store {
     node: Node,
