@@ -1,4 +1,4 @@
-//! The guarantees of the guide's chapter on entities, at their limits and beyond them.
+//! The guarantees of `entity!`, at their limits and beyond them.
 
 use std::collections::BTreeMap;
 
