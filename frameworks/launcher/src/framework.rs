@@ -319,8 +319,8 @@ impl Launcher {
         }
     }
 
-    /// Uses offers, unless the tasks have to give way from now on. Returns true if a task is running.
-    pub(crate) fn admit(&mut self, offers: Vec<Offer>, gives_way: bool, calls: &mut Calls) -> bool {
+    /// Uses offers, unless the tasks have to give way from now on.
+    pub(crate) fn admit(&mut self, offers: Vec<Offer>, gives_way: bool, calls: &mut Calls) {
         self.gives_way = gives_way;
         for offer in offers {
             match self.has_scheduler.filter(|_| self.may_launch()) {
@@ -334,7 +334,6 @@ impl Launcher {
                 }
             }
         }
-        self.queue.counts().1 > 0
     }
 
     fn may_launch(&self) -> bool {
@@ -367,7 +366,7 @@ impl Framework for Launcher {
     fn on_offers(&mut self, offers: Vec<Offer>, calls: &mut Calls) {
         match &self.admission {
             Some(admission) => offers.into_iter().for_each(|offer| drop(admission.send(offer))),
-            None => _ = self.admit(offers, self.gives_way, calls),
+            None => self.admit(offers, self.gives_way, calls),
         }
     }
 

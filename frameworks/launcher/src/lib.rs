@@ -8,8 +8,7 @@
 //! | --- | --- |
 //! | `terms` | what the tasks of a program may use. Pure |
 //! | `framework` | the tasks of one program. Pure |
-//! | `precedence` | when they leave room to its hosts and replicas. Pure |
-//! | `admission` | applies that to each offer |
+//! | `admission` | leaves room to its hosts and replicas |
 //! | `hosts` | the requests to its hosts |
 //! | `supervisor` | starts and ends the launchers, and passes reports and orders |
 //! | `below` | their states, inside that of the scheduler |
@@ -20,7 +19,6 @@ mod admission;
 mod below;
 mod framework;
 mod hosts;
-mod precedence;
 mod supervisor;
 mod terms;
 

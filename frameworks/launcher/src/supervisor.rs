@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use actors::deployment::group;
 use anyhow::{Context as _, Result, bail, ensure};
 use api::programs::{LABEL, ProgramKey, TASKS_LABEL};
 use bytes::Bytes;
@@ -83,7 +84,8 @@ pub async fn supervise(scheduler: Remote<ServiceScheduler>, info: FrameworkInfo)
         for name in earlier.into_iter().flatten().chain(programs.keys().cloned()) {
             if !launchers.contains_key(&name) && launchers.len() < PROGRAMS_MAX {
                 let (sender, deployed) = watch::channel(programs.get(&name).cloned());
-                let labels = info.labels.clone().with(TASKS_LABEL, &name);
+                let labels =
+                    info.labels.clone().with(TASKS_LABEL, group(&name).unwrap_or_default());
                 let info = FrameworkInfo { name: format!("{name}-tasks"), labels, ..info.clone() };
                 let program =
                     Program { name: name.clone(), scheduler: scheduler.clone(), info, deployed };

@@ -132,9 +132,12 @@ pub struct Remedy {
 }
 
 impl Explanation {
-    /// Returns true if the end of other tasks would make room.
-    pub fn waits_for_tasks(&self) -> bool {
-        self.remedies.iter().any(|it| ["WAIT", "STOP_OTHERS"].contains(&it.code.as_str()))
+    /// Code of the remedy for a host or a replica that will have room after tasks of its own program have ended.
+    pub const WAIT_FOR_OWN_TASKS: &str = "WAIT_FOR_OWN_TASKS";
+
+    /// Returns true if it has the remedy [`WAIT_FOR_OWN_TASKS`](Self::WAIT_FOR_OWN_TASKS).
+    pub fn waits_for_own_tasks(&self) -> bool {
+        self.remedies.iter().any(|it| it.code == Self::WAIT_FOR_OWN_TASKS)
     }
 
     /// Returns the name with a capital letter, to begin a sentence.

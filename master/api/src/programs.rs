@@ -21,7 +21,7 @@ pub const KEY_VARIABLE: &str = "TEPUI_PROGRAM_KEY";
 
 /// Label of both apps of a program. Its value is the name of the program.
 pub const LABEL: &str = "tepui.actors";
-/// Label of the framework that runs the tasks of a program. Its value is the name of the program.
+/// Label of the framework that runs the tasks of a program. Its value is the group of the program's apps.
 pub const TASKS_LABEL: &str = "tepui.actors.tasks";
 /// Label of the app that runs the store of a program. Its value is the number of replicas.
 pub const REPLICAS_LABEL: &str = "tepui.actors.replicas";

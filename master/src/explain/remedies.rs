@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use allocator::{Effect, Obstacle, Remedy as Change};
-use api::explain::Remedy;
+use api::explain::{Explanation, Remedy};
+use api::programs::TASKS_LABEL;
 use types::small_code::Collect;
 use types::{AgentId, Constraint, FrameworkId, Quota, Role, TaskId};
 
@@ -27,8 +28,12 @@ pub(super) fn seen_tasks(
         _ => &[],
     });
     let seen = tasks.filter_map(|(_, framework, id)| {
-        let task = cluster.framework(framework)?.task(id)?;
-        let seen = SeenTask { title: title(task).map(str::to_owned), role: task.role.clone() };
+        let owner = cluster.framework(framework)?;
+        let (task, program) =
+            (owner.task(id)?, owner.info.labels.get(TASKS_LABEL).map(str::to_owned));
+        // All tasks of an entity have one title.
+        let title = title(task).filter(|_| program.is_none()).map(str::to_owned);
+        let seen = SeenTask { title, program, role: task.role.clone() };
         Some(((framework.clone(), id.clone()), seen))
     });
     seen.collect_map()
@@ -68,6 +73,9 @@ pub(super) fn describe(facts: &Facts, constraints: &[Constraint]) -> Vec<Remedy>
 fn code(facts: &Facts, change: &Change) -> &'static str {
     match change {
         Change::RaiseLimit(..) => "RAISE_LIMIT",
+        Change::Wait(tasks) if tasks.iter().any(|it| is_of_own_program(facts, it)) => {
+            Explanation::WAIT_FOR_OWN_TASKS
+        }
         Change::Wait(tasks) if in_limited_role(facts, tasks) > 0 => "STOP_OTHERS",
         Change::Wait(_) => "WAIT",
         Change::StopServices(..) => "STOP_OTHERS",
@@ -179,6 +187,13 @@ fn seen<'a>(facts: &'a Facts, (_, framework, task): &InTheWay) -> Option<&'a See
     facts.in_the_way.get(&(framework.clone(), task.clone()))
 }
 
+/// Returns true if the request is for an app of the program that has started a task.
+fn is_of_own_program(facts: &Facts, task: &InTheWay) -> bool {
+    let own = seen(facts, task).filter(|it| it.role == facts.request.role);
+    own.and_then(|it| it.program.as_ref())
+        .is_some_and(|group| facts.request.name.starts_with(&format!("app {group}/")))
+}
+
 /// Returns the number of tasks that count towards the limit which the request has reached.
 fn in_limited_role(facts: &Facts, tasks: &[InTheWay]) -> usize {
     let Some(limited) = &facts.limit else { return 0 };
@@ -189,7 +204,7 @@ fn in_limited_role(facts: &Facts, tasks: &[InTheWay]) -> usize {
 /// Names the first tasks that the viewer may see, and counts the others: `job 8_24, task t of bio and 2 other tasks`.
 fn names(facts: &Facts, tasks: &[InTheWay], noun: &str) -> String {
     let named = tasks.iter().filter_map(|task| {
-        let SeenTask { title, role } = seen(facts, task)?;
+        let SeenTask { title, role, .. } = seen(facts, task)?;
         let name = title.clone().unwrap_or_else(|| format!("{noun} {}", task.2));
         let is_own = *role == facts.request.role || role.is_any();
         Some(if is_own { name } else { format!("{name} of {role}") })
@@ -207,7 +222,8 @@ fn names(facts: &Facts, tasks: &[InTheWay], noun: &str) -> String {
 /// Returns a sentence with the time that the limits of running tasks allow. `None`: it is unknown.
 fn latest(facts: &Facts) -> Option<String> {
     let booking = facts.outlook.booking.as_ref().filter(|_| facts.outlook.stopping.is_empty())?;
-    let time = at_most(booking.within_ms?);
+    // An agent that has room now says nothing about the limit of the role.
+    let time = at_most(booking.within_ms.filter(|it| *it > 1_000 || facts.limit.is_none())?);
     let unless = if booking.is_booked { "" } else { ", unless others get ahead" };
     Some(format!(" By the time limits of the running tasks, there is room within {time}{unless}."))
 }

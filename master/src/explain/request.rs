@@ -47,6 +47,8 @@ pub(super) struct Facts {
 pub(super) struct SeenTask {
     /// The name that its scheduler shows. `None`: its id.
     pub(super) title: Option<String>,
+    /// The group of the apps of the program that has started it. `None`: it has another scheduler.
+    pub(super) program: Option<String>,
     pub(super) role: Role,
 }
 

@@ -61,7 +61,8 @@ fn seen(
     title: Option<&str>,
     role: &str,
 ) -> (types::AgentId, types::FrameworkId, types::TaskId) {
-    let task = SeenTask { title: title.map(str::to_owned), role: role.parse().unwrap() };
+    let task =
+        SeenTask { title: title.map(str::to_owned), program: None, role: role.parse().unwrap() };
     facts.in_the_way.insert((facts.framework_id.clone(), id.parse().unwrap()), task);
     (host.parse().unwrap(), facts.framework_id.clone(), id.parse().unwrap())
 }

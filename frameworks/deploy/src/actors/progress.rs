@@ -6,7 +6,6 @@ use std::time::Duration;
 use anyhow::Result;
 use api::explain::{ExplainQuery, Explanation};
 use api::master::Explain;
-use api::programs::{LABEL, TASKS_LABEL};
 use client::STDERR;
 use libproc::env::Instant;
 use sdk::FailedTask;
@@ -67,9 +66,7 @@ impl Site<'_> {
         loop {
             let view = self.services.ask_patiently(Show { app: app.clone() }).await?;
             let waiting = self.waiting(app).await;
-            rollout.has_tasks = waiting.iter().any(Explanation::waits_for_tasks)
-                && self.has_tasks(definition).await;
-            if rollout.has_tasks
+            if waiting.iter().any(Explanation::waits_for_own_tasks)
                 && since.elapsed() > CHECKED.0
                 && !std::mem::replace(&mut has_named_tasks, true)
             {
@@ -113,7 +110,11 @@ impl Site<'_> {
             if since.elapsed() > PATIENCE
                 && view.failure.as_ref().is_none_or(|it| it.at_ms < change.version.0)
             {
-                for wait in view.waits.iter().filter(|wait| printed.insert((*wait).clone())) {
+                for wait in view
+                    .waits
+                    .iter()
+                    .filter(|wait| printed.insert(wait.replace(char::is_numeric, "")))
+                {
                     self.here.note(&format!("{app}: {wait}"));
                 }
             }
@@ -148,16 +149,6 @@ impl Site<'_> {
         };
         let answer = self.master.ask(Explain { query }).await;
         answer.ok().and_then(Result::ok).unwrap_or_default()
-    }
-
-    /// Returns true if the program of an app has running tasks.
-    async fn has_tasks(&self, app: &App) -> bool {
-        let Some(name) = app.labels.get(LABEL) else { return false };
-        self.master.frameworks().await.unwrap_or_default().iter().any(|it| {
-            it.tasks > 0
-                && it.info.labels.get(TASKS_LABEL) == Some(name)
-                && it.info.roles.contains(self.role)
-        })
     }
 
     async fn describe(&self, part: Part, view: &AppView, setback: &Setback) -> String {

@@ -51,8 +51,6 @@ pub(super) struct Rollout {
     moved: Duration,
     /// Time since which an instance has found no room. `None`: none waits for that.
     no_room: Option<Duration>,
-    /// True while tasks of the program run. They leave their room to the instances when they end.
-    pub(super) has_tasks: bool,
 }
 
 impl Rollout {
@@ -65,7 +63,6 @@ impl Rollout {
             ready: Default::default(),
             moved: Duration::ZERO,
             no_room: None,
-            has_tasks: false,
         }
     }
 
@@ -129,7 +126,7 @@ impl Rollout {
         match waiting.iter().find(|it| lacks_room(it) && !frees_room) {
             Some(explanation) => {
                 let waited = now - *self.no_room.get_or_insert(now);
-                if self.has_tasks && explanation.waits_for_tasks() && waited < BEHIND_TASKS {
+                if explanation.waits_for_own_tasks() && waited < BEHIND_TASKS {
                     self.advanced(now);
                 } else if waited.min(now - self.ready.1) >= NO_ROOM {
                     return Some(Err(Setback::NoRoom(Box::new(explanation.clone()))));
@@ -321,18 +318,16 @@ pub(super) mod tests {
 
     #[test]
     fn instance_waits_for_the_end_of_its_programs_tasks() {
-        let gives_up_at = |code: &str, tasks_end| {
+        let gives_up_at = |code: &str| {
             let remedies = vec![Remedy { code: code.to_owned(), text: String::new() }];
             let waiting = [Explanation { waiting: 1, remedies, ..Explanation::default() }];
             let (mut rollout, view) = (rollout(), deploying(&[(OLD, true)]));
-            (0..2_000).find(|second| {
-                rollout.has_tasks = *second <= tasks_end;
-                rollout.look(&view, &waiting, at(*second)).is_some()
-            })
+            (0..2_000).find(|second| rollout.look(&view, &waiting, at(*second)).is_some())
         };
-        assert_eq!(gives_up_at("WAIT", 2_000), Some(902));
-        assert_eq!(gives_up_at("WAIT", 100), Some(103));
-        assert_eq!(gives_up_at("ADD_AGENT", 2_000), Some(3));
+        assert_eq!(
+            [Explanation::WAIT_FOR_OWN_TASKS, "WAIT"].map(gives_up_at),
+            [Some(902), Some(3)]
+        );
     }
 
     #[test]

@@ -167,6 +167,12 @@ fn hosts_precede_the_waiting_tasks_of_their_program_in_a_full_cluster() {
         assert_eq!(upgrade.join().unwrap(), Some(0), "{}", notes());
     });
     eventually("the next job runs", || sleepers().len() == 1);
+
+    // Only the end of the present host would make room for this one.
+    member.run("echo '{\"id\": \"/retz/large\", \"cmd\": \"sleep 1000\", \"cpus\": 3}' | tepui services apply -");
+    jobs.post("small/submit", &json!({"cmd": "true", "cpus": 0.1})).ok_json();
+    jobs.await_field("small", "/state/Ended");
+    member.run("tepui services remove /retz/large");
     member.run("tepui actors remove retz --delete-data");
 }
 
