@@ -11,7 +11,7 @@ ROOT = Path(__file__).resolve().parents[1]
 OURS, OTHERS, TEXT = "#e8590c", "#8c959f", "#768390"
 # Sizes in pixels: a panel, the names to the left of its bars, the longest bar, and one line.
 PANEL, NAMES, BAR, LINE = 380, 125, 175, 22
-PEERS = {"libproc": "tepui", "tokio-unbounded": "tokio's channels", "erlang": "Erlang"}
+PEERS = {"libproc": "tepui", "tokio": "tokio's channels", "erlang": "Erlang"}
 PATTERNS = {"ping-pong": "round trip", "ask-1": "request", "one-way": "one-way message", "fork-join": "start and end an actor"}
 
 

@@ -82,7 +82,7 @@ mod tests {
         let names: Vec<&str> = lists.flat_map(|list| list.split(',')).collect();
         assert!(!names.is_empty(), "{help}");
         for name in names {
-            assert!(actors::PATTERNS.iter().any(|pattern| pattern.name == name), "{name}");
+            assert!(actors::all().any(|pattern| pattern.name == name), "{name}");
         }
     }
 }

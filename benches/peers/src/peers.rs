@@ -64,8 +64,8 @@ pub const LIBPROC: &str = "libproc";
 pub const FLOOR: &str = "floor";
 /// The baseline for round trips: a socket that returns what it receives.
 pub const ECHO: &str = "echo";
-/// Actors built from tokio tasks and channels.
-pub const TOKIO: &str = "tokio-unbounded";
+/// Actors built from tokio tasks and its faster kind of channels.
+pub const TOKIO: &str = "tokio";
 /// The fastest peer for one-way messages between OS processes.
 pub const ZENOH: &str = "zenoh";
 /// Peers that determine the limits within one OS process.
@@ -95,6 +95,7 @@ pub const PEERS: &[Peer] = &[
     Peer { bulk: true, machines: Machines::Also, ..remote(FLOOR, OURS, QUICK) },
     remote(ECHO, OURS, [0, 0, 20_000, 0]),
     local(TOKIO, OURS),
+    local("tokio-unbounded", OURS),
     local("tokio-bounded", OURS),
     local("actix", Made::Cargo("peer-actix")),
     local("ractor", Made::Cargo("peer-ractor")),

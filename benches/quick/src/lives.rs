@@ -1,40 +1,8 @@
-//! Processes that start and end, or are idle.
+//! Idle processes, whose allocated bytes are counted.
 
 use libproc::prelude::*;
 
-use crate::{Outcome, until_stopped};
-
-/// Processes that the parent of [`fork_join`] starts per turn.
-const BURST: u64 = 100;
-
-struct Child;
-
-process! {
-    protocol Working for Child with ctx {
-        fn Work(&mut self) { ctx.stop() }
-    }
-}
-
-struct Parent;
-
-process! {
-    protocol Forking for Parent with ctx {
-        fn Fork(&mut self, left: u64) {
-            if left == 0 {
-                return ctx.stop();
-            }
-            for _ in 0..left.min(BURST) {
-                ctx.tell(&ctx.node().spawn_anonymous(Child), Work {});
-            }
-            ctx.tell(&ctx.pid(), Fork { left: left.saturating_sub(BURST) });
-        }
-    }
-}
-
-/// Starts `count` processes that end after one message.
-pub(crate) async fn fork_join(node: &Node, count: u64) -> Outcome {
-    until_stopped(node, &node.spawn("parent", Parent), Fork { left: count }).await
-}
+use crate::Outcome;
 
 /// A process with one word of state.
 struct Idler(u64);

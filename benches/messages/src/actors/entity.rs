@@ -9,8 +9,8 @@ use libproc::prelude::*;
 use serde::{Deserialize, Serialize};
 use state::MemoryStorage;
 
-use super::stage::{Clock, Load, each, warmed};
 use crate::measure::reading::{Each, Reading};
+use message_patterns::stage::{Clock, Load, each, warmed};
 
 /// Number of requests of each kind, one at a time.
 const ASKS: u64 = 50_000;

@@ -1,28 +1,13 @@
-//! Message patterns between processes of one node, which are common benchmarks of actor systems.
+//! Measures message patterns between processes of one node, each in an OS process of its own.
 
-mod ask;
-mod big;
-mod burn;
-pub mod channels;
-mod client_server;
-mod dispatch_defer;
 mod entity;
-mod fork_join;
-mod many_links;
-mod memory;
-mod million;
-mod one_way;
-mod ping_pong;
-mod ring;
-mod stage;
-mod timers;
 
 use std::io;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, bail, ensure};
 
-pub use stage::Load;
+pub use message_patterns::{Load, PATTERNS, Pattern, channels};
 
 use self::channels::{BASELINES, TOKIO, baseline_of};
 use crate::measure::machine::Machine;
@@ -37,129 +22,8 @@ const ARBITERS_MAX: usize = 1024;
 /// Maximum number of rounds.
 const ROUNDS_MAX: usize = 1000;
 
-/// A message pattern.
-pub struct Pattern {
-    /// Name on the command line and in tables.
-    pub name: &'static str,
-    /// Description.
-    pub about: &'static str,
-    /// Runs the pattern once, and returns its results.
-    pub run: fn(Load) -> io::Result<Vec<Reading>>,
-}
-
-/// All patterns, in the order of the results.
-pub const PATTERNS: &[Pattern] = &[
-    Pattern {
-        name: "ping-pong",
-        about: "200,000 round trips between two processes",
-        run: ping_pong::run,
-    },
-    Pattern {
-        name: "one-way",
-        about: "2,000,000 messages from one process to another, in bursts of 1000",
-        run: one_way::one_way,
-    },
-    Pattern {
-        name: "fan-in",
-        about: "500,000 messages from each of four processes to one",
-        run: one_way::fan_in,
-    },
-    Pattern {
-        name: "ring",
-        about: "a token passed around 1000 processes: 1,000,000 hops",
-        run: ring::run,
-    },
-    Pattern {
-        name: "fork-join",
-        about: "100,000 processes are started, receive a message and stop",
-        run: fork_join::run,
-    },
-    Pattern {
-        name: "big",
-        about: "100 processes, each sends 5000 pings to random others",
-        run: big::run,
-    },
-    Pattern {
-        name: "ask-1",
-        about: "200,000 requests from one process to another, one at a time",
-        run: ask::one,
-    },
-    Pattern {
-        name: "ask-100",
-        about: "500,000 requests from one process to another, 100 at a time",
-        run: ask::many,
-    },
-    Pattern {
-        name: "ask-1-task",
-        about: "like ask-1, from an async task instead of a process",
-        run: ask::one_from_task,
-    },
-    Pattern {
-        name: "ask-100-task",
-        about: "like ask-100, from 100 async tasks",
-        run: ask::many_from_tasks,
-    },
-    Pattern {
-        name: "ask-paced",
-        about: "20,000 requests per second for two seconds, without waiting for responses",
-        run: ask::paced,
-    },
-    Pattern {
-        name: "burn",
-        about: "64 processes with 1000 messages each, which take 4.5 us",
-        run: burn::run,
-    },
-    Pattern { name: "memory", about: "100,000 idle processes", run: memory::anonymous },
-    Pattern {
-        name: "memory-named",
-        about: "100,000 processes with names, after one message each",
-        run: memory::named,
-    },
-    Pattern {
-        name: "memory-linked",
-        about: "like memory-named, each process linked to another",
-        run: memory::linked,
-    },
-    Pattern {
-        name: "memory-named-peak",
-        about: "like memory-named, after all 100,000 messages waited at the same time",
-        run: memory::named_all_at_once,
-    },
-    Pattern {
-        name: "memory-linked-peak",
-        about: "like memory-linked, after all 100,000 messages waited at the same time",
-        run: memory::linked_all_at_once,
-    },
-    Pattern {
-        name: "timers",
-        about: "like ask-1, with 100,000 pending timers in both processes, and with timeouts",
-        run: timers::run,
-    },
-    Pattern {
-        name: "million",
-        about: "1,000,000 processes at the same time are started, receive a message and stop",
-        run: million::run,
-    },
-    Pattern {
-        name: "client-server",
-        about: "libprocess's ClientServer: 8 clients with 10,000 requests each, 250 at a time",
-        run: client_server::run,
-    },
-    Pattern {
-        name: "throughput",
-        about: "libprocess's ThroughputPerformance: a pair of processes per thread, 1000 pings at a time",
-        run: client_server::throughput,
-    },
-    Pattern {
-        name: "dispatch-defer",
-        about: "libprocess's DispatchDefer: 100,000 requests of a process to itself, with 40 KiB of state",
-        run: dispatch_defer::run,
-    },
-    Pattern {
-        name: "many-links",
-        about: "libprocess's LargeNumberOfLinks: 10,000 short-lived processes on a node with 5000 links",
-        run: many_links::run,
-    },
+/// The patterns that need more than the core of libproc.
+const OF_CLUSTERS: &[Pattern] = &[
     Pattern {
         name: "entities",
         about: "50,000 requests to entities and to a process, on the same node and from another",
@@ -171,6 +35,11 @@ pub const PATTERNS: &[Pattern] = &[
         run: entity::join,
     },
 ];
+
+/// Returns all patterns, in the order of the results.
+pub(crate) fn all() -> impl Iterator<Item = &'static Pattern> + Clone {
+    PATTERNS.iter().chain(OF_CLUSTERS)
+}
 
 /// Options of the benchmark.
 #[derive(Debug, Clone, clap::Args)]
@@ -208,7 +77,7 @@ pub struct Args {
 /// Fails if a pattern does not exist, or does not complete.
 pub fn run(args: &Args, itself: impl Fn() -> io::Result<Command>) -> anyhow::Result<()> {
     if args.list {
-        for pattern in PATTERNS {
+        for pattern in all() {
             output::line(format_args!("{:<16} {}", pattern.name, pattern.about))?;
         }
         return Ok(());
@@ -241,7 +110,7 @@ pub fn run(args: &Args, itself: impl Fn() -> io::Result<Command>) -> anyhow::Res
     let ours = rows.iter().filter(|row| row.by != TOKIO);
     let ratios = ours.filter_map(|row| Ratio::of(&rows, row, TOKIO, Measure::Median)).collect();
     let mut notes = vec![
-        "tokio: the same pattern with tokio's tasks and unbounded mpsc channels, which have no addresses or links."
+        "tokio: the same pattern with tokio's tasks and its faster kind of mpsc channels, without addresses or links."
             .to_owned(),
     ];
     if rows.iter().any(|row| row.name == "ask-paced") {
@@ -267,10 +136,10 @@ fn chosen(args: &Args) -> anyhow::Result<Vec<&'static Pattern>> {
         );
     }
     if args.patterns.is_empty() {
-        return Ok(PATTERNS.iter().collect());
+        return Ok(all().collect());
     }
     let find = |name: &String| {
-        let found = PATTERNS.iter().chain(BASELINES).find(|pattern| pattern.name == name);
+        let found = all().chain(BASELINES).find(|pattern| pattern.name == name);
         found.with_context(|| format!("unknown pattern `{name}`: run with --list for all patterns"))
     };
     args.patterns.iter().map(find).collect()
@@ -329,7 +198,7 @@ mod tests {
 
     #[test]
     fn all_patterns_complete_with_one_and_two_threads() {
-        for pattern in PATTERNS {
+        for pattern in all() {
             for arbiters in [1, 2] {
                 let scale = 0.002;
                 let readings = (pattern.run)(Load { arbiters, scale });
@@ -344,7 +213,7 @@ mod tests {
 
     #[test]
     fn each_baseline_reports_under_the_name_of_its_pattern() {
-        let pairs = PATTERNS.iter().filter_map(|pattern| Some((pattern, baseline_of(pattern)?)));
+        let pairs = all().filter_map(|pattern| Some((pattern, baseline_of(pattern)?)));
         assert_eq!(pairs.clone().count(), BASELINES.len());
         for (pattern, baseline) in pairs {
             for arbiters in [1, 2] {
@@ -359,9 +228,9 @@ mod tests {
 
     #[test]
     fn pattern_names_are_unique() {
-        let mut names: Vec<_> = PATTERNS.iter().map(|pattern| pattern.name).collect();
+        let mut names: Vec<_> = all().map(|pattern| pattern.name).collect();
         names.sort_unstable();
         names.dedup();
-        assert_eq!(names.len(), PATTERNS.len());
+        assert_eq!(names.len(), all().count());
     }
 }

@@ -61,15 +61,6 @@ fn field<'a>(text: &'a str, name: &str) -> &'a str {
         .map_or("", |rest| rest.trim_matches([' ', '\t', ':']))
 }
 
-/// Returns the resident memory of this OS process in bytes, or 0 if it is unknown. Excludes code, of
-/// which the kernel maps a megabyte or more when a pattern first runs it.
-#[must_use]
-pub fn resident_bytes() -> u64 {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let kib = field(&status, "RssAnon:").trim_end_matches("kB").trim();
-    kib.parse::<u64>().unwrap_or_default() * 1024
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -79,10 +70,5 @@ mod tests {
         assert_eq!(field("a: 1\nmodel name\t: EPYC\n", "model name"), "EPYC");
         assert_eq!(field("VmRSS:\t  12 kB\n", "VmRSS:"), "12 kB");
         assert_eq!(field("", "VmRSS:"), "");
-    }
-
-    #[test]
-    fn resident_memory_is_known() {
-        assert!(resident_bytes() > 1 << 16);
     }
 }

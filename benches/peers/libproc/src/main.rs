@@ -40,6 +40,7 @@ fn local(name: &str, load: Load) -> anyhow::Result<()> {
     };
     let peer = std::env::var("PEER").unwrap_or_else(|_| "libproc".to_owned());
     let readings = match peer.as_str() {
+        "tokio" => channels::measure(name, Kind::Fastest, load),
         "tokio-unbounded" => channels::measure(name, Kind::Unbounded, load),
         "tokio-bounded" => channels::measure(name, Kind::Bounded, load),
         _ => (pattern.run)(load),

@@ -3,14 +3,14 @@
 
 use std::io;
 
-use super::ask::{ASKS, Manner, play};
-use super::stage::Load;
+use crate::ask::{ASKS, Manner, play};
 use crate::measure::reading::Reading;
+use crate::stage::Load;
 
 /// Number of pending timers in both processes.
 const TIMERS: u64 = 100_000;
 
-pub(super) fn run(load: Load) -> io::Result<Vec<Reading>> {
+pub(crate) fn run(load: Load) -> io::Result<Vec<Reading>> {
     let none = Manner { asks: ASKS, in_flight: 1, ..Manner::default() };
     let timers = load.of(TIMERS);
     let many = Manner { timers, ..none };

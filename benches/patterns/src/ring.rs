@@ -4,13 +4,13 @@ use std::io;
 
 use libproc::prelude::*;
 
-use super::stage::{Finish, Load, each, timed, warmed};
 use crate::measure::reading::Reading;
+use crate::stage::{Finish, Load, each, timed, warmed};
 
 /// Number of processes.
-pub(super) const PROCESSES: usize = 1000;
+pub(crate) const PROCESSES: usize = 1000;
 /// Number of hops.
-pub(super) const HOPS: u64 = 1_000_000;
+pub(crate) const HOPS: u64 = 1_000_000;
 
 protocol! {
     /// Messages of a process.
@@ -50,7 +50,7 @@ impl Handler<Token> for Member {
     }
 }
 
-pub(super) fn run(load: Load) -> io::Result<Vec<Reading>> {
+pub(crate) fn run(load: Load) -> io::Result<Vec<Reading>> {
     let each = warmed(load, async |node, load| {
         let hops = load.of(HOPS);
         let (finish, finished) = Finish::new();

@@ -6,17 +6,17 @@ use std::time::{Duration, Instant};
 
 use libproc::prelude::*;
 
-use super::stage::{Clock, Finish, Load, each, timed, warmed};
 use crate::measure::latency::Latency;
 use crate::measure::pace;
 use crate::measure::reading::{Each, Reading};
+use crate::stage::{Clock, Finish, Load, each, timed, warmed};
 
 /// Number of requests, one at a time.
-pub(super) const ASKS: u64 = 200_000;
+pub(crate) const ASKS: u64 = 200_000;
 /// Number of requests, a hundred at a time.
-pub(super) const MANY_ASKS: u64 = 500_000;
+pub(crate) const MANY_ASKS: u64 = 500_000;
 /// Number of concurrent requests.
-pub(super) const MANY: u64 = 100;
+pub(crate) const MANY: u64 = 100;
 /// Requests per second at a fixed rate.
 const RATE: u64 = 20_000;
 /// Total number of requests at a fixed rate: two seconds.
@@ -73,15 +73,15 @@ protocol! {
 
 /// Variant of the pattern.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Manner {
-    pub(super) asks: u64,
-    pub(super) in_flight: u64,
+pub(crate) struct Manner {
+    pub(crate) asks: u64,
+    pub(crate) in_flight: u64,
     /// True if each request has a timeout, which needs a timer.
-    pub(super) within: bool,
+    pub(crate) within: bool,
     /// Number of pending timers in both processes.
-    pub(super) timers: u64,
+    pub(crate) timers: u64,
     /// True if the latency of each request is recorded.
-    pub(super) stamped: bool,
+    pub(crate) stamped: bool,
 }
 
 /// Sends the next request after each response.
@@ -185,7 +185,7 @@ impl Handler<Begin> for Asker {
 }
 
 /// Returns the time per request, and the latencies if they were recorded.
-pub(super) fn play(load: Load, manner: Manner) -> io::Result<(Each, Latency)> {
+pub(crate) fn play(load: Load, manner: Manner) -> io::Result<(Each, Latency)> {
     warmed(load, async |node, load| {
         let asks = load.of(manner.asks);
         let manner = Manner { asks, ..manner };
@@ -233,24 +233,24 @@ fn from_task(load: Load, name: &str, asks: u64, tasks: u64) -> io::Result<Vec<Re
     Ok(vec![Reading::time(name, "ask", each)])
 }
 
-pub(super) fn one(load: Load) -> io::Result<Vec<Reading>> {
+pub(crate) fn one(load: Load) -> io::Result<Vec<Reading>> {
     from_process(load, "ask-1", ASKS, 1)
 }
 
-pub(super) fn many(load: Load) -> io::Result<Vec<Reading>> {
+pub(crate) fn many(load: Load) -> io::Result<Vec<Reading>> {
     from_process(load, "ask-100", MANY_ASKS, MANY)
 }
 
-pub(super) fn one_from_task(load: Load) -> io::Result<Vec<Reading>> {
+pub(crate) fn one_from_task(load: Load) -> io::Result<Vec<Reading>> {
     from_task(load, "ask-1-task", ASKS, 1)
 }
 
-pub(super) fn many_from_tasks(load: Load) -> io::Result<Vec<Reading>> {
+pub(crate) fn many_from_tasks(load: Load) -> io::Result<Vec<Reading>> {
     from_task(load, "ask-100-task", MANY_ASKS, MANY)
 }
 
 /// Sends requests at a fixed rate, without waiting for responses.
-pub(super) fn paced(load: Load) -> io::Result<Vec<Reading>> {
+pub(crate) fn paced(load: Load) -> io::Result<Vec<Reading>> {
     warmed(load, async |node, load| {
         let asks = load.of(PACED);
         let manner = Manner { asks, ..Manner::default() };

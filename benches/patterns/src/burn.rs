@@ -6,13 +6,13 @@ use std::io;
 
 use libproc::prelude::*;
 
-use super::stage::{Countdown, Load, each, timed, warmed};
 use crate::measure::reading::Reading;
+use crate::stage::{Countdown, Load, each, timed, warmed};
 
 /// Number of processes.
-pub(super) const PROCESSES: u64 = 64;
+pub(crate) const PROCESSES: u64 = 64;
 /// Number of messages per process.
-pub(super) const MESSAGES: u64 = 1000;
+pub(crate) const MESSAGES: u64 = 1000;
 /// Iterations of a generator per message: about 4.5 us at 3 GHz.
 const STEPS: u32 = 2250;
 
@@ -30,7 +30,7 @@ struct Burner {
 }
 
 /// Uses CPU time.
-pub(super) fn burn(state: u64) -> u64 {
+pub(crate) fn burn(state: u64) -> u64 {
     let mut state = state;
     for _ in 0..STEPS {
         state ^= state << 13;
@@ -60,7 +60,7 @@ impl Handler<Burn> for Burner {
     }
 }
 
-pub(super) fn run(load: Load) -> io::Result<Vec<Reading>> {
+pub(crate) fn run(load: Load) -> io::Result<Vec<Reading>> {
     let each = warmed(load, async |node, load| {
         let left = load.of(MESSAGES);
         let (countdown, finished) = Countdown::new(PROCESSES);

@@ -5,8 +5,8 @@ use std::io;
 
 use libproc::prelude::*;
 
-use super::stage::{Countdown, Load, each, timed, warmed};
 use crate::measure::reading::Reading;
+use crate::stage::{Countdown, Load, each, timed, warmed};
 
 /// Number of pairs of linked processes.
 const PAIRS: u64 = 5000;
@@ -74,7 +74,7 @@ impl Handler<Leave> for Ephemeral {
     }
 }
 
-pub(super) fn run(load: Load) -> io::Result<Vec<Reading>> {
+pub(crate) fn run(load: Load) -> io::Result<Vec<Reading>> {
     let each = warmed(load, async |node, load| {
         let (pairs, count) = (load.of(PAIRS), load.of(EPHEMERAL));
         let (linked, all_linked) = Countdown::new(pairs);

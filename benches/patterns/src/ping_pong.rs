@@ -5,12 +5,12 @@ use std::time::Instant;
 
 use libproc::prelude::*;
 
-use super::stage::{Finish, Load, each, timed, warmed};
 use crate::measure::latency::Latency;
 use crate::measure::reading::{Each, Reading};
+use crate::stage::{Finish, Load, each, timed, warmed};
 
 /// Number of round trips.
-pub(super) const ROUND_TRIPS: u64 = 200_000;
+pub(crate) const ROUND_TRIPS: u64 = 200_000;
 
 protocol! {
     /// Messages of a player.
@@ -62,7 +62,7 @@ impl Handler<Ball> for Player {
 
 /// Returns the time per round trip. With `stamped` also records each latency, which takes
 /// additional time.
-fn play(load: Load, stamped: bool) -> io::Result<(Each, Option<Latency>)> {
+pub(crate) fn play(load: Load, stamped: bool) -> io::Result<(Each, Option<Latency>)> {
     warmed(load, async |node, load| {
         let count = load.of(ROUND_TRIPS);
         let (finish, finished) = Finish::new();
@@ -81,7 +81,7 @@ fn play(load: Load, stamped: bool) -> io::Result<(Each, Option<Latency>)> {
     })
 }
 
-pub(super) fn run(load: Load) -> io::Result<Vec<Reading>> {
+pub(crate) fn run(load: Load) -> io::Result<Vec<Reading>> {
     let (each, _) = play(load, false)?;
     let (_, latency) = play(load, true)?;
     let reading = Reading::time("ping-pong", "round trip", each);

@@ -4,11 +4,11 @@ use std::io;
 
 use libproc::prelude::*;
 
-use super::stage::{Countdown, Load, each, timed, warmed};
 use crate::measure::reading::Reading;
+use crate::stage::{Countdown, Load, each, timed, warmed};
 
 /// Number of processes to start.
-pub(super) const CHILDREN: u64 = 100_000;
+pub(crate) const CHILDREN: u64 = 100_000;
 /// Number of processes started per turn.
 const BURST: u64 = 1000;
 
@@ -77,7 +77,7 @@ impl Handler<Fork> for Parent {
     }
 }
 
-pub(super) fn run(load: Load) -> io::Result<Vec<Reading>> {
+pub(crate) fn run(load: Load) -> io::Result<Vec<Reading>> {
     let each = warmed(load, async |node, load| {
         let left = load.of(CHILDREN);
         let (countdown, finished) = Countdown::new(left);

@@ -6,20 +6,20 @@ use futures_util::StreamExt as _;
 use tokio::runtime::Builder;
 use tokio::sync::{mpsc, oneshot};
 
-use super::Pattern;
-use super::ask::{ASKS, MANY, MANY_ASKS};
-use super::big::{self, PINGS, Random};
-use super::burn::{self, burn};
-use super::fork_join::CHILDREN;
-use super::one_way::{BURST, FAN_IN, ONE_WAY, SENDERS};
-use super::ping_pong::ROUND_TRIPS;
-use super::ring::{self, HOPS};
-use super::stage::{Clock, Countdown, Load, each};
-use crate::measure::machine::resident_bytes;
+use crate::Pattern;
+use crate::ask::{ASKS, MANY, MANY_ASKS};
+use crate::big::{self, PINGS, Random};
+use crate::burn::{self, burn};
+use crate::fork_join::CHILDREN;
 use crate::measure::reading::{Each, Reading};
+use crate::measure::resident::resident_bytes;
+use crate::one_way::{BURST, FAN_IN, ONE_WAY, SENDERS};
+use crate::ping_pong::ROUND_TRIPS;
+use crate::ring::{self, HOPS};
+use crate::stage::{Clock, Countdown, Load, each};
 
 /// Name of the baseline in results.
-pub(crate) const TOKIO: &str = "tokio";
+pub const TOKIO: &str = "tokio";
 /// Capacity of a bounded channel.
 const BOUND: usize = 1024;
 
@@ -28,60 +28,21 @@ macro_rules! baselines {
         &[$(Pattern {
             name: concat!($name, "-tokio"),
             about: concat!($name, " with tokio's channels"),
-            run: |load| measure($name, Kind::Unbounded, load),
+            run: |load| measure($name, Kind::Fastest, load),
         }),*]
     };
 }
 
 /// The baselines. Each has the name of its pattern, followed by `-tokio`.
 #[rustfmt::skip]
-pub(super) const BASELINES: &[Pattern] = baselines![
+pub const BASELINES: &[Pattern] = baselines![
     "ping-pong", "one-way", "fan-in", "ring", "fork-join", "big", "ask-1", "ask-100", "ask-1-task", "ask-100-task",
     "burn", "memory"
 ];
 
 /// Returns the baseline of a pattern. `None`: tokio has no equivalent of it.
-pub(super) fn baseline_of(pattern: &Pattern) -> Option<&'static Pattern> {
+pub fn baseline_of(pattern: &Pattern) -> Option<&'static Pattern> {
     BASELINES.iter().find(|baseline| baseline.name.strip_suffix("-tokio") == Some(pattern.name))
-}
-
-/// A sender of either kind.
-enum To<T> {
-    Unbounded(mpsc::UnboundedSender<T>),
-    Bounded(mpsc::Sender<T>),
-}
-
-/// A receiver of either kind.
-enum From<T> {
-    Unbounded(mpsc::UnboundedReceiver<T>),
-    Bounded(mpsc::Receiver<T>),
-}
-
-impl<T> Clone for To<T> {
-    fn clone(&self) -> To<T> {
-        match self {
-            To::Unbounded(to) => To::Unbounded(to.clone()),
-            To::Bounded(to) => To::Bounded(to.clone()),
-        }
-    }
-}
-
-impl<T> To<T> {
-    async fn send(&self, message: T) {
-        match self {
-            To::Unbounded(to) => to.send(message).unwrap_or_default(),
-            To::Bounded(to) => to.send(message).await.unwrap_or_default(),
-        }
-    }
-}
-
-impl<T> From<T> {
-    async fn next(&mut self) -> Option<T> {
-        match self {
-            From::Unbounded(from) => from.recv().await,
-            From::Bounded(from) => from.recv().await,
-        }
-    }
 }
 
 /// The kind of channels.
@@ -92,20 +53,67 @@ pub enum Kind {
     Unbounded,
     /// Senders wait while a channel has 1024 messages.
     Bounded,
+    /// Both kinds are measured, and the better result counts.
+    Fastest,
 }
 
-impl Kind {
-    fn channel<T>(self) -> (To<T>, From<T>) {
-        if self == Kind::Bounded {
-            let (to, from) = mpsc::channel(BOUND);
-            return (To::Bounded(to), From::Bounded(from));
-        }
-        let (to, from) = mpsc::unbounded_channel();
-        (To::Unbounded(to), From::Unbounded(from))
+/// A kind of channels. Each pattern is compiled for both, so that choosing one takes no time.
+trait Channels: Copy + Send + 'static {
+    fn channel<T: Send + 'static>(self) -> (impl To<T>, impl From<T>);
+}
+
+trait To<T>: Clone + Send + Sync + 'static {
+    fn send(&self, message: T) -> impl Future<Output = ()> + Send;
+}
+
+trait From<T>: Send + 'static {
+    fn next(&mut self) -> impl Future<Output = Option<T>> + Send;
+}
+
+#[derive(Clone, Copy)]
+struct Unbounded;
+
+impl Channels for Unbounded {
+    fn channel<T: Send + 'static>(self) -> (impl To<T>, impl From<T>) {
+        mpsc::unbounded_channel()
     }
 }
 
-async fn ping_pong(kind: Kind, load: Load) -> io::Result<Each> {
+impl<T: Send + 'static> To<T> for mpsc::UnboundedSender<T> {
+    fn send(&self, message: T) -> impl Future<Output = ()> + Send {
+        drop(self.send(message));
+        std::future::ready(())
+    }
+}
+
+impl<T: Send + 'static> From<T> for mpsc::UnboundedReceiver<T> {
+    fn next(&mut self) -> impl Future<Output = Option<T>> + Send {
+        self.recv()
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Bounded;
+
+impl Channels for Bounded {
+    fn channel<T: Send + 'static>(self) -> (impl To<T>, impl From<T>) {
+        mpsc::channel(BOUND)
+    }
+}
+
+impl<T: Send + 'static> To<T> for mpsc::Sender<T> {
+    async fn send(&self, message: T) {
+        drop(self.send(message).await);
+    }
+}
+
+impl<T: Send + 'static> From<T> for mpsc::Receiver<T> {
+    fn next(&mut self) -> impl Future<Output = Option<T>> + Send {
+        self.recv()
+    }
+}
+
+async fn ping_pong(kind: impl Channels, load: Load) -> io::Result<Each> {
     let count = load.of(ROUND_TRIPS);
     let (to_one, mut one) = kind.channel::<u64>();
     let (to_two, mut two) = kind.channel::<u64>();
@@ -129,7 +137,7 @@ async fn ping_pong(kind: Kind, load: Load) -> io::Result<Each> {
     Ok(each(&clock.stop(), count))
 }
 
-async fn fan_in(kind: Kind, senders: u64, messages: u64) -> io::Result<Each> {
+async fn fan_in(kind: impl Channels, senders: u64, messages: u64) -> io::Result<Each> {
     let count = senders * messages;
     let (to, mut from) = kind.channel::<u64>();
     let clock = Clock::start();
@@ -153,7 +161,7 @@ async fn fan_in(kind: Kind, senders: u64, messages: u64) -> io::Result<Each> {
     Ok(each(&clock.stop(), count))
 }
 
-async fn ring(kind: Kind, load: Load) -> io::Result<Each> {
+async fn ring(kind: impl Channels, load: Load) -> io::Result<Each> {
     let hops = load.of(HOPS);
     let (done, finished) = Countdown::new(1);
     let channels: Vec<_> = (0..ring::PROCESSES).map(|_| kind.channel::<u64>()).collect();
@@ -177,7 +185,7 @@ async fn ring(kind: Kind, load: Load) -> io::Result<Each> {
     Ok(each(&clock.stop(), hops))
 }
 
-async fn fork_join(kind: Kind, load: Load) -> io::Result<Each> {
+async fn fork_join(kind: impl Channels, load: Load) -> io::Result<Each> {
     let count = load.of(CHILDREN);
     let (done, finished) = Countdown::new(count);
     let clock = Clock::start();
@@ -204,7 +212,7 @@ enum Mingling {
     Pong,
 }
 
-async fn big(kind: Kind, load: Load) -> io::Result<Each> {
+async fn big(kind: impl Channels, load: Load) -> io::Result<Each> {
     let pings = load.of(PINGS);
     let (done, finished) = Countdown::new(big::PROCESSES as u64);
     let channels: Vec<_> = (0..big::PROCESSES).map(|_| kind.channel::<Mingling>()).collect();
@@ -235,7 +243,7 @@ async fn big(kind: Kind, load: Load) -> io::Result<Each> {
 
 /// Sends requests: from one task with `in_flight` at the same time, or from several tasks with one
 /// each.
-async fn ask(kind: Kind, count: u64, in_flight: u64, tasks: u64) -> io::Result<Each> {
+async fn ask(kind: impl Channels, count: u64, in_flight: u64, tasks: u64) -> io::Result<Each> {
     let (to, mut from) = kind.channel::<(u64, oneshot::Sender<u64>)>();
     tokio::spawn(async move {
         while let Some((number, reply)) = from.next().await {
@@ -244,19 +252,8 @@ async fn ask(kind: Kind, count: u64, in_flight: u64, tasks: u64) -> io::Result<E
     });
     let count_each = (count / tasks).max(1);
     let clock = Clock::start();
-    let asking: Vec<_> = (0..tasks)
-        .map(|_| {
-            let to = to.clone();
-            tokio::spawn(ask_from_one(count_each, in_flight, move |number| {
-                let to = to.clone();
-                async move {
-                    let (reply, answer) = oneshot::channel();
-                    to.send((number, reply)).await;
-                    answer.await.unwrap_or_default();
-                }
-            }))
-        })
-        .collect();
+    let asking: Vec<_> =
+        (0..tasks).map(|_| tokio::spawn(ask_from_one(to.clone(), count_each, in_flight))).collect();
     for task in asking {
         task.await?;
     }
@@ -264,7 +261,13 @@ async fn ask(kind: Kind, count: u64, in_flight: u64, tasks: u64) -> io::Result<E
 }
 
 /// Sends `count` requests from one task, with `in_flight` at the same time.
-async fn ask_from_one<F: Future<Output = ()>>(count: u64, in_flight: u64, ask: impl Fn(u64) -> F) {
+async fn ask_from_one(to: impl To<(u64, oneshot::Sender<u64>)>, count: u64, in_flight: u64) {
+    let to = &to;
+    let ask = move |number| async move {
+        let (reply, answer) = oneshot::channel();
+        to.send((number, reply)).await;
+        answer.await.unwrap_or_default();
+    };
     if in_flight == 1 {
         for number in 0..count {
             ask(number).await;
@@ -275,7 +278,7 @@ async fn ask_from_one<F: Future<Output = ()>>(count: u64, in_flight: u64, ask: i
     asks.buffer_unordered(in_flight as usize).for_each(|()| async {}).await;
 }
 
-async fn burning(kind: Kind, load: Load) -> io::Result<Each> {
+async fn burning(kind: impl Channels, load: Load) -> io::Result<Each> {
     let count = load.of(burn::MESSAGES);
     let (done, finished) = Countdown::new(burn::PROCESSES);
     let clock = Clock::start();
@@ -299,7 +302,7 @@ async fn burning(kind: Kind, load: Load) -> io::Result<Each> {
     Ok(each(&clock.stop(), count * burn::PROCESSES))
 }
 
-async fn memory(kind: Kind, load: Load) -> io::Result<f64> {
+async fn memory(kind: impl Channels, load: Load) -> io::Result<f64> {
     let count = super::memory::count(load);
     let (begun, finished) = Countdown::new(count);
     let before = resident_bytes();
@@ -324,6 +327,20 @@ async fn memory(kind: Kind, load: Load) -> io::Result<f64> {
 /// # Errors
 /// Fails if the runtime cannot be started, or a task ends early.
 pub fn measure(name: &str, kind: Kind, load: Load) -> io::Result<Vec<Reading>> {
+    match kind {
+        Kind::Bounded => measure_with(name, Bounded, load),
+        // A second measurement of memory would reuse what the first one has freed.
+        Kind::Fastest if name != "memory" => {
+            let both = [measure_with(name, Unbounded, load)?, measure_with(name, Bounded, load)?];
+            Ok(Vec::from_iter(
+                both.into_iter().flatten().min_by(|a, b| a.value.total_cmp(&b.value)),
+            ))
+        }
+        Kind::Unbounded | Kind::Fastest => measure_with(name, Unbounded, load),
+    }
+}
+
+fn measure_with(name: &str, kind: impl Channels, load: Load) -> io::Result<Vec<Reading>> {
     let mut builder = match load.arbiters {
         1 => Builder::new_current_thread(),
         _ => Builder::new_multi_thread(),
@@ -339,7 +356,7 @@ pub fn measure(name: &str, kind: Kind, load: Load) -> io::Result<Vec<Reading>> {
     Ok(reading.into_iter().map(|reading| reading.by(TOKIO)).collect())
 }
 
-async fn play(name: &str, kind: Kind, load: Load) -> io::Result<Option<Reading>> {
+async fn play(name: &str, kind: impl Channels, load: Load) -> io::Result<Option<Reading>> {
     let (of, each) = match name {
         "ping-pong" => ("round trip", ping_pong(kind, load).await?),
         "one-way" => ("message", fan_in(kind, 1, load.of(ONE_WAY)).await?),

@@ -5,9 +5,9 @@ use std::io;
 
 use libproc::prelude::*;
 
-use super::stage::{Clock, Countdown, Load, cold, each, timed};
-use crate::measure::machine::resident_bytes;
 use crate::measure::reading::Reading;
+use crate::measure::resident::resident_bytes;
+use crate::stage::{Clock, Countdown, Load, cold, each, timed};
 
 /// Number of processes.
 const PROCESSES: u64 = 1_000_000;
@@ -55,7 +55,7 @@ impl Drop for One {
     }
 }
 
-pub(super) fn run(load: Load) -> io::Result<Vec<Reading>> {
+pub(crate) fn run(load: Load) -> io::Result<Vec<Reading>> {
     cold(load, async |node, load| {
         let count = load.of(PROCESSES);
         let (greeted, all_greeted) = Countdown::new(count);

@@ -5,8 +5,8 @@ use std::io;
 
 use libproc::prelude::*;
 
-use super::stage::{Finish, Load, each, timed, warmed};
 use crate::measure::reading::{Each, Reading};
+use crate::stage::{Finish, Load, each, timed, warmed};
 
 /// Number of rounds.
 const ROUNDS: u64 = 100_000;
@@ -75,7 +75,7 @@ fn play(load: Load, copies: bool) -> io::Result<Each> {
     })
 }
 
-pub(super) fn run(load: Load) -> io::Result<Vec<Reading>> {
+pub(crate) fn run(load: Load) -> io::Result<Vec<Reading>> {
     Ok(vec![
         Reading::time("dispatch-defer", "round, 40 KiB moved", play(load, false)?),
         Reading::time("dispatch-defer-copy", "round, 40 KiB copied", play(load, true)?),

@@ -5,8 +5,8 @@ use std::io;
 
 use libproc::prelude::*;
 
-use super::stage::{Countdown, Load, each, timed, warmed};
 use crate::measure::reading::{Each, Reading};
+use crate::stage::{Countdown, Load, each, timed, warmed};
 
 /// Number of clients of the shared server.
 const CLIENTS: u64 = 8;
@@ -131,7 +131,7 @@ async fn play(node: &Node, scene: &Scene) -> io::Result<Each> {
     Ok(each(&took, scene.clients * scene.requests))
 }
 
-pub(super) fn run(load: Load) -> io::Result<Vec<Reading>> {
+pub(crate) fn run(load: Load) -> io::Result<Vec<Reading>> {
     let each = warmed(load, async |node, load| {
         let scene = Scene {
             servers: 1,
@@ -145,7 +145,7 @@ pub(super) fn run(load: Load) -> io::Result<Vec<Reading>> {
     Ok(vec![Reading::time("client-server", "request", each)])
 }
 
-pub(super) fn throughput(load: Load) -> io::Result<Vec<Reading>> {
+pub(crate) fn throughput(load: Load) -> io::Result<Vec<Reading>> {
     let each = warmed(load, async |node, load| {
         let pairs = load.arbiters as u64;
         let scene = Scene {

@@ -13,7 +13,7 @@ use crate::measure::cpu::processor_time;
 use crate::measure::reading::Each;
 
 /// Share of the work for the warm-up.
-const WARM_UP: f64 = 0.1;
+pub(crate) const WARM_UP: f64 = 0.1;
 
 /// Size of a pattern, and the number of threads.
 #[derive(Debug, Clone, Copy)]
@@ -31,17 +31,17 @@ impl Load {
         ((usual as f64 * self.scale) as u64).max(1)
     }
 
-    pub(super) fn warm_up(self) -> Load {
+    pub(crate) fn warm_up(self) -> Load {
         Load { scale: self.scale * WARM_UP, ..self }
     }
 }
 
 /// Runs a pattern on a new node, first briefly as a warm-up, then completely. Returns the result of
 /// the second run.
-pub(super) fn warmed<T>(
-    load: Load,
-    play: impl AsyncFn(&Node, Load) -> io::Result<T>,
-) -> io::Result<T> {
+///
+/// # Errors
+/// Fails if the node cannot be started, or the pattern fails.
+pub fn warmed<T>(load: Load, play: impl AsyncFn(&Node, Load) -> io::Result<T>) -> io::Result<T> {
     libproc::run(async {
         once(load.warm_up(), &play).await?;
         once(load, &play).await
@@ -49,7 +49,7 @@ pub(super) fn warmed<T>(
 }
 
 /// Runs a pattern on a new node without a warm-up, for measurements of memory.
-pub(super) fn cold<T>(
+pub(crate) fn cold<T>(
     load: Load,
     play: impl AsyncFn(&Node, Load) -> io::Result<T>,
 ) -> io::Result<T> {
@@ -64,7 +64,7 @@ async fn once<T>(load: Load, play: &impl AsyncFn(&Node, Load) -> io::Result<T>) 
 }
 
 /// Measures the time from `start` until the process with the [`Finish`] has signalled the end.
-pub(super) async fn timed<T>(
+pub(crate) async fn timed<T>(
     finished: oneshot::Receiver<T>,
     start: impl FnOnce(),
 ) -> io::Result<(Took, T)> {
@@ -74,52 +74,54 @@ pub(super) async fn timed<T>(
     Ok((clock.stop(), value))
 }
 
-/// Measures wall-clock time, CPU time and memory.
-pub(super) struct Clock {
+/// Measures wall-clock time and CPU time.
+pub struct Clock {
     began: Instant,
     cpu: Duration,
 }
 
 impl Clock {
-    pub(super) fn start() -> Clock {
+    /// Begins a measurement.
+    pub fn start() -> Clock {
         let cpu = processor_time();
         let began = Instant::now();
         Clock { began, cpu }
     }
 
-    pub(super) fn stop(&self) -> Took {
+    /// Returns the times since the start.
+    pub fn stop(&self) -> Took {
         Took { elapsed: self.began.elapsed(), cpu: processor_time().saturating_sub(self.cpu) }
     }
 }
 
-/// Time and memory of an operation.
-pub(super) struct Took {
+/// Wall-clock time and CPU time of an operation.
+pub struct Took {
     elapsed: Duration,
     cpu: Duration,
 }
 
 /// Returns the time per operation.
-pub(super) fn each(took: &Took, count: u64) -> Each {
+pub fn each(took: &Took, count: u64) -> Each {
     let share = |time: Duration| time.as_nanos() as f64 / count as f64;
     Each { nanoseconds: share(took.elapsed), cpu: Some(share(took.cpu)) }
 }
 
 /// Signals the end of a pattern. Held by the process that completes it.
-pub(super) struct Finish<T>(Option<oneshot::Sender<T>>);
+pub(crate) struct Finish<T>(Option<oneshot::Sender<T>>);
 
 impl<T> Finish<T> {
-    pub(super) fn new() -> (Finish<T>, oneshot::Receiver<T>) {
+    pub(crate) fn new() -> (Finish<T>, oneshot::Receiver<T>) {
         let (sender, finished) = oneshot::channel();
         (Finish(Some(sender)), finished)
     }
 
     /// Returns a value without effect, for the other processes of a pattern.
-    pub(super) fn nobody() -> Finish<T> {
+    pub(crate) fn nobody() -> Finish<T> {
         Finish(None)
     }
 
     /// Ends the pattern with this result.
-    pub(super) fn with(&mut self, value: T) {
+    pub(crate) fn with(&mut self, value: T) {
         if let Some(sender) = self.0.take() {
             // An error means that the benchmark has stopped waiting.
             drop(sender.send(value));
@@ -129,16 +131,16 @@ impl<T> Finish<T> {
 
 /// Signals the end of a pattern after the last of several processes has called it.
 #[derive(Clone)]
-pub(super) struct Countdown(Arc<(AtomicU64, Mutex<Finish<()>>)>);
+pub(crate) struct Countdown(Arc<(AtomicU64, Mutex<Finish<()>>)>);
 
 impl Countdown {
-    pub(super) fn new(from: u64) -> (Countdown, oneshot::Receiver<()>) {
+    pub(crate) fn new(from: u64) -> (Countdown, oneshot::Receiver<()>) {
         let (finish, finished) = Finish::new();
         let shared = (AtomicU64::new(from), Mutex::new(finish));
         (Countdown(Arc::new(shared)), finished)
     }
 
-    pub(super) fn down(&self) {
+    pub(crate) fn down(&self) {
         if self.0.0.fetch_sub(1, Ordering::AcqRel) == 1 {
             self.0.1.lock().with(());
         }

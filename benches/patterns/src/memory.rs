@@ -8,9 +8,9 @@ use std::io;
 
 use libproc::prelude::*;
 
-use super::stage::{Countdown, Load, cold};
-use crate::measure::machine::resident_bytes;
 use crate::measure::reading::Reading;
+use crate::measure::resident::resident_bytes;
+use crate::stage::{Countdown, Load, cold};
 
 /// Number of idle processes.
 const PROCESSES: u64 = 100_000;
@@ -82,7 +82,7 @@ impl Handler<Settle> for Idler {
 }
 
 /// Returns the number of idle processes. Fewer than [`PROCESSES`] would fit into memory that the heap has already.
-pub(super) fn count(load: Load) -> u64 {
+pub(crate) fn count(load: Load) -> u64 {
     load.of(PROCESSES).max(PROCESSES)
 }
 
@@ -103,7 +103,7 @@ fn bytes_each<T>(
     })
 }
 
-pub(super) fn anonymous(load: Load) -> io::Result<Vec<Reading>> {
+pub(crate) fn anonymous(load: Load) -> io::Result<Vec<Reading>> {
     let bytes = bytes_each(load, async |node, count, countdown| {
         let spawn = |_| node.spawn_anonymous(Nameless(countdown.clone()));
         (0..count).map(spawn).collect()
@@ -141,11 +141,11 @@ fn named_at_once(load: Load, name: &str, at_once: usize) -> io::Result<Vec<Readi
     Ok(vec![Reading::bytes(name, "process after a message", bytes)])
 }
 
-pub(super) fn named(load: Load) -> io::Result<Vec<Reading>> {
+pub(crate) fn named(load: Load) -> io::Result<Vec<Reading>> {
     named_at_once(load, "memory-named", FEW)
 }
 
-pub(super) fn named_all_at_once(load: Load) -> io::Result<Vec<Reading>> {
+pub(crate) fn named_all_at_once(load: Load) -> io::Result<Vec<Reading>> {
     named_at_once(load, "memory-named-peak", usize::MAX)
 }
 
@@ -162,10 +162,10 @@ fn linked_at_once(load: Load, name: &str, at_once: usize) -> io::Result<Vec<Read
     Ok(vec![Reading::bytes(name, "process with a link", bytes)])
 }
 
-pub(super) fn linked(load: Load) -> io::Result<Vec<Reading>> {
+pub(crate) fn linked(load: Load) -> io::Result<Vec<Reading>> {
     linked_at_once(load, "memory-linked", FEW)
 }
 
-pub(super) fn linked_all_at_once(load: Load) -> io::Result<Vec<Reading>> {
+pub(crate) fn linked_all_at_once(load: Load) -> io::Result<Vec<Reading>> {
     linked_at_once(load, "memory-linked-peak", usize::MAX)
 }

@@ -4,13 +4,13 @@ use std::io;
 
 use libproc::prelude::*;
 
-use super::stage::{Countdown, Load, each, timed, warmed};
 use crate::measure::reading::Reading;
+use crate::stage::{Countdown, Load, each, timed, warmed};
 
 /// Number of processes.
-pub(super) const PROCESSES: usize = 100;
+pub(crate) const PROCESSES: usize = 100;
 /// Number of pings sent by each process.
-pub(super) const PINGS: u64 = 5000;
+pub(crate) const PINGS: u64 = 5000;
 
 protocol! {
     /// Messages of a process.
@@ -30,16 +30,16 @@ struct Guest {
 }
 
 /// A fast random number generator (xorshift). All peers use the same one.
-pub(super) struct Random(u64);
+pub(crate) struct Random(u64);
 
 impl Random {
     /// Creates the generator of the actor with this number.
-    pub(super) fn of(number: usize) -> Random {
+    pub(crate) fn of(number: usize) -> Random {
         Random(number as u64 * 7919 + 13)
     }
 
     /// Returns a number below `bound`, which must be at least 1.
-    pub(super) fn below(&mut self, bound: usize) -> usize {
+    pub(crate) fn below(&mut self, bound: usize) -> usize {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
         self.0 ^= self.0 << 17;
@@ -94,7 +94,7 @@ impl Handler<Pong> for Guest {
     }
 }
 
-pub(super) fn run(load: Load) -> io::Result<Vec<Reading>> {
+pub(crate) fn run(load: Load) -> io::Result<Vec<Reading>> {
     let each = warmed(load, async |node, load| {
         let pings = load.of(PINGS);
         let (countdown, finished) = Countdown::new(PROCESSES as u64);

@@ -4,17 +4,17 @@ use std::io;
 
 use libproc::prelude::*;
 
-use super::stage::{Finish, Load, each, timed, warmed};
 use crate::measure::reading::{Each, Reading};
+use crate::stage::{Finish, Load, each, timed, warmed};
 
 /// Number of messages with one sender.
-pub(super) const ONE_WAY: u64 = 2_000_000;
+pub(crate) const ONE_WAY: u64 = 2_000_000;
 /// Number of senders of the fan-in.
-pub(super) const SENDERS: u64 = 4;
+pub(crate) const SENDERS: u64 = 4;
 /// Number of messages per sender.
-pub(super) const FAN_IN: u64 = 500_000;
+pub(crate) const FAN_IN: u64 = 500_000;
 /// Number of messages sent per turn.
-pub(super) const BURST: u64 = 1000;
+pub(crate) const BURST: u64 = 1000;
 
 protocol! {
     /// Messages of a receiver.
@@ -98,12 +98,12 @@ fn play(load: Load, senders: u64, usual: u64) -> io::Result<Each> {
     })
 }
 
-pub(super) fn one_way(load: Load) -> io::Result<Vec<Reading>> {
+pub(crate) fn one_way(load: Load) -> io::Result<Vec<Reading>> {
     let each = play(load, 1, ONE_WAY)?;
     Ok(vec![Reading::time("one-way", "message", each)])
 }
 
-pub(super) fn fan_in(load: Load) -> io::Result<Vec<Reading>> {
+pub(crate) fn fan_in(load: Load) -> io::Result<Vec<Reading>> {
     let each = play(load, SENDERS, FAN_IN)?;
     Ok(vec![Reading::time("fan-in", "message", each)])
 }
