@@ -6,6 +6,8 @@
 //! the process sends anything else to another node, and at the end of the turn. So all messages
 //! keep their order.
 
+mod fan_out;
+
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
@@ -16,6 +18,8 @@ use super::peer::Peer;
 use super::sending::{self, Outgoing};
 use crate::pid::Upid;
 use crate::trace;
+
+pub(crate) use fan_out::{add_for_many, sent_to_many};
 
 /// Number of equal messages in a row that are sent directly. Starting a batch takes as long as
 /// sending two of them, and the first ones should not wait for the end of a long turn.
@@ -29,7 +33,7 @@ thread_local! {
 /// The last message that a process has sent directly in the current turn of this thread.
 #[derive(Clone, Copy)]
 struct Last {
-    /// Location of the peer in memory. Only compared.
+    /// Location of the peer in memory, or of a list of receivers. Only compared.
     peer: usize,
     header: [u8; ADDRESS],
     /// Number of messages with this header in a row. [`BURST`] while there is a batch.
@@ -42,9 +46,13 @@ impl Last {
 
 /// Encoded messages, all with the same header.
 struct Batch {
-    /// `None`: there is no batch.
+    /// `None`: there is no batch for a single receiver.
     route: Option<Route>,
+    /// The receivers, if each message has several.
+    fan_out: Vec<Route>,
     bytes: Vec<u8>,
+    /// Buffer for the frames of one of those.
+    copy: Vec<u8>,
     messages: u64,
 }
 
@@ -98,6 +106,7 @@ fn end_turn() {
     let ended = with_batch(|batch| {
         batch.flush();
         batch.route = None;
+        batch.fan_out.clear();
     });
     if ended.is_some() {
         LAST.set(Last::NOTHING);
@@ -124,20 +133,30 @@ fn with_batch<T>(run: impl FnOnce(&mut Batch) -> T) -> Option<T> {
 }
 
 impl Batch {
-    const EMPTY: Batch = Batch { route: None, bytes: Vec::new(), messages: 0 };
+    const EMPTY: Batch = Batch {
+        route: None,
+        fan_out: Vec::new(),
+        bytes: Vec::new(),
+        copy: Vec::new(),
+        messages: 0,
+    };
 
     #[inline]
     fn add(&mut self, to: &Upid, message: &Outgoing<'_>) -> bool {
         let Some(route) = &self.route else {
             return false;
         };
-        if !route.to.is(to) || !std::ptr::eq(route.name, message.name) {
-            return false;
-        }
+        route.to.is(to)
+            && std::ptr::eq(route.name, message.name)
+            && self.push(route.header, message)
+    }
+
+    #[inline]
+    fn push(&mut self, header: [u8; ADDRESS], message: &Outgoing<'_>) -> bool {
         let start = self.bytes.len();
         let mut head = [0; HEAD + ADDRESS];
         head[LENGTH] = Kind::Tell as u8;
-        head[HEAD..].copy_from_slice(&route.header);
+        head[HEAD..].copy_from_slice(&header);
         self.bytes.extend_from_slice(&head);
         if finish(&mut self.bytes, start, message.write).is_err() {
             return false; // sent directly, which reports it as too large
@@ -151,10 +170,10 @@ impl Batch {
 
     /// Adds the messages to the outbox of the peer.
     fn flush(&mut self) {
-        let Some(route) = &self.route else { return };
         if self.bytes.is_empty() {
             return;
         }
+        let Some(route) = &self.route else { return self.flush_to_many() };
         let Route { peer, from, to, .. } = route;
         let mut state = peer.lock();
         let is_open = !state.is_retired() && !state.is_paused(to.id()) && !state.outbox.is_busy();
@@ -174,17 +193,23 @@ impl Batch {
         LAST.set(Last::NOTHING);
         let bytes = std::mem::take(&mut self.bytes);
         self.messages = 0;
-        let Some(route) = self.route.take() else {
-            return;
-        };
-        let (node, from) = (route.peer.node(), Some(&route.from));
-        for frame in frame::all(&bytes) {
+        if let Some(route) = self.route.take() {
+            route.send_each(&bytes);
+        }
+    }
+}
+
+impl Route {
+    #[cold]
+    fn send_each(&self, frames: &[u8]) {
+        let (node, from) = (self.peer.node(), Some(&self.from));
+        for frame in frame::all(frames) {
             let write = |bytes: &mut Vec<u8>| {
                 bytes.extend_from_slice(&frame.body[ADDRESS..]);
                 true
             };
-            let message = Outgoing::encoded(route.name, &write);
-            sending::send(node, from, &route.to, &message, None);
+            let message = Outgoing::encoded(self.name, &write);
+            sending::send(node, from, &self.to, &message, None);
         }
     }
 }
@@ -195,6 +220,9 @@ mod tests {
     use super::*;
     use crate::Node;
     use crate::table::Handle;
+
+    /// Stands for any protocol.
+    struct Noting;
 
     /// Returns receiver and content of each queued message, as the peer will read them.
     fn read(peer: &Peer) -> Vec<(String, u8)> {
@@ -213,6 +241,60 @@ mod tests {
             }
         }
         messages
+    }
+
+    #[test]
+    fn burst_to_several_nodes_keeps_its_order_and_queues_what_it_has_confirmed() {
+        let ran = crate::run_alone(async {
+            let bind = || Node::bind("127.0.0.1:0");
+            let (here, nodes) = (bind().await?, [bind().await?, bind().await?]);
+            let from = Upid::at_home(
+                "from".into(),
+                here.home().clone(),
+                Handle { index: 0, generation: 1 },
+            );
+            let to = nodes
+                .each_ref()
+                .map(|it| crate::Pid::<Noting>::assume(Upid::elsewhere("all", it.address())));
+            let peers = nodes.each_ref().map(|it| here.peer(it.address()));
+            peers[1].lock().outbox = Outbox::new(100 << 10);
+            let send = |to: &[_], number: u8| {
+                let write = |bytes: &mut Vec<u8>| {
+                    bytes.extend([number; 1000]);
+                    true
+                };
+                let message = Outgoing::encoded("Note", &write);
+                if add_for_many(to, &message) {
+                    return to.len();
+                }
+                let recipients = to.iter().map(|to| sending::Recipient::new(to, None, None));
+                let queued = sending::send_many(&here, Some(&from), recipients.collect(), &message);
+                if queued == to.len() {
+                    sent_to_many(&here, &from, to, message.name);
+                }
+                queued
+            };
+            // The receiver gets another number on this connection.
+            let other = [crate::Pid::assume(Upid::elsewhere("other", nodes[0].address()))];
+            let turn = TurnBatch;
+            let counts = Vec::from_iter((0..250).map(|number| match number {
+                0 | 20 => send(&other, number),
+                _ => send(&to, number),
+            }));
+            drop(turn);
+            let sent = (0..250)
+                .map(|it| (if it == 0 || it == 20 { "other" } else { "all" }.to_owned(), it));
+            assert_eq!(read(&peers[0]), Vec::from_iter(sent.clone()));
+            let confirmed = Vec::from_iter(sent.filter(|(_, it)| counts[usize::from(*it)] == 2));
+            assert_eq!(read(&peers[1]), confirmed);
+            assert!(
+                (110..170).contains(&confirmed.len()),
+                "one batch exceeds the limit: {}",
+                confirmed.len()
+            );
+            Ok(())
+        });
+        ran.expect("a port is free");
     }
 
     #[test]

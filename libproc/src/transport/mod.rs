@@ -50,7 +50,7 @@ mod sending;
 mod sending_model;
 
 pub(crate) use accept::accept;
-pub(crate) use batch::TurnBatch;
+pub(crate) use batch::{TurnBatch, add_for_many, sent_to_many};
 pub(crate) use encode::Write;
 pub use encode::fits_in_a_message;
 pub(crate) use linking::PeerWatch;
