@@ -4,6 +4,7 @@ use smallbox::space::S2;
 use smallbox::{SmallBox, smallbox};
 use tokio::sync::oneshot;
 
+use crate::answer_cell::AnswerSender;
 use crate::ask::AskError;
 use crate::node::Node;
 use crate::raw::HasType;
@@ -41,6 +42,8 @@ pub(crate) enum Asker {
     Process { at: Handle, number: u64 },
     /// A task outside any process.
     Task(oneshot::Sender<Outcome>),
+    /// Such a task in [`Node::ask`], which has no time limit.
+    Cell(AnswerSender),
     /// A task that waits until the message is handled, but not for an answer that is sent later: see
     /// [`Node::deliver`].
     Receipt(oneshot::Sender<Outcome>),
@@ -88,7 +91,9 @@ impl ReplyTo {
             Asker::Terms(terms) => terms.reply.is_receipt(),
             Asker::Peer(peer) => peer.is_receipt(),
             Asker::OtherVersion(asker) => asker.reply.is_receipt(),
-            Asker::Process { .. } | Asker::Task(_) | Asker::Handler { .. } => false,
+            Asker::Process { .. } | Asker::Task(_) | Asker::Cell(_) | Asker::Handler { .. } => {
+                false
+            }
         }
     }
 
@@ -172,6 +177,7 @@ impl ReplyTo {
             }
             // The task may have stopped waiting.
             Asker::Task(sender) | Asker::Receipt(sender) => drop(sender.send(outcome)),
+            Asker::Cell(mut sender) => sender.send(outcome),
             Asker::Terms(terms) => terms.reply.pass(outcome, node, worker),
             Asker::Handler { sender, wait } | Asker::HandlerReceipt { sender, wait } => {
                 node.waits().end(wait);

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::{Node, SpawnError};
-use crate::ask::{AskError, unbox};
+use crate::ask::AskError;
 use crate::bind::NodeBuilder;
 use crate::envelope::System;
 use crate::link::ExitReason;
@@ -83,14 +83,8 @@ impl Node {
         to: &Pid<P>,
         message: M,
     ) -> impl Future<Output = Result<M::Result, AskError>> + Send + 'static + use<P, M> {
-        let answer = self.ask_for_task(to, message);
-        async move {
-            // By reference, because moving the outcome soon after it was written would stall the processor.
-            match &mut answer.await {
-                Ok(outcome) => unbox(outcome),
-                Err(_) => Err(AskError::Lost),
-            }
-        }
+        let mut answer = self.ask_for_task(to, message);
+        std::future::poll_fn(move |cx| answer.poll(cx))
     }
 
     /// Sends `message` from outside any process, and waits until it was handled.

@@ -106,8 +106,7 @@ impl Due<'_> {
 
     fn send_away<T: Send + 'static>(self, value: T, encode: Encode<T>) {
         match self.reply.take() {
-            // The task may have stopped waiting.
-            Some(ReplyTo(Asker::Task(sender))) => drop(sender.send(Ok(answer(value)))),
+            Some(ReplyTo(Asker::Cell(mut sender))) => sender.send(Ok(answer(value))),
             Some(reply) => reply.send(Ok(value), encode, self.worker.node(), Some(&self.worker)),
             None => {}
         }

@@ -33,7 +33,9 @@ const HAS_TERMS: u64 = 1 << 61;
 /// All bits of a number that are flags.
 pub(super) const FLAGS: u64 = RECEIPT | FROM_HANDLER | HAS_TERMS;
 /// Number of entries in the cache of recently used peers.
-const RECENT: usize = 16;
+const RECENT: usize = 32;
+/// Number of the entries that one peer can have.
+const PLACES: usize = 4;
 
 /// A cache entry: the number of a node, and one of its peers by address.
 type Recent = Option<(usize, SocketAddr, Known)>;
@@ -235,17 +237,13 @@ fn try_send(
     message: &Outgoing<'_>,
     reply: &mut Option<ReplyTo>,
 ) -> Result<(), Refused> {
-    let place = usize::from(to.address().port()) % RECENT;
-    let known = RECENT_PEERS.with_borrow(|recent| match &recent[place] {
-        Some((number, known, peer)) if *number == node.number() && *known == to.address() => {
-            match peer {
-                Known::Held(peer) => put(peer, from, to, message, reply),
-                // The sender is a process, so the peer can be held from now on.
-                Known::Seen(_) if from.is_some() => None,
-                Known::Seen(peer) => put(&peer.upgrade()?, from, to, message, reply),
-            }
+    let known = RECENT_PEERS.with_borrow(|recent| {
+        match &recent[place_of(recent, node, to.address()).ok()?].as_ref()?.2 {
+            Known::Held(peer) => put(peer, from, to, message, reply),
+            // The sender is a process, so the peer can be held from now on.
+            Known::Seen(_) if from.is_some() => None,
+            Known::Seen(peer) => put(&peer.upgrade()?, from, to, message, reply),
         }
-        _ => None,
     });
     if let Some(done) = known {
         return done;
@@ -316,13 +314,34 @@ pub(super) fn put(
 /// Returns the flags for the number of an ask.
 #[inline]
 fn flags_of(reply: &ReplyTo) -> u64 {
-    if let Asker::Process { .. } | Asker::Task(_) = reply.0 {
+    if let Asker::Process { .. } | Asker::Task(_) | Asker::Cell(_) = reply.0 {
         return 0;
     }
     let flag = |flag, is_set| if is_set { flag } else { 0 };
     flag(RECEIPT, reply.is_receipt())
         | flag(FROM_HANDLER, reply.is_for_handler())
         | flag(HAS_TERMS, reply.terms().is_some())
+}
+
+/// Returns the index of a peer in the cache, or else as an error the index at which to store it.
+#[inline]
+fn place_of(recent: &[Recent; RECENT], node: &Node, address: SocketAddr) -> Result<usize, usize> {
+    // The machines of a cluster usually have equal ports.
+    let host = match address {
+        SocketAddr::V4(address) => address.ip().octets()[3],
+        SocketAddr::V6(address) => address.ip().octets()[15],
+    };
+    let first = usize::from(address.port()) + usize::from(host);
+    for place in (first..first + PLACES).map(|place| place % RECENT) {
+        match &recent[place] {
+            Some((number, known, _)) if *known == address && *number == node.number() => {
+                return Ok(place);
+            }
+            Some(_) => {}
+            None => return Err(place),
+        }
+    }
+    Err(first % RECENT)
 }
 
 /// Caches a peer. Most messages of a thread go to the same peers as the ones before. A message from
@@ -334,11 +353,13 @@ fn remember(node: &Node, address: SocketAddr, peer: &Arc<Peer>, by_process: bool
         false => Known::Seen(Arc::downgrade(peer)),
     };
     let entry = Some((node.number(), address, known));
-    let place = usize::from(address.port()) % RECENT;
     // The cache is borrowed while a message is encoded. If that sends another message, its peer is
     // not cached.
     let before = RECENT_PEERS.with(|recent| match recent.try_borrow_mut() {
-        Ok(mut recent) => std::mem::replace(&mut recent[place], entry),
+        Ok(mut recent) => {
+            let (Ok(place) | Err(place)) = place_of(&recent, node, address);
+            std::mem::replace(&mut recent[place], entry)
+        }
         Err(_) => entry,
     });
     // Dropped after the borrow ends, because a peer may be the last to hold its node.

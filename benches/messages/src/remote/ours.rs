@@ -304,7 +304,9 @@ impl Asker {
         ctx.defer(asked, move |this, answer, ctx| {
             let now = Instant::now();
             this.asked.sent.record((now - sent).as_nanos() as u64);
-            this.asked.due.record((now - due).as_nanos() as u64);
+            if !again {
+                this.asked.due.record((now - due).as_nanos() as u64);
+            }
             this.answered(answer);
             if again {
                 this.ask(now, again, ctx);
