@@ -359,7 +359,6 @@ fn last_host_keeps_its_entities_until_routes_have_ended() {
 fn last_host_gives_up_the_promises_that_nothing_can_resolve() {
     static BEGUN: Notify = Notify::const_new();
     run_test(async {
-        let host = Deployment::new(Protection::None);
         let wait = async |State(bank): State<crate::Client>| {
             BEGUN.notify_one();
             // Without a time limit, unlike a call.
@@ -368,7 +367,7 @@ fn last_host_gives_up_the_promises_that_nothing_can_resolve() {
         };
         let router = axum::Router::new().route("/wait", get(wait));
         let app = App::new("bank").entity::<Account>().routes(|bank| router.with_state(bank));
-        let host = host.start_app(app).await?;
+        let host = Deployment::new(Protection::None).start_app(app).await?;
         let mut client = Client::connect(host.http).await;
         let stop = async {
             BEGUN.notified().await;
