@@ -233,6 +233,13 @@ impl Walk<'_> {
         // Half of the budget is left for new bookings, and all bookings get a part of the other half.
         let turns = 2 * self.changes.bookings.len() * self.all.agents.len() / SEARCHED;
         let is_due = now_ms >= booking.checked_ms + SEARCH_MS.max(turns as u64 * BUDGET_MS);
+        // An offer counts as a task without an end, but an idle framework declines it at once. The booking would
+        // leave each agent just before that is free.
+        let is_unrequested = |it: &Task| {
+            it.id().is_none() && self.all.frameworks.get(it.client.framework).requests.is_none()
+        };
+        let has_offer = |agent| self.tasks_on(agent).iter().any(is_unrequested);
+        let is_due = is_due && !booking.agents().any(has_offer);
         // A forecast needs a new search, but a trial of ended tasks has to search only when a round would.
         let is_explained = self.is_subject(ask) && self.changes.ended.is_empty();
         let is_forced = !suits || booking.is_outdated || is_explained;

@@ -315,7 +315,7 @@ fn framework_that_was_idle_gets_room_that_becomes_free_periodically() {
 
 #[test]
 fn all_work_that_fits_starts() {
-    for_seeds(40, |seed| {
+    let check = |seed| {
         let mut random = StdRng::seed_from_u64(seed);
         let mut cluster = cluster();
         cluster.connect_silent("quiet");
@@ -342,5 +342,7 @@ fn all_work_that_fits_starts() {
         cluster.run(3_600);
         let never: Vec<_> = roles.iter().filter(|it| cluster.start_of(it).is_none()).collect();
         assert!(never.is_empty(), "{never:?} in {:?}", cluster.waiting);
-    });
+    };
+    for_seeds(40, check);
+    check(7_337_383); // an idle framework with a guarantee is offered each agent that is half drained
 }
