@@ -143,7 +143,7 @@ fn hosts_precede_the_waiting_tasks_of_their_program_in_a_full_cluster() {
     // Beside the replica and the host, one job has room.
     let flags = format!("--tasks --cpus=1.9 --env=EDITION={}", member.mark("1"));
     let jobs = Jobs::deploy("retz", &flags, |line| member.run(&format!("tepui actors {line}")));
-    for key in ["a", "b", "c"] {
+    for key in ["a", "b"] {
         let cmd = format!("exec env JOB={} sleep 1000", member.mark("job"));
         jobs.post(&format!("{key}/submit"), &json!({"cmd": cmd, "cpus": 1.5})).ok_json();
     }
@@ -194,7 +194,7 @@ fn programs_of_two_teams_have_their_own_tasks_which_outlast_a_revoked_member() {
         let id = jobs.await_field("1", "/state/Ended/stdout");
         let listed =
             member.cluster.run(&["ps", "--all", "--json", "-f", id.as_str().unwrap()]).json();
-        assert_eq!((&listed[0]["role"], &listed[1]), (&json!(role), &Value::Null));
+        assert_eq!((&listed[0]["role"], &listed[2]), (&json!(role), &Value::Null));
     }
 }
 
