@@ -31,7 +31,7 @@ struct AnswerCell {
 #[derive(Default)]
 struct State {
     outcome: Option<Outcome>,
-    /// The task to wake. `None`: the previous one.
+    /// The task to wake. `None`: the task in `AnswerCell::previous`.
     waker: Option<Waker>,
 }
 

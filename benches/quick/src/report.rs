@@ -31,6 +31,6 @@ pub(crate) fn print() -> Outcome {
         writeln!(stdout(), "{name:12} {:5.0} ns  {ratio:.2}", median(times))?;
     }
     writeln!(stdout(), "An idle process with a name and a link takes {bytes:.0} B.")?;
-    let more = "`tepui bench actors --list` describes these patterns, and has more.";
+    let more = "`tepui bench actors --list` describes these and further patterns.";
     Ok(writeln!(stdout(), "{more}")?)
 }

@@ -319,7 +319,7 @@ impl Launcher {
         }
     }
 
-    /// Uses offers, unless the tasks have to give way from now on.
+    /// Launches tasks on offers. With `gives_way`, declines them instead, because a host or a replica needs the room.
     pub(crate) fn admit(&mut self, offers: Vec<Offer>, gives_way: bool, calls: &mut Calls) {
         self.gives_way = gives_way;
         for offer in offers {

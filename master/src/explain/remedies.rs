@@ -31,7 +31,7 @@ pub(super) fn seen_tasks(
         let owner = cluster.framework(framework)?;
         let (task, program) =
             (owner.task(id)?, owner.info.labels.get(TASKS_LABEL).map(str::to_owned));
-        // All tasks of an entity have one title.
+        // A program's tasks are named by their ids, because all tasks of an entity have the same title.
         let title = title(task).filter(|_| program.is_none()).map(str::to_owned);
         let seen = SeenTask { title, program, role: task.role.clone() };
         Some(((framework.clone(), id.clone()), seen))
