@@ -138,6 +138,8 @@ impl Store {
     /// # Ok(()) }).unwrap();
     /// ```
     ///
+    /// The table is not a snapshot: a transfer can be visible in only one of its accounts.
+    ///
     /// A state arrives soon after its events are stored. Several changes in a row may be combined. After
     /// a restart of this program, all states arrive again. The node must belong to the cluster.
     ///
