@@ -1,4 +1,4 @@
-//! Longer examples with their rules: [`queues`], [`state`], [`executors`], and a [`complete`] scheduler with all three.
+//! The guide: [`queues`], [`state`], [`executors`], and a [`complete`] scheduler with all three.
 
 #[doc = include_str!("guide/complete.md")]
 pub mod complete {}

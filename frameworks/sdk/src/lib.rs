@@ -76,8 +76,8 @@
 //!
 //! # Data that stays on its machine
 //! [`Calls::operate`] reserves resources for a role and creates persistent volumes, also together with the task that
-//! uses them. Offers show both, and [`on_operation`](Framework::on_operation) gets the outcome. The manual has an
-//! example under "Reservations and volumes".
+//! uses them. Offers show both, and [`on_operation`](Framework::on_operation) gets the outcome. There is an
+//! example in `frameworks/examples/README.md`.
 //!
 //! # Connections
 //! A framework exchanges messages with the master, or uses the v1 HTTP API like schedulers in other languages:

@@ -33,6 +33,8 @@ use crate::worker::panic_text;
 const ACCEPT_AGAIN: Duration = Duration::from_millis(1);
 
 /// A process that other nodes can start, after a call of [`Node::offer`].
+///
+/// Programs of the crate `actors` implement this with `#[spawn]` on a constructor.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be started by other nodes",
     label = "does not implement `Spawnable`",

@@ -1,8 +1,18 @@
 //! Work items: tasks with retries that survive restarts of the framework. Pure.
 //!
 //! A [`WorkQueue`] runs each item as a task until it succeeds or its [`Policy`] gives up. It stores every change before
-//! anything follows from it, and takes running tasks back after a restart. A framework with one queue
-//! implements [`Worker`]:
+//! anything follows from it, and takes running tasks back after a restart.
+//!
+//! Write a new framework as an entity of the crate `durable`, whose tasks need no such queue. This module is for those
+//! that need the trait [`Framework`](crate::Framework), like the [complete scheduler](crate::guide::complete).
+//!
+//! # Passing events to a queue
+//! Each of these methods of the framework calls the queue's method of the same name: `on_restored`, `on_subscribed`,
+//! `demand`, `on_offers`, `on_update` and `on_timer`. [`WorkQueue::waits`] and [`WorkQueue::on_failed`] are optional,
+//! and explain waiting and failed items.
+//!
+//! # The earlier trait `Worker`
+//! Existing frameworks with one queue may implement [`Worker`], which passes these events on:
 //!
 //! ```
 //! use sdk::prelude::*;
@@ -32,9 +42,8 @@
 //! up, are killed when they appear.
 //!
 //! # Several queues
-//! A framework can have several queues with different names, and other tasks beside them. It implements
-//! [`Framework`](crate::Framework), and calls the methods of each queue from those with the same name. All get the same
-//! offers, and use what the others have left.
+//! A framework can have several queues with different names, and other tasks beside them. All queues get the same
+//! offers, and use what the others have left. [`Calls::left_of`](crate::Calls::left_of) returns the rest.
 
 mod event;
 mod ids;

@@ -14,6 +14,8 @@ use crate::task::Task;
 
 /// A framework that runs the items of one [`WorkQueue`]. All workers implement [`Framework`].
 ///
+/// New frameworks are entities of the crate `durable`, or implement [`Framework`] [themselves](crate::work).
+///
 /// ```
 /// use sdk::prelude::*;
 /// use sdk::work::{WorkItem, WorkQueue, Worker};
