@@ -32,7 +32,7 @@ pub enum Level {
     One = 1,
     /// Release 0.1.6. Adds timers, steps, `.then`, JSON copies, and a faster index of timers.
     Two = 2,
-    /// Releases after 0.1.6. Adds self-describing values, random credentials, promises, subscriptions, indexes, large
+    /// Release 0.1.7. Adds self-describing values, random credentials, promises, subscriptions, indexes, large
     /// steps, and limits of concurrency.
     Three = 3,
 }
