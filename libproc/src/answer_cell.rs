@@ -28,6 +28,10 @@ struct AnswerCell {
     state: SpinMutex<State, Yield>,
 }
 
+// A cell never pins its answer. Unlike the `Arc` of the standard library, that of triomphe is only `Unpin` if its
+// content is, and public types contain senders.
+impl Unpin for AnswerCell {}
+
 #[derive(Default)]
 struct State {
     outcome: Option<Outcome>,
