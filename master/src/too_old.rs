@@ -1,4 +1,4 @@
-//! Refuses agents of releases before the two previous ones.
+//! Refuses agents of releases before `d9303896`.
 //!
 //! They get no answer, because `Refused` would end their tasks. While they repeat their registration, the master also
 //! does not give them up, so that schedulers do not replace their tasks.

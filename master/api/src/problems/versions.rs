@@ -1,4 +1,4 @@
-//! Daemons that run different versions. Within the two previous releases these are notices, because an upgrade waits
+//! Daemons that run different versions. Unless a daemon is refused, these are notices, because an upgrade waits
 //! for `tepui status` after each machine.
 
 use types::{AgentId, MasterInfo};
@@ -6,7 +6,7 @@ use types::{AgentId, MasterInfo};
 use super::{Facts, Problem, Subject, Unlisted, group};
 use crate::{UNREPORTED_VERSION, VERSION};
 
-/// Explains why a daemon of a release before the two previous ones is refused.
+/// Explains why a daemon of a release before `d9303896` is refused.
 ///
 /// Those releases print 0.1.0, like `d9303896`. Only they lack `AgentInfo::applies_rules` and
 /// `MasterInfo::takes_requests`.

@@ -44,7 +44,7 @@ pub(super) struct Args {
     /// Executable of the program
     #[arg(value_name = "PATH")]
     path: PathBuf,
-    /// Name in Program::new [default: the name of the file]
+    /// Name in App::new [default: the name of the file]
     #[arg(long)]
     name: Option<String>,
     /// Port on which all machines serve the entities over HTTP. 127.0.0.1:PORT is only for programs on these machines

@@ -202,7 +202,7 @@ impl Remote {
 
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "no member of the cluster is a replica of the store. With PostgreSQL, a host of a release after 0.1.6 must run"
+    "no member of the cluster is a replica of the store. With PostgreSQL, a host of 0.1.7 or later must run"
 )]
 struct NoReplica;
 
