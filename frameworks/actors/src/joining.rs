@@ -76,6 +76,17 @@ impl Wanted<'_> {
         }
     }
 
+    /// Tells the user that the entities of a run are not those of its own executable.
+    pub(crate) fn notice(&self) -> String {
+        format!(
+            "{} uses the data and the code of the entities that are deployed on {}{}: after you edit them, run {}",
+            self.name,
+            self.cluster,
+            self.in_role(),
+            self.command()
+        )
+    }
+
     fn in_role(&self) -> String {
         match self.role == Role::any() {
             true => String::new(),

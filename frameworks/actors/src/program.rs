@@ -58,7 +58,8 @@ pub trait AppExt {
     /// Registers a type of actors that `main` and other actors can spawn. Add routes before it.
     ///
     /// The program runs in this process, unless a master is named by `--master`, the environment or
-    /// [`Program::options`], or listens on this machine.
+    /// [`Program::options`], or listens on this machine. A program with entities ignores the latter if it is given a
+    /// store.
     #[must_use]
     fn actor<A: Spawnable>(self) -> Program;
 }

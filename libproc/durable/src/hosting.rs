@@ -10,7 +10,8 @@ pub use crate::error::{Error, Result};
 pub use crate::health::{facts_of, state_of, store_report};
 pub use crate::inspector::inspect_store;
 pub use crate::local::{
-    OwnEntities, host_beside_main, options_instead_of_main, private_node, run as run_alone,
+    OwnEntities, OwnOptions, host_beside_main, options_instead_of_main, private_node,
+    run as run_alone,
 };
 pub use crate::member::{Access, Instance, JOIN, KEY_VARIABLE, Protection, Settings};
 pub use crate::peers::{Contact, Credentials, Peers};

@@ -172,6 +172,9 @@ impl Program {
             node.shutdown().await;
             return Err(error);
         }
+        if !self.needs_cluster {
+            eprintln!("{}", wanted.notice());
+        }
         Ok((node, trust))
     }
 }

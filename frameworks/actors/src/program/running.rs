@@ -1,16 +1,17 @@
 //! The entry points of a program, which decide whether this process runs `main` or is a host.
 
 use std::env;
+use std::ffi::OsString;
 use std::future::pending;
 use std::process::exit;
 
-use durable::hosting::{Supervisor, options_instead_of_main, run_alone, run_host};
-use sdk::no_cluster::finds_no_cluster;
+use durable::hosting::{OwnOptions, Supervisor, options_instead_of_main, run_alone, run_host};
+use sdk::no_cluster::{asks_for_help, finds_local_master, names_master};
 use tokio::sync::oneshot;
 
 use super::Program;
 use crate::cluster::Cluster;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::launcher::STACK;
 use crate::output::terminal;
 use crate::panics;
@@ -63,7 +64,7 @@ impl Program {
             Supervisor::User => {}
         }
         if !self.kinds.entities.is_empty()
-            && let Some(options) = options_instead_of_main()
+            && let Some(options) = options_instead_of_main(!self.needs_cluster)
         {
             let app = self.app.with_kinds(self.kinds.entities);
             let ran = on_thread(move || run_alone(app, options.into_iter())).await;
@@ -83,7 +84,9 @@ impl Program {
                 finished.await.unwrap_or(Ok(()))
             };
             default_log::install_fallback();
-            let result = libproc::run(async { Ok(self.supervise(relay).await) });
+            let result = libproc::run(async {
+                Ok(self.supervise(env::args_os().skip(1).collect(), relay).await)
+            });
             terminal::flush(false);
             drop(end.send(result));
         })?;
@@ -110,9 +113,26 @@ impl Program {
         }
     }
 
-    async fn supervise(self, main: impl AsyncFnOnce(Cluster) -> Result) -> Result {
-        if !self.needs_cluster && self.options.is_none() && finds_no_cluster().await {
-            return Box::pin(self.run_in_process(env::args_os().skip(1).collect(), main)).await;
+    /// Runs `main` in this process or on a cluster. A run that names a store never uses the data of a deployment.
+    pub(super) async fn supervise(
+        self,
+        arguments: Vec<OsString>,
+        main: impl AsyncFnOnce(Cluster) -> Result,
+    ) -> Result {
+        if !self.needs_cluster && (self.options.is_some() || !asks_for_help()) {
+            let own = (!self.kinds.entities.is_empty()).then(|| OwnOptions::new(&arguments));
+            let names_store = own.as_ref().is_some_and(OwnOptions::names_store);
+            let names_master = self.options.is_some() || names_master();
+            if !names_master && (names_store || !finds_local_master().await) {
+                return Box::pin(self.run_in_process(arguments, main)).await;
+            }
+            if let Some(option) = own.as_ref().and_then(OwnOptions::first_name) {
+                return Err(Error::new(format!(
+                    "{option} does not apply on a cluster, where the entities of {} belong to its deployment: leave it \
+                     out, or run in one process, with --store=file:PATH and without --master or TEPUI_MASTER",
+                    self.info.name
+                )));
+            }
         }
         self.run_on_cluster(main).await
     }

@@ -135,6 +135,22 @@ fn actor_reaches_its_child_and_the_entities_of_main() {
 }
 
 #[test]
+fn run_on_a_cluster_refuses_the_options_of_one_process() {
+    for (line, name) in [
+        ("--store=file:scratch", "--store"),
+        ("--store memory:", "--store"),
+        ("--listen=127.0.0.1:0", "--listen"),
+    ] {
+        let program = App::new("test").entity::<Ledger>().actor::<Counter>();
+        let program = program.options(sdk::Options::default().master("127.0.0.1:0"));
+        let arguments = line.split(' ').map(Into::into).collect();
+        let ran = libproc::run(async { Ok(program.supervise(arguments, async |_| Ok(())).await) });
+        let error = ran.unwrap().unwrap_err().to_string();
+        assert!(error.starts_with(&format!("{name} does not apply on a cluster")), "{error}");
+    }
+}
+
+#[test]
 fn stop_and_end_of_main_wait_for_told_calls() {
     run(App::new("test"), async |cluster| {
         let team = cluster.spawn_team(vec![Relay::remote(awkward()); 2]).await?;
