@@ -2,6 +2,7 @@
 
 mod hosting;
 mod in_process;
+mod mode;
 mod on_cluster;
 mod running;
 
@@ -58,8 +59,8 @@ pub trait AppExt {
     /// Registers a type of actors that `main` and other actors can spawn. Add routes before it.
     ///
     /// The program runs in this process, unless a master is named by `--master`, the environment or
-    /// [`Program::options`], or listens on this machine. A program with entities ignores the latter if it is given a
-    /// store.
+    /// [`Program::options`], or listens on this machine. A program with entities ignores the last two if it gets one of
+    /// their options, such as `--store`.
     #[must_use]
     fn actor<A: Spawnable>(self) -> Program;
 }

@@ -9,10 +9,7 @@ pub use crate::entity_kinds::EntityKinds;
 pub use crate::error::{Error, Result};
 pub use crate::health::{facts_of, state_of, store_report};
 pub use crate::inspector::inspect_store;
-pub use crate::local::{
-    OwnEntities, OwnOptions, host_beside_main, options_instead_of_main, private_node,
-    run as run_alone,
-};
+pub use crate::local::{OwnEntities, SEPARATOR, host_beside_main, private_node, run as run_alone};
 pub use crate::member::{Access, Instance, JOIN, KEY_VARIABLE, Protection, Settings};
 pub use crate::peers::{Contact, Credentials, Peers};
 pub use crate::place::{Opened, Place, Purpose, STORE_VARIABLE};

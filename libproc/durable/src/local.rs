@@ -24,7 +24,8 @@ use crate::resident::{Check, Resident};
 use crate::tokens::Tokens;
 use options::{Action, Options};
 
-pub use beside_main::{OwnEntities, OwnOptions, host_beside_main, options_instead_of_main};
+pub use beside_main::{OwnEntities, host_beside_main};
+pub use options::SEPARATOR;
 
 /// Exit code of `--status` if the program has a problem, as of `tepui status`.
 const HAS_PROBLEM: i32 = 3;

@@ -20,7 +20,7 @@ use crate::overseer::Overseer;
 use crate::protocol::OVERSEER;
 
 impl Program {
-    /// Runs actors and entities in this process until `main` returns. `arguments` are those of the command line.
+    /// Runs actors and entities in this process until `main` returns. `arguments` are options of the entities.
     pub(super) async fn run_in_process(
         self,
         arguments: Vec<OsString>,

@@ -1,15 +1,16 @@
 //! The entry points of a program, which decide whether this process runs `main` or is a host.
 
 use std::env;
-use std::ffi::OsString;
 use std::future::pending;
+use std::io::{self, Write as _};
 use std::process::exit;
 
-use durable::hosting::{OwnOptions, Supervisor, options_instead_of_main, run_alone, run_host};
-use sdk::no_cluster::{asks_for_help, finds_local_master, names_master};
+use durable::hosting::{STORE_VARIABLE, Supervisor, run_alone, run_host};
+use sdk::no_cluster::{finds_no_cluster, names_master};
 use tokio::sync::oneshot;
 
 use super::Program;
+use super::mode::{Mode, Start, help};
 use crate::cluster::Cluster;
 use crate::error::{Error, Result};
 use crate::launcher::STACK;
@@ -63,13 +64,30 @@ impl Program {
             Supervisor::Run(config) => return on_thread(move || self.host(&config)).await,
             Supervisor::User => {}
         }
-        if !self.kinds.entities.is_empty()
-            && let Some(options) = options_instead_of_main(!self.needs_cluster)
-        {
-            let app = self.app.with_kinds(self.kinds.entities);
-            let ran = on_thread(move || run_alone(app, options.into_iter())).await;
-            exit(ran.map_err(|error| eprintln!("{error:?}")).map_or(1, |()| 0))
+        let mode = self.mode();
+        if let Mode::Host(_) = mode {
+            eprintln!(
+                "{STORE_VARIABLE} names a database, so this process hosts entities: unset it to run `main`"
+            );
         }
+        let (options, is_in_process) = match mode {
+            Mode::Anywhere(options) => {
+                (options, !self.needs_cluster && self.options.is_none() && finds_no_cluster().await)
+            }
+            Mode::InProcess(options) => (options, true),
+            Mode::Host(options) | Mode::Command(options) => {
+                let app = self.app.with_kinds(self.kinds.entities);
+                let ran = on_thread(move || run_alone(app, options.into_iter())).await;
+                exit(ran.map_err(|error| eprintln!("{error:?}")).map_or(1, |()| 0))
+            }
+            Mode::Help => return Ok(writeln!(io::stdout(), "{}", help(&self.info.name))?),
+            Mode::Conflict(setting) => {
+                return Err(Error::new(format!(
+                    "{setting} does not apply on a cluster, where `tepui actors` manages the deployed entities: \
+                     leave it out, or name no master with --master, TEPUI_MASTER or MESOS_MASTER"
+                )));
+            }
+        };
         self.set_up_log();
         terminal::open(&self.info.name)?;
         let (begin, begun) = oneshot::channel();
@@ -85,7 +103,10 @@ impl Program {
             };
             default_log::install_fallback();
             let result = libproc::run(async {
-                Ok(self.supervise(env::args_os().skip(1).collect(), relay).await)
+                Ok(match is_in_process {
+                    true => Box::pin(self.run_in_process(options, relay)).await,
+                    false => self.run_on_cluster(relay).await,
+                })
             });
             terminal::flush(false);
             drop(end.send(result));
@@ -113,28 +134,17 @@ impl Program {
         }
     }
 
-    /// Runs `main` in this process or on a cluster. A run that names a store never uses the data of a deployment.
-    pub(super) async fn supervise(
-        self,
-        arguments: Vec<OsString>,
-        main: impl AsyncFnOnce(Cluster) -> Result,
-    ) -> Result {
-        if !self.needs_cluster && (self.options.is_some() || !asks_for_help()) {
-            let own = (!self.kinds.entities.is_empty()).then(|| OwnOptions::new(&arguments));
-            let names_store = own.as_ref().is_some_and(OwnOptions::names_store);
-            let names_master = self.options.is_some() || names_master();
-            if !names_master && (names_store || !finds_local_master().await) {
-                return Box::pin(self.run_in_process(arguments, main)).await;
-            }
-            if let Some(option) = own.as_ref().and_then(OwnOptions::first_name) {
-                return Err(Error::new(format!(
-                    "{option} does not apply on a cluster, where the entities of {} belong to its deployment: leave it \
-                     out, or run in one process, with --store=file:PATH and without --master or TEPUI_MASTER",
-                    self.info.name
-                )));
-            }
+    fn mode(&self) -> Mode {
+        if self.kinds.entities.is_empty() {
+            return Mode::Anywhere(Vec::new());
         }
-        self.run_on_cluster(main).await
+        let start = Start {
+            arguments: env::args_os().skip(1).collect(),
+            store: env::var(STORE_VARIABLE).ok().filter(|value| !value.trim().is_empty()),
+            names_master: names_master(),
+            needs_cluster: self.needs_cluster,
+        };
+        start.mode()
     }
 }
 

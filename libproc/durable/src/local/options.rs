@@ -11,7 +11,7 @@ use crate::connection_string::without_password;
 use crate::place::{Place, STORE_VARIABLE};
 
 /// Ends the arguments of a program that has a `main` of its own. Other programs accept it too.
-pub(super) const SEPARATOR: &str = "--tepui";
+pub const SEPARATOR: &str = "--tepui";
 /// Default of `--overlap`.
 const OVERLAP: Duration = Duration::from_secs(600);
 /// Environment variables with the address at which other hosts reach this one.

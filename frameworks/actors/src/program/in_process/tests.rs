@@ -86,7 +86,7 @@ fn counter(start: u32) -> Remote<Counter> {
 fn run(app: App, main: impl AsyncFnOnce(Cluster) -> MainResult) {
     let mut limits = Limits::default();
     limits.retries.most = 1;
-    let arguments = ["--store=memory:", "--listen=127.0.0.1:0", "own"].map(Into::into).to_vec();
+    let arguments = ["--store=memory:", "--listen=127.0.0.1:0"].map(Into::into).to_vec();
     let program = app.actor::<Counter>().actor::<Relay>().limits(limits);
     libproc::run_main(Box::pin(program.run_in_process(arguments, main))).unwrap();
 }
@@ -132,22 +132,6 @@ fn actor_reaches_its_child_and_the_entities_of_main() {
         assert_eq!(cluster.at(&parent).save().await??, 5);
         Ok(())
     });
-}
-
-#[test]
-fn run_on_a_cluster_refuses_the_options_of_one_process() {
-    for (line, name) in [
-        ("--store=file:scratch", "--store"),
-        ("--store memory:", "--store"),
-        ("--listen=127.0.0.1:0", "--listen"),
-    ] {
-        let program = App::new("test").entity::<Ledger>().actor::<Counter>();
-        let program = program.options(sdk::Options::default().master("127.0.0.1:0"));
-        let arguments = line.split(' ').map(Into::into).collect();
-        let ran = libproc::run(async { Ok(program.supervise(arguments, async |_| Ok(())).await) });
-        let error = ran.unwrap().unwrap_err().to_string();
-        assert!(error.starts_with(&format!("{name} does not apply on a cluster")), "{error}");
-    }
 }
 
 #[test]

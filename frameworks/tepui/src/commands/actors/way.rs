@@ -12,7 +12,7 @@ use std::net::SocketAddr;
 use actors::member::Access;
 use anyhow::{Context as _, Result, anyhow, bail};
 use durable::admin::{self, Admin, Answers, Console, Host, Socket, Terminal};
-use durable::hosting::{Place, Purpose};
+use durable::hosting::{Place, Purpose, STORE_VARIABLE};
 use libproc::Node;
 use serde_json::Value;
 use services::protocol::Peers;
@@ -104,6 +104,14 @@ impl Way {
             flags.url.is_some() || matches!(need, Need::Calls | Need::Token | Need::NewToken);
         let needs_master = match flags.store.place()? {
             Some(place) => {
+                // Unlike a database, a file is never the store of the deployment that the user may mean.
+                let is_of_variable =
+                    std::env::var(STORE_VARIABLE).ok().as_deref() == flags.store.url();
+                if is_of_variable && matches!(place, Place::File(_)) {
+                    output::note(&format!(
+                        "tepui: this command uses {place}, which {STORE_VARIABLE} names, and no cluster"
+                    ));
+                }
                 Box::pin(self.open(&place, need, uses_http)).await?;
                 uses_http && self.credentials.is_none()
             }
