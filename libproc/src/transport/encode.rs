@@ -103,6 +103,7 @@ pub(super) fn failure(bytes: &mut Vec<u8>, kind: Kind, number: u64, error: &AskE
         | AskError::InvalidValue(_)
         | AskError::LimitExceeded(_)
         | AskError::Pending
+        | AskError::Overloaded
         | AskError::Erased
         | AskError::NoParcel => body::encode(&AskError::Lost, bytes) && body::encode(error, bytes),
         error => body::encode(error, bytes),
@@ -143,6 +144,7 @@ mod tests {
             AskError::Erased,
             AskError::LimitExceeded(Box::new("the limit".to_owned())),
             AskError::Pending,
+            AskError::Overloaded,
         ];
         for error in later.into_iter().chain([AskError::Lost, AskError::Busy]) {
             let mut frame = Vec::new();
