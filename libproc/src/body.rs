@@ -8,8 +8,10 @@
 //! kilobytes cannot overflow the stack.
 
 mod container;
+mod encoder;
 mod field;
 mod own_bytes;
+mod somes;
 mod values;
 
 use rmp_serde::decode::Error;
@@ -18,8 +20,10 @@ use serde::de::{self, DeserializeOwned, DeserializeSeed, EnumAccess, VariantAcce
 use serde::ser::Serialize;
 
 use container::{Choice, Container};
+use encoder::Encoder;
 use own_bytes::{WITH_ITS_BYTES, with_its_bytes};
-use values::{Decoder, Found, text};
+use somes::SOME;
+use values::{Decoder, Found, text, unknown};
 
 /// Maximum nesting of containers. Real messages rarely exceed ten levels.
 const DEPTH_MAX: u32 = 64;
@@ -33,15 +37,29 @@ const NIL: u8 = 0xc0;
 /// If the bytes are not a valid `T`, or contain more than 64 levels of nested containers.
 #[inline]
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
+    match bytes {
+        [.., SOME] => decode_with_trailer(bytes),
+        _ => decode_within(bytes, DEPTH_MAX),
+    }
+}
+
+/// Ignores a trailer that does not fit `T`: the sender may have another version of the type.
+#[cold]
+fn decode_with_trailer<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
+    if let Some(expanded) = somes::expanded(bytes)
+        && let value @ Ok(_) = decode_within(&expanded, DEPTH_MAX)
+    {
+        return value;
+    }
     decode_within(bytes, DEPTH_MAX)
 }
 
 /// Decodes a value from a trusted source, such as the program's own storage, with up to `depth`
-/// levels of nested containers.
+/// levels of nested containers. Ignores the bytes after the value.
 ///
 /// # Errors
 /// As for [`decode`].
-#[inline]
+#[inline(never)] // as the only caller of `deserialize`, it can inline that
 pub fn decode_within<T: DeserializeOwned>(bytes: &[u8], depth: u32) -> Result<T, Error> {
     T::deserialize(&mut Decoder { rest: bytes, depth })
 }
@@ -50,7 +68,28 @@ pub fn decode_within<T: DeserializeOwned>(bytes: &[u8], depth: u32) -> Result<T,
 /// cannot be encoded.
 #[inline]
 pub fn encode<T: Serialize>(value: &T, bytes: &mut Vec<u8>) -> bool {
-    rmp_serde::encode::write_named(bytes, value).is_ok()
+    let (start, mut encoder) = (bytes.len(), Encoder::new(bytes));
+    let is_encoded = value.serialize(&mut encoder).is_ok();
+    if is_encoded && !encoder.somes.is_empty() {
+        encoder.append_trailer(start);
+    }
+    is_encoded
+}
+
+/// Like [`encode`], but decodes a value that contains `Some(None)` or the like. Returns false if that loses a `Some`.
+#[inline]
+pub fn encode_checked<T: Serialize + DeserializeOwned>(value: &T, bytes: &mut Vec<u8>) -> bool {
+    let (start, mut encoder) = (bytes.len(), Encoder::new(bytes));
+    value.serialize(&mut encoder).is_ok()
+        && (encoder.somes.is_empty() || encoder.append_checked_trailer(start, round_trip::<T>))
+}
+
+#[cold]
+fn round_trip<T: Serialize + DeserializeOwned>(body: &[u8], copy: &mut Encoder<'_>) -> bool {
+    match &decode_with_trailer::<T>(body) {
+        Ok(value) => value.serialize(copy).is_ok(),
+        Err(_) => false,
+    }
 }
 
 /// Implements deserializer methods for types that accept only certain kinds of values.
@@ -136,6 +175,7 @@ impl<'de> de::Deserializer<'de> for &mut Decoder<'de> {
 
     made_of!(deserialize_any by decoder for visitor: {
         Found::Nil => visitor.visit_unit(),
+        Found::Some => visitor.visit_some(decoder),
         Found::Truth(truth) => visitor.visit_bool(truth),
         Found::Positive(number) => visitor.visit_u64(number),
         Found::Negative(number) => visitor.visit_i64(number),
@@ -183,10 +223,17 @@ impl<'de> de::Deserializer<'de> for &mut Decoder<'de> {
         match self.rest {
             [NIL, rest @ ..] => {
                 self.rest = rest;
-                visitor.visit_none()
+                return visitor.visit_none();
             }
-            _ => visitor.visit_some(self),
+            [SOME, rest @ ..] => {
+                self.rest = rest;
+                if !self.is_nil_ahead() {
+                    return Err(unknown(SOME));
+                }
+            }
+            _ => {}
         }
+        visitor.visit_some(self)
     }
 
     #[inline]
@@ -456,7 +503,9 @@ mod tests {
     #[test]
     fn all_serde_types_round_trip() {
         for length in (0..70).chain([255, 256, 300, 65_535, 65_536]) {
-            let many = many(length);
+            let (many, mut own) = (many(length), Vec::new());
+            assert!(encode(&many, &mut own));
+            assert_eq!(Some(own), rmp_serde::to_vec_named(&many).ok());
             for body in [rmp_serde::to_vec_named(&many), rmp_serde::to_vec(&many)] {
                 let body = body.expect("encoding succeeds");
                 assert_eq!(read(&body).as_ref(), Some(&many));

@@ -384,3 +384,40 @@ fn both_sides_agree_whatever_happens_to_the_network() {
         });
     });
 }
+
+type Nested = Option<Option<u8>>;
+
+struct Echo(Nested);
+
+impl Spawnable for Echo {
+    const KIND: &'static str = "echo";
+    type Args = Nested;
+    fn from_args(first: Nested) -> Echo {
+        Echo(first)
+    }
+}
+
+process! {
+    protocol Echoing for Echo {
+        fn Repeat(&mut self, value: Nested, items: ItemStream<Nested>) -> ([Nested; 2], ItemStream<Nested>) {
+            ([self.0, value], items)
+        }
+    }
+}
+
+#[test]
+fn some_none_is_unchanged_in_arguments_messages_replies_and_items() {
+    sim::run(1, async |world| {
+        let (here, there) = (world.start("here").await, world.start("there").await);
+        there.offer::<Echo>();
+        let echo = here.spawn_on::<Echo>(there.address(), "echo", Some(None)).await.unwrap();
+        let (mut sender, items) = stream(&here, 4);
+        let (values, items) = here.ask(&echo, Repeat { value: Some(None), items }).await.unwrap();
+        assert_eq!(values, [Some(None); 2]);
+        let (sent, mut items) = ([None, Some(None), Some(Some(7)), Some(None)], items.open(&there));
+        sent.into_iter().for_each(|item| sender.try_send(item).unwrap());
+        for item in sent {
+            assert_eq!(items.next().await, Some(Ok(item)));
+        }
+    });
+}

@@ -9,6 +9,7 @@ use super::values::{Decoder, Found, text};
 impl<'de> Decoder<'de> {
     /// Enters a container with `left` elements or entries. Must be followed by
     /// [`close`](Container::close).
+    #[inline]
     pub(super) fn open(&mut self, left: u32) -> Result<Container<'_, 'de>, Error> {
         self.depth = self.depth.checked_sub(1).ok_or(Error::DepthLimitExceeded)?;
         Ok(Container { decoder: self, length: left, left, names: &[], unnamed: None })

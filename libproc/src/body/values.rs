@@ -6,6 +6,7 @@ use rmp_serde::decode::Error;
 use serde::de::{self, Unexpected};
 
 use super::NIL;
+use super::somes::SOME;
 
 /// The remaining bytes, and the number of container levels that may still be entered.
 pub(super) struct Decoder<'de> {
@@ -16,6 +17,8 @@ pub(super) struct Decoder<'de> {
 /// A decoded value, or the length of a container.
 pub(super) enum Found<'de> {
     Nil,
+    /// A `Some` around the next value.
+    Some,
     Truth(bool),
     Positive(u64),
     Negative(i64),
@@ -66,6 +69,7 @@ impl<'de> Decoder<'de> {
             0xde => Found::Map(u16::from_be_bytes(self.array()?).into()),
             0xdf => Found::Map(u32::from_be_bytes(self.array()?)),
             0xe0..=0xff => Found::Negative((marker as i8).into()),
+            SOME if self.is_nil_ahead() => Found::Some,
             // Extension types, which are never encoded here, and the reserved marker.
             0xc1 | 0xc7..=0xc9 | 0xd4..=0xd8 => return Err(unknown(marker)),
         })
@@ -114,6 +118,7 @@ impl<'de> Decoder<'de> {
                 + match self.find()? {
                     Found::List(length) => length.into(),
                     Found::Map(length) => 2 * u64::from(length),
+                    Found::Some => 1,
                     _ => 0,
                 };
         }
@@ -127,7 +132,7 @@ fn cut_short() -> Error {
 }
 
 #[cold]
-fn unknown(marker: u8) -> Error {
+pub(super) fn unknown(marker: u8) -> Error {
     Error::Syntax(format!("{marker:#04x} is not a supported MessagePack marker"))
 }
 
@@ -137,6 +142,7 @@ impl Found<'_> {
     pub(super) fn unexpected(&self, expected: &dyn de::Expected) -> Error {
         let unexpected = match *self {
             Found::Nil => Unexpected::Unit,
+            Found::Some => Unexpected::Option,
             Found::Truth(truth) => Unexpected::Bool(truth),
             Found::Positive(number) => Unexpected::Unsigned(number),
             Found::Negative(number) => Unexpected::Signed(number),

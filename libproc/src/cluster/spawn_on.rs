@@ -160,7 +160,11 @@ pub(crate) fn make<A: Spawnable>(
 }
 
 pub(crate) fn encode<A: Spawnable>(args: &A::Args) -> Result<Vec<u8>, SpawnOnError> {
-    rmp_serde::to_vec_named(args).map_err(|_| SpawnOnError::BadArgs(A::KIND.to_owned()))
+    let mut bytes = Vec::new();
+    match crate::body::encode_checked(args, &mut bytes) {
+        true => Ok(bytes),
+        false => Err(SpawnOnError::BadArgs(A::KIND.to_owned())),
+    }
 }
 
 /// # Clusters

@@ -254,8 +254,8 @@ impl<M: Wire> Filter<M> {
 
 /// Returns a copy of a message, made by encoding and decoding it.
 pub(super) fn copy<M: Wire>(message: &M) -> M {
-    let bytes = rmp_serde::to_vec_named(message);
-    let copy = bytes.ok().and_then(|bytes| rmp_serde::from_slice(&bytes).ok());
+    let mut bytes = Vec::new();
+    let copy = message.to_wire(&mut bytes).then(|| M::from_wire(&bytes).ok()).flatten();
     copy.unwrap_or_else(|| panic!("{} cannot be decoded after encoding", M::NAME))
 }
 
