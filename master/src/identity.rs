@@ -25,7 +25,12 @@ impl Found {
     fn of(answer: &Result<AgentReport, AskError>, message: &Reregister) -> Found {
         let report = match answer {
             Ok(report) => report,
-            Err(AskError::Busy | AskError::NotAccepted | AskError::Undecodable) => {
+            Err(
+                AskError::Busy
+                | AskError::Overloaded
+                | AskError::NotAccepted
+                | AskError::Undecodable,
+            ) => {
                 return Found::Original;
             }
             Err(AskError::Unreachable | AskError::Timeout) => return Found::Silence,

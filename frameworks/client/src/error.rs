@@ -114,6 +114,7 @@ impl Error {
             AskError::Unreachable | AskError::Lost => format!(
                 "{who} does not answer: the connection failed, or the request was dropped. {UNKNOWN}"
             ),
+            AskError::Overloaded => format!("{who} is overloaded. {UNKNOWN}"),
             _ => format!("{who} did not reply: {error}"),
         };
         let explained = match error {
@@ -124,6 +125,7 @@ impl Error {
             AskError::NoProcess
             | AskError::Lost
             | AskError::Busy
+            | AskError::Overloaded
             | AskError::Unreachable
             | AskError::Refused
             | AskError::Timeout => ErrorKind::Unreachable.error(silent),
@@ -154,7 +156,10 @@ impl Error {
 
     /// Returns true if the receiver may be running, and may have carried out the request.
     pub(crate) fn has_unknown_outcome(&self) -> bool {
-        matches!(self.unanswered, Some(AskError::Timeout | AskError::Unreachable | AskError::Lost))
+        matches!(
+            self.unanswered,
+            Some(AskError::Timeout | AskError::Unreachable | AskError::Lost | AskError::Overloaded)
+        )
     }
 
     /// Returns true if the answer does not fit into a message.
@@ -203,6 +208,15 @@ mod tests {
         ] {
             let error = Error::from(CodedError::new(code, text));
             assert_eq!((error.kind(), error.code()), (&kind, Some(code)));
+        }
+    }
+
+    #[test]
+    fn overloaded_is_transient_like_busy_but_has_an_unknown_outcome() {
+        for (error, is_unknown) in [(AskError::Busy, false), (AskError::Overloaded, true)] {
+            let error = Error::of_ask("the master", error);
+            assert!(error.is_transient());
+            assert_eq!(error.has_unknown_outcome(), is_unknown);
         }
     }
 }

@@ -144,9 +144,13 @@ async fn reply_of(node: &Node, place: &HostPort) -> Reply {
             }
         }
         Err(AskError::Denied(why)) => Reply::Denied(why),
-        Err(AskError::Timeout | AskError::Unreachable | AskError::Lost | AskError::Busy) => {
-            Reply::Silent
-        }
+        Err(
+            AskError::Timeout
+            | AskError::Unreachable
+            | AskError::Lost
+            | AskError::Busy
+            | AskError::Overloaded,
+        ) => Reply::Silent,
         Err(_) => Reply::Nothing,
     }
 }

@@ -43,7 +43,8 @@ const AGAIN_MAX: Duration = Duration::from_secs(1);
 /// # Errors
 /// The last [`AskError`] when there was no reply `within` that time. Fails immediately when
 /// retrying is pointless, for example because the receiver does not accept the message, or panicked
-/// while it handled it.
+/// while it handled it. If an attempt may have been handled, its error replaces a later
+/// [`Busy`](AskError::Busy).
 pub async fn at_least_once<P: Accepts<M>, M: Wire + Clone>(
     node: &Node,
     to: &Pid<P>,
@@ -52,6 +53,8 @@ pub async fn at_least_once<P: Accepts<M>, M: Wire + Clone>(
 ) -> Result<M::Result, AskError> {
     let until = Instant::now() + within.min(LONGEST);
     let mut pause = AGAIN;
+    // Error of the last attempt that may have been handled.
+    let mut uncertain = None;
     loop {
         let request = Request {
             from: None,
@@ -63,6 +66,7 @@ pub async fn at_least_once<P: Accepts<M>, M: Wire + Clone>(
         if matches!(&asked, Err(AskError::Panicked)) {
             node.keep_panicked(to.upid(), &message);
         }
+        let is_last = Instant::now() + pause >= until;
         match asked {
             Err(
                 AskError::NotAccepted
@@ -82,9 +86,12 @@ pub async fn at_least_once<P: Accepts<M>, M: Wire + Clone>(
                 | AskError::Denied(_),
             )
             | Ok(_) => return asked,
-            Err(_) if Instant::now() + pause >= until => return asked,
-            Err(_) => sleep(pause).await,
+            Err(AskError::Busy) if is_last => return Err(uncertain.unwrap_or(AskError::Busy)),
+            Err(_) if is_last => return asked,
+            Err(AskError::Busy | AskError::NoProcess | AskError::Refused) => {}
+            Err(error) => uncertain = Some(error),
         }
+        sleep(pause).await;
         pause = (pause * 2).min(AGAIN_MAX);
     }
 }

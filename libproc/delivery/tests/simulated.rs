@@ -97,6 +97,29 @@ fn at_least_once_survives_partitions_and_crashes() {
     });
 }
 
+/// Fails the first request with its error, and all others with `Busy`.
+struct Failing(Option<AskError>);
+
+process! {
+    protocol Trying for Failing {
+        fn Attempt(&mut self) -> () as answer { answer.fail(self.0.take().unwrap_or(AskError::Busy)) }
+    }
+}
+
+#[test]
+fn at_least_once_reports_busy_only_if_no_attempt_may_have_been_handled() {
+    use AskError::{Busy, Lost, NoProcess, Overloaded};
+    sim::run(1, async |world| {
+        let node = world.start("node").await;
+        for (first, reported) in [(NoProcess, Busy), (Lost, Lost), (Overloaded, Overloaded)] {
+            let (id, began) = (format!("{first:?}"), world.elapsed());
+            let failing = node.spawn(&id, Failing(Some(first)));
+            assert_eq!(at_least_once(&node, &failing, Attempt {}, SECOND).await, Err(reported));
+            assert!(world.elapsed() - began > SECOND / 2, "the request is repeated after {id}");
+        }
+    });
+}
+
 #[test]
 fn handler_is_notified_of_cancelled_request() {
     sim::run(1, async |world| {

@@ -328,6 +328,7 @@ mod tests {
             (EntityError::Ask(AskError::Busy), 503),
             (EntityError::Ask(AskError::NotAccepted), 503),
             (EntityError::Ask(AskError::Lost), 504),
+            (EntityError::Ask(AskError::Overloaded), 504),
             (EntityError::Ask(AskError::Unreachable), 504),
             (EntityError::Ask(AskError::Timeout), 504),
             (EntityError::Ask(AskError::Interrupted), 500),

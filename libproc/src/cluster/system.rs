@@ -213,7 +213,8 @@ fn tell(tie: Pid<Tying>, reason: ExitReason, ctx: &mut Context<System>) {
     let told = ctx.ask(&tie, ended);
     ctx.defer(told, move |_, told, ctx| {
         // Any other error means that the link has exited, or that it knows that this node was lost.
-        if told == Err(AskError::Busy) {
+        // The link ignores a repeat.
+        if matches!(told, Err(AskError::Busy | AskError::Overloaded)) {
             ctx.after(TELL_AGAIN, |_, ctx| tell(tie, reason, ctx));
         }
     });

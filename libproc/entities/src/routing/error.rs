@@ -24,7 +24,8 @@ pub enum EntityError {
     #[error("the entity was not started in time: {0}")]
     NotStarted(#[source] NotStarted),
     /// The message was sent, but there was no reply. After [`Lost`](AskError::Lost),
-    /// [`Unreachable`](AskError::Unreachable) and [`Timeout`](AskError::Timeout) it may have been
+    /// [`Unreachable`](AskError::Unreachable), [`Timeout`](AskError::Timeout) and
+    /// [`Overloaded`](AskError::Overloaded) it may have been
     /// handled. After [`Panicked`](AskError::Panicked), the entity has stored none of its events, and the
     /// message would probably make it panic again. After [`Interrupted`](AskError::Interrupted), it may have stored
     /// a part of them.
@@ -53,6 +54,14 @@ impl EntityError {
             ),
         }
     }
+}
+
+/// Returns true if the receiver may have carried out a request, and only its answer is missing.
+pub(crate) fn has_unknown_outcome(error: &AskError) -> bool {
+    matches!(
+        error,
+        AskError::Lost | AskError::Unreachable | AskError::Timeout | AskError::Overloaded
+    )
 }
 
 /// The reason why a store cannot be opened, or a node cannot host entities.
@@ -105,5 +114,19 @@ impl From<EntityError> for std::io::Error {
 impl From<StoreError> for std::io::Error {
     fn from(error: StoreError) -> std::io::Error {
         std::io::Error::other(error)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::asking::{is_unhandled, may_ask_again};
+
+    #[test]
+    fn overloaded_is_repeated_only_where_a_repeat_is_harmless() {
+        let error = AskError::Overloaded;
+        assert!(has_unknown_outcome(&error) && !is_unhandled(&error));
+        let error = EntityError::Ask(error);
+        assert!(may_ask_again(&error) && !error.is_unhandled());
     }
 }

@@ -18,7 +18,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::forms::published::Position;
-use crate::routing::error::EntityError;
+use crate::routing::error::{EntityError, has_unknown_outcome};
 use crate::routing::lost;
 use crate::routing::protocol::{Deliver, Feeding, Hosting, Join, Joined, Leave, OpenOutbox};
 use crate::routing::router::Router;
@@ -235,9 +235,7 @@ impl Feed {
                             feed.report_leaving(vec![subscriber], ctx)
                         }
                         // The entity may count a subscriber that nobody would remove.
-                        (Err(AskError::Timeout | AskError::Lost | AskError::Unreachable), _) => {
-                            ctx.stop()
-                        }
+                        (Err(error), _) if has_unknown_outcome(error) => ctx.stop(),
                         _ => {}
                     }
                     drop(joined.send(answer.map_err(EntityError::Ask)));

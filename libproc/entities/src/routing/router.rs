@@ -226,6 +226,8 @@ impl Router {
             self.forget(key);
             misses += 1;
             if Instant::now() >= until || error == AskError::NotAccepted {
+                // An earlier attempt may have been handled.
+                let error = if error == AskError::Busy { AskError::Timeout } else { error };
                 return Err(EntityError::Ask(error));
             }
         }

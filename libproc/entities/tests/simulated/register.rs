@@ -178,7 +178,7 @@ impl Journal {
                 true
             }
             Err(EntityError::Ask(
-                AskError::Lost | AskError::Unreachable | AskError::Timeout | AskError::Busy,
+                AskError::Lost | AskError::Unreachable | AskError::Timeout | AskError::Overloaded,
             )) => false,
             Err(_) => {
                 pages.asked.remove(&called);

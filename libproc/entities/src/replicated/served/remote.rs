@@ -22,6 +22,7 @@ use super::{
     SNAPSHOT_MAX, Serving, Step, Value,
 };
 use crate::forms::record::{decode, encode};
+use crate::routing::error::has_unknown_outcome;
 use crate::storage::loading::NotEmpty;
 
 /// Timeout of a request with data that does not fit into a message.
@@ -183,9 +184,7 @@ impl Remote {
                     return Err(failed(error));
                 }
                 Err(AskError::TooLarge) => return Err(failed(AskError::TooLarge)),
-                Err(error @ (AskError::Lost | AskError::Unreachable | AskError::Timeout))
-                    if once =>
-                {
+                Err(error) if once && has_unknown_outcome(&error) => {
                     self.leader.lock().0 = None;
                     return Err(StorageError::Unknown(Arc::new(error)));
                 }
