@@ -23,6 +23,7 @@ mod error;
 mod fields;
 mod json;
 mod pairing;
+mod parts;
 mod reader;
 mod repair;
 mod round_trip;
@@ -39,6 +40,7 @@ pub use compare::{Change, Difference, changes};
 pub use error::Error;
 pub use fields::Fields;
 pub use json::{attach_json, attached_json, to_json, write_json};
+pub use parts::{Parts, encode_parts, size_of};
 pub use round_trip::Purpose;
 pub use writer::Value;
 

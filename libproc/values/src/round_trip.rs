@@ -42,7 +42,11 @@ pub(crate) fn encode(
     purpose: Purpose,
 ) -> Result<Vec<u8>, Error> {
     let plain = match writer::plain(value, Form::Compact) {
-        Ok(plain) if !plain.has_some && comes_back(value, &plain, decoder) => {
+        Ok(plain)
+            if !plain.has_some
+                && decoder(&plain.bytes)
+                    .is_ok_and(|copy| is_same(value, &plain, &*copy, writer::plain)) =>
+        {
             return Ok(plain.bytes);
         }
         Ok(plain) => plain,
@@ -68,11 +72,16 @@ pub(crate) fn encode(
     }
 }
 
-/// Returns true if the plain bytes of a value certainly decode to the same value. This is the usual case.
-fn comes_back(value: &dyn Value, plain: &Writer, decoder: Decoder<'_>) -> bool {
-    let Ok(decoded) = decoder(&plain.bytes) else { return false };
+/// Returns true if `decoded` is certainly the same as `value`, which `write` has turned into `plain`. This is the usual
+/// case.
+pub(crate) fn is_same(
+    value: &dyn Value,
+    plain: &Writer,
+    decoded: &dyn Value,
+    write: impl Fn(&dyn Value, Form) -> Result<Writer, Error>,
+) -> bool {
     let is_equal = |original: &Writer, form| {
-        writer::plain(&*decoded, form).is_ok_and(|copy| {
+        write(decoded, form).is_ok_and(|copy| {
             copy.types == original.types
                 && (copy.bytes == original.bytes || digest(&copy.bytes) == digest(&original.bytes))
         })
@@ -80,7 +89,7 @@ fn comes_back(value: &dyn Value, plain: &Writer, decoder: Decoder<'_>) -> bool {
     // The readable form can show more, such as the scope of an IPv6 address.
     is_equal(plain, Form::Compact)
         && (!plain.depends_on_form.get()
-            || writer::plain(value, Form::Readable)
+            || write(value, Form::Readable)
                 .is_ok_and(|readable| is_equal(&readable, Form::Readable)))
 }
 

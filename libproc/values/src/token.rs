@@ -8,7 +8,7 @@ pub(crate) const PREFIX: u8 = 0xc1;
 pub(crate) const INVALID: u8 = 0;
 /// The value is in a `Some`, although it is nil.
 pub(crate) const SOME: u8 = 3;
-/// The remaining bytes are JSON. Only sent, never stored.
+/// The remaining bytes are JSON. Only sent, never stored. The next number is taken by the messages of `libproc`.
 pub(crate) const JSON: u8 = 4;
 /// Prefixes from this number on are annotations. They describe types for comparisons, and are never stored.
 pub(crate) const STRUCT: u8 = 0x10;
@@ -179,6 +179,20 @@ impl<'a> Token<'a> {
         self.write(&mut bytes);
         bytes
     }
+}
+
+/// Returns the header of a text with this length, which must be at least 32 bytes.
+pub(crate) fn text_header(length: usize) -> Vec<u8> {
+    let mut header = Vec::new();
+    put_shortest(&mut header, 0xd9, 0, length as u64);
+    header
+}
+
+/// Returns the header of this number of bytes.
+pub(crate) fn bytes_header(length: usize) -> Vec<u8> {
+    let mut header = Vec::new();
+    put_shortest(&mut header, 0xc4, 0, length as u64);
+    header
 }
 
 fn exponent_for(number: u64) -> u8 {

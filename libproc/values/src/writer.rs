@@ -5,6 +5,7 @@ use std::cell::Cell;
 use serde::ser::{self, Serialize, Serializer};
 
 use crate::error::Error;
+use crate::parts::{Gaps, LONG};
 use crate::token::{self, Form, NIL, PREFIX, READ_DEPTH, SOME, Token};
 use crate::tree::{hash, name_of};
 
@@ -36,42 +37,48 @@ pub struct Writer {
     pub(crate) depends_on_form: Cell<bool>,
     /// Names of the fields that `skip_serializing_if` has left out. Only recorded together with annotations.
     pub(crate) skipped: Vec<&'static str>,
+    /// The long texts and lists, of which `bytes` has only the beginning. `None`: `bytes` is complete.
+    pub(crate) gaps: Option<Box<Gaps>>,
 }
 
-fn write(
-    value: &dyn Value,
-    form: Form,
-    annotates: bool,
-    depth_left: usize,
-) -> Result<Writer, Error> {
-    let mut writer = Writer {
-        bytes: Vec::with_capacity(32),
-        form,
-        annotates,
-        depth_left,
-        types: 0,
-        has_some: false,
-        depends_on_form: Cell::new(false),
-        skipped: Vec::new(),
-    };
-    value.write(&mut writer)?;
-    Ok(writer)
-}
+/// Writes the next element of a list. Returns false if there is none.
+pub(crate) type Next<'a> = &'a mut dyn FnMut(&mut Writer) -> Result<bool, Error>;
 
 /// Maximum number of nested containers in a new value. Twice that of `serde_json`, and within the stack of a debug
 /// build.
 const WRITE_DEPTH: usize = 256;
 
 pub(crate) fn plain(value: &dyn Value, form: Form) -> Result<Writer, Error> {
-    write(value, form, false, WRITE_DEPTH)
+    Writer::new(form).write(value)
 }
 
 /// Writes a value with the annotations of its types.
 pub(crate) fn annotated(value: &dyn Value, form: Form) -> Result<Writer, Error> {
-    write(value, form, true, READ_DEPTH)
+    Writer { annotates: true, depth_left: READ_DEPTH, ..Writer::new(form) }.write(value)
 }
 
 impl Writer {
+    #[inline]
+    pub(crate) fn new(form: Form) -> Writer {
+        Writer {
+            bytes: Vec::with_capacity(32),
+            form,
+            annotates: false,
+            depth_left: WRITE_DEPTH,
+            types: 0,
+            has_some: false,
+            depends_on_form: Cell::new(false),
+            skipped: Vec::new(),
+            gaps: None,
+        }
+    }
+
+    #[inline]
+    pub(crate) fn write(mut self, value: &dyn Value) -> Result<Writer, Error> {
+        value.write(&mut self)?;
+        Ok(self)
+    }
+
     fn put(&mut self, token: Token<'_>) -> Result<(), Error> {
         token.write(&mut self.bytes);
         Ok(())
@@ -123,6 +130,21 @@ impl Writer {
         let start = self.bytes.len();
         header.write(&mut self.bytes);
         Ok(Container { writer: self, header, start, key_start: start, parts: 0 })
+    }
+
+    /// Writes a list of at least `length` elements, whose type has the name `element`.
+    fn list(&mut self, element: &str, length: usize, next: Next<'_>) -> Result<(), Error> {
+        if length >= LONG
+            && self.gaps.is_some()
+            && let Some(width) = crate::parts::width_of(element)
+        {
+            return self.long_list(element, length * width, next);
+        }
+        let mut list = self.begin(Token::List(length))?;
+        while next(list.writer)? {
+            list.parts += 1;
+        }
+        list.finish()
     }
 
     /// Begins a variant with content: a map from its name to the content.
@@ -191,7 +213,14 @@ impl Container<'_> {
     fn field(&mut self, name: &str, value: &dyn Value) -> Result<(), Error> {
         self.parts += 2;
         Token::Text(name.as_bytes()).write(&mut self.writer.bytes);
-        value.write(self.writer).map_err(|error| error.within(name))
+        let start = self.writer.bytes.len();
+        value.write(self.writer).map_err(|error| error.within(name))?;
+        if let Some(gaps) = &mut self.writer.gaps
+            && self.start == 0
+        {
+            gaps.separate(start..self.writer.bytes.len());
+        }
+        Ok(())
     }
 
     fn value_of_key(&mut self, value: &dyn Value) -> Result<(), Error> {
@@ -207,6 +236,9 @@ impl Container<'_> {
                 _ => Token::List(self.parts),
             };
             let announced = self.start..self.start + self.header.to_bytes().len();
+            if let Some(gaps) = &mut self.writer.gaps {
+                gaps.shift(announced.end, self.start + header.to_bytes().len());
+            }
             self.writer.bytes.splice(announced, header.to_bytes());
         }
         Ok(())
@@ -274,6 +306,9 @@ impl<'a> Serializer for &'a mut Writer {
     }
 
     fn serialize_str(self, value: &str) -> Result<(), Error> {
+        if value.len() >= LONG && self.gaps.is_some() {
+            return self.long_text(value);
+        }
         self.put(Token::Text(value.as_bytes()))
     }
 
@@ -286,6 +321,9 @@ impl<'a> Serializer for &'a mut Writer {
     }
 
     fn serialize_bytes(self, value: &[u8]) -> Result<(), Error> {
+        if value.len() >= LONG && self.gaps.is_some() {
+            return self.long_bytes(value);
+        }
         self.put(Token::Bytes(value))
     }
 
@@ -330,6 +368,15 @@ impl<'a> Serializer for &'a mut Writer {
 
     fn serialize_seq(self, length: Option<usize>) -> Result<Container<'a>, Error> {
         self.begin(Token::List(length.unwrap_or(0)))
+    }
+
+    fn collect_seq<I: IntoIterator<Item: Serialize>>(self, items: I) -> Result<(), Error> {
+        let mut items = items.into_iter();
+        let length = items.size_hint().0;
+        self.list(std::any::type_name::<I::Item>(), length, &mut |writer| match items.next() {
+            Some(item) => item.serialize(writer).map(|()| true),
+            None => Ok(false),
+        })
     }
 
     fn serialize_tuple(self, length: usize) -> Result<Container<'a>, Error> {
