@@ -124,7 +124,8 @@ impl<A: Actor, P: Bridge<A>> Run for Adapter<A, P> {
     ) -> Opened<'a> {
         turn.take::<P>(slot, mailbox, |_, messages| {
             for _ in 0..TURN_MESSAGES {
-                let (message, mut reply) = match messages.next()?.open() {
+                let Some(envelope) = messages.next()?.decoded(worker.node()) else { continue };
+                let (message, mut reply) = match envelope.open() {
                     Ok((_, message, reply)) => (message, reply),
                     Err(System::Stop(reason)) => return Some((*reason).into()),
                     // System messages are not used by adapters.

@@ -6,6 +6,7 @@ use tokio::sync::oneshot;
 
 use crate::answer_cell::AnswerSender;
 use crate::ask::AskError;
+use crate::calls::{CallAsker, CallEvent};
 use crate::node::Node;
 use crate::raw::HasType;
 use crate::table::Handle;
@@ -51,6 +52,8 @@ pub(crate) enum Asker {
     Handler { sender: oneshot::Sender<Outcome>, wait: WaitId },
     /// An `async` handler that only waits until the message is handled.
     HandlerReceipt { sender: oneshot::Sender<Outcome>, wait: WaitId },
+    /// The sender of a [call](crate::calls).
+    Call(Box<CallAsker>),
     /// A process or task on another node.
     Peer(PeerReply),
     /// A process of the same node that was compiled with another version of the protocol.
@@ -89,6 +92,7 @@ impl ReplyTo {
         match &self.0 {
             Asker::Receipt(_) | Asker::HandlerReceipt { .. } => true,
             Asker::Terms(terms) => terms.reply.is_receipt(),
+            Asker::Call(call) => call.is_receipt,
             Asker::Peer(peer) => peer.is_receipt(),
             Asker::OtherVersion(asker) => asker.reply.is_receipt(),
             Asker::Process { .. } | Asker::Task(_) | Asker::Cell(_) | Asker::Handler { .. } => {
@@ -110,6 +114,7 @@ impl ReplyTo {
     pub(crate) fn wait(&self) -> Option<WaitId> {
         match &self.0 {
             Asker::Handler { wait, .. } | Asker::HandlerReceipt { wait, .. } => Some(*wait),
+            Asker::Call(call) => call.wait,
             Asker::Terms(terms) => terms.reply.wait(),
             Asker::OtherVersion(asker) => asker.reply.wait(),
             _ => None,
@@ -118,13 +123,16 @@ impl ReplyTo {
 
     /// Records that a task or another process may answer, so that the sender does not wait for this process alone.
     pub(crate) fn leave_open(&self, node: &Node) {
+        if let Some(wait) = self.wait() {
+            node.waits().end(wait);
+        }
         match &self.0 {
-            Asker::Peer(peer) if peer.is_for_handler() => peer.leave_open(),
-            _ => {
-                if let Some(wait) = self.wait() {
-                    node.waits().end(wait);
-                }
+            Asker::Peer(peer) => peer.leave_open(),
+            Asker::Call(call) => {
+                call.listener.iter().for_each(|it| it.on_event(CallEvent::Deferred))
             }
+            Asker::OtherVersion(asker) => asker.reply.leave_open(node),
+            _ => {}
         }
     }
 
@@ -177,6 +185,12 @@ impl ReplyTo {
             }
             // The task may have stopped waiting.
             Asker::Task(sender) | Asker::Receipt(sender) => drop(sender.send(outcome)),
+            Asker::Call(mut call) => {
+                if let Some(wait) = call.wait {
+                    node.waits().end(wait);
+                }
+                call.end(outcome);
+            }
             Asker::Cell(mut sender) => sender.send(outcome),
             Asker::Terms(terms) => terms.reply.pass(outcome, node, worker),
             Asker::Handler { sender, wait } | Asker::HandlerReceipt { sender, wait } => {

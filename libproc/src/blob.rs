@@ -14,6 +14,8 @@ use triomphe::Arc;
 /// Maximum length, in bytes, at which a blob is copied. That is about as cheap, and does not keep
 /// the read buffer alive.
 const COPIED: usize = 64;
+/// Minimum length, in bytes, at which the encoding of a call refers to a blob instead of copying it.
+const LARGE: usize = 128 << 10;
 /// Maximum capacity reserved for a list of numbers before it is read, in bytes.
 const TRUSTED: usize = 4096;
 
@@ -141,8 +143,32 @@ impl fmt::Debug for Blob {
 
 impl Serialize for Blob {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_bytes(self)
+        let bytes: &[u8] = self;
+        let _lent = (bytes.len() >= LARGE).then(|| lend(self));
+        serializer.serialize_bytes(bytes)
     }
+}
+
+/// Lets [`lent_bytes`] find a blob, until the returned guard is dropped.
+#[cold]
+fn lend(blob: &Blob) -> impl Drop + use<> {
+    struct Lent;
+    impl Drop for Lent {
+        #[cold]
+        fn drop(&mut self) {
+            LENT.take();
+        }
+    }
+    LENT.set(Some(blob.clone()));
+    Lent
+}
+
+/// Returns `bytes` for a serializer to keep. They are copied, unless they are those of the large blob that is being
+/// serialized.
+#[must_use]
+pub fn lent_bytes(bytes: &[u8]) -> Bytes {
+    let lent = LENT.take().filter(|blob| std::ptr::eq::<[u8]>(&**blob, bytes));
+    lent.map_or_else(|| Bytes::copy_from_slice(bytes), Bytes::from)
 }
 
 impl<'de> Deserialize<'de> for Blob {
@@ -190,46 +216,65 @@ struct Arrived {
     bytes: Bytes,
     /// `bytes`, as blobs share them. `None`: no blob has been decoded yet.
     buffer: Option<Arc<Buffer>>,
+    /// Blobs that are returned in place of equal bytes from another source.
+    known: Vec<Blob>,
 }
 
 thread_local! {
+    /// The large blob that is being serialized on this thread.
+    static LENT: RefCell<Option<Blob>> = const { RefCell::new(None) };
     /// Bytes being decoded on this thread that blobs may share.
     static ARRIVED: RefCell<Arrived> = const {
-        RefCell::new(Arrived { bytes: Bytes::new(), buffer: None })
+        RefCell::new(Arrived { bytes: Bytes::new(), buffer: None, known: Vec::new() })
     };
 }
 
 /// Makes blobs that are decoded on this thread share `arrived`, until the returned guard is
 /// dropped.
 pub(crate) fn share(arrived: &Bytes) -> impl Drop + use<> {
-    struct Shared;
-    impl Drop for Shared {
-        fn drop(&mut self) {
-            ARRIVED.take();
-        }
+    Shared(ARRIVED.replace(Arrived { bytes: arrived.clone(), ..Arrived::default() }))
+}
+
+/// Makes blobs that are decoded on this thread share the memory of an equal one among `known`, until the returned guard
+/// is dropped.
+#[must_use]
+pub fn share_equal(known: Vec<Blob>) -> impl Drop {
+    Shared(ARRIVED.replace(Arrived { known, ..Arrived::default() }))
+}
+
+/// Restores the bytes that were shared before.
+struct Shared(Arrived);
+
+impl Drop for Shared {
+    fn drop(&mut self) {
+        ARRIVED.set(std::mem::take(&mut self.0));
     }
-    ARRIVED.set(Arrived { bytes: arrived.clone(), buffer: None });
-    Shared
 }
 
 #[inline]
-fn part(bytes: &[u8]) -> Blob {
+pub(crate) fn part(bytes: &[u8]) -> Blob {
     if bytes.len() <= COPIED {
         return match bytes {
             [] => Blob::default(),
             _ => Blob::short(bytes),
         };
     }
-    ARRIVED.with_borrow_mut(|Arrived { bytes: all, buffer }| {
+    ARRIVED.with_borrow_mut(|Arrived { bytes: all, buffer, known }| {
         // Bytes from another source are outside the buffer.
         let start = bytes.as_ptr().addr().wrapping_sub(all.as_ptr().addr());
         let end = start.wrapping_add(bytes.len());
         if start > end || end > all.len().min(u32::MAX as usize) {
-            return Blob::from(bytes.to_vec());
+            return known_or_copied(known, bytes);
         }
         let buffer = buffer.get_or_insert_with(|| Arc::new(Buffer::Read(all.clone())));
         Blob { buffer: Some(buffer.clone()), place: (start as u64) << 32 | bytes.len() as u64 }
     })
+}
+
+#[cold]
+fn known_or_copied(known: &[Blob], bytes: &[u8]) -> Blob {
+    let equal = known.iter().find(|blob| ***blob == *bytes);
+    equal.cloned().unwrap_or_else(|| Blob::from(bytes.to_vec()))
 }
 
 #[cfg(test)]

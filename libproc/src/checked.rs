@@ -12,7 +12,8 @@ use crate::body;
 /// A type that can be an argument of a method.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be sent as an argument: add `#[derive(Clone, serde::Serialize, serde::Deserialize)]` to it",
-    label = "arguments are sent between machines"
+    label = "arguments are sent between machines",
+    note = "in place of a `Team`, send `team.pids().to_vec()`, and pass that to `cx.cluster().team_of`"
 )]
 pub trait Argument {}
 

@@ -11,7 +11,8 @@
 //! one. So only processes with an ask of another handler in their mailbox start a search.
 //!
 //! A handler that waits for room in a full mailbox is followed in the same way. Its circle may have no ask in a
-//! mailbox, so it always starts a search, and its own `send` fails.
+//! mailbox, so it always starts a search, and its own `send` fails. The same holds for a call that its node has not
+//! sent yet.
 //!
 //! An ask is followed only while it waits in a mailbox or is being handled. An answer that was promised with
 //! `as answer` may come from a task or another process, so a circle with such an ask ends with a timeout.
@@ -122,9 +123,7 @@ impl Node {
         for (number, (_, wait)) in (1..).zip(&search.path).skip(count) {
             let wait = WaitId(at, *wait);
             match self.waits().awaited(wait) {
-                Some(Receiver::Here(to))
-                    if self.waits().room(wait).is_some() && self.has_room(to) =>
-                {
+                Some(Receiver::Here(to)) if self.waits().is_for_room(wait) && self.has_room(to) => {
                     return; // the sender is about to continue
                 }
                 Some(Receiver::Here(to)) => (at, last) = (to, Some(wait)),

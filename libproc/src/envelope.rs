@@ -3,6 +3,7 @@
 use std::any::Any;
 
 use crate::asker::{Asker, Outcome, ReplyTo};
+use crate::calls::IncomingCall;
 #[cfg(feature = "http")]
 use crate::http::Call;
 use crate::link::{ExitReason, Exited};
@@ -97,6 +98,7 @@ impl<P: MessageTable> Envelope<P> {
         match self {
             Envelope::Ask { reply, .. } => Some(reply),
             Envelope::Traced(traced) => traced.reply.as_ref(),
+            Envelope::System(System::Call(call)) => Some(&call.reply),
             Envelope::Tell { .. } | Envelope::LocalAsk { .. } | Envelope::System(_) => None,
         }
     }
@@ -116,6 +118,11 @@ impl<P: MessageTable> Envelope<P> {
         }
     }
 
+    /// Returns true for a tell, an ask or a call.
+    pub(crate) fn is_message(&self) -> bool {
+        !matches!(self, Envelope::System(system) if !matches!(system, System::Call(_)))
+    }
+
     /// Returns the name of the message, as shown in `/processes`.
     pub(crate) fn name(&self) -> &'static str {
         match self {
@@ -123,6 +130,7 @@ impl<P: MessageTable> Envelope<P> {
             | Envelope::LocalAsk { message, .. }
             | Envelope::Ask { message, .. } => P::name_of(message),
             Envelope::Traced(traced) => P::name_of(&traced.message),
+            Envelope::System(System::Call(call)) => call.name,
             Envelope::System(System::Callback(_)) => "(work)",
             Envelope::System(System::Reply { .. }) => "(reply)",
             Envelope::System(System::Exited(_)) => "(exited)",
@@ -156,6 +164,8 @@ pub(crate) enum System {
     /// A request for one of the process's HTTP routes.
     #[cfg(feature = "http")]
     Http(Box<Call>),
+    /// A call whose message is not decoded yet. It waits, and is refused, like an ask.
+    Call(Box<IncomingCall>),
     /// Request to stop with this reason.
     Stop(Box<ExitReason>),
 }

@@ -32,6 +32,8 @@ pub(crate) struct Limits {
     pub(crate) ask: Duration,
     /// True if peers may send the frame `Many`.
     pub(crate) many: bool,
+    /// True if peers may send [calls](crate::calls).
+    pub(crate) calls: bool,
 }
 
 impl Default for Limits {
@@ -43,6 +45,7 @@ impl Default for Limits {
             stay_awake: STAY_AWAKE,
             ask: ASK,
             many: true,
+            calls: false,
         }
     }
 }
@@ -58,10 +61,10 @@ impl crate::NodeBuilder {
 
     /// Maximum bytes queued for one peer (default: 16 MiB, minimum: 64 KiB).
     ///
-    /// Beyond this limit, a `tell` to the peer becomes a dead letter, and an `ask` or a large
-    /// answer fails with [`Busy`](crate::AskError::Busy). A [`send`](crate::Node::send) waits while
-    /// half of it is used, so that others find room. Links, exits, errors and heartbeats are always
-    /// sent. Up to 8 MiB more may be in transit or queued at the peer.
+    /// Beyond this limit, a `tell` to the peer becomes a dead letter, and an `ask` to it or
+    /// from it fails with [`Busy`](crate::AskError::Busy). A [`send`](crate::Node::send) waits while
+    /// half of it is used, so that others find room. Answers, links, exits, errors and heartbeats are
+    /// always sent. Up to 8 MiB more may be in transit or queued at the peer.
     #[must_use]
     pub fn peer_buffer(mut self, bytes: usize) -> Self {
         self.limits.peer_buffer = bytes.max(PEER_BUFFER_MIN);
@@ -97,6 +100,15 @@ impl crate::NodeBuilder {
     #[must_use]
     pub fn ask_limit(mut self, limit: Duration) -> Self {
         self.limits.ask = limit;
+        self
+    }
+
+    /// Accepts the calls of the crate `actors`. Their senders decide how much memory they take here, so only nodes that
+    /// trust all their peers do.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn accept_calls(mut self) -> Self {
+        self.limits.calls = true;
         self
     }
 

@@ -105,6 +105,13 @@ impl<P: MessageTable> TurnMessages<P> {
         self.0.as_mut()?.envelopes.pop_front()
     }
 
+    /// Makes `envelope` the next one, in place of one that was taken.
+    pub(crate) fn put_back(&mut self, envelope: Envelope<P>) {
+        if let Some(queue) = &mut self.0 {
+            queue.envelopes.push_front(envelope);
+        }
+    }
+
     /// Puts the remaining messages back after a turn, in front of newer ones.
     #[inline]
     pub(crate) fn finish(self, mailbox: &mut Option<Box<dyn AnyQueue>>) -> Finished {
@@ -245,7 +252,7 @@ impl<P: MessageTable> AnyQueue for MessageQueue<P> {
     fn system(&mut self, envelope: System) {
         match envelope {
             System::Stop(_) => self.envelopes.push_front(Envelope::System(envelope)),
-            System::Callback(_) | System::Reply { .. } | System::Exited(_) => {
+            System::Callback(_) | System::Reply { .. } | System::Exited(_) | System::Call(_) => {
                 self.envelopes.push_back(Envelope::System(envelope));
             }
             #[cfg(feature = "http")]
@@ -293,16 +300,13 @@ impl<P: MessageTable> AnyQueue for MessageQueue<P> {
     }
 
     fn forget_system(&mut self) {
-        self.retain(&mut |envelope| match envelope {
-            Envelope::System(_) => None,
-            message => Some(message),
-        });
+        self.retain(&mut |envelope| envelope.is_message().then_some(envelope));
     }
 
     fn refuse_oldest(&mut self) -> Option<Refused> {
         for before in 0..self.envelopes.len() {
             match self.envelopes.pop_front()? {
-                system @ Envelope::System(_) => self.envelopes.push_back(system),
+                system if !system.is_message() => self.envelopes.push_back(system),
                 message => {
                     for _ in 0..before {
                         let system = self.envelopes.pop_back()?;
@@ -335,7 +339,7 @@ impl<P: MessageTable> AnyQueue for MessageQueue<P> {
 }
 
 /// Returns the report of a rejected message. Drops system messages, and returns `None` for them.
-fn refused<P: MessageTable>(envelope: Envelope<P>) -> Option<Refused> {
+pub(crate) fn refused<P: MessageTable>(envelope: Envelope<P>) -> Option<Refused> {
     match envelope.open() {
         Ok((from, message, reply)) => Some(Refused {
             from,
@@ -343,9 +347,15 @@ fn refused<P: MessageTable>(envelope: Envelope<P>) -> Option<Refused> {
             reply,
             _content: Unhandled::new(message),
         }),
-        Err(system) => {
-            drop(Unhandled::new(system));
-            None
-        }
+        Err(system) => refused_system(system),
     }
+}
+
+fn refused_system(system: System) -> Option<Refused> {
+    let System::Call(call) = system else {
+        drop(Unhandled::new(system));
+        return None;
+    };
+    let _content = Unhandled::new(call.content);
+    Some(Refused { from: call.from, message: call.name, reply: Some(call.reply), _content })
 }

@@ -54,7 +54,10 @@ impl<A: Process> AsyncContext<A> {
 
 /// A message that was not sent yet. Awaiting it sends it, and returns the reply or an error. That of a node or
 /// a context is an [`AskError`].
-#[must_use = "a call does nothing until you use `.await` or `.tell()`"]
+///
+/// A call is not a future itself. [`into_future`](IntoFuture::into_future) sends it at once, and returns a future for
+/// `join_all`, `FuturesUnordered` or a later `await`.
+#[must_use = "a call does nothing until you use `.await`, `.into_future()` or `.tell()`"]
 pub struct Call<D>(D);
 
 impl<D: Dispatch> Call<D> {
@@ -68,10 +71,7 @@ impl<D: Dispatch> Call<D> {
     ///
     /// # Errors
     /// [`AskError`] if there is no reply.
-    pub fn within(
-        self,
-        within: Duration,
-    ) -> impl Future<Output = Result<D::Reply, D::Error>> + Send + 'static + use<D> {
+    pub fn within(self, within: Duration) -> Boxed<D::Reply, D::Error> {
         self.0.ask_within(within)
     }
 }
@@ -190,11 +190,22 @@ impl<'a, From: Sends, P: 'static> Target<'a, From, P> {
 
     /// Returns the call of a message. `unwrap` converts its reply to the type of the method.
     #[inline]
+    #[expect(clippy::type_complexity, reason = "an alias cannot contain `impl`")]
     pub fn call<M: Wire + Clone, R: 'static, U>(
         &self,
         message: M,
         unwrap: U,
-    ) -> Call<impl Dispatch<Reply = From::Reply<R>, Error = From::Error> + use<'a, From, P, M, R, U>>
+    ) -> Call<
+        impl Dispatch<
+            Reply = From::Reply<R>,
+            Error = From::Error,
+            // Without the lifetime, so that the future can outlive a temporary sender such as `cx.cluster()`.
+            Asked = impl Future<Output = Result<From::Reply<R>, From::Error>>
+                    + Send
+                    + 'static
+                    + use<From, P, M, R, U>,
+        > + use<'a, From, P, M, R, U>,
+    >
     where
         P: Accepts<M>,
         U: Fn(M::Result) -> R + Copy + Send + 'static,

@@ -229,6 +229,7 @@ impl<P: MessageTable> Run for Recorder<P> {
     ) -> Opened<'a> {
         turn.take::<P>(slot, mailbox, |_, messages| {
             while let Some(envelope) = messages.next() {
+                let Some(envelope) = envelope.decoded(worker.node()) else { continue };
                 let (from, message, reply) = match envelope.open() {
                     Ok(opened) => opened,
                     Err(System::Stop(reason)) => return Some((*reason).into()),

@@ -164,21 +164,32 @@ impl Terms {
     /// Appends the message that `write` encodes, with these terms. Nodes of earlier releases ignore the bytes
     /// after a message.
     pub(crate) fn write(&self, bytes: &mut Vec<u8>, write: &dyn Fn(&mut Vec<u8>) -> bool) -> bool {
-        let mut flags = if self.tags.continues { CONTINUES } else { 0 };
-        if let Some(request) = self.tags.request {
-            flags |= HAS_REQUEST;
-            bytes.push(REQUEST);
-            bytes.extend_from_slice(&request.to_le_bytes());
-        }
-        let is_written = write(bytes);
-        let left = |until: Instant| until.saturating_duration_since(Instant::now());
-        // Rounded up, so that the receiver never gives up before the asker.
-        let ms = self.until.map(|until| left(until).as_millis() + 1);
-        let ms = ms.and_then(|ms| u32::try_from(ms).ok());
-        bytes.extend_from_slice(&ms.unwrap_or(UNLIMITED).to_le_bytes());
-        bytes.push(flags);
-        is_written
+        self::write(self.until, self.tags, bytes, write)
     }
+}
+
+/// See [`Terms::write`].
+#[inline]
+pub(crate) fn write(
+    until: Option<Instant>,
+    tags: Tags,
+    bytes: &mut Vec<u8>,
+    write: &dyn Fn(&mut Vec<u8>) -> bool,
+) -> bool {
+    let mut flags = if tags.continues { CONTINUES } else { 0 };
+    if let Some(request) = tags.request {
+        flags |= HAS_REQUEST;
+        bytes.push(REQUEST);
+        bytes.extend_from_slice(&request.to_le_bytes());
+    }
+    let is_written = write(bytes);
+    let left = |until: Instant| until.saturating_duration_since(Instant::now());
+    // Rounded up, so that the receiver never gives up before the asker.
+    let ms = until.map(|until| left(until).as_millis() + 1);
+    let ms = ms.and_then(|ms| u32::try_from(ms).ok());
+    bytes.extend_from_slice(&ms.unwrap_or(UNLIMITED).to_le_bytes());
+    bytes.push(flags);
+    is_written
 }
 
 #[cfg(test)]

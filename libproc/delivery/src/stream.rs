@@ -175,6 +175,10 @@ impl<T> fmt::Debug for ItemStream<T> {
 impl<T: Serialize + Send + 'static> Serialize for ItemStream<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let ticket = match &self.0 {
+            // A ticket would keep the stream open after its receiver has dropped it.
+            Source::Here(_) if libproc::__private::is_measuring() => {
+                return serializer.serialize_unit();
+            }
             Source::Here(origin) => origin.ticket(),
             Source::Away(ticket, _) => ticket.clone(),
         };

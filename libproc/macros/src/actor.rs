@@ -219,6 +219,12 @@ fn call(method: &Method, messages: &Messages) -> TokenStream {
             impl libproc::__private::Dispatch<
                 Reply = <__From as libproc::__private::Sends>::Reply<#reply>,
                 Error = <__From as libproc::__private::Sends>::Error,
+                Asked = impl ::core::future::Future<
+                    Output = ::core::result::Result<
+                        <__From as libproc::__private::Sends>::Reply<#reply>,
+                        <__From as libproc::__private::Sends>::Error,
+                    >,
+                > + ::core::marker::Send + 'static + use<__From>,
             > + use<'a, __From>,
         > {
             self.0.call(#ty { #fields }, |#value| #unwrapped)

@@ -12,7 +12,7 @@ pub(super) type Peers = HashMap<SocketAddr, Arc<Peer>>;
 
 impl Node {
     /// Returns every peer once, sorted by address.
-    pub(super) fn all_peers(&self) -> Vec<Arc<Peer>> {
+    pub(crate) fn all_peers(&self) -> Vec<Arc<Peer>> {
         let peers = self.0.peers.lock();
         let first = peers.iter().filter(|(name, peer)| **name == peer.address());
         let mut all: Vec<Arc<Peer>> = first.map(|(_, peer)| peer.clone()).collect();

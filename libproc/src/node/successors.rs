@@ -61,6 +61,14 @@ impl Daemon<'_> {
 }
 
 impl Node {
+    /// Returns the first address of a redirected process, given any of its addresses.
+    pub(crate) fn origin_of(&self, upid: &Upid) -> Option<Upid> {
+        let by_id = self.0.successors.by_id.read();
+        let Successor { upid: latest, former } = by_id.get(upid.id())?;
+        let is_same = latest == upid || former.contains(&upid.address());
+        Upid::new(upid.id(), *former.first()?).ok().filter(|_| is_same)
+    }
+
     /// Returns the address to which messages for `to` are redirected, if any.
     #[inline(always)]
     pub(crate) fn successor<P>(&self, to: &Pid<P>) -> Option<Pid<P>> {

@@ -34,6 +34,9 @@ pub fn open<A: Process + Handler<M>, M: Wire>(
     if reply.is_none() {
         return actor.handle(message, ctx).handle(ctx, None);
     }
+    if is_refused(reply, ctx.node()) {
+        return;
+    }
     let owed = Due { worker: ctx.worker().clone(), reply };
     let mut response = Some(actor.handle(message, ctx));
     // Most handlers return the value itself, which needs no channel.
@@ -51,6 +54,16 @@ pub fn open<A: Process + Handler<M>, M: Wire>(
         response.handle(ctx, Some(sender));
         owed.send_when(receiver, M::answer_to_wire, A::STARTS_TRACES);
     }
+}
+
+/// Fails an ask from another node if there is no room for its answer. Returns true in that case.
+#[inline]
+fn is_refused(reply: &mut Option<ReplyTo>, node: &Node) -> bool {
+    let is_refused = matches!(reply, Some(ReplyTo(Asker::Peer(peer))) if peer.has_no_room());
+    if is_refused && let Some(reply) = reply.take() {
+        reply.fail(AskError::Busy, node);
+    }
+    is_refused
 }
 
 /// Takes the response of a handler if it is already available.

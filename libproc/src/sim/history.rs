@@ -146,6 +146,7 @@ pub(crate) fn note(node: &Node, to: &Upid, message: &System) {
         }
         #[cfg(feature = "http")]
         System::Http(_) => record(node, to, None, "(request)", ()),
+        System::Call(_) => {} // recorded as an ask, once it is decoded
         System::Stop(reason) => record(node, to, None, "(stop)", reason.to_string()),
     }
 }

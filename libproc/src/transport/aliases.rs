@@ -31,13 +31,14 @@ impl Peer {
             waiting.outbox.expand();
         }
         state.outbox.take_over(waiting.outbox);
+        state.transfers.take_over(waiting.transfers);
         state.asks.extend(waiting.asks);
         for (id, mut watchers) in waiting.links {
             state.links.entry(id).or_default().append(&mut watchers);
         }
         state.awaiting.extend(waiting.awaiting);
         state.wake_connecting();
-        self.sent(state);
+        self.send_transfers(state);
         true
     }
 }

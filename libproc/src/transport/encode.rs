@@ -13,6 +13,7 @@ use crate::body;
 const KEEP: usize = 128 << 10;
 
 /// Why a frame was not added.
+#[derive(Debug, PartialEq, Eq)]
 pub(super) enum Unfit {
     /// The frame would exceed the size limit.
     TooLarge,

@@ -28,6 +28,10 @@ pub(crate) const NO_SENDER: u32 = u32::MAX;
 pub(crate) const WINDOW: usize = 8 << 20;
 /// Bytes after which the receiver sends an acknowledgement.
 pub(crate) const WINDOW_STEP: usize = WINDOW / 8;
+/// Maximum bytes of a value in one frame `Piece`: 5 ms at 100 Mbit/s.
+pub(crate) const PIECE: usize = 64 << 10;
+/// Size of the header of a piece, in bytes.
+pub(crate) const PIECE_HEADER: usize = 24;
 
 /// Frame kinds, with their numbers on the wire.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -63,6 +67,12 @@ pub(crate) enum Kind {
     Resume = 18,
     /// One message for several processes. Sent only to peers that support it.
     Many = 19,
+    /// A part of the message or the reply of a call. Sent only to peers that accept calls.
+    Piece = 20,
+    /// The large message of a call has left its mailbox.
+    Begun = 21,
+    /// The handler of a call has returned, and its process will reply later.
+    Deferred = 22,
 }
 
 impl Kind {
@@ -77,7 +87,9 @@ impl Kind {
             | Kind::Refused
             | Kind::Consumed
             | Kind::Pause
-            | Kind::Resume => true,
+            | Kind::Resume
+            | Kind::Begun
+            | Kind::Deferred => true,
             Kind::To
             | Kind::From
             | Kind::Name
@@ -88,7 +100,8 @@ impl Kind {
             | Kind::Exited
             | Kind::Forget
             | Kind::Trace
-            | Kind::Many => false,
+            | Kind::Many
+            | Kind::Piece => false,
         }
     }
 
@@ -113,6 +126,9 @@ impl Kind {
             17 => Kind::Pause,
             18 => Kind::Resume,
             19 => Kind::Many,
+            20 => Kind::Piece,
+            21 => Kind::Begun,
+            22 => Kind::Deferred,
             kind => return Err(BadFrame::Kind(kind)),
         })
     }
@@ -153,6 +169,8 @@ pub(crate) enum BadFrame {
     Window,
     /// A frame `Many` has unknown flags, no receivers, or too many.
     Receivers,
+    /// A frame `Piece` does not fit its value, or this node accepts no calls.
+    Piece,
     /// This node has panicked while it processed a valid frame.
     Panicked,
 }
@@ -171,6 +189,7 @@ impl fmt::Display for BadFrame {
             BadFrame::Unread => f.write_str("the peer does not read its answers"),
             BadFrame::Window => f.write_str("the peer exceeded the flow control window"),
             BadFrame::Receivers => f.write_str("a frame has an invalid list of receivers"),
+            BadFrame::Piece => f.write_str("a piece of a value is invalid or unexpected"),
             BadFrame::Panicked => f.write_str("processing a frame panicked"),
         }
     }
@@ -271,6 +290,6 @@ mod tests {
     fn frame_kinds_keep_their_wire_numbers() {
         let kinds = (0..=u8::MAX).filter_map(|number| Some((number, Kind::of(number).ok()?)));
         assert!(kinds.clone().all(|(number, kind)| kind as u8 == number));
-        assert_eq!(kinds.count(), 19);
+        assert_eq!(kinds.count(), 22);
     }
 }

@@ -49,6 +49,12 @@ pub(super) struct Hello {
     /// True if the dialer supports the frame `Many`.
     #[serde(default)]
     pub(super) many: bool,
+    /// True if the dialer never discards an answer for lack of room.
+    #[serde(default)]
+    pub(super) keeps_replies: bool,
+    /// True if the dialer accepts calls, and the frame `Piece`.
+    #[serde(default)]
+    pub(super) calls: bool,
 }
 
 /// The fields of [`Hello`] that are the same in all versions.
@@ -101,6 +107,21 @@ pub(super) struct Welcome {
     /// True if the answerer supports the frame `Many`.
     #[serde(default)]
     pub(super) many: bool,
+    /// True if the answerer never discards an answer for lack of room.
+    #[serde(default)]
+    pub(super) keeps_replies: bool,
+    /// True if the answerer accepts calls, and the frame `Piece`.
+    #[serde(default)]
+    pub(super) calls: bool,
+}
+
+/// The optional parts of the protocol that a peer has announced: see [`Hello`].
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Features {
+    pub(super) pauses: bool,
+    pub(super) many: bool,
+    pub(super) keeps_replies: bool,
+    pub(super) calls: bool,
 }
 
 /// Why a handshake failed.

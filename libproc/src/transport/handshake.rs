@@ -20,8 +20,8 @@ use bytes::BytesMut;
 use tokio::time::{Instant, timeout};
 
 use super::greeting::{
-    Challenge, Failure, GreetingStream, Hello, HelloVersion, Proofs, Sealed, VERSION, Welcome,
-    decode, decode_answer, encode,
+    Challenge, Failure, Features, GreetingStream, Hello, HelloVersion, Proofs, Sealed, VERSION,
+    Welcome, decode, decode_answer, encode,
 };
 use super::peer::Peer;
 use crate::ask::AskError;
@@ -46,10 +46,7 @@ pub(crate) struct NewConnection {
     /// Incarnation of the peer.
     pub(crate) incarnation: u64,
     pub(crate) caller: Caller,
-    /// True if the peer supports the frames `Pause` and `Resume`.
-    pub(crate) pauses: bool,
-    /// True if the peer supports the frame `Many`.
-    pub(crate) many: bool,
+    pub(crate) features: Features,
     /// `None` if the peer has dialed.
     pub(crate) handshake: Option<Handshake>,
 }
@@ -193,14 +190,13 @@ async fn greet(peer: &Peer, knocks: bool) -> Result<(Option<NewConnection>, Welc
             && may_claim(node, to, *own, &caller)
     });
     let GreetingStream { stream, unread } = greetings;
-    let (pauses, many) = (welcome.pauses, welcome.many);
+    let Welcome { pauses, many, keeps_replies, calls, .. } = welcome;
     let met = welcome.accepted.then_some(NewConnection {
         stream,
         unread,
         incarnation,
         caller,
-        pauses,
-        many,
+        features: Features { pauses, many, keeps_replies, calls },
         handshake: Some(handshake),
     });
     Ok((met, welcome))
@@ -225,6 +221,8 @@ async fn exchange(
         knocks,
         pauses: true,
         many: node.limits().many,
+        keeps_replies: true,
+        calls: node.limits().calls,
     };
     let hello = greetings.send(PREFACE, encode(&hello)?).await?;
     if !proves {
@@ -291,6 +289,8 @@ pub(super) async fn answer(node: &Node, stream: Stream, unread: BytesMut) -> io:
         connected,
         pauses: true,
         many: node.limits().many,
+        keeps_replies: true,
+        calls: node.limits().calls,
     })?;
     let prove = |Proven { key, received }: Proven| {
         let proof = key.prove(Side::Answerer, &[&said, &received, &welcome]);
@@ -301,13 +301,13 @@ pub(super) async fn answer(node: &Node, stream: Stream, unread: BytesMut) -> io:
     greetings.send(&[], encode(&sealed)?).await?;
     if accepted {
         let GreetingStream { stream, unread } = greetings;
+        let Hello { pauses, many, keeps_replies, calls, .. } = hello;
         let met = NewConnection {
             stream,
             unread,
             incarnation: hello.incarnation,
             caller,
-            pauses: hello.pauses,
-            many: hello.many,
+            features: Features { pauses, many, keeps_replies, calls },
             handshake: None,
         };
         peer.connected(met, false);

@@ -19,6 +19,7 @@
 //!   ids and message names. `sending/broadcast` sends a message to several processes of a peer in one
 //!   frame, whose format is in `many`.
 //!   `peer/writing` writes the outbox, and `peer/room` lets senders wait for room in it.
+//!   Calls and their replies wait in `transfers`, where `lanes` decides their turns.
 //! - Receiving: `reader` decodes frames into messages, with the numbers in `peer_numbers`.
 //!   `held_messages` keeps those whose receiver is busy.
 //! - Connecting: `accept`, `handshake` and its `greeting`s, `aliases` of peers with several
@@ -36,6 +37,7 @@ mod frame;
 mod greeting;
 mod handshake;
 mod held_messages;
+mod lanes;
 mod linking;
 mod lost_messages;
 mod many;
@@ -48,6 +50,7 @@ mod searching;
 mod sending;
 #[cfg(test)]
 mod sending_model;
+mod transfers;
 
 pub(crate) use accept::accept;
 pub(crate) use batch::{TurnBatch, add_for_many, sent_to_many};
@@ -57,5 +60,5 @@ pub(crate) use linking::PeerWatch;
 pub use peer::Backlog;
 pub(crate) use peer::{Peer, PeerStats, send_when_room};
 pub(crate) use sending::{
-    Outgoing, PeerReply, Recipient, forget_peers, read_answer, send, send_many,
+    Outgoing, PeerReply, Recipient, forget_peers, read_answer, send, send_calls, send_many,
 };

@@ -2,6 +2,7 @@
 //! control frames separately, because they overtake them.
 
 mod broadcast;
+mod calls;
 mod urgent;
 
 use std::collections::VecDeque;
@@ -21,10 +22,10 @@ use crate::trace::{self, TraceContext};
 pub(super) const CHUNK: usize = 64 << 10;
 /// Maximum number of written chunks kept for reuse.
 const SPARE_CHUNKS: usize = 8;
-/// Maximum queued bytes at which larger answers are still accepted, even if the outbox allows more.
+/// Maximum queued bytes at which asks of the peer are still handled, even if the outbox allows more.
 /// The peer causes answers, and may not read them.
 const ANSWERS_MAX: usize = 16 << 20;
-/// Maximum size of an answer, in bytes, that is always accepted. It is hardly larger than an error.
+/// Maximum size of an answer, in bytes, that counts like an error in a full outbox.
 const SMALL_REPLY: usize = 1 << 10;
 /// Maximum unsent bytes of frames that cannot be refused. Beyond it, ordered frames of the peer are
 /// not processed, because they cause more such frames.
@@ -132,7 +133,7 @@ impl Outbox {
         self.queued > self.high_water / 2
     }
 
-    /// Returns true if answers are refused.
+    /// Returns true if asks of the peer are refused.
     pub(crate) fn is_unread(&self) -> bool {
         self.queued > self.high_water.min(ANSWERS_MAX)
     }
@@ -249,8 +250,21 @@ impl Outbox {
         if self.is_busy() {
             return Err(Refused::Busy);
         }
+        self.add_message(to, from, (name, write), number, trace::outgoing())
+    }
+
+    /// Like [`message`](Outbox::message), also if the outbox is full.
+    #[inline(always)]
+    pub(super) fn add_message(
+        &mut self,
+        to: &Upid,
+        from: Option<&Upid>,
+        (name, write): (&'static str, Write<'_>),
+        number: Option<u64>,
+        trace: Option<TraceContext>,
+    ) -> Result<[u8; ADDRESS], Refused> {
         let address = self.header(to, from, name);
-        if let Some(context) = trace::outgoing() {
+        if let Some(context) = trace {
             self.trace(context);
         }
         let chunk = self.chunk();
@@ -335,24 +349,21 @@ impl Outbox {
         self.queued += length;
     }
 
-    /// Adds the answer to an ask.
-    pub(crate) fn reply(&mut self, number: u64, write: Write<'_>) -> Result<(), Refused> {
+    /// Adds the answer to an ask, also if the outbox is full. Returns true if it was full and the answer is large: asks
+    /// that are already in mailboxes must then be refused too.
+    pub(super) fn reply(&mut self, number: u64, write: Write<'_>) -> Result<bool, Unfit> {
         let busy = self.is_unread();
         let chunk = self.chunk();
         let start = chunk.bytes.len();
         begin(&mut chunk.bytes, Kind::Reply);
         chunk.bytes.extend_from_slice(&number.to_le_bytes());
         let length = finish(&mut chunk.bytes, start, write)?;
-        if busy && length > SMALL_REPLY {
-            chunk.bytes.truncate(start);
-            return Err(Refused::Busy);
-        }
-        if busy {
+        if busy && length <= SMALL_REPLY {
             chunk.owed += length;
             self.owed += length;
         }
         self.queued += length;
-        Ok(())
+        Ok(busy && length > SMALL_REPLY)
     }
 
     /// Adds the error of an ask, ordered after what its process sent before.

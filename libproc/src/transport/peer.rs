@@ -20,7 +20,7 @@ mod writing;
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
@@ -29,12 +29,14 @@ use tokio::time::Instant;
 
 use super::aliases::Names;
 use super::connection;
+use super::greeting::Features;
 use super::handshake::{self, NewConnection};
 use super::linking;
 use super::lost_messages;
 use super::outbox::Outbox;
 use super::reader::behind_held::BehindHeld;
 use super::sending::Pending;
+use super::transfers::Transfers;
 use crate::ask::AskError;
 use crate::by_number::ByNumber;
 use crate::dead::DeadReason;
@@ -65,6 +67,8 @@ pub(crate) struct Peer {
     resumed: Notify,
     /// Bytes received from the peer for processes whose mailbox is full.
     held: AtomicUsize,
+    /// True if a large answer was added to a full outbox, which may still be full. Saves the lock for each ask.
+    pub(super) has_unread_answers: AtomicBool,
     /// Further addresses of the peer.
     pub(super) names: Mutex<Names>,
 }
@@ -74,6 +78,7 @@ pub(super) struct State {
     /// Number of connections so far. Identifies the current one.
     epoch: u64,
     pub(super) outbox: Outbox,
+    pub(super) transfers: Transfers,
     pub(super) asks: ByNumber<u64, Pending>,
     pub(super) next_ask: u64,
     /// Unanswered asks of the peer's `async` handlers, by number, and the processes that have to answer them.
@@ -88,10 +93,7 @@ pub(super) struct State {
     pub(super) behind_held: BehindHeld,
     /// Senders that wait for the connection.
     pub(super) awaiting: Vec<Connecting>,
-    /// True if the peer supports the frames `Pause` and `Resume`.
-    pauses: bool,
-    /// True if the peer supports the frame `Many`.
-    many: bool,
+    features: Features,
     /// Processes of the peer that accept no messages for now.
     paused: HashSet<Box<str>>,
     dialed: Option<Instant>,
@@ -130,6 +132,7 @@ impl State {
             phase: Phase::Idle,
             epoch: 0,
             outbox,
+            transfers: Transfers::default(),
             asks: ByNumber::default(),
             next_ask: PEERS.fetch_add(1, Relaxed) << 32,
             handler_asks: ByNumber::default(),
@@ -138,8 +141,7 @@ impl State {
             watched: HashMap::new(),
             behind_held: BehindHeld::default(),
             awaiting: Vec::new(),
-            pauses: false,
-            many: false,
+            features: Features::default(),
             paused: HashSet::new(),
             dialed: None,
             since: None,
@@ -159,6 +161,11 @@ impl State {
         self.phase == Phase::Retired
     }
 
+    /// Returns what the peer supports. `None`: it is not connected.
+    pub(super) fn features(&self) -> Option<Features> {
+        (self.phase == Phase::Connected).then_some(self.features)
+    }
+
     /// Wakes the senders that wait for the connection, if there is one.
     pub(super) fn wake_connecting(&mut self) {
         if self.phase == Phase::Connected {
@@ -170,14 +177,14 @@ impl State {
 
     /// Returns true if the peer is connected, and does not support the frame `Many`.
     pub(super) fn needs_single_frames(&self) -> bool {
-        self.phase == Phase::Connected && !self.many
+        self.phase == Phase::Connected && !self.features.many
     }
 
     /// Decides whether a frame `Many` with `count` receivers and a message of `length` bytes may be queued.
     pub(super) fn admit_many(&mut self, count: usize, length: usize) -> bool {
         !self.outbox.is_busy()
             && match self.phase {
-                Phase::Connected => self.many,
+                Phase::Connected => self.features.many,
                 Phase::Idle | Phase::Dialing => self.outbox.reserve_expansion(count, length),
                 Phase::Retired => false,
             }
@@ -201,6 +208,7 @@ impl Peer {
             room: Notify::new(),
             resumed: Notify::new(),
             held: AtomicUsize::new(0),
+            has_unread_answers: AtomicBool::new(false),
             names: Mutex::default(),
         }
     }
@@ -262,7 +270,7 @@ impl Peer {
 
     /// Serves a new connection to this peer on the current thread. Ends the previous one, if any.
     pub(crate) fn connected(self: &Arc<Self>, met: NewConnection, dialed: bool) {
-        let NewConnection { stream, unread, incarnation, caller, pauses, many, handshake } = met;
+        let NewConnection { stream, unread, incarnation, caller, features, handshake } = met;
         let mut state = self.state.lock();
         if dialed && state.phase != Phase::Dialing {
             return; // the peer's own dial succeeded first
@@ -277,13 +285,13 @@ impl Peer {
         state.epoch += 1;
         state.since = Some(Instant::now());
         state.incarnation = incarnation;
-        (state.pauses, state.many) = (pauses, many);
-        if !many {
+        state.features = features;
+        if !features.many {
             state.outbox.expand();
         }
         let epoch = state.epoch;
         state.wake_connecting();
-        drop(state);
+        self.send_transfers(state);
         drop(handshake);
         tracing::debug!(peer = %self.address, dialed, "node connected");
         spawn_task(connection::serve(self.clone(), epoch, (stream, caller), unread));
@@ -342,6 +350,7 @@ impl Peer {
         for (_, pending) in env::in_order(old.asks, |(number, _)| *number) {
             pending.reply.fail(error.clone(), &self.node);
         }
+        self.resume(old.transfers.paused);
         old.behind_held.deliver(&self.node);
         for (id, watchers) in env::in_order(old.links, |(id, _)| id.clone()) {
             linking::tell(&self.node, id, watchers, reason);

@@ -6,8 +6,9 @@ use super::frame::{Address, BadFrame, NAMES_MAX, NO_SENDER, TABLE_MAX};
 use crate::message_queue::AnyQueue;
 use crate::node::{Node, Target};
 use crate::pid::{Home, Upid};
-use crate::protocol::{Decode, MessageInfo};
+use crate::protocol::MessageInfo;
 use crate::security::Denied;
+use crate::table::Handle;
 
 /// The name has not been looked up yet.
 const UNKNOWN: u16 = u16::MAX;
@@ -30,6 +31,8 @@ struct Entry {
     target: Target,
     /// Index of its protocol in `protocols`.
     protocol: usize,
+    /// The process that the last call has reached, if any. `None`: there was no call yet.
+    callee: Option<Option<Handle>>,
 }
 
 /// A protocol, with the connection's message names resolved to its messages.
@@ -57,7 +60,7 @@ impl Protocol {
 /// How to handle a message.
 pub(super) enum Delivery {
     /// Decode it into a queue of its protocol.
-    Message(Upid, Protocol, Decode),
+    Message(Upid, Protocol, &'static MessageInfo),
     NoProcess,
     NotAccepted,
     /// The caller may not send this message to the process.
@@ -78,7 +81,7 @@ impl PeerNumbers {
 
     pub(super) fn define_to(&mut self, target: Target) -> Result<(), BadFrame> {
         let protocol = usize::MAX;
-        define(&mut self.to, Entry { target, protocol }, TABLE_MAX)
+        define(&mut self.to, Entry { target, protocol, callee: None }, TABLE_MAX)
     }
 
     pub(super) fn define_from(&mut self, id: &str) -> Result<(), BadFrame> {
@@ -97,6 +100,24 @@ impl PeerNumbers {
     /// Returns the process with the number `to`.
     pub(super) fn target(&mut self, to: usize) -> Option<&mut Target> {
         Some(&mut self.to.get_mut(to)?.target)
+    }
+
+    /// Returns the process that has to handle a call. `None`: it does not exist, or the call `follows` others that have
+    /// not reached this process.
+    pub(super) fn callee(
+        &mut self,
+        node: &Node,
+        address: Address,
+        follows: bool,
+    ) -> Result<Option<Handle>, BadFrame> {
+        self.check(address)?;
+        let Entry { target, callee, .. } = &mut self.to[address.to as usize];
+        node.forget_gone(target);
+        node.resolve(target);
+        if !follows || callee.is_none() {
+            *callee = Some(target.at);
+        }
+        Ok(target.at.filter(|_| *callee == Some(target.at)))
     }
 
     /// Returns the sender, protocol and decoder of a message, or why it cannot be delivered.
@@ -142,7 +163,7 @@ impl PeerNumbers {
             return Ok(Delivery::NotAccepted);
         }
         let queue = kind.queue;
-        Ok(Delivery::Message(from.clone(), Protocol { messages, queue }, message.decode))
+        Ok(Delivery::Message(from.clone(), Protocol { messages, queue }, message))
     }
 
     /// Checks that the numbers in a message header are defined.

@@ -7,16 +7,17 @@ use super::sending::FLAGS;
 use crate::deadlock::Search;
 use crate::pid::Upid;
 use crate::table::Handle;
-use crate::waits::ROOM;
+use crate::waits::{QUEUED, ROOM};
 
 impl Peer {
     /// Passes a search on to the process `to`, which has to answer an ask of this node, or to make [`ROOM`] for
     /// a message. No effect if this wait has ended.
     pub(crate) fn search(self: &Arc<Self>, to: &Upid, ask: u64, mut search: Search) {
-        search.room_of = (ask == ROOM).then(|| to.id().into());
+        search.room_of = matches!(ask, ROOM | QUEUED).then(|| to.id().into());
         let mut state = self.lock();
         let is_waiting = match ask {
             ROOM => state.is_paused(to.id()),
+            QUEUED => true,
             _ => state.asks.contains_key(&(ask & !FLAGS)),
         };
         if is_waiting {

@@ -1,14 +1,17 @@
 //! Sends messages to peers, and matches answers with asks.
 
 mod broadcast;
+mod calls;
 
 use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
 use std::panic::catch_unwind;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 
 use super::batch;
-use super::encode::Write;
+use super::encode::{Unfit, Write};
+use super::frame::Kind;
 use super::outbox::Refused;
 use super::peer::Peer;
 use crate::ask::AskError;
@@ -17,9 +20,11 @@ use crate::dead::DeadReason;
 use crate::node::Node;
 use crate::pid::Upid;
 use crate::protocol::Wire;
+use crate::table::Handle;
 use crate::worker::panic_text;
 
 pub(crate) use broadcast::{Recipient, send_many};
+pub(crate) use calls::send_calls;
 
 /// Set in the number of an ask whose sender only waits until the message is handled. Nodes of earlier
 /// releases return the number as it is, and send the complete answer.
@@ -30,8 +35,12 @@ const FROM_HANDLER: u64 = 1 << 62;
 /// Set in the number of an ask whose message is followed by its terms. Nodes of earlier releases return the
 /// number as it is.
 const HAS_TERMS: u64 = 1 << 61;
+/// Set in the number of a [call](crate::calls). Nodes of earlier releases treat it like another ask.
+pub(super) const CALL: u64 = 1 << 60;
+/// Set in the number of a call that [follows](crate::calls::Callee::follows) others.
+pub(super) const FOLLOWS: u64 = 1 << 59;
 /// All bits of a number that are flags.
-pub(super) const FLAGS: u64 = RECEIPT | FROM_HANDLER | HAS_TERMS;
+pub(super) const FLAGS: u64 = RECEIPT | FROM_HANDLER | HAS_TERMS | CALL | FOLLOWS;
 /// Number of entries in the cache of recently used peers.
 const RECENT: usize = 32;
 /// Number of the entries that one peer can have.
@@ -62,7 +71,7 @@ pub(super) struct Pending {
 
 /// Where to send the answer to an ask from another node.
 pub(crate) struct PeerReply {
-    /// Shared by all asks of a connection, so that an ask needs no allocation.
+    /// Shared by all asks of a connection, so that an ask needs no allocation. A call has its own.
     pub(crate) connection: Arc<Connection>,
     pub(crate) number: u64,
 }
@@ -71,6 +80,8 @@ pub(crate) struct PeerReply {
 pub(crate) struct Connection {
     pub(crate) peer: Arc<Peer>,
     pub(crate) epoch: u64,
+    /// The process that has to handle a call. `None` for other asks.
+    pub(crate) callee: Option<Handle>,
 }
 
 /// A message to be sent to a peer.
@@ -142,22 +153,42 @@ impl PeerReply {
 
     /// Records that a task or another process may answer this ask.
     pub(crate) fn leave_open(&self) {
-        let Connection { peer, epoch } = &*self.connection;
-        let mut state = peer.lock();
-        if state.is_epoch(*epoch) {
-            state.handler_asks.remove(&self.number);
+        let Connection { peer, epoch, callee } = &*self.connection;
+        if self.is_for_handler() || callee.is_some() {
+            peer.on_connection(*epoch, |state| {
+                state.handler_asks.remove(&self.number);
+                if callee.is_some() {
+                    state.outbox.progress(Kind::Deferred, self.number);
+                }
+            });
         }
+    }
+
+    /// Returns true if this ask must be refused before its handler runs, because the peer has not read the earlier
+    /// answers. That bounds the outbox, which accepts every answer.
+    #[inline]
+    pub(crate) fn has_no_room(&self) -> bool {
+        self.connection.peer.has_unread_answers.load(Relaxed) && self.still_has_no_room()
+    }
+
+    #[cold]
+    fn still_has_no_room(&self) -> bool {
+        let Connection { peer, callee, .. } = &*self.connection;
+        let state = peer.lock();
+        peer.has_unread_answers.store(state.outbox.is_unread(), Relaxed);
+        state.outbox.is_unread() && callee.is_none() && !self.is_receipt()
     }
 
     /// Sends the answer that `outcome` appends, or the error.
     pub(crate) fn send(self, outcome: Result<Write<'_>, &AskError>) {
-        let empty: Write<'_> = &|_| true;
-        let outcome = match self.is_receipt() {
-            true => outcome.map(|_| empty),
-            false => outcome,
-        };
         batch::end();
-        let Connection { peer, epoch } = &*self.connection;
+        let empty: Write<'_> = &|_| true;
+        let outcome = match (outcome, self.connection.callee) {
+            (Ok(_), _) if self.is_receipt() => Ok(empty),
+            (Ok(write), Some(callee)) => return self.send_to_caller(callee, write),
+            (outcome, _) => outcome,
+        };
+        let Connection { peer, epoch, .. } = &*self.connection;
         peer.on_connection(*epoch, |state| {
             if self.is_for_handler() {
                 state.handler_asks.remove(&self.number);
@@ -165,10 +196,10 @@ impl PeerReply {
             let outbox = &mut state.outbox;
             let error = match outcome {
                 Ok(write) => match outbox.reply(self.number, write) {
-                    Ok(()) => return,
-                    Err(Refused::Busy | Refused::Paused) => &AskError::Busy,
-                    Err(Refused::TooLarge) => &AskError::TooLarge,
-                    Err(Refused::Unencodable) => {
+                    Ok(false) => return,
+                    Ok(true) => return peer.has_unread_answers.store(true, Relaxed),
+                    Err(Unfit::TooLarge) => &AskError::TooLarge,
+                    Err(Unfit::Unencodable) => {
                         return outbox.failed(self.number, &AskError::Undecodable);
                     }
                 },
@@ -405,7 +436,13 @@ impl Peer {
         body: &[u8],
     ) -> Option<(ReplyTo, Outcome)> {
         let pending = self.pending(epoch, number)?;
-        Some((pending.reply, Err(super::encode::read_failure(body))))
+        let keeps_replies = || self.lock().features().is_some_and(|it| it.keeps_replies);
+        let error = match super::encode::read_failure(body) {
+            // Earlier releases also report a large answer that they have discarded as `Busy`.
+            AskError::Busy if number & RECEIPT == 0 && !keeps_replies() => AskError::Overloaded,
+            error => error,
+        };
+        Some((pending.reply, Err(error)))
     }
 
     fn pending(&self, epoch: u64, number: u64) -> Option<Pending> {

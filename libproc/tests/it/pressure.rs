@@ -396,3 +396,62 @@ fn waiting_sender_continues_after_acknowledgement() {
         here.shutdown().await;
     });
 }
+
+/// Counts the pages that it has produced.
+struct Printer(usize);
+
+libproc::process! { protocol Printing for Printer {
+    fn Print(&mut self) -> libproc::Blob {
+        self.0 += 1;
+        vec![0; 1 << 20].into()
+    }
+    fn Printed(&mut self) -> usize { self.0 }
+} }
+
+#[test]
+fn ask_that_fails_with_busy_was_not_handled() {
+    alone(async {
+        let (here, there) = (node().await, node().await);
+        let printer = there.spawn("printer", Printer(0));
+        let asks = Vec::from_iter((0..200).map(|_| here.ask(&printer, Print {})));
+        let mut answered = 0;
+        for ask in asks {
+            match ask.await {
+                Ok(_) => answered += 1,
+                Err(error) => assert_eq!(error, AskError::Busy),
+            }
+            assert!(unsent_of(&there) < 20 << 20);
+        }
+        assert_eq!(here.ask(&printer, Printed {}).await, Ok(answered));
+        here.shutdown().await;
+        there.shutdown().await;
+    });
+}
+
+#[test]
+fn busy_from_an_earlier_release_is_trusted_only_for_a_receipt() {
+    const ASK: u8 = 5;
+    const REFUSED: u8 = 14;
+    alone(async {
+        let here = node().await;
+        let mut peer = raw::greet(&here, raw::elsewhere(1), 1).await;
+        let printer: Pid<Printing> =
+            format!("printer@{}", raw::elsewhere(1)).parse().expect("a valid address");
+        let (asked, delivered) = (here.ask(&printer, Print {}), here.deliver(&printer, Print {}));
+        let mut refused = 0;
+        while refused < 2 {
+            let mut frame = vec![0; peer.read_u32_le().await.expect("a frame") as usize];
+            peer.read_exact(&mut frame).await.expect("a whole frame");
+            if frame[0] == ASK {
+                let busy = raw::frame(REFUSED, &[&frame[11..19], b"\xa4Busy"].concat());
+                peer.write_all(&busy).await.expect("the node reads");
+                refused += 1;
+            }
+        }
+        assert_eq!(
+            (asked.await, delivered.await),
+            (Err(AskError::Overloaded), Err(AskError::Busy))
+        );
+        here.shutdown().await;
+    });
+}

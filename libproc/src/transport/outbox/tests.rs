@@ -25,13 +25,14 @@ fn drain(outbox: &mut Outbox) -> Vec<Kind> {
 }
 
 #[test]
-fn answers_to_unresponsive_peer_are_refused() {
+fn answers_to_unresponsive_peer_fill_the_outbox() {
     let mut outbox = Outbox::new(16 << 20);
     let page = "x".repeat(1 << 20);
-    let taken = (0..100).take_while(|number| outbox.reply(*number, &write(&page)).is_ok()).count();
+    let taken =
+        (0..100).take_while(|number| outbox.reply(*number, &write(&page)) == Ok(false)).count();
     assert!(taken > 0 && taken < 20, "{taken} answers of a mebibyte");
     assert!(outbox.is_busy() && !outbox.is_overfull());
-    assert_eq!(outbox.reply(7, &write(&"short")), Ok(()), "hardly longer than a refusal");
+    assert_eq!(outbox.reply(7, &write(&"short")), Ok(false), "hardly longer than a refusal");
     while !outbox.is_overfull() {
         outbox.failed(1, &AskError::Lost);
         outbox.refused(1, &AskError::Busy);
@@ -51,7 +52,7 @@ fn answers_to_unresponsive_peer_are_refused() {
         drain(&mut outbox);
     }
     assert!(!outbox.is_busy() && !outbox.is_overfull());
-    assert_eq!(outbox.reply(1, &write(&page)), Ok(()));
+    assert_eq!(outbox.reply(1, &write(&page)), Ok(false));
 }
 
 #[test]
@@ -75,7 +76,7 @@ fn oversized_frame_is_removed() {
     let queued = outbox.queued();
     let page = vec![0u8; FRAME_MAX];
     let page = serde_bytes::Bytes::new(&page);
-    assert_eq!(outbox.reply(2, &write(&page)), Err(Refused::TooLarge));
+    assert_eq!(outbox.reply(2, &write(&page)), Err(Unfit::TooLarge));
     assert_eq!(outbox.queued(), queued);
     assert_eq!(drain(&mut outbox), [Kind::Reply]);
     assert!(outbox.is_empty());

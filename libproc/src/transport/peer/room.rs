@@ -50,7 +50,7 @@ impl Peer {
     /// the peer does not support this.
     pub(in crate::transport) fn pause(&self, epoch: u64, id: &str, paused: bool) {
         self.on_connection(epoch, |state| {
-            if state.pauses {
+            if state.features.pauses {
                 state.outbox.pause(id, paused);
             }
         });

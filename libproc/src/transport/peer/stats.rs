@@ -29,7 +29,7 @@ pub(crate) struct PeerStats {
 }
 
 impl Peer {
-    /// Returns two flags: whether answers to the peer would be refused, and whether its ordered
+    /// Returns two flags: whether asks of the peer are refused, and whether its ordered
     /// frames must not be processed because it does not read what they cause.
     pub(in crate::transport) fn pressure(&self, epoch: u64) -> (bool, bool) {
         let state = self.state.lock();
@@ -61,14 +61,14 @@ impl Peer {
                 Phase::Connected => "connected",
                 Phase::Retired => "retired",
             },
-            outbox_bytes: state.outbox.queued(),
+            outbox_bytes: state.outbox.queued() + state.transfers.bytes(),
             asks: state.asks.len(),
         }
     }
 
     /// Returns the bytes queued between the node and this peer.
     pub(crate) fn backlog(&self) -> Backlog {
-        let unsent = self.state.lock().outbox.queued();
+        let unsent = self.stats().outbox_bytes;
         Backlog {
             peer: self.address,
             unsent_bytes: unsent as u64,

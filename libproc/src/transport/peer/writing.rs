@@ -134,9 +134,13 @@ impl Peer {
     }
 
     /// Handles an acknowledgement of our ordered frames. Returns false if it is impossible.
-    pub(crate) fn consumed(&self, epoch: u64, bytes: u64) -> bool {
-        let mut possible = true;
-        self.on_connection(epoch, |state| possible = state.outbox.consumed(bytes));
+    pub(crate) fn consumed(self: &Arc<Self>, epoch: u64, bytes: u64) -> bool {
+        let mut state = self.state.lock();
+        if !state.is_epoch(epoch) {
+            return true;
+        }
+        let possible = state.outbox.consumed(bytes);
+        self.send_transfers(state);
         possible
     }
 
@@ -148,6 +152,6 @@ impl Peer {
     pub(crate) fn is_flushed(&self) -> bool {
         let state = self.state.lock();
         let connected = matches!(state.phase, Phase::Dialing | Phase::Connected);
-        !connected || (state.outbox.is_empty() && !state.writing)
+        !connected || (state.outbox.is_empty() && state.transfers.is_empty() && !state.writing)
     }
 }

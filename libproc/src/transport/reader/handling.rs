@@ -5,13 +5,15 @@ use std::sync::Arc;
 use super::{Last, Reader};
 use crate::ask::AskError;
 use crate::asker::{Asker, Outcome, ReplyTo};
+use crate::calls::CallEvent;
 use crate::dead::DeadReason;
 use crate::deadlock::Search;
 use crate::envelope::Sender;
+use crate::message_queue::AnyQueue;
 use crate::pid::valid_id;
 use crate::trace::{self, TraceContext};
 use crate::transport::frame::{self, Address, BadFrame, Frame, Kind};
-use crate::transport::peer_numbers::Delivery;
+use crate::transport::peer_numbers::{Delivery, Protocol};
 use crate::transport::sending::PeerReply;
 
 impl Reader<'_> {
@@ -41,6 +43,10 @@ impl Reader<'_> {
                 let id = checked(frame::text(body)?)?;
                 self.peer.paused(epoch, id, kind == Kind::Pause);
             }
+            Kind::Begun => self.peer.call_progressed(frame::number(body)?.0, CallEvent::Begun),
+            Kind::Deferred => {
+                self.peer.call_progressed(frame::number(body)?.0, CallEvent::Deferred)
+            }
             Kind::Pong if !body.is_empty() => self.search(body)?,
             // Receiving a pong is enough; it needs no handling. The other kinds are ordered frames.
             _ => {}
@@ -55,7 +61,10 @@ impl Reader<'_> {
             Kind::Tell => self.message(body, None)?,
             Kind::Ask => {
                 let (address, rest) = frame::address(body)?;
-                let (number, _) = frame::number(rest)?;
+                let (number, message) = frame::number(rest)?;
+                if self.is_call(number) {
+                    return self.call(address, number, message);
+                }
                 let reply = self.reply_to(number);
                 if self.busy {
                     self.trace = None;
@@ -69,8 +78,13 @@ impl Reader<'_> {
                 self.message(body, Some(reply))?;
             }
             Kind::Many => self.many(body)?,
+            Kind::Piece => self.piece(body)?,
             Kind::Reply => {
                 let (number, body) = frame::number(body)?;
+                if self.is_call(number) {
+                    self.reply_to_call(number, body);
+                    return Ok(());
+                }
                 let answered = self.peer.answered(epoch, number, body);
                 self.deliver_answer(answered);
             }
@@ -112,7 +126,9 @@ impl Reader<'_> {
             | Kind::Refused
             | Kind::Consumed
             | Kind::Pause
-            | Kind::Resume => {}
+            | Kind::Resume
+            | Kind::Begun
+            | Kind::Deferred => {}
         }
         Ok(())
     }
@@ -147,7 +163,9 @@ impl Reader<'_> {
             let connection = &self.connection;
             let which = |reply: &ReplyTo| match &reply.terms().map_or(reply, |it| &it.reply).0 {
                 Asker::Peer(peer) => {
-                    peer.number == ask && Arc::ptr_eq(&peer.connection, connection)
+                    peer.number == ask
+                        && peer.connection.epoch == connection.epoch
+                        && Arc::ptr_eq(&peer.connection.peer, &connection.peer)
                 }
                 _ => false,
             };
@@ -158,7 +176,7 @@ impl Reader<'_> {
 
     /// Delivers the result of an ask, after earlier messages for the same process.
     #[inline]
-    fn deliver_answer(&mut self, answered: Option<(ReplyTo, Outcome)>) {
+    pub(super) fn deliver_answer(&mut self, answered: Option<(ReplyTo, Outcome)>) {
         let Some((reply, outcome)) = answered else {
             return;
         };
@@ -194,50 +212,59 @@ impl Reader<'_> {
         reply: Option<ReplyTo>,
         context: Option<TraceContext>,
     ) -> Result<(), BadFrame> {
-        let (reason, error, reply) = match self.peer_numbers.find(&self.node, address)? {
-            Delivery::Message(from, protocol, decode) => {
-                self.last = header.map(|header| Last { header, from: from.clone(), decode });
-                self.run_to = address.to as usize;
-                self.run_bytes += body.len();
-                let run = match &mut self.run {
-                    Some(run) => run,
-                    none => {
-                        self.protocol = Some(protocol);
-                        let spare = self.spare.take().filter(|(of, _)| of.is(&protocol));
-                        none.insert(spare.map_or_else(protocol.queue, |(_, queue)| queue))
-                    }
-                };
-                let from = Sender::Remote(from);
-                self.is_decoding = true;
-                let decoded = match context {
-                    None => decode(body, from, reply, &mut **run),
-                    Some(context) => {
-                        let _entered = trace::resume(context);
-                        decode(body, from, reply, &mut **run)
-                    }
-                };
-                self.is_decoding = false;
-                let Err((error, reply)) = decoded else {
-                    return Ok(());
-                };
-                let (to, from, name) = self.peer_numbers.describe(address);
-                tracing::warn!(%to, %from, %name, %error, "undecodable message");
-                (DeadReason::Undecodable, AskError::Undecodable, reply)
+        let delivery = self.peer_numbers.find(&self.node, address)?;
+        let Delivery::Message(from, protocol, info) = delivery else {
+            self.reject(address, &delivery, reply);
+            return Ok(());
+        };
+        let decode = info.decode;
+        self.last = header.map(|header| Last { header, from: from.clone(), decode });
+        self.run_bytes += body.len();
+        self.is_decoding = true;
+        let (from, run) = (Sender::Remote(from), self.run_for(address, protocol));
+        let decoded = match context {
+            None => decode(body, from, reply, run),
+            Some(context) => {
+                let _entered = trace::resume(context);
+                decode(body, from, reply, run)
             }
-            Delivery::NoProcess => (DeadReason::NoProcess, AskError::NoProcess, reply),
+        };
+        self.is_decoding = false;
+        if let Err((error, reply)) = decoded {
+            let (to, from, name) = self.peer_numbers.describe(address);
+            tracing::warn!(%to, %from, %name, %error, "undecodable message");
+            self.not_delivered(address, DeadReason::Undecodable, AskError::Undecodable, reply);
+        }
+        Ok(())
+    }
+
+    /// Returns the queue of the current run, which begins now if there is none.
+    #[inline(always)]
+    pub(super) fn run_for(&mut self, address: Address, protocol: Protocol) -> &mut dyn AnyQueue {
+        self.run_to = address.to as usize;
+        &mut **self.run.get_or_insert_with(|| {
+            self.protocol = Some(protocol);
+            let spare = self.spare.take().filter(|(of, _)| of.is(&protocol));
+            spare.map_or_else(protocol.queue, |(_, queue)| queue)
+        })
+    }
+
+    /// Reports a message whose process does not exist, or does not accept it.
+    #[cold]
+    pub(super) fn reject(&self, address: Address, why: &Delivery, reply: Option<ReplyTo>) {
+        let (to, from, name) = self.peer_numbers.describe(address);
+        let (reason, error) = match why {
+            Delivery::NoProcess => (DeadReason::NoProcess, AskError::NoProcess),
             Delivery::Denied(denied) => {
-                let (to, from, name) = self.peer_numbers.describe(address);
                 tracing::warn!(%to, %from, %name, reason = %denied, "message denied");
-                (DeadReason::NotAccepted, AskError::Denied(denied), reply)
+                (DeadReason::NotAccepted, AskError::Denied(*denied))
             }
-            Delivery::NotAccepted => {
-                let (to, from, name) = self.peer_numbers.describe(address);
+            Delivery::NotAccepted | Delivery::Message(..) => {
                 tracing::debug!(%to, %from, %name, "message not accepted");
-                (DeadReason::NotAccepted, AskError::NotAccepted, reply)
+                (DeadReason::NotAccepted, AskError::NotAccepted)
             }
         };
         self.not_delivered(address, reason, error, reply);
-        Ok(())
     }
 
     /// Reports a message that no process receives.

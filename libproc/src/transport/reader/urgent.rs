@@ -27,12 +27,11 @@ impl Reader<'_> {
         let mut numbers = PeerNumbers::new(home);
         numbers.define_to(self.node.target(id)).ok()?;
         numbers.define_name(name).ok()?;
-        let Ok(Delivery::Message(from, protocol, decode)) = numbers.find(&self.node, ADDRESS)
-        else {
+        let Ok(Delivery::Message(from, protocol, info)) = numbers.find(&self.node, ADDRESS) else {
             return None;
         };
         let mut queue = (protocol.queue)();
-        let decoding = || decode(message, Sender::Remote(from), None, &mut *queue).ok();
+        let decoding = || (info.decode)(message, Sender::Remote(from), None, &mut *queue).ok();
         catch_unwind(AssertUnwindSafe(decoding)).ok()??;
         let (node, target) = (&self.node, numbers.target(0)?);
         node.deliver_all(target, &mut *queue, Share::Whole);
