@@ -1,8 +1,9 @@
 //! Items for the code that `#[spawn]` generates.
 
+pub mod codec;
+
 use std::fmt::Display;
 
-pub use entities::__private::codec;
 use libproc::Spawnable;
 
 pub use crate::remote::Remote;

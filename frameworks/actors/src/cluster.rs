@@ -9,6 +9,7 @@ use sdk::placement::Constraint;
 use tokio::sync::oneshot;
 use types::Resources;
 
+use crate::arguments::SharedParts;
 use crate::directory::Directory;
 use crate::error::SpawnError;
 use crate::kinds::Kinds;
@@ -138,11 +139,13 @@ impl Cluster {
         if !self.kinds.has(A::KIND) {
             return Err(SpawnError::UnknownKind(A::KIND.to_owned()));
         }
+        let (args, shared) = SharedParts::split(&mut args.into_iter().map(encode))?;
         let spawn = Spawn {
             kind: A::KIND.to_owned(),
             need: need.clone(),
             constraints: constraints.to_vec(),
-            args: args.into_iter().map(encode).collect::<Result<_, _>>()?,
+            args,
+            shared,
             is_team,
             parent: None,
         };

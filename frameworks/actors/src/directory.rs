@@ -1,36 +1,31 @@
 //! Sends messages to actors at their current address, from the program and from its hosts.
 
 mod calls;
-mod many;
 mod panics;
 mod spawning;
+pub(crate) mod submitting;
 
-use std::future::{Future, ready};
+use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use libproc::__private::{Request, Tags};
 use libproc::{Accepts, AskError, Local, Node, Pid, Upid, Wire};
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
+use crate::calls::{Attempt, Dispatcher, Manner, Message, Receivers, Repeat, Search};
 use crate::error::SpawnError;
 use crate::fleet::Parent;
 use crate::host::Host;
 use crate::kinds::Kinds;
 use crate::overseer::Overseer;
 use crate::protocol::{HOST, Location, OVERSEER};
+use submitting::{Submitted, replies, reply};
 
 /// Delay before an actor that did not answer is asked again. It doubles up to [`AGAIN_MAX`].
 const AGAIN: Duration = Duration::from_millis(10);
 const AGAIN_MAX: Duration = Duration::from_secs(1);
-/// Timeout of an attempt, unless the request has its own.
-const ATTEMPT: Duration = Duration::from_secs(60 * 60);
-/// Maximum number of times that a request is repeated because the actor has ended or was lost while handling it, or
-/// dropped it. Fewer than the failures after which an actor is not restarted, since the request may be
-/// the cause.
-const DROPPED_MAX: u32 = 3;
 
 type Boxed<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
@@ -38,7 +33,8 @@ type Boxed<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 /// [`cx.cluster()`](crate::ContextExt::cluster), and a [`Cluster`](crate::Cluster) dereferences to it. Cheap to clone.
 #[derive(Clone)]
 pub struct Directory {
-    node: Node,
+    pub(crate) node: Node,
+    pub(crate) calls: Arc<Dispatcher>,
     source: Source,
     /// The actor whose children this handle spawns. `None`: it does not belong to an actor.
     parent: Option<Parent>,
@@ -56,22 +52,6 @@ enum Source {
     Missing,
 }
 
-/// How the address for a first attempt is found.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Lookup {
-    /// From the redirections of this node.
-    Cached,
-    /// By asking the program, which waits while the actor is being restarted.
-    Fresh,
-}
-
-/// A single attempt to send a request.
-struct Attempt<R> {
-    to: Upid,
-    sent: Instant,
-    answer: Boxed<Result<R, AskError>>,
-}
-
 impl Directory {
     pub(crate) fn of(node: &Node) -> Directory {
         let upid = |id| Upid::new(id, node.address()).ok();
@@ -81,6 +61,7 @@ impl Directory {
         let source = source.or_else(|| host().map(Source::Host));
         Directory {
             node: node.clone(),
+            calls: Dispatcher::of(node),
             source: source.unwrap_or(Source::Missing),
             parent: None,
             kinds: None,
@@ -106,18 +87,8 @@ impl Directory {
         P: Accepts<M> + 'static,
         M: Wire + Clone,
     {
-        // At an outdated address, it could be unknown whether the message was handled.
-        let first = self.first_address(pid.upid(), Lookup::Fresh).await?;
-        let (mut found, mut wait) = (Pid::<P>::assume(first), AGAIN);
-        loop {
-            match self.node.deliver(&found, message.clone()).await {
-                Ok(()) => return Ok(()),
-                Err(AskError::NoProcess | AskError::Refused) => {}
-                Err(error) => return Err(self.failed(pid.upid(), &message, error)),
-            }
-            pause(&mut wait).await;
-            found = self.find(pid).await?;
-        }
+        self.deliver(vec![self.route(pid.upid())], Message::new::<P, M>(message), Repeat::Absent)
+            .await
     }
 
     /// Sends a request to an actor, and repeats it if the actor is lost: see [`Cluster::ask`](crate::Cluster::ask).
@@ -129,9 +100,7 @@ impl Directory {
         P: Accepts<M> + 'static,
         M: Wire + Clone,
     {
-        let questions = vec![(pid.upid().clone(), message)];
-        let answers = self.ask_until::<P, M>(questions, None).await?;
-        answers.into_iter().next().ok_or(SpawnError::Ending)
+        reply::<M>(self.ask_one(pid.upid(), Message::new::<P, M>(message), None)).await
     }
 
     /// Like [`ask`](Directory::ask), with a timeout for all attempts together.
@@ -148,11 +117,7 @@ impl Directory {
         P: Accepts<M> + 'static,
         M: Wire + Clone,
     {
-        let questions = vec![(pid.upid().clone(), message)];
-        let asked = self.ask_until::<P, M>(questions, Instant::now().checked_add(within));
-        let late = |_| SpawnError::Answer(AskError::Timeout);
-        let answers = timeout(within, asked).await.map_err(late)??;
-        answers.into_iter().next().ok_or(SpawnError::Ending)
+        reply::<M>(self.ask_one(pid.upid(), Message::new::<P, M>(message), Some(within))).await
     }
 
     /// Sends all requests before waiting for the first answer: see [`ask`](Directory::ask). The answers are in the
@@ -168,78 +133,15 @@ impl Directory {
         P: Accepts<M> + 'static,
         M: Wire + Clone,
     {
-        let mut owned = Vec::new();
+        let mut calls = Vec::new();
         for (pid, message) in questions {
-            owned.push((pid.upid().clone(), message));
+            calls.extend(self.ask_one(pid.upid(), Message::new::<P, M>(message), None)?);
         }
-        self.ask_until::<P, M>(owned, None).await
+        replies::<M>(Ok(calls)).await
     }
 
-    async fn ask_until<P, M>(
-        &self,
-        questions: Vec<(Upid, M)>,
-        deadline: Option<Instant>,
-    ) -> Result<Vec<M::Result>, SpawnError>
-    where
-        P: Accepts<M> + 'static,
-        M: Wire + Clone,
-    {
-        let count = questions.len();
-        let mut answers: Vec<Option<M::Result>> = (0..count).map(|_| None).collect();
-        let mut open = Vec::with_capacity(count);
-        for (index, (upid, _)) in questions.iter().enumerate() {
-            open.push((index, self.first_address(upid, Lookup::Cached)));
-        }
-        let (mut wait, mut dropped) = (AGAIN, vec![0; count]);
-        loop {
-            let mut attempts = Vec::with_capacity(open.len());
-            for (index, address) in std::mem::take(&mut open) {
-                let to = address.await?;
-                let message = questions[index].1.clone();
-                attempts.push((index, self.attempt::<P, M>(to, message, deadline)));
-            }
-            for (index, Attempt { to, sent, answer }) in attempts {
-                match answer.await {
-                    Ok(answer) => answers[index] = Some(answer),
-                    Err(AskError::Unreachable)
-                        if has_ended(&AskError::Lost, &mut dropped[index]) =>
-                    {
-                        open.push((index, self.successor(to, sent)));
-                    }
-                    Err(AskError::Unreachable) => return Err(SpawnError::Answer(AskError::Lost)),
-                    Err(error) if has_ended(&error, &mut dropped[index]) => {
-                        open.push((index, self.address(to)));
-                    }
-                    Err(error) => {
-                        let error = self.failed(&to, &questions[index].1, error);
-                        return Err(self.explained(error, &to, sent).await);
-                    }
-                }
-            }
-            if open.is_empty() {
-                return Ok(answers.into_iter().flatten().collect());
-            }
-            // The notification that the actor has ended may still be on its way. A lost host can
-            // take thousands of actors with it, so wait once for all of them.
-            pause(&mut wait).await;
-        }
-    }
-
-    fn attempt<P, M>(&self, to: Upid, message: M, deadline: Option<Instant>) -> Attempt<M::Result>
-    where
-        P: Accepts<M> + 'static,
-        M: Wire,
-    {
-        let (pid, sent) = (Pid::<P>::assume(to.clone()), Instant::now());
-        let request = Request {
-            from: None,
-            within: deadline.map_or(ATTEMPT, |deadline| deadline - sent),
-            tags: Tags::NONE,
-            body: None,
-        };
-        // Unlike `ask`, this counts as a wait of the calling handler, so that deadlocks are detected.
-        let answer = Box::pin(self.node.request(&pid, message, request));
-        Attempt { to, sent, answer }
+    fn ask_one(&self, to: &Upid, message: Message, within: Option<Duration>) -> Submitted {
+        self.submit(Receivers::All(&[self.route(to)]), message, Manner::Awaited, within)
     }
 
     /// Returns where an actor runs, once it does. The lookup begins with the call.
@@ -253,26 +155,14 @@ impl Directory {
         Box::pin(async { location.await.map_err(|_| SpawnError::Ending)? })
     }
 
-    /// Returns the address for a first attempt. Addresses of processes outside the program are not changed.
-    fn first_address(&self, upid: &Upid, lookup: Lookup) -> Boxed<Result<Upid, SpawnError>> {
-        if lookup == Lookup::Cached {
-            let successor = self.node.daemon().successor_of(upid);
-            return Box::pin(ready(Ok(successor.unwrap_or_else(|| upid.clone()))));
+    /// Returns the address at which calls can continue that have not reached their actor.
+    pub(crate) async fn search(&self, search: Search) -> Result<Upid, SpawnError> {
+        // The notification that the actor has ended may still be on its way.
+        sleep(AGAIN.saturating_mul(2_u32.saturating_pow(search.earlier)).min(AGAIN_MAX)).await;
+        match search.broken {
+            Some(Attempt { to, sent }) => self.successor(to, sent).await,
+            None => Ok(self.locate(&search.route.address).await?.upid),
         }
-        let (location, upid) = (self.locate(upid), upid.clone());
-        Box::pin(async {
-            match location.await {
-                Ok(location) => Ok(location.upid),
-                Err(SpawnError::NoSuchActor(_) | SpawnError::NoProgram) => Ok(upid),
-                Err(error) => Err(error),
-            }
-        })
-    }
-
-    /// Returns the address of an actor at the time at which the result is awaited.
-    fn address(&self, upid: Upid) -> Boxed<Result<Upid, SpawnError>> {
-        let this = self.clone();
-        Box::pin(async move { Ok(this.locate(&upid).await?.upid) })
     }
 
     /// Returns the address of the actor that replaces the one to which a request was `sent` before the connection
@@ -294,52 +184,17 @@ impl Directory {
         })
     }
 
-    /// Returns the error of a message. If it made the actor panic, this does not count as a failure of
-    /// the actor, which would otherwise end for everybody after some of them.
-    fn failed(&self, upid: &Upid, message: &impl Wire, error: AskError) -> SpawnError {
-        if error == AskError::Panicked {
-            self.node.keep_panicked(upid, message);
-            let upid = upid.clone();
-            match &self.source {
-                Source::Program(overseer) => overseer.run(move |it, _| it.excuse(&upid)),
-                Source::Host(host) => host.run(move |host, ctx| host.excuse(upid, ctx)),
-                Source::Missing => {}
-            }
+    /// See [`Fleet::excuse`](crate::fleet::Fleet::excuse).
+    pub(crate) fn excuse(&self, upid: Upid) {
+        match &self.source {
+            Source::Program(overseer) => overseer.run(move |it, _| it.excuse(&upid)),
+            Source::Host(host) => host.run(move |host, ctx| host.excuse(upid, ctx)),
+            Source::Missing => {}
         }
-        SpawnError::Answer(error)
     }
 }
 
 async fn pause(wait: &mut Duration) {
     sleep(*wait).await;
     *wait = (2 * *wait).min(AGAIN_MAX);
-}
-
-/// Returns true if an attempt is certainly not at work, and should be repeated. Counts in `dropped` how often the actor
-/// lost the request.
-fn has_ended(error: &AskError, dropped: &mut u32) -> bool {
-    match error {
-        AskError::Lost => {
-            *dropped += 1;
-            *dropped <= DROPPED_MAX
-        }
-        // The actor does not exist yet or any more, or has no room for the request.
-        AskError::NoProcess | AskError::Refused | AskError::Busy => true,
-        _ => false,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn attempt_that_may_be_at_work_is_not_repeated() {
-        for error in [AskError::Timeout, AskError::Unreachable] {
-            assert!(!has_ended(&error, &mut 0));
-        }
-        let mut dropped = 0;
-        let repeats = (0..9).take_while(|_| has_ended(&AskError::Lost, &mut dropped));
-        assert_eq!(repeats.count(), 3);
-    }
 }

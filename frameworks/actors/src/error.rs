@@ -15,7 +15,7 @@ pub enum SpawnError {
     /// The name of the kind is not valid in a process id.
     #[error("invalid kind `{0}`: it must be valid in the id of an actor")]
     InvalidKind(String),
-    /// The arguments cannot be encoded, or exceed 8 MiB.
+    /// The arguments cannot be encoded, or exceed 1 GiB.
     #[error("cannot send the arguments: {0}")]
     BadArgs(String),
     /// No agent of the cluster could ever run the actor.
@@ -50,6 +50,33 @@ pub enum SpawnError {
     /// [`Answer`](SpawnError::Answer).
     #[error("{0}")]
     Panicked(Panic),
+    /// The arguments or the reply of the method with this name exceed 1 GiB. In the second case, the method has run.
+    #[error(
+        "the arguments or the reply of `{0}` exceed the limit of 1 GiB: send the data in several calls"
+    )]
+    TooLarge(String),
+    /// A told or started call was not sent, because the calls that wait in this process have reached this number of
+    /// bytes.
+    #[error(
+        "the queue of unsent calls is full ({:.0} MiB): await earlier calls first, or raise `Program::call_queue`",
+        *.0 as f64 / f64::from(1 << 20)
+    )]
+    QueueFull(usize),
+    /// [`Team::any`](crate::Team::any) was used with a team that has no members.
+    #[error("the team has no members: spawn at least one")]
+    EmptyTeam,
+}
+
+impl SpawnError {
+    /// Returns the error of a call of this method, whose size limit is not that of other messages.
+    pub(crate) fn of_method(self, name: &str) -> SpawnError {
+        match self {
+            SpawnError::Answer(libproc::AskError::TooLarge) => {
+                SpawnError::TooLarge(name.to_owned())
+            }
+            other => other,
+        }
+    }
 }
 
 /// Describes what an actor did in place of an answer.
@@ -57,7 +84,6 @@ fn outcome(error: &libproc::AskError) -> &'static str {
     match error {
         libproc::AskError::Panicked => "has panicked",
         libproc::AskError::Timeout => "did not answer in time",
-        libproc::AskError::TooLarge => "did not answer, because the call or its reply is too large",
         _ => "did not answer",
     }
 }

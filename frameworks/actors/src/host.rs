@@ -188,7 +188,8 @@ impl Process for Host {
 
 impl Handler<Start> for Host {
     type Result = ();
-    fn handle(&mut self, Start { actors }: Start, _: &mut Context<Self>) {
+    fn handle(&mut self, Start { mut actors, shared }: Start, _: &mut Context<Self>) {
+        actors.iter_mut().enumerate().for_each(|(index, recipe)| recipe.long = shared.of(index));
         let mut parts: Vec<Vec<Recipe>> = vec![Vec::new(); self.workers.len()];
         for recipe in actors {
             let workers = self.workers.iter_mut().enumerate();

@@ -8,9 +8,14 @@ use std::sync::OnceLock;
 
 use durable::Client;
 use durable::hosting::{EntityKinds, Error, Result, client_of};
+use libproc::__private::share_equal;
 use libproc::{Node, SpawnOnError, Spawnable, Upid};
 
+use crate::arguments::{LongParts, join};
 use crate::panics::Panic;
+
+/// The arguments of an actor without their long parts, and these parts.
+type Encoded<'a> = (&'a [u8], LongParts);
 
 /// The kinds of a program.
 #[derive(Clone, Default)]
@@ -25,7 +30,7 @@ pub(crate) struct Kinds {
 struct Kind {
     of: TypeId,
     offer: fn(&Node),
-    spawn: fn(&Node, &str, &[u8], usize) -> Result<Upid>,
+    spawn: fn(&Node, &str, Encoded<'_>, usize) -> Result<Upid>,
 }
 
 impl Kinds {
@@ -62,7 +67,7 @@ impl Kinds {
         node: &Node,
         kind: &str,
         id: &str,
-        args: &[u8],
+        args: Encoded<'_>,
         thread: usize,
     ) -> Result<Upid> {
         let unknown = || SpawnOnError::UnknownKind(kind.to_owned());
@@ -70,12 +75,16 @@ impl Kinds {
     }
 }
 
-fn spawn<A: Spawnable>(node: &Node, id: &str, args: &[u8], thread: usize) -> Result<Upid> {
-    let args: Option<A::Args> = match values::is_extended(args) {
-        true => values::decode(args).ok(),
-        false => libproc::decode(args).ok(),
-    };
-    let args = args.ok_or_else(|| SpawnOnError::BadArgs(A::KIND.to_owned()))?;
+/// Decodes arguments. A long blob in them shares its memory with the other actors that have received it.
+fn decode<A: Spawnable>((short, long): Encoded<'_>) -> Option<A::Args> {
+    let args = join(short, &long);
+    let _shared = share_equal(long.into_iter().map(|(_, part)| part).collect());
+    let plain = if values::is_extended(&args) { None } else { libproc::decode(&args).ok() };
+    plain.or_else(|| values::decode(&args).ok())
+}
+
+fn spawn<A: Spawnable>(node: &Node, id: &str, args: Encoded<'_>, thread: usize) -> Result<Upid> {
+    let args = decode::<A>(args).ok_or_else(|| SpawnOnError::BadArgs(A::KIND.to_owned()))?;
     let actor = catch_unwind(AssertUnwindSafe(|| A::__construct(args))).map_err(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);
         let text = text.or_else(|| panic.downcast_ref::<&str>().copied());

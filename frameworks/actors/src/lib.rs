@@ -43,7 +43,9 @@ extern crate self as actors;
 
 #[doc(hidden)]
 pub mod __private;
+mod arguments;
 mod builds;
+mod calls;
 mod cluster;
 mod context;
 #[doc(hidden)]
@@ -85,7 +87,7 @@ pub use losses::Losses;
 pub use panics::Panic;
 pub use program::{AppExt, Program, is_host};
 pub use remote::Remote;
-pub use team::Team;
+pub use team::{AnyMember, Team};
 /// The crates below this one, so that a program needs no other dependency.
 pub use {delivery, durable, entities, libproc, state};
 

@@ -8,6 +8,7 @@ mod moves;
 mod pauses;
 mod reporting;
 mod stalled_teams;
+mod starting;
 mod waiting;
 
 use std::collections::BTreeMap;
@@ -23,9 +24,10 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 use types::{Offer, TaskRequest};
 
+use crate::arguments::LongParts;
 use crate::builds::{BuildCheck, Verdict};
 use crate::error::SpawnError;
-use crate::fleet::{End, Fleet, HostNumber, Output, Shortage};
+use crate::fleet::{ActorNumber, End, Fleet, HostNumber, Output, Shortage};
 use crate::launcher::Launcher;
 use crate::losses::LossNotifier;
 use crate::protocol::{Excuse, Find, Hosting, Join, Leave, Location, Overseeing, Report};
@@ -64,6 +66,10 @@ pub(crate) struct Overseer {
     moves: moves::Moves,
     losses: LossNotifier,
     tells: Ledger,
+    /// True once a told call of any node has failed.
+    has_lost_tells: bool,
+    /// The parts of arguments that the fleet does not have.
+    long_arguments: BTreeMap<ActorNumber, LongParts>,
     pauses: pauses::Pauses,
     /// True once the run ends its hosts.
     is_closed: bool,
@@ -97,6 +103,8 @@ impl Overseer {
             moves: moves::Moves::default(),
             losses: LossNotifier::default(),
             tells: Ledger::default(),
+            has_lost_tells: false,
+            long_arguments: BTreeMap::new(),
             pauses: pauses::Pauses::default(),
             is_closed: false,
             told: Vec::new(),

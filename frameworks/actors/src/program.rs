@@ -37,6 +37,7 @@ pub struct Program {
     options: Option<Options>,
     limits: Limits,
     silence: Duration,
+    call_queue: usize,
     /// `None`: this executable, with its arguments.
     command: Option<Vec<String>>,
     own_words: Vec<String>,
@@ -86,6 +87,7 @@ impl Program {
             options: None,
             limits: Limits::default(),
             silence: SILENCE,
+            call_queue: crate::calls::QUEUE_BYTES,
             command: None,
             own_words: own_words(),
             fetch: None,
@@ -187,6 +189,15 @@ impl Program {
     #[must_use]
     pub fn silence(mut self, silence: Duration) -> Program {
         self.silence = silence;
+        self
+    }
+
+    /// Sets the bytes of calls that may wait for their actors, in `main` and on each host (default: 256 MiB). Beyond
+    /// them, told and started calls fail with [`QueueFull`](crate::SpawnError::QueueFull). A call that is awaited at
+    /// once still waits.
+    #[must_use]
+    pub fn call_queue(mut self, bytes: usize) -> Program {
+        self.call_queue = bytes;
         self
     }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use libproc::{ExitReason, Pid, Upid, protocol};
 use serde::{Deserialize, Serialize};
 
+use crate::arguments::{LongParts, SharedParts};
 use crate::builds::Build;
 use crate::error::SpawnError;
 use crate::fleet::{ActorNumber, ActorView, End, HostNumber, ProgramView};
@@ -55,7 +56,7 @@ protocol! {
         message Excuse { upid: Upid };
         /// Delivers output of a host for the terminal.
         message Print { host: HostNumber, batch: Batch } -> ();
-        /// Delivers a notice for the terminal, which a flood of output does not drop.
+        /// Delivers a notice about failed told calls, which a flood of output does not drop.
         message Notice { text: String } -> ();
         /// Starts children of an actor, and returns their addresses once they are running.
         message SpawnChildren { spawn: Spawn } -> Result<Addresses, SpawnError>;
@@ -68,7 +69,7 @@ protocol! {
     /// Messages to a host.
     pub(crate) protocol Hosting {
         /// Starts actors. The results follow in a [`Report`].
-        message Start { actors: Vec<Recipe> } -> ();
+        message Start { actors: Vec<Recipe>, #[serde(default)] shared: SharedParts } -> ();
         /// Redirects the former addresses of actors that were restarted on another host.
         message Redirect { moves: Vec<Move> } -> ();
         /// Stops an actor.
@@ -114,6 +115,9 @@ pub(crate) struct Recipe {
     pub(crate) kind: String,
     #[serde(with = "serde_bytes")]
     pub(crate) args: Vec<u8>,
+    /// The parts that `args` lacks. The host takes them from the message [`Start`].
+    #[serde(skip)]
+    pub(crate) long: LongParts,
     /// Number of its restarts so far.
     #[serde(default)]
     pub(crate) restarts: u64,

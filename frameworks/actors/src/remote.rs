@@ -2,15 +2,13 @@
 
 use std::marker::PhantomData;
 
+use libproc::__private::lent_bytes;
 use libproc::Spawnable;
-use serde_bytes::ByteBuf;
 use types::{Constraint, Resources, Scalar, parse_bytes};
 
+use crate::arguments::{Arguments, SharedParts};
 use crate::error::SpawnError;
 use crate::overseer::Spawn;
-
-/// Maximum size of an actor's encoded arguments, in bytes.
-const ARGS_MAX: usize = 8 << 20;
 
 /// An actor that has not been spawned yet. Returned by the function `remote`, which `#[spawn]` adds to its type.
 ///
@@ -18,7 +16,7 @@ const ARGS_MAX: usize = 8 << 20;
 #[must_use = "no actor starts until you pass this to `spawn_actor` or `spawn_team`"]
 pub struct Remote<A> {
     /// The encoded arguments, or the first error.
-    args: Result<ByteBuf, SpawnError>,
+    args: Result<Arguments, SpawnError>,
     needs: Needs,
     of: PhantomData<fn() -> A>,
 }
@@ -41,7 +39,15 @@ impl Default for Needs {
 impl<A: Spawnable> Remote<A> {
     /// Describes an actor whose type implements [`Spawnable`] without `#[spawn]`.
     pub fn new(args: A::Args) -> Remote<A> {
-        let args = within_limit(values::encode(&args, values::Purpose::Stored));
+        let encoded = values::encode_parts(
+            &args,
+            values::decoder::<A::Args>,
+            values::Purpose::Stored,
+            lent_bytes,
+        );
+        let args = encoded
+            .map_err(unencodable)
+            .and_then(|encoded| Arguments::new(encoded.parts, encoded.size));
         Remote { args, needs: Needs::default(), of: PhantomData }
     }
 
@@ -89,18 +95,29 @@ impl<A: Spawnable> Remote<A> {
     }
 
     /// Returns the request for actors with equal needs.
-    pub(crate) fn request(actors: Vec<Remote<A>>, is_team: bool) -> Result<Spawn, SpawnError> {
-        let needs = actors.first().map(|first| first.needs.clone()).unwrap_or_default();
-        let unequal = actors.iter().position(|actor| actor.needs != needs);
-        let args = actors.into_iter().map(|actor| actor.args).collect::<Result<_, _>>()?;
-        if let Some(rank) = unequal {
-            return Err(SpawnError::InvalidNeeds(format!(
+    pub(crate) fn request(
+        actors: impl IntoIterator<Item = Remote<A>>,
+        is_team: bool,
+    ) -> Result<Spawn, SpawnError> {
+        let mut actors = actors.into_iter().peekable();
+        let needs = actors.peek().map(|first| first.needs.clone()).unwrap_or_default();
+        let (args, shared) = SharedParts::split(&mut actors.enumerate().map(|(rank, actor)| match actor.args {
+            Ok(_) if actor.needs != needs => Err(SpawnError::InvalidNeeds(format!(
                 "the members 0 and {rank} of a team differ: give them the same, or spawn two teams"
-            )));
-        }
+            ))),
+            args => args,
+        }))?;
         let Needs { cpus, mem_mib, disk_mib, gpus, constraints } = needs;
         let need = Resources::new().cpus(cpus).mem_mib(mem_mib).disk_mib(disk_mib).gpus(gpus);
-        Ok(Spawn { kind: A::KIND.to_owned(), need, constraints, args, is_team, parent: None })
+        Ok(Spawn {
+            kind: A::KIND.to_owned(),
+            need,
+            constraints,
+            args,
+            shared,
+            is_team,
+            parent: None,
+        })
     }
 }
 
@@ -115,15 +132,21 @@ fn mib(bytes: u64) -> u64 {
 }
 
 /// Encodes the arguments of [`Cluster::spawn`](crate::Cluster::spawn), which hosts of earlier releases can read.
-pub(crate) fn encode<T: serde::Serialize>(args: T) -> Result<ByteBuf, SpawnError> {
-    within_limit(rmp_serde::to_vec_named(&args))
+pub(crate) fn encode<T: serde::Serialize + serde::de::DeserializeOwned>(
+    args: T,
+) -> Result<Arguments, SpawnError> {
+    let mut bytes = Vec::new();
+    if !libproc::__private::encode_checked(&args, &mut bytes) {
+        // Only this encoder describes its errors.
+        rmp_serde::to_vec_named(&args).map_err(unencodable)?;
+        return Err(unencodable(
+            "their type would lose a `Some`: use an enum in place of the nested option",
+        ));
+    }
+    let size = bytes.len();
+    Arguments::new(vec![bytes.into()], size)
 }
 
-fn within_limit(bytes: Result<Vec<u8>, impl ToString>) -> Result<ByteBuf, SpawnError> {
-    let bytes = bytes.map_err(|error| SpawnError::BadArgs(error.to_string()))?;
-    if bytes.len() > ARGS_MAX {
-        let why = format!("they have {} bytes, and the limit is {ARGS_MAX}", bytes.len());
-        return Err(SpawnError::BadArgs(why));
-    }
-    Ok(ByteBuf::from(bytes))
+fn unencodable(error: impl ToString) -> SpawnError {
+    SpawnError::BadArgs(error.to_string())
 }

@@ -6,40 +6,77 @@ mod ledger;
 
 use std::time::Duration;
 
+use libproc::__private::Calls;
 use libproc::prelude::*;
 use tokio::time::Instant;
 
+use crate::error::SpawnError;
 pub(crate) use ledger::{Ledger, Progress};
 
 /// Maximum time for which `stop` and the end of `main` wait for told calls. The latter then waits as long for
 /// `fn stopped`.
 pub(crate) const GRACE: Duration = Duration::from_secs(10);
+/// Maximum additional time while their data is still crossing the network.
+const TRANSFER_MAX: Duration = Duration::from_secs(10 * 60);
 /// Interval at which these waits check their condition.
 pub(crate) const CHECK: Duration = Duration::from_millis(10);
 /// Time during which failures are counted for one notice.
 const GATHER: Duration = Duration::from_millis(500);
 
+/// The time for which told calls are awaited. It stands still while a slow network holds them back, so that a program
+/// has the same result as in one process.
+pub(crate) struct Grace {
+    began: Instant,
+    checked: Instant,
+    transferring: Duration,
+}
+
+impl Grace {
+    pub(crate) fn new() -> Grace {
+        let now = Instant::now();
+        Grace { began: now, checked: now, transferring: Duration::ZERO }
+    }
+
+    /// `is_transferring` applies to the time since the last check.
+    pub(crate) fn is_over(&mut self, is_transferring: bool) -> bool {
+        let before = std::mem::replace(&mut self.checked, Instant::now());
+        if is_transferring {
+            self.transferring = TRANSFER_MAX.min(self.transferring + (self.checked - before));
+        }
+        self.checked - self.began >= GRACE + self.transferring
+    }
+}
+
+/// Returns the name in the ledger for the receiver of a call to any member of a team. `actor` is the id of a member.
+pub(crate) fn any_member_like(actor: &str) -> String {
+    format!("a team of the kind `{}`", actor.rsplit_once('-').map_or(actor, |(kind, _)| kind))
+}
+
 /// The process that awaits the receipts of its node.
 pub(crate) trait Receipts: Process {
     fn ledger(&mut self) -> &mut Ledger;
 
-    /// Passes a notice to the terminal of the run.
-    fn notify(&self, text: String, ctx: &mut Context<Self>);
+    /// Passes a notice about failed calls to the terminal of the run.
+    fn notify(&mut self, text: String, ctx: &mut Context<Self>);
 
     /// Stops the actor with this current or former address, before it handles further messages.
     fn stop_now(&mut self, upid: Upid, ctx: &mut Context<Self>);
 
+    fn progress(&mut self, node: &Node) -> Progress {
+        Progress { is_transferring: Calls(node).wait_for_network(), ..self.ledger().progress() }
+    }
+
     /// Awaits the receipt of a call, and reports a failure.
     fn track(
         &mut self,
-        to: Upid,
+        actor: String,
         method: &'static str,
-        receipt: impl Future<Output = Result<(), AskError>> + 'static,
+        receipt: impl Future<Output = Result<(), SpawnError>> + 'static,
         ctx: &mut Context<Self>,
     ) {
-        let number = self.ledger().open(to.id(), method);
+        let number = self.ledger().open(&actor, method);
         ctx.defer(receipt, move |this, outcome, ctx| {
-            if this.ledger().close(to.id(), number, outcome) {
+            if this.ledger().close(&actor, number, outcome) {
                 ctx.after(GATHER, |this, ctx| {
                     for text in this.ledger().take_notices() {
                         this.notify(text, ctx);
@@ -52,7 +89,7 @@ pub(crate) trait Receipts: Process {
     /// Stops an actor when it has completed the calls that this node has told it so far, or after [`GRACE`].
     fn stop_after_tells(&mut self, upid: Upid, ctx: &mut Context<Self>) {
         let sent = self.ledger().progress().sent;
-        stop_when_done(self, upid, sent, Instant::now(), ctx);
+        stop_when_done(self, upid, sent, Grace::new(), ctx);
     }
 }
 
@@ -60,11 +97,14 @@ fn stop_when_done<A: Receipts>(
     this: &mut A,
     upid: Upid,
     sent: u64,
-    since: Instant,
+    mut grace: Grace,
     ctx: &mut Context<A>,
 ) {
-    if since.elapsed() < GRACE && this.ledger().is_open_before(upid.id(), sent) {
-        ctx.after(CHECK, move |this, ctx| stop_when_done(this, upid, sent, since, ctx));
+    let is_open = [upid.id(), &any_member_like(upid.id())]
+        .iter()
+        .any(|actor| this.ledger().is_open_before(actor, sent));
+    if is_open && !grace.is_over(Calls(ctx.node()).wait_for_network()) {
+        ctx.after(CHECK, move |this, ctx| stop_when_done(this, upid, sent, grace, ctx));
     } else {
         this.stop_now(upid, ctx);
     }

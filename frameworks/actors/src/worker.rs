@@ -53,10 +53,11 @@ impl Worker {
     /// Starts actors, and reports the results to the host.
     pub(crate) fn start(&mut self, actors: Vec<Recipe>, ctx: &mut Context<Self>) {
         let mut results = Vec::with_capacity(actors.len());
-        for Recipe { number, kind, args, restarts } in actors {
+        for Recipe { number, kind, args, long, restarts } in actors {
             let id = id_of(&kind, number);
-            match turns::track(&id, || self.kinds.spawn(ctx.node(), &kind, &id, &args, self.thread))
-            {
+            match turns::track(&id, || {
+                self.kinds.spawn(ctx.node(), &kind, &id, (&args, long), self.thread)
+            }) {
                 Ok(upid) => {
                     // The first turn of the actor follows on this thread, so its exit cannot be missed.
                     ctx.link(&upid);

@@ -1,38 +1,27 @@
-//! Typed calls that follow restarts: `cluster.at(&pid).pull()` and `team.all().step()`.
+//! Typed calls that follow restarts: `cluster.at(&pid).pull()`, `team.all().step()` and `team.any().square(7)`.
 
 use std::time::Duration;
 
 use durable::Failure;
 use libproc::__private::{Sends, Target};
 use libproc::text::Chain;
-use libproc::{Accepts, AskError, Methods, Pid, Upid, Wire};
-use tokio::time::timeout;
+use libproc::{Accepts, Methods, Pid, Wire};
 
-use super::{Boxed, Directory, Source};
+use super::submitting::{replies, reply};
+use super::{Boxed, Directory};
+use crate::calls::{Manner, Message, Receivers};
 use crate::error::SpawnError;
-use crate::team::Team;
-use crate::tells::Receipts as _;
+use crate::team::{AnyMember, Team};
 
 impl Directory {
-    /// Returns the methods of an actor, wherever it runs. Awaiting a call is like [`ask`](crate::Cluster::ask): it
-    /// waits for a restart, and is repeated if the actor is lost. [`tell`](libproc::Call::tell) does neither: the
-    /// terminal reports a told call that was not completed.
+    /// Returns the methods of an actor, wherever it runs. The actor handles the calls of this process in the order in
+    /// which they were made.
+    ///
+    /// Awaiting a call is like [`ask`](crate::Cluster::ask): it is repeated if the actor is lost. `into_future()`
+    /// starts the same at once. A call with [`tell`](libproc::Call::tell) is handled at most once. If it is not
+    /// completed, the terminal reports it, and the run ends with an error.
     pub fn at<'a, P: Methods>(&'a self, pid: &'a Pid<P>) -> P::Client<'a, Directory> {
         P::client(Target::new(self, std::slice::from_ref(pid)))
-    }
-
-    /// Passes the receipt of a told call to the process that awaits it.
-    fn track(&self, to: &Upid, method: &'static str, receipt: Boxed<Result<(), AskError>>) {
-        let to = to.clone();
-        match &self.source {
-            Source::Program(overseer) => {
-                overseer.run(move |it, ctx| it.track(to, method, receipt, ctx))
-            }
-            Source::Host(host) => host.run(move |it, ctx| it.track(to, method, receipt, ctx)),
-            Source::Missing => {
-                tracing::warn!(%to, method, "a told call may be lost: this node has no running program")
-            }
-        }
     }
 }
 
@@ -41,75 +30,76 @@ impl<P: Methods> Team<P> {
     pub fn all(&self) -> P::Client<'_, Team<P>> {
         P::client(Target::new(self, self.pids()))
     }
+
+    /// Returns the methods of one idle member, which makes the team a pool. A call waits until a member has finished
+    /// all earlier calls of this process. Otherwise, it is like a call with [`at`](Directory::at).
+    pub fn any(&self) -> P::Client<'_, AnyMember> {
+        P::client(Target::new(&self.members, self.pids()))
+    }
+}
+
+/// Implements the sending functions of [`Sends`]. `$replies` awaits the calls, and `$to` names their receivers.
+macro_rules! sends {
+    ([$($protocol:ident)?], $replies:ident, |$this:ident, $pids:pat_param| ($directory:expr, $to:expr)) => {
+        type Error = SpawnError;
+
+        fn tell<P: Accepts<M> + 'static, M: Wire + Clone>(&self, $pids: &[Pid<P>], message: M) {
+            let $this = self;
+            $directory.submit_told($to, Message::new::<P, M>(message));
+        }
+
+        fn ask<P: Accepts<M> + 'static, M: Wire + Clone>(
+            &self,
+            $pids: &[Pid<P>],
+            message: M,
+        ) -> impl Future<Output = Result<Self::Reply<M::Result>, SpawnError>>
+        + Send
+        + 'static
+        + use<$($protocol,)? P, M> {
+            let ($this, message) = (self, Message::new::<P, M>(message));
+            Box::pin($replies::<M>($directory.explaining().submit($to, message, Manner::Started, None)))
+        }
+
+        fn ask_within<P: Accepts<M> + 'static, M: Wire + Clone>(
+            &self,
+            $pids: &[Pid<P>],
+            message: M,
+            within: Duration,
+        ) -> Boxed<Result<Self::Reply<M::Result>, SpawnError>> {
+            let ($this, message) = (self, Message::new::<P, M>(message));
+            Box::pin($replies::<M>($directory.explaining().submit($to, message, Manner::Started, Some(within))))
+        }
+    };
 }
 
 impl Sends for Directory {
     type Reply<R: 'static> = R;
-    type Error = SpawnError;
 
     fn convert<T: 'static, R: 'static, U: Fn(T) -> R>(reply: T, unwrap: U) -> R {
         unwrap(reply)
     }
 
-    fn tell<P: Accepts<M> + 'static, M: Wire + Clone>(&self, to: &[Pid<P>], message: M) {
-        self.track(to[0].upid(), M::NAME, Box::pin(self.node.deliver(&to[0], message)));
+    sends!([], reply, |this, pids| (this, Receivers::All(&this.routes(pids))));
+}
+
+impl Sends for AnyMember {
+    type Reply<R: 'static> = R;
+
+    fn convert<T: 'static, R: 'static, U: Fn(T) -> R>(reply: T, unwrap: U) -> R {
+        unwrap(reply)
     }
 
-    fn ask<P: Accepts<M> + 'static, M: Wire + Clone>(
-        &self,
-        to: &[Pid<P>],
-        message: M,
-    ) -> impl Future<Output = Result<M::Result, SpawnError>> + Send + 'static + use<P, M> {
-        let (this, to) = (self.explaining(), to[0].clone());
-        Box::pin(async move { Directory::ask(&this, &to, message).await })
-    }
-
-    fn ask_within<P: Accepts<M> + 'static, M: Wire + Clone>(
-        &self,
-        to: &[Pid<P>],
-        message: M,
-        within: Duration,
-    ) -> Boxed<Result<M::Result, SpawnError>> {
-        let (this, to) = (self.explaining(), to[0].clone());
-        Box::pin(async move { Directory::ask_within(&this, &to, message, within).await })
-    }
+    sends!([], reply, |this, _| (this.directory, Receivers::Any(&this.pool)));
 }
 
 impl<Q: 'static> Sends for Team<Q> {
     type Reply<R: 'static> = Vec<R>;
-    type Error = SpawnError;
 
     fn convert<T: 'static, R: 'static, U: Fn(T) -> R>(replies: Vec<T>, unwrap: U) -> Vec<R> {
         replies.into_iter().map(unwrap).collect()
     }
 
-    fn tell<P: Accepts<M> + 'static, M: Wire + Clone>(&self, to: &[Pid<P>], message: M) {
-        for (pid, receipt) in to.iter().zip(self.directory.node.deliver_many(to, &message)) {
-            self.directory.track(pid.upid(), M::NAME, Box::pin(receipt));
-        }
-    }
-
-    fn ask<P: Accepts<M> + 'static, M: Wire + Clone>(
-        &self,
-        to: &[Pid<P>],
-        message: M,
-    ) -> impl Future<Output = Result<Vec<M::Result>, SpawnError>> + Send + 'static + use<Q, P, M>
-    {
-        let (directory, to) = (self.directory.explaining(), to.to_vec());
-        Box::pin(async move { directory.ask_many(&to, message).await })
-    }
-
-    fn ask_within<P: Accepts<M> + 'static, M: Wire + Clone>(
-        &self,
-        to: &[Pid<P>],
-        message: M,
-        within: Duration,
-    ) -> Boxed<Result<Vec<M::Result>, SpawnError>> {
-        let asked = Sends::ask(self, to, message);
-        Box::pin(async move {
-            timeout(within, asked).await.unwrap_or(Err(SpawnError::Answer(AskError::Timeout)))
-        })
-    }
+    sends!([Q], replies, |this, _| (this.members.directory, Receivers::All(&this.routes())));
 }
 
 /// Lets a method that returns a [`Failure`] use `?` on calls and spawns.

@@ -21,7 +21,7 @@ impl Directory {
     }
 
     /// Adds the details to the error of a request that was `sent` to an actor, if it is a panic.
-    pub(super) fn explained(
+    pub(crate) fn explained(
         &self,
         error: SpawnError,
         actor: &Upid,
@@ -34,7 +34,7 @@ impl Directory {
         let restarted = timeout(DETAILS, self.successor(actor.clone(), sent));
         Box::pin(async move {
             let panic = found.await.ok().flatten();
-            // Until the restart, the caller's next `tell` would be lost.
+            // Until the restart, a message that the caller sends with its node or context would be lost.
             let _ = restarted.await;
             panic.map_or(error, SpawnError::Panicked)
         })

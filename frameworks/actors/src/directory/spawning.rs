@@ -32,7 +32,7 @@ impl Directory {
         &self,
         actor: Remote<A>,
     ) -> BoxFuture<'static, Result<Pid<A::Protocol>, SpawnError>> {
-        let (this, spawn) = (self.clone(), self.request(vec![actor], false));
+        let (this, spawn) = (self.clone(), self.request([actor], false));
         Box::pin(async move {
             let spawn = spawn?;
             this.start::<A::Protocol>(spawn).await?.pop().ok_or(SpawnError::Ending)
@@ -48,7 +48,7 @@ impl Directory {
         &self,
         members: impl IntoIterator<Item = Remote<A>>,
     ) -> BoxFuture<'static, Result<Team<A::Protocol>, SpawnError>> {
-        let (this, spawn) = (self.clone(), self.request(Vec::from_iter(members), true));
+        let (this, spawn) = (self.clone(), self.request(members, true));
         Box::pin(async move {
             let spawn = spawn?;
             let pids = this.start::<A::Protocol>(spawn).await?;
@@ -88,7 +88,7 @@ impl Directory {
 
     fn request<A: Spawnable>(
         &self,
-        actors: Vec<Remote<A>>,
+        actors: impl IntoIterator<Item = Remote<A>>,
         is_team: bool,
     ) -> Result<Spawn, SpawnError> {
         let kinds = self.kinds.as_ref().ok_or(SpawnError::NoParent)?;

@@ -1,8 +1,10 @@
 //! Passes the requests of this host's actors, to spawn others, to the program.
 
+use libproc::__private::Calls;
 use libproc::prelude::*;
 
 use super::{Host, TELL_AGAIN};
+use crate::arguments::{self, join};
 use crate::error::SpawnError;
 use crate::overseer::{Spawn, Spawned};
 use crate::protocol::{Overseeing, SpawnChildren};
@@ -10,13 +12,26 @@ use crate::tells::Receipts as _;
 
 impl Host {
     /// Sends the addresses of new actors to `spawned`, once they are running.
-    pub(crate) fn spawn_children(&self, spawn: Spawn, spawned: Spawned, ctx: &mut Context<Self>) {
+    pub(crate) fn spawn_children(
+        &self,
+        mut spawn: Spawn,
+        spawned: Spawned,
+        ctx: &mut Context<Self>,
+    ) {
         let kind = spawn.kind.clone();
-        self.request(SpawnChildren { spawn }, ctx, move |host, answer, ctx| {
+        // A program that was built with 0.1.7 or earlier needs the complete arguments of each actor.
+        if !Calls(ctx.node()).are_accepted_by(self.overseer.address()) {
+            let shared = std::mem::take(&mut spawn.shared);
+            for (index, args) in spawn.args.iter_mut().enumerate() {
+                *args = join(args, &shared.of(index)).into_owned().into();
+            }
+        }
+        let asked = arguments::send(ctx.node(), &self.overseer, SpawnChildren { spawn });
+        ctx.defer(asked, move |host, answer, ctx| {
             let answer = match answer {
                 Ok(answer) => answer,
                 Err(AskError::TooLarge) => Err(SpawnError::BadArgs(
-                    "those of all members exceed one message: send the data in a call".to_owned(),
+                    "those of all members exceed 2 GiB together: send the data in calls".to_owned(),
                 )),
                 Err(error) => Err(SpawnError::Answer(error)),
             };
@@ -36,7 +51,8 @@ impl Host {
     {
         let asked = ctx.node().ask(&self.overseer, message.clone());
         ctx.defer(asked, move |host, answer, ctx| match answer {
-            Err(AskError::Busy) => {
+            // These requests have empty replies, which no release discards.
+            Err(AskError::Busy | AskError::Overloaded) => {
                 ctx.after(TELL_AGAIN, move |host, ctx| host.request::<M, F>(message, ctx, then));
             }
             answer => then(host, answer, ctx),

@@ -12,7 +12,7 @@ impl Receipts for Host {
         &mut self.tells
     }
 
-    fn notify(&self, text: String, ctx: &mut Context<Self>) {
+    fn notify(&mut self, text: String, ctx: &mut Context<Self>) {
         self.request(Notice { text }, ctx, |_, _, _| {});
     }
 
@@ -23,8 +23,8 @@ impl Receipts for Host {
 
 impl Handler<GetTells> for Host {
     type Result = Reply<Progress>;
-    fn handle(&mut self, _: GetTells, _: &mut Context<Self>) -> Self::Result {
-        Reply(self.tells.progress())
+    fn handle(&mut self, _: GetTells, ctx: &mut Context<Self>) -> Self::Result {
+        Reply(self.progress(ctx.node()))
     }
 }
 

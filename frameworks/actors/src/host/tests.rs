@@ -112,10 +112,11 @@ async fn blocking_constructor_and_handler_keep_the_connection() {
         number,
         kind: Slow::KIND.to_owned(),
         args: rmp_serde::to_vec(&is_valid).unwrap(),
+        long: Vec::new(),
         restarts: 0,
     };
     let actors = vec![recipe(0, true), recipe(1, false)];
-    program.ask(&host, Start { actors }).await.unwrap();
+    program.ask(&host, Start { actors, shared: Default::default() }).await.unwrap();
     let report = tokio::time::timeout(30 * BLOCKED, reported.recv()).await;
     let why = "creating the process panicked: invalid model".to_owned();
     assert_eq!(report.unwrap().unwrap().started, [(0, None), (1, Some(why))]);

@@ -5,16 +5,10 @@ use sdk::Calls;
 use types::{Filters, Offer, Resources};
 
 use super::{Overseer, ip_of};
-use crate::fleet::{ActorNumber, HostNumber, Output};
-use crate::protocol::{Recipe, Start, Stop};
+use crate::fleet::{HostNumber, Output};
+use crate::protocol::Stop;
 use crate::scheduler::{Scheduler, task_of};
 
-/// Maximum bytes of arguments per message, unless a single actor has more.
-const BATCH_BYTES: usize = 1 << 20;
-/// Maximum number of actors started by one message.
-const BATCH_ACTORS: usize = 4_096;
-/// Delay before a busy host is asked again to start actors.
-const AGAIN: std::time::Duration = std::time::Duration::from_millis(100);
 /// How long the rest of an offer is declined while more hosts are needed.
 const REFUSE: std::time::Duration = std::time::Duration::from_secs(1);
 
@@ -45,6 +39,7 @@ impl Overseer {
                 }
                 Output::Lost(loss) => self.losses.tell(&loss),
                 Output::Gone(actor, end) => {
+                    self.long_arguments.remove(&actor);
                     // If one actor of a `spawn_all` fails, stop the others.
                     for other in self.waiting.gone(actor, &end) {
                         self.stop(other, ctx);
@@ -88,57 +83,6 @@ impl Overseer {
         };
         self.call(ctx, move |_, calls| {
             calls.accept_with_filters(&offer, tasks, filters);
-        });
-    }
-
-    /// Starts actors on a host, in batches that fit into a message.
-    fn start_actors(&self, host: HostNumber, actors: &[ActorNumber], ctx: &mut Context<Self>) {
-        let (mut batch, mut bytes) = (Vec::new(), 0);
-        for number in actors {
-            let recipe = self.fleet.recipe(*number, host);
-            let Some((kind, args)) = recipe else {
-                continue; // it was stopped meanwhile
-            };
-            if !batch.is_empty()
-                && (bytes + args.len() > BATCH_BYTES || batch.len() == BATCH_ACTORS)
-            {
-                self.send(host, std::mem::take(&mut batch), ctx);
-                bytes = 0;
-            }
-            bytes += args.len();
-            let restarts = self.fleet.restarts(*number).unwrap_or_default();
-            batch.push(Recipe {
-                number: *number,
-                kind: kind.to_string(),
-                args: args.to_vec(),
-                restarts,
-            });
-        }
-        self.send(host, batch, ctx);
-    }
-
-    fn send(&self, host: HostNumber, actors: Vec<Recipe>, ctx: &mut Context<Self>) {
-        let Some(pid) = self.hosts.get(&host).filter(|_| !actors.is_empty()) else {
-            return;
-        };
-        let numbers: Vec<ActorNumber> = actors.iter().map(|recipe| recipe.number).collect();
-        let asked = ctx.ask(pid, Start { actors });
-        ctx.defer(asked, move |overseer, answer, ctx| match answer {
-            Ok(()) => {}
-            // The host's queue is full: retry with the actors that are still needed.
-            Err(AskError::Busy) => {
-                ctx.after(AGAIN, move |overseer, ctx| {
-                    overseer.start_actors(host, &numbers, ctx);
-                });
-            }
-            Err(AskError::TooLarge) => {
-                let why = "its arguments are too large".to_owned();
-                let refused = numbers.iter().map(|number| (*number, Some(why.clone())));
-                let refused = refused.collect();
-                overseer.step(ctx, |fleet, now| ((), fleet.started(host, refused, now)));
-            }
-            // The connection is lost, which the link reports too.
-            Err(error) => tracing::debug!(%error, host, "actors were not started"),
         });
     }
 }

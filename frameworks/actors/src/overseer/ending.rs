@@ -9,11 +9,12 @@ use tokio::time::{sleep, timeout};
 use super::Overseer;
 use super::reporting::names;
 use crate::cluster::Cluster;
+use crate::error::Error;
 use crate::fleet::HostNumber;
 use crate::output::terminal;
 use crate::protocol::{AbandonTells, FlushOutput, GetTells, Hosting};
 use crate::scheduler::task_of;
-use crate::tells::{CHECK, GRACE, Ledger, Receipts};
+use crate::tells::{CHECK, GRACE, Grace, Ledger, Receipts};
 
 /// Maximum time for which a run that ends waits for an answer of a host.
 const ANSWER: Duration = Duration::from_secs(3);
@@ -25,8 +26,8 @@ impl Receipts for Overseer {
         &mut self.tells
     }
 
-    fn notify(&self, text: String, _: &mut Context<Self>) {
-        terminal::notify(&text);
+    fn notify(&mut self, text: String, _: &mut Context<Self>) {
+        self.report_lost_tells(&text);
     }
 
     fn stop_now(&mut self, upid: Upid, ctx: &mut Context<Self>) {
@@ -40,14 +41,20 @@ impl Overseer {
     /// Reports the open calls of this node. Hosts are expected to end from now on.
     pub(crate) fn close(&mut self) {
         self.is_closed = true;
-        self.tells.abandon().iter().for_each(|text| terminal::notify(text));
+        self.tells.abandon().iter().for_each(|text| self.report_lost_tells(text));
+    }
+
+    pub(super) fn report_lost_tells(&mut self, notice: &str) {
+        self.has_lost_tells = true;
+        terminal::notify(notice);
     }
 }
 
 impl Cluster {
-    /// Completes the work that `main` has left. Without `stops_actors`, they end with their hosts.
-    pub(crate) async fn finish(&self, stops_actors: bool) {
-        if timeout(GRACE, self.settle_tells()).await.is_err() {
+    /// Completes the work that `main` has left. Without `stops_actors`, they end with their hosts. Fails if the run
+    /// has lost told calls.
+    pub(crate) async fn finish(&self, stops_actors: bool) -> Result<(), Error> {
+        if !self.settle_tells().await {
             terminal::notify(&format!(
                 "told calls are still open {GRACE:?} after the end of `main`: await calls that take longer"
             ));
@@ -59,7 +66,7 @@ impl Cluster {
         let (notices, flushed) =
             tokio::join!(self.ask_hosts(AbandonTells {}), self.ask_hosts(FlushOutput {}));
         for text in notices.into_iter().flat_map(|(_, texts)| texts.unwrap_or_default()) {
-            terminal::notify(&text);
+            self.overseer.run(move |it, _| it.report_lost_tells(&text));
         }
         for (host, _) in flushed.iter().filter(|(_, answer)| *answer == Err(AskError::Timeout)) {
             let task = task_of(*host);
@@ -67,19 +74,29 @@ impl Cluster {
                 "{task} has not sent its last output in time: see `tepui logs`"
             ));
         }
-        let _ = self.overseer.with(|it, _| it.close()).await; // only fails if `main` has shut down the node
+        self.overseer.run(|it, _| it.close());
+        match self.overseer.with(|it, _| it.has_lost_tells).await {
+            Ok(true) => Err(Error::new(
+                "some told calls were not completed, as reported above: await them to handle their failures",
+            )),
+            Ok(false) | Err(_) => Ok(()), // only fails if `main` has shut down the node
+        }
     }
 
     /// Returns when no node has an open call. A call can cause another on a node that has already answered, so two
-    /// rounds must count the same calls.
-    async fn settle_tells(&self) {
-        let mut earlier = 0;
+    /// rounds must count the same calls. Returns false if their time is over before.
+    async fn settle_tells(&self) -> bool {
+        let (mut earlier, mut grace) = (0, Grace::new());
         loop {
-            let mut all = Vec::from_iter(self.overseer.with(|it, _| it.tells.progress()).await);
+            let mut all =
+                Vec::from_iter(self.overseer.with(|it, ctx| it.progress(ctx.node())).await);
             all.extend(self.ask_hosts(GetTells {}).await.into_iter().filter_map(|(_, it)| it.ok()));
             let sent: u64 = all.iter().map(|it| it.sent).sum();
             if sent == earlier && all.iter().all(|it| it.is_settled) {
-                return;
+                return true;
+            }
+            if grace.is_over(all.iter().any(|it| it.is_transferring)) {
+                return false;
             }
             earlier = sent;
             sleep(CHECK).await;

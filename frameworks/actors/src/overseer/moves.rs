@@ -131,7 +131,7 @@ impl Overseer {
             let asked = ctx.ask(pid, Redirect { moves });
             // After other errors, the host is lost, or is of a release that does not know this message.
             ctx.defer(asked, move |_, answer, ctx| {
-                if answer == Err(AskError::Busy) {
+                if matches!(answer, Err(AskError::Busy | AskError::Overloaded)) {
                     ctx.after(AGAIN, move |overseer, ctx| {
                         let moves = actors.into_iter().map(|it| overseer.moves.present(it));
                         overseer.send_moves(host, &moves.collect::<Vec<_>>(), ctx);

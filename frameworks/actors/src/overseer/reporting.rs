@@ -55,7 +55,7 @@ impl Handler<Print> for Overseer {
 impl Handler<Notice> for Overseer {
     type Result = ();
     fn handle(&mut self, Notice { text }: Notice, _: &mut Context<Self>) {
-        terminal::notify(&text);
+        self.report_lost_tells(&text);
     }
 }
 

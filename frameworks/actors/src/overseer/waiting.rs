@@ -13,6 +13,7 @@ use tokio::sync::oneshot;
 use types::Resources;
 
 use super::{Args, LOOK, Overseer};
+use crate::arguments::SharedParts;
 use crate::error::SpawnError;
 use crate::fleet::{ActorNumber, End, Fleet, Parent, Shortage};
 use crate::losses::Listener;
@@ -30,7 +31,10 @@ pub(crate) struct Spawn {
     pub(crate) kind: String,
     pub(crate) need: Resources,
     pub(crate) constraints: Vec<Constraint>,
+    /// The arguments of each actor, without their long parts.
     pub(crate) args: Vec<ByteBuf>,
+    #[serde(default)]
+    pub(crate) shared: SharedParts,
     /// True if they start together or not at all.
     pub(crate) is_team: bool,
     /// `None`: they belong to `main`.
@@ -172,6 +176,8 @@ impl Overseer {
             let addresses = Vec::new();
             return drop(spawned.send(Ok(Addresses { first, addresses })));
         }
+        let long = (first..).zip((0..count).map(|index| spawn.shared.of(index)));
+        self.long_arguments.extend(long.filter(|(_, parts)| !parts.is_empty()));
         if let Some(parent) = spawn.parent {
             self.fleet.adopt(parent, first..first + count as u64);
         }

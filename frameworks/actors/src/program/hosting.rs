@@ -12,6 +12,7 @@ use types::TaskInfo;
 
 use super::Program;
 use crate::builds::Build;
+use crate::calls::Dispatcher;
 use crate::error::{Error, Result};
 use crate::host::{Host, Quit};
 use crate::launcher::{HostConfig, VARIABLE};
@@ -111,7 +112,8 @@ impl Program {
             }
         };
         let here = SocketAddr::new(config.ip, 0).to_string();
-        let node = builder.bind(&here).await?;
+        let node = builder.accept_calls().bind(&here).await?;
+        Dispatcher::of(&node).set_limit(self.call_queue);
         self.kinds.offer(&node);
         let overseer = Pid::assume(config.overseer);
         let build = if config.is_sent { None } else { build() };

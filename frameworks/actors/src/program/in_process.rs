@@ -26,11 +26,11 @@ impl Program {
         arguments: Vec<OsString>,
         main: impl AsyncFnOnce(Cluster) -> Result,
     ) -> Result {
-        let Program { app, mut kinds, limits, .. } = self;
+        let Program { app, mut kinds, limits, call_queue, .. } = self;
         let main = async move |cluster: Cluster| {
+            cluster.calls.set_limit(call_queue);
             let result = main(cluster.clone()).await;
-            cluster.finish(true).await;
-            result
+            result.and(cluster.finish(true).await)
         };
         let workers = std::thread::available_parallelism().map_or(1, usize::from);
         let builder = Node::builder().workers(1 + workers).reserve_worker();

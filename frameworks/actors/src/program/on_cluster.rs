@@ -12,6 +12,7 @@ use types::Role;
 
 use super::Program;
 use crate::builds::BuildCheck;
+use crate::calls::Dispatcher;
 use crate::cluster::Cluster;
 use crate::error::{Error, Result};
 use crate::fleet::{Fleet, Limits};
@@ -58,7 +59,7 @@ impl Program {
                 overseer.clone(),
             ));
             let result = main(cluster.clone()).await;
-            cluster.finish(!self.needs_cluster).await;
+            let result = result.and(cluster.finish(!self.needs_cluster).await);
             serving.abort();
             node.shutdown().await;
             result
@@ -106,6 +107,7 @@ impl Program {
     ) -> Result<(Cluster, libproc::Local<Overseer>)> {
         let (node, trust) = self.bind(beside, scheduler.master(), masters).await?;
         self.kinds.offer(&node);
+        Dispatcher::of(&node).set_limit(self.call_queue);
         let mut source =
             Source::new(&self.own_words, self.command.as_deref(), self.fetch.as_deref());
         // A program without kinds of actors only starts the hosts that it asks for.
@@ -144,7 +146,7 @@ impl Program {
     ) -> Result<(Node, Trust)> {
         let ip = beside.address().ip();
         let bind = async |trust: &Trust| -> Result<Node> {
-            let builder = Node::builder().silence(self.silence);
+            let builder = Node::builder().silence(self.silence).accept_calls();
             let builder = builder.security(trust.security(ip)?);
             Ok(builder.bind(SocketAddr::new(ip, 0)).await?)
         };

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use libproc::AskError;
 use serde::{Deserialize, Serialize};
 
+use crate::error::SpawnError;
+
 /// Summary of a [`Ledger`].
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct Progress {
@@ -12,6 +14,9 @@ pub(crate) struct Progress {
     pub(crate) sent: u64,
     /// True if all of them have an outcome.
     pub(crate) is_settled: bool,
+    /// True if calls or replies of the node wait for the network.
+    #[serde(default)]
+    pub(crate) is_transferring: bool,
 }
 
 #[derive(Default)]
@@ -45,7 +50,7 @@ impl Ledger {
         &mut self,
         actor: &str,
         number: u64,
-        outcome: Result<(), AskError>,
+        outcome: Result<(), SpawnError>,
     ) -> bool {
         let Some(calls) = self.open.get_mut(actor) else { return false };
         let method = calls.remove(&number);
@@ -54,13 +59,18 @@ impl Ledger {
         }
         let (Some(method), Err(error)) = (method, outcome) else { return false };
         let why = match &error {
-            AskError::Lost | AskError::NoProcess => "it had stopped or failed".to_owned(),
-            AskError::Panicked => "it panicked".to_owned(),
-            AskError::Busy => "its queue was full; await some calls to slow down".to_owned(),
+            SpawnError::Answer(AskError::Lost)
+            | SpawnError::Gone(_)
+            | SpawnError::NoSuchActor(_) => "it had stopped or failed".to_owned(),
+            SpawnError::Answer(AskError::Panicked) => "it panicked".to_owned(),
+            SpawnError::Answer(AskError::Busy) => {
+                "its mailbox was full; await some calls to slow down".to_owned()
+            }
+            SpawnError::Answer(other) => other.to_string(),
             other => other.to_string(),
         };
         let is_first = self.failed.is_empty();
-        self.count(actor, method, why, error != AskError::Unreachable);
+        self.count(actor, method, why, error != SpawnError::Answer(AskError::Unreachable));
         is_first
     }
 
@@ -74,8 +84,8 @@ impl Ledger {
         self.open.get(actor).is_some_and(|calls| calls.range(..number).next().is_some())
     }
 
-    pub(crate) fn progress(&self) -> Progress {
-        Progress { sent: self.sent, is_settled: self.open.is_empty() }
+    pub(super) fn progress(&self) -> Progress {
+        Progress { sent: self.sent, is_settled: self.open.is_empty(), is_transferring: false }
     }
 
     /// Describes the failures since the last call.
@@ -112,16 +122,16 @@ mod tests {
         let [done, lost, refused, late] =
             ["Add", "Add", "Save", "Add"].map(|method| ledger.open("a", method));
         assert!(!ledger.close("a", done, Ok(())));
-        assert!(ledger.close("a", lost, Err(AskError::Lost)));
+        assert!(ledger.close("a", lost, Err(SpawnError::Answer(AskError::Lost))));
         assert!(ledger.is_open_before("a", late) && !ledger.is_open_before("b", late));
-        assert!(!ledger.close("a", refused, Err(AskError::NoProcess)));
+        assert!(!ledger.close("a", refused, Err(SpawnError::NoSuchActor("a".to_owned()))));
         assert!(!ledger.is_open_before("a", late) && !ledger.progress().is_settled);
         let expected = [
             "a did not complete 2 told calls (Add, Save): it had stopped or failed",
             "a may not have completed 1 told call (Add): the run has ended",
         ];
         assert_eq!(ledger.abandon(), expected);
-        assert!(!ledger.close("a", late, Err(AskError::Lost)));
+        assert!(!ledger.close("a", late, Err(SpawnError::Ending)));
         assert!(ledger.abandon().is_empty() && ledger.progress().is_settled);
     }
 }

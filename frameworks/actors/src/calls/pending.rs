@@ -1,0 +1,182 @@
+//! The caller's side of a call: the future of its reply, with its time limit and its search for deadlocks.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use libproc::__private::{CallReply, CallWait, Calls, VALUE_MAX};
+use libproc::{AskError, Wire};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::queues::{Attempt, Ticket};
+use super::request::{Request, size_of_value};
+use crate::directory::Directory;
+use crate::error::SpawnError;
+
+/// Timeout of an attempt, unless the call has its own.
+const ATTEMPT: Duration = Duration::from_secs(60 * 60);
+
+/// Shared by a call and its future. It does not hold the message, which is freed when the call ends.
+pub(super) struct Caller {
+    pub(super) directory: Directory,
+    pub(super) ticket: Ticket,
+    name: &'static str,
+    until: Option<Instant>,
+    is_receipt: bool,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    outcome: Option<Result<CallReply, SpawnError>>,
+    is_finished: bool,
+    was_awaited: bool,
+    waker: Option<Waker>,
+    attempt: Option<Attempt>,
+    /// `None`: no `async` handler has made the call.
+    wait: Option<CallWait>,
+    /// True if the future has not seen this `wait` yet.
+    is_wait_new: bool,
+}
+
+impl Caller {
+    pub(super) fn new(Request { directory, terms, .. }: &Request, ticket: Ticket) -> Caller {
+        let (name, until, is_receipt) = (terms.name, terms.until, terms.is_receipt);
+        Caller {
+            directory: directory.clone(),
+            ticket,
+            name,
+            until,
+            is_receipt,
+            state: Mutex::default(),
+        }
+    }
+
+    pub(super) fn was_awaited(&self) -> bool {
+        self.state.lock().was_awaited
+    }
+
+    pub(super) fn attempt(&self) -> Option<Attempt> {
+        self.state.lock().attempt.clone()
+    }
+
+    pub(super) fn begin(&self, attempt: Attempt) {
+        let mut state = self.state.lock();
+        (state.attempt, state.wait) = (Some(attempt), None);
+    }
+
+    pub(super) fn set_wait(&self, wait: Option<CallWait>) {
+        self.update(|state| (state.wait, state.is_wait_new) = (wait, true));
+    }
+
+    pub(super) fn finish(&self, outcome: Result<CallReply, SpawnError>) {
+        let outcome = outcome.map_err(|error| error.of_method(self.name));
+        self.update(|state| {
+            (state.outcome, state.is_finished, state.wait) = (Some(outcome), true, None)
+        });
+    }
+
+    /// Fails the call, unless it was sent.
+    pub(super) fn withdraw(&self, error: SpawnError) {
+        self.directory.change_calls(|queues| queues.withdraw(self.ticket, error));
+    }
+
+    fn update(&self, change: impl FnOnce(&mut State)) {
+        let mut state = self.state.lock();
+        change(&mut state);
+        let waker = state.waker.take();
+        drop(state);
+        waker.into_iter().for_each(Waker::wake);
+    }
+
+    /// Returns the time until the call times out. `None`: it has no limit.
+    fn time_left(&self) -> Option<Duration> {
+        let of_attempt = || {
+            ATTEMPT.saturating_sub(self.attempt().map_or(Duration::ZERO, |it| it.sent.elapsed()))
+        };
+        match self.until {
+            Some(until) => Some(until.saturating_duration_since(Instant::now())),
+            None => (!self.is_receipt).then(of_attempt),
+        }
+    }
+}
+
+/// The reply to a call. Dropping it does not cancel the call.
+pub(crate) struct Pending {
+    caller: Arc<Caller>,
+    timer: Option<BoxFuture<'static, ()>>,
+    deadlock: Option<BoxFuture<'static, ()>>,
+}
+
+impl Pending {
+    pub(super) fn new(caller: Arc<Caller>) -> Pending {
+        Pending { caller, timer: None, deadlock: None }
+    }
+
+    /// Awaits the reply, and adds the details to the error of a panic.
+    pub(crate) async fn explained(self) -> Result<CallReply, SpawnError> {
+        let caller = self.caller.clone();
+        match (self.await, caller.attempt()) {
+            (Err(error), Some(Attempt { to, sent })) => {
+                Err(caller.directory.explained(error, &to, sent).await)
+            }
+            (outcome, _) => outcome,
+        }
+    }
+}
+
+impl Future for Pending {
+    type Output = Result<CallReply, SpawnError>;
+
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        let Pending { caller, timer, deadlock } = self.get_mut();
+        let mut state = caller.state.lock();
+        if let Some(outcome) = state.outcome.take() {
+            return Poll::Ready(outcome);
+        }
+        (state.was_awaited, state.waker) = (true, Some(cx.waker().clone()));
+        if std::mem::take(&mut state.is_wait_new) {
+            *deadlock = state.wait.as_ref().map(CallWait::search);
+        }
+        drop(state);
+        if deadlock.take_if(|search| search.poll_unpin(cx).is_ready()).is_some() {
+            caller.withdraw(SpawnError::Answer(AskError::Deadlock));
+        }
+        while timer.as_mut().is_none_or(|timer| timer.poll_unpin(cx).is_ready()) {
+            match caller.time_left() {
+                Some(Duration::ZERO) => {
+                    caller.withdraw(SpawnError::Answer(AskError::Timeout));
+                    return Poll::Ready(Err(SpawnError::Answer(AskError::Timeout)));
+                }
+                Some(left) => *timer = Some(Calls(&caller.directory.node).sleep(left)),
+                None => break,
+            }
+        }
+        Poll::Pending
+    }
+}
+
+impl Drop for Pending {
+    fn drop(&mut self) {
+        let mut state = self.caller.state.lock();
+        if !state.is_finished {
+            state.wait = None;
+            drop(state);
+            self.caller.directory.change_calls(|queues| queues.abandon(self.caller.ticket));
+        }
+    }
+}
+
+/// Returns the reply to a message `M`. One from this node is measured here, because it was not encoded.
+pub(crate) fn open_reply<M: Wire>(mut reply: CallReply) -> Result<M::Result, SpawnError> {
+    let is_encoded = reply.is_encoded();
+    let value = reply.open::<M>().map_err(SpawnError::Answer)?;
+    match is_encoded || size_of_value(&value) <= VALUE_MAX {
+        true => Ok(value),
+        false => Err(SpawnError::TooLarge(M::NAME.to_owned())),
+    }
+}
