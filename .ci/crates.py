@@ -118,7 +118,7 @@ def package() -> str:
 
 
 def build_programs(version: str) -> None:
-    """Builds the first program, and checks the others. The unpacked packages stand in for the registry."""
+    """Builds the bank, and checks the other programs. The unpacked packages stand in for the registry."""
     programs, patches = BUILD / "programs", {}
     (unpacked := programs / "packages").mkdir(parents=True)
     for file in sorted((BUILD / "package").glob("*.crate")):
@@ -136,7 +136,8 @@ def build_programs(version: str) -> None:
     workspace = {"resolver": "3", "members": names, "exclude": ["packages"]}
     write(programs, {"workspace": workspace, "patch": {"crates-io": patches}, "profile": {"dev": {"debug": False}}})
     shutil.copy(ROOT / "Cargo.lock", programs)
-    cargo(programs, "run", "--quiet", f"--package={names[0]}", "--", "--help")
+    bank = next(name for name, source in zip(names, sources, strict=True) if 'App::new("bank")' in source)
+    cargo(programs, "run", "--quiet", f"--package={bank}", "--", "--help")
     cargo(programs, "check", "--quiet", "--workspace")
     print(f"{len(names)} programs compile with the {len(patches)} packages in {BUILD.relative_to(ROOT)}/package")
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env -S python3 -B
-"""Follows the tutorials of docs/ as a reader does, and fails if a command does not print the output of its page.
+"""Follows the README and the tutorials as a reader does, and fails if a command does not print the output of its page.
 
     .ci/tutorials.py TEPUI     TEPUI is `tepui` in the target directory of the workspace
 
@@ -9,6 +9,7 @@ Uses the last commit, and the ports 5050 to 5060 and 8000 of loopback. Reads the
   A command with the comment `# keeps running` runs until the line `^C`, or until the end of the page.
 - `rust`: replaces src/main.rs, or is appended to it if it is a test.
 - `diff`: changes src/main.rs.
+- `sh`: is left to the test `printed` of the crate `tepui`.
 
 Where this system allows it, three machines replace `tepui up`, and the reader has only the access token of a member.
 """
@@ -24,24 +25,23 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from functools import partial
 from pathlib import Path
 
 from machines import MASTER, TERMINAL, Cluster, eventually, new_cluster
 
 ROOT = Path(__file__).resolve().parents[1]
-BLOCK = re.compile(r"^```(\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+BLOCK = re.compile(r"^```(\w+)(?:,no_run)?\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 # Maximum time for a command, in seconds. The first one that compiles takes minutes on a busy machine.
 PATIENCE = 1200
 # Words in commands that a reader replaces, and where they are in earlier output.
 PLACEHOLDERS = {"PID": r"^agent-3 +\S+ +(\d+)", "AGENT": r"^(\S+-S\d+) .* disconnected "}
-# Replaces `cargo run` and `cargo test` for the scheduler. Linking the crates that the workspace has built saves minutes.
+# Replaces `cargo run` and `cargo test`. Linking the crates that the workspace has built saves minutes.
 PREBUILT_CARGO = """#!/bin/sh
 compile() {{
-    rustc --edition=2024 -Dwarnings {crates} -o program src/main.rs "$@"
+    rustc --edition=2024 -Dwarnings -Cstrip=symbols {crates} -o program src/main.rs "$@"
 }}
 case "$*" in
-    build) compile -Cstrip=symbols && mkdir -p target/debug && cp program "target/debug/${{PWD##*/}}" ;;
+    build) compile && mkdir -p target/debug && cp program "target/debug/${{PWD##*/}}" ;;
     run) compile && exec ./program ;;
     test) compile --test && exec ./program ;;
     *) exec '{cargo}' "$@" ;;
@@ -119,13 +119,18 @@ class Reader:
         self.running: list[subprocess.Popen[bytes]] = []
         self.transcript = self.program = self.test = ""
 
-    def follow(self, page: str, adapt: Callable[[str], str] = str, loosen: Callable[[str], str] = str) -> None:
-        """Follows a page. `adapt` changes each command, and `loosen` each line of its expected and actual output."""
+    def follow(self, page: str) -> None:
+        """Follows a page, whose path is relative to docs/."""
         for language, block in BLOCK.findall((ROOT / "docs" / page).read_text()):
             if language == "console":
                 for command, expected in steps(block):
-                    if typed := self.as_member(adapt(command)):
-                        self.type(typed, expected, without_places if self.is_on_cluster else loosen)
+                    if command.startswith("tepui bench"):
+                        # An unoptimized build would take minutes for the full number of messages.
+                        short = re.sub("bench (actors|remote)", r"\g<0> --rounds=1 --scale=0.01", command)
+                        self.type(short, expected, without_figures)
+                    elif typed := self.as_member(command):
+                        self.type(typed, expected, without_places if self.is_on_cluster else str)
+            if language in ("console", "sh"):
                 continue
             if language == "diff":
                 self.program = patched(self.program, block)
@@ -134,7 +139,7 @@ class Reader:
             elif language == "rust":
                 self.program = block
             else:
-                sys.exit(f"{page} has a block of `{language}`: use console, rust or diff")
+                sys.exit(f"{page} has a block of `{language}`: use console, sh, rust or diff")
             (self.directory / "src/main.rs").write_text(self.program + self.test)
 
     def as_member(self, command: str) -> str | None:
@@ -154,7 +159,7 @@ class Reader:
         return re.sub(r"\b(tepui|curl) ", rf"{user} \g<0>", command)
 
     def type(self, command: str, expected: list[str], loosen: Callable[[str], str] = str) -> None:
-        """Runs a command, and exits unless it prints the expected lines."""
+        """Runs a command, and exits unless it prints the expected lines. `loosen` changes both before that check."""
         if command == "^C":
             self.interrupt()
             return
@@ -228,21 +233,28 @@ def prebuilt_crates(built: Path, work: Path, names: list[str]) -> str:
         ["rustc", "--edition=2024", "--print=link-args", "-Clinker=true", *newest, search, "-"],
         input="".join(f"use {name} as _;" for name in names) + "fn main() {}", text=True, cwd=work,
     )
-    used = re.findall(r'"([^"]*/lib(libproc|serde|serde_json)-\w+\.rlib)"', linked)
-    return shlex.join([search, *newest, *(f"--extern={name}={path}" for path, name in used)])
+    used = re.findall(r'"([^"]*/lib(durable|libproc|replog|serde|serde_json)-\w+\.rlib)"', linked)
+    return shlex.join([search, *newest, *(f"--extern={name}={path}" for path, name in used if name not in names)])
+
+
+@contextmanager
+def prebuilt(reader: Reader, built: Path, *names: str) -> Iterator[None]:
+    """Lets the reader's `cargo` link these crates of the workspace instead of compiling them."""
+    path, cargo = os.environ["PATH"], reader.work / "cargo"
+    crates = prebuilt_crates(built, reader.work, list(names))
+    cargo.write_text(PREBUILT_CARGO.format(cargo=shutil.which("cargo"), crates=crates))
+    cargo.chmod(0o755)
+    prepend_path(reader.work)
+    yield
+    os.environ["PATH"] = path
 
 
 def follow_scheduler(reader: Reader, built: Path) -> None:
-    path, cargo = os.environ["PATH"], reader.work / "cargo"
-    script = partial(PREBUILT_CARGO.format, cargo=shutil.which("cargo"))
-    cargo.write_text(script(crates=prebuilt_crates(built, reader.work, ["durable"])))
-    cargo.chmod(0o755)
-    prepend_path(reader.work)
-    reader.follow("TUTORIAL-SCHEDULER.md")
+    with prebuilt(reader, built, "durable"):
+        reader.follow("TUTORIAL-SCHEDULER.md")
     if reader.cluster:
-        cargo.write_text(script(crates=prebuilt_crates(built, reader.work, ["sdk", "executor"])))
-        run_complete_scheduler(reader, reader.cluster)
-    os.environ["PATH"] = path
+        with prebuilt(reader, built, "sdk", "executor"):
+            run_complete_scheduler(reader, reader.cluster)
 
 
 def run_complete_scheduler(reader: Reader, cluster: Cluster) -> None:
@@ -282,20 +294,23 @@ def main() -> None:
         sys.exit(__doc__)
     built = Path(sys.argv[1]).resolve().parent
     prepend_path(built)
+    # A background job ignores SIGINT, and its commands would inherit that.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
     # A reader has none of the settings of CI.
     for name in ["RUSTC_WORKSPACE_WRAPPER", "CLIPPY_ARGS", "CARGO_TARGET_DIR"]:
         os.environ.pop(name, None)
 
     with new_cluster(built / "tepui") as cluster:
+        for page, crate in [("../README.md", "actors"), ("FRAMEWORKS.md", "sdk"), ("STATE.md", "state")]:
+            with new_reader(cluster) as reader, prebuilt(reader, built, crate):
+                reader.follow(page)
         with new_reader(cluster) as reader:
             follow_scheduler(reader, built)
         with new_reader(cluster) as reader:
             follow_actors(reader)
 
     with new_reader() as reader:
-        # An unoptimized build would take minutes for the full number of messages.
-        shorten = partial(re.sub, "bench (actors|remote)", r"\g<0> --rounds=1 --scale=0.01")
-        reader.follow("TUTORIAL-MESSAGES.md", shorten, without_figures)
+        reader.follow("TUTORIAL-MESSAGES.md")
 
 
 if __name__ == "__main__":

@@ -2,7 +2,8 @@
 //! dependencies that their page adds.
 //!
 //! Blocks marked `rust,ignore` replace `main` in the last complete program of their page, unless they begin with a `//!`
-//! comment: then they are complete. If they have tests, these are run.
+//! comment: then they are complete. If they have tests, these are run. A block that imports the library `hello` gets
+//! the first block of its page as that library.
 //!
 //! Dependencies are not compiled again: the compiler gets the crates with which this test was
 //! linked.
@@ -12,16 +13,19 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The pages that contain programs.
-const PAGES: [&str; 9] = [
+const PAGES: [&str; 12] = [
     "README.md",
     "libproc/durable/README.md",
     "libproc/README.md",
+    "libproc/src/guide/first_process.md",
     "frameworks/actors/README.md",
     "frameworks/examples/README.md",
     "frameworks/sdk/src/guide/complete.md",
     "frameworks/sdk/src/guide/state.md",
     "frameworks/sdk/src/guide/executors.md",
+    "docs/FRAMEWORKS.md",
     "docs/SECURITY.md",
+    "docs/STATE.md",
 ];
 /// Prefix of the command that adds dependencies.
 const ADD: &str = "cargo add ";
@@ -66,6 +70,10 @@ fn programs(page: &str, text: &str) -> Vec<Program> {
         let block = block.join("\n") + "\n";
         let is_test = marks == ",ignore" && block.contains("#[test]\n");
         let source = match marks {
+            ",ignore" if block.contains("use hello::") => {
+                let library: &Program = programs.first().expect("a library before its programs");
+                format!("{block}mod hello {{\n{}}}\n", library.source)
+            }
             ",ignore" if !block.starts_with("//!") => {
                 let main = complete.find("fn main()").expect("a program with a main");
                 format!("{}{block}", &complete[..main])
@@ -186,7 +194,7 @@ fn printed_programs_compile_outside_the_repository() {
             tests += u32::from(program.is_test);
         }
     }
-    assert!(count >= 13 && tests >= 2, "only {count} programs and {tests} tests were found");
+    assert!(count >= 18 && tests >= 2, "only {count} programs and {tests} tests were found");
     check_mistakes_with_spawn(&files["actors"], scratch.path());
 }
 

@@ -35,24 +35,32 @@
 //!
 //! All examples are tested. The `examples` folder has longer programs.
 
+// The first definition of a link wins, so links.txt replaces the relative links of each page in rustdoc.
+#[cfg_attr(all(doc, not(doctest)), doc = include_str!("links.txt"))]
 #[doc = include_str!("first_process.md")]
 pub mod first_process {}
 
+#[cfg_attr(all(doc, not(doctest)), doc = include_str!("links.txt"))]
 #[doc = include_str!("messages.md")]
 pub mod messages {}
 
+#[cfg_attr(all(doc, not(doctest)), doc = include_str!("links.txt"))]
 #[doc = include_str!("asking.md")]
 pub mod asking {}
 
+#[cfg_attr(all(doc, not(doctest)), doc = include_str!("links.txt"))]
 #[doc = include_str!("linking.md")]
 pub mod linking {}
 
+#[cfg_attr(all(doc, not(doctest)), doc = include_str!("links.txt"))]
 #[doc = include_str!("supervising.md")]
 pub mod supervising {}
 
+#[cfg_attr(all(doc, not(doctest)), doc = include_str!("links.txt"))]
 #[doc = include_str!("spawning.md")]
 pub mod spawning {}
 
+#[cfg_attr(all(doc, not(doctest)), doc = include_str!("links.txt"))]
 #[doc = include_str!("clusters.md")]
 pub mod clusters {}
 
@@ -68,42 +76,54 @@ pub mod entities {}
 /// See the crate `durable`, or for earlier programs `Store` of the crate `entities`.
 pub mod standalone {}
 
+#[cfg_attr(all(doc, not(doctest)), doc = include_str!("links.txt"))]
 #[doc = include_str!("single.md")]
 pub mod single {}
 
+#[cfg_attr(all(doc, not(doctest)), doc = include_str!("links.txt"))]
 #[doc = include_str!("delivery.md")]
 pub mod delivery {}
 
+#[cfg_attr(all(doc, not(doctest)), doc = include_str!("links.txt"))]
 #[doc = include_str!("streams.md")]
 pub mod streams {}
 
 // The crate `entities` tests the examples of this chapter.
 #[cfg(not(doctest))]
+#[cfg_attr(all(doc, not(doctest)), doc = include_str!("links.txt"))]
 #[doc = include_str!("upgrading.md")]
 pub mod upgrading {}
 
+#[cfg_attr(all(doc, not(doctest)), doc = include_str!("links.txt"))]
 #[doc = include_str!("testing.md")]
 pub mod testing {}
 
+#[cfg_attr(all(doc, not(doctest)), doc = include_str!("links.txt"))]
 #[doc = include_str!("tuning.md")]
 pub mod tuning {}
 
 // The crate `entities` tests the examples of this chapter.
 #[cfg(not(doctest))]
+#[cfg_attr(all(doc, not(doctest)), doc = include_str!("links.txt"))]
 #[doc = include_str!("embedding.md")]
 pub mod embedding {}
 
+#[cfg_attr(all(doc, not(doctest)), doc = include_str!("links.txt"))]
 #[doc = include_str!("operating.md")]
 pub mod operating {}
 
+#[cfg_attr(all(doc, not(doctest)), doc = include_str!("links.txt"))]
 #[doc = include_str!("tracing.md")]
 pub mod tracing {}
 
+#[cfg_attr(all(doc, not(doctest)), doc = include_str!("links.txt"))]
 #[doc = include_str!("stopping.md")]
 pub mod stopping {}
 
+#[cfg_attr(all(doc, not(doctest)), doc = include_str!("links.txt"))]
 #[doc = include_str!("semantics.md")]
 pub mod semantics {}
 
+#[cfg_attr(all(doc, not(doctest)), doc = include_str!("links.txt"))]
 #[doc = include_str!("coming_from.md")]
 pub mod coming_from {}
