@@ -84,7 +84,7 @@ def parse(report: str) -> list[Test]:
 def run(arguments: list[str], report: Path) -> list[Test]:
     """Runs nextest. Exits if the build fails, no test is selected, or the run is interrupted."""
     report.unlink(missing_ok=True)
-    code = subprocess.run(["cargo", "nextest", "run", "--locked", *arguments], check=False).returncode
+    code = subprocess.run(["cargo", "nextest", "run", *arguments], check=False).returncode
     if code not in (0, TESTS_FAILED) or not report.exists():
         sys.exit(code)
     tests = parse(report.read_text(errors="replace"))
@@ -111,10 +111,17 @@ def main() -> None:
     parser.add_argument("-p", "--package", action="append", default=[], help="default: the whole workspace")
     parser.add_argument("-E", "--filterset", action="append", default=[], help="selects tests by an expression")
     parser.add_argument("-P", "--profile", default="default", help="a profile of .config/nextest.toml")
+    parser.add_argument("--built", type=Path, help="builds nothing: runs the executables that bare.py has listed here")
     options, others = parser.parse_known_args()
     # With test-features, dependencies have the features that they have in the workspace, and are not compiled again.
     packages = [f"--package={name}" for name in [*options.package, "test-features"]]
-    common = [f"--profile={options.profile}", *(packages if options.package else ["--workspace"])]
+    build = ["--locked", *(packages if options.package else ["--workspace"])]
+    if options.built:
+        if options.package:
+            parser.error("--package would need a build: use -E 'package(NAME)'")
+        build = [f"--binaries-metadata={options.built}/binaries.json", f"--cargo-metadata={options.built}/cargo.json"]
+        os.environ["TEPUI_TEST_BUILT"] = "1"
+    common = [f"--profile={options.profile}", *build]
     common += [word for word in others if word not in ("--workspace", "--locked")]
     results = ROOT / "target/nextest" / options.profile
     report, is_complete = results / "junit.xml", not sys.argv[1:]
@@ -122,7 +129,8 @@ def main() -> None:
     os.chdir(ROOT)
     os.environ["PATH"] = f"{ROOT}/target/tools/bin:{os.environ['PATH']}"
     os.environ.setdefault("NEXTEST_TEST_THREADS", str(len(os.sched_getaffinity(0)) + WAITING_TESTS))
-    subprocess.run([".ci/tools", "nextest"], check=True)
+    if not options.built:
+        subprocess.run([".ci/tools", "nextest"], check=True)
     ignored = []
     if is_complete:
         subprocess.run(["cargo", "test", "--workspace", "--locked", "--no-run"], check=True)

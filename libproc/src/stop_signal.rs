@@ -86,8 +86,8 @@ mod tests {
         crate::run_alone(async {
             assert!(!has_arrived().await);
             let mut other = signal(SignalKind::terminate())?;
-            let own = std::process::id().to_string();
-            std::process::Command::new("kill").args(["-TERM", &own]).status()?;
+            let kill = format!("kill -TERM {}", std::process::id());
+            std::process::Command::new("sh").args(["-c", &kill]).status()?;
             other.recv().await;
             // Tokio wakes the listeners of a signal one after the other.
             tokio::time::timeout(Duration::from_secs(60), stop_signal()).await?;

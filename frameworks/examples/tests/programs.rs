@@ -187,8 +187,8 @@ fn interrupted_program_tears_down_its_tasks() {
         let program = cluster.run(env!("CARGO_BIN_EXE_sleepers"), &["--quiet"]).await;
         let sleeps = cluster.offer(Resources::new().cpus(1.0).mem_mib(512)).await;
         assert_eq!(sleeps.len(), 10);
-        let id = program.id().to_string();
-        let killed = Command::new("kill").args(["-INT", &id]).status();
+        let kill = format!("kill -INT {}", program.id());
+        let killed = Command::new("sh").args(["-c", &kill]).status();
         assert!(killed.is_ok_and(|status| status.success()));
         let output = cluster.wait_for_teardown(program).await;
         assert_eq!(output.status.code(), Some(130), "{output:?}");

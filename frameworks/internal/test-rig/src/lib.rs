@@ -98,3 +98,14 @@ pub fn not_installed(why: &str) {
     assert!(std::env::var(CLIENTS).as_deref() != Ok("required"), "{why}");
     not_tried(why);
 }
+
+/// Returns whether a program is on the `PATH` or in `/usr/sbin`. Otherwise calls [`not_installed`].
+pub fn has_program(name: &str) -> bool {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let mut folders = std::env::split_paths(&path).chain(["/usr/sbin".into()]);
+    let is_found = folders.any(|folder| folder.join(name).is_file());
+    if !is_found {
+        not_installed(&format!("this needs the program {name}"));
+    }
+    is_found
+}

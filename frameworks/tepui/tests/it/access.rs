@@ -513,6 +513,10 @@ fn new_cluster_with_certificates_only_shows_itself_to_others() {
     let refused = alice("admin", &["weights", "web=2"]);
     assert_contains!(refused.stderr, "alice may not change weights");
 
+    if !test_rig::has_program("curl") {
+        stop(master);
+        return;
+    }
     // The pages for browsers show their form for a token after the status 401.
     let status = |path: &str, token: &str| {
         let mut curl = std::process::Command::new("curl");

@@ -6,7 +6,10 @@ use std::process::{Command, Output};
 fn bench_alone(line: &str) -> Output {
     let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let program = directory.path().join("tepui");
-    std::fs::hard_link(env!("CARGO_BIN_EXE_tepui"), &program).unwrap();
+    let built = env!("CARGO_BIN_EXE_tepui");
+    if std::fs::hard_link(built, &program).is_err() {
+        std::fs::copy(built, &program).unwrap(); // on another mount, or of another user
+    }
     let mut command = Command::new(program);
     command.env_clear().env("PATH", directory.path());
     command.arg("bench").args(line.split(' ')).output().unwrap()

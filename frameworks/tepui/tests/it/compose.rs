@@ -47,6 +47,24 @@ const ENTRIES: &str = "#!/bin/sh\n[ -z \"$QUERY_STRING\" ] || echo $QUERY_STRING
 const PAGE: &str = "#!/bin/sh\nprintf 'Content-Type: text/plain\\r\\n\\r\\n'\n\
                     wget -qO- http://db:8000/cgi-bin/entries?$QUERY_STRING\n";
 
+/// Returns whether agents on this machine can give a project its network. Otherwise reports the test as not tried.
+fn can_run_projects() -> bool {
+    if !nix::unistd::geteuid().is_root() {
+        test_rig::not_tried("this needs root");
+        return false;
+    }
+    test_rig::has_program("nft")
+}
+
+/// Like [`can_run_projects`], for a test that builds its images from BusyBox.
+pub(crate) fn can_run_busybox_projects() -> bool {
+    if !Path::new(BUSYBOX).exists() {
+        test_rig::not_tried(&format!("this needs {BUSYBOX}"));
+        return false;
+    }
+    can_run_projects()
+}
+
 /// Saves the image `shop:1` in a directory.
 fn save_image(directory: &Path) {
     let mut layer = Layer::busybox(&["cat", "httpd", "sh", "sleep", "wget"]).unwrap();
@@ -67,8 +85,8 @@ fn project_of_a_member_answers_over_http_and_keeps_its_data() {
 }
 
 fn use_project(identity: Identity) {
-    if !Path::new(BUSYBOX).exists() || !nix::unistd::geteuid().is_root() {
-        return test_rig::not_tried(&format!("this needs root and {BUSYBOX}"));
+    if !can_run_busybox_projects() {
+        return;
     }
     let [port] = ports::free();
     let folder = tempfile::tempdir().unwrap();
@@ -158,9 +176,10 @@ fn use_project(identity: Identity) {
 
 #[test]
 fn data_is_restored_from_input_and_outlives_the_cluster_and_other_projects() {
-    let (Ok(busybox), true) = (fs::read(BUSYBOX), nix::unistd::geteuid().is_root()) else {
-        return test_rig::not_tried(&format!("this needs root and {BUSYBOX}"));
-    };
+    if !can_run_busybox_projects() {
+        return;
+    }
+    let busybox = fs::read(BUSYBOX).unwrap();
     let folder = tempfile::tempdir().unwrap();
     save_image(folder.path());
     fs::write(folder.path().join("dump"), &busybox).unwrap();
@@ -265,8 +284,8 @@ services:
 
 #[test]
 fn logs_are_lines_in_the_order_of_their_times() {
-    if !Path::new(BUSYBOX).exists() || !nix::unistd::geteuid().is_root() {
-        return test_rig::not_tried(&format!("this needs root and {BUSYBOX}"));
+    if !can_run_busybox_projects() {
+        return;
     }
     let folder = tempfile::tempdir().unwrap();
     save_image(folder.path());
@@ -324,8 +343,8 @@ fn serve_private_image() -> String {
 
 #[test]
 fn member_runs_a_private_image_and_fetches_the_files_of_a_command() {
-    if !Path::new(BUSYBOX).exists() || !nix::unistd::geteuid().is_root() {
-        return test_rig::not_tried(&format!("this needs root and {BUSYBOX}"));
+    if !can_run_busybox_projects() {
+        return;
     }
     let (address, folder) = (serve_private_image(), tempfile::tempdir().unwrap());
     let write = |name: &str, text: &str| fs::write(folder.path().join(name), text).unwrap();
@@ -367,8 +386,8 @@ fn member_runs_a_private_image_and_fetches_the_files_of_a_command() {
 
 #[test]
 fn up_starts_nothing_while_the_registry_does_not_answer() {
-    if !nix::unistd::geteuid().is_root() {
-        return test_rig::not_tried("this needs root");
+    if !can_run_projects() {
+        return;
     }
     // Accepts connections, and never answers.
     let registry = TcpListener::bind(("127.0.0.1", 0)).unwrap();
@@ -385,8 +404,8 @@ fn up_starts_nothing_while_the_registry_does_not_answer() {
 
 #[test]
 fn dry_run_warns_about_a_registry_that_is_down() {
-    if !nix::unistd::geteuid().is_root() {
-        return test_rig::not_tried("this needs root");
+    if !can_run_projects() {
+        return;
     }
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("compose.yaml"), "services: {web: {image: 'web:1'}}").unwrap();

@@ -11,7 +11,7 @@ use std::time::Duration;
 use nix::unistd::geteuid;
 use serde_json::{Value as Json, json};
 use test_rig::http::{Connection, Headers, Message, try_request, wait};
-use test_rig::images::{BUSYBOX, Layer, save};
+use test_rig::images::{Layer, save};
 use test_rig::retry;
 
 use crate::daemons::stop;
@@ -51,7 +51,7 @@ fn start_alone(name: &str) {
         command
     };
     if !unshare().arg("true").status().is_ok_and(|s| s.success()) {
-        test_rig::not_tried("cannot create namespaces (unshare --net --pid)");
+        test_rig::not_tried("needs the program ip, and namespaces (unshare --net --pid)");
         return;
     }
     let mut again = unshare();
@@ -367,8 +367,8 @@ fn as_released_machine(place: &TestDir) -> PathBuf {
 
 #[test]
 fn compose_project_keeps_its_volumes() {
-    if !geteuid().is_root() || !Path::new(BUSYBOX).exists() {
-        return test_rig::not_tried(&format!("this needs root and {BUSYBOX}"));
+    if !crate::compose::can_run_busybox_projects() {
+        return;
     }
     released("compose_project_keeps_its_volumes", "cluster", |place, _, _| {
         let (folder, registry) = (as_released_machine(place), place.path().join("registry"));

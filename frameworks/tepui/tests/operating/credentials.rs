@@ -24,6 +24,9 @@ fn secrets_and_certificates_are_replaced_while_tasks_run() {
     let Some(cluster) = Cluster::install("credentials", 4) else {
         return;
     };
+    if !test_rig::has_program("curl") {
+        return;
+    }
     let first = cluster.on(1);
     (1..=4).for_each(|number| cluster.on(number).add_user("ada", 4001));
     let setup = manual::block("RECIPES.md", "tepui setup --masters");
