@@ -20,7 +20,7 @@ pub(super) enum Idle {
     Work,
     /// It sleeps until another thread wakes it.
     Sleep,
-    /// It ends, because the node is over.
+    /// It ends, because the node is over or has abandoned it.
     End,
 }
 
@@ -31,7 +31,7 @@ impl Worker {
         if self.has_jobs() && (self.take_pinned() > 0 || self.take_injected(TAKEN_MAX) > 0) {
             return Idle::Work;
         }
-        if self.local.node.is_over() {
+        if self.local.node.is_over() || self.is_retired() {
             return Idle::End;
         }
         self.sleep(cx)
