@@ -67,7 +67,10 @@ pub fn last_line(output: &str) -> Option<String> {
     let lines = output.lines().map(str::trim);
     let line = lines.rev().find(|line| !line.is_empty())?;
     let is_advice = line.starts_with("note: ") && line.contains("RUST_BACKTRACE");
-    let panic = is_advice.then(|| last_panic(output)).flatten();
+    // No advice follows a full backtrace.
+    let frames = output.trim_end().rsplit_once("stack backtrace:\n").map(|(_, frames)| frames);
+    let is_frame = frames.is_some_and(|frames| frames.lines().all(|it| it.starts_with(' ')));
+    let panic = (is_advice || is_frame).then(|| last_panic(output)).flatten();
     let line = panic.as_deref().unwrap_or(line);
     let plain = line.chars().filter(|c| !c.is_control());
     Some(plain.take(LINE_MAX).collect())
@@ -278,6 +281,7 @@ mod tests {
         let endings = [
             "note: run with `RUST_BACKTRACE=1` environment variable to display a backtrace\n",
             "stack backtrace:\n   0: main\nnote: run with `RUST_BACKTRACE=full` for more\n",
+            "stack backtrace:\n   0: 0x5b - main\n   1: 0x0 - <unknown>\n",
         ];
         for ending in endings {
             let line = last_line(&format!("{panic}{ending}")).unwrap();
