@@ -23,7 +23,7 @@ impl<T: Clone + Serialize + DeserializeOwned> Argument for T {}
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be sent as a reply: each type in it needs `#[derive(serde::Serialize, serde::Deserialize)]`",
     label = "replies are sent between machines",
-    note = "a method of an entity that can fail returns `Result<T, Failure>`"
+    note = "a method that can fail returns `Result<T, Failure>`, to which `?` converts most errors"
 )]
 pub trait Returnable {}
 

@@ -69,3 +69,46 @@ fn fate(end: &End) -> &'static str {
         End::Impossible(_) | End::NoRoom(_) | End::NoHosts(_) => "the actor could not be started",
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use anyhow::Context as _;
+    use durable::Failure;
+
+    use super::*;
+
+    fn load() -> anyhow::Result<u8> {
+        "x".parse().context("bad port")
+    }
+
+    #[test]
+    fn question_mark_keeps_the_causes() {
+        let in_run = || -> Result<u8> { Ok(load()?) };
+        let around_run = || -> anyhow::Result<u8> { Ok(in_run()?) };
+        let in_method = || -> durable::Result<u8> { Ok(around_run()?) };
+        let expected = Failure::internal("bad port: invalid digit found in string");
+        assert_eq!(in_method(), Err(expected));
+    }
+
+    #[test]
+    fn wrapped_failure_keeps_its_status() {
+        let failure = Failure::conflict("sold out");
+        assert_eq!(Failure::from(anyhow::Error::from(failure.clone())), failure);
+        assert_eq!(Failure::from(Error::from(failure.clone())), failure);
+    }
+
+    #[test]
+    fn conversions_of_released_programs_still_compile() {
+        struct Own;
+        impl From<Own> for Error {
+            fn from(_: Own) -> Error {
+                Error::new("own")
+            }
+        }
+        fn generic(error: impl std::error::Error + Send + Sync + 'static) -> Error {
+            error.into()
+        }
+        assert_eq!(Error::from(Own).to_string(), "own");
+        assert!(generic(SpawnError::Ending).into_inner().is::<SpawnError>());
+    }
+}

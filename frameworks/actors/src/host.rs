@@ -5,11 +5,12 @@ mod inspection;
 mod receipts;
 #[cfg(test)]
 mod tests;
+mod threads;
+mod workers;
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
-use libproc::Local;
 use libproc::prelude::*;
 use tokio::time::Instant;
 
@@ -20,15 +21,15 @@ use crate::kinds::Kinds;
 use crate::overseer::Found;
 use crate::panics::Panic;
 use crate::protocol::{Excuse, Find, HOST, Hosting, Join, Leave, Overseeing};
-use crate::protocol::{Move, Recipe, Redirect, Report, Start, Stop};
+use crate::protocol::{Move, Redirect, Report, SetAbandoned, Start};
 use crate::tells::Ledger;
-use crate::worker::Worker;
+use workers::Workers;
 
 /// Delay before the program is notified again, if its queue was full.
 const TELL_AGAIN: Duration = Duration::from_millis(50);
 
-/// Ends the host process immediately, with all actors.
-pub(crate) type Quit = Box<dyn FnMut(&str) + Send>;
+/// Ends the host process immediately, with all actors. Takes the reason and the exit code.
+pub(crate) type Quit = Box<dyn FnMut(&str, i32) + Send>;
 
 /// Starts actors for a program, and reports when they end. Runs on the thread that serves the connections.
 pub(crate) struct Host {
@@ -36,10 +37,9 @@ pub(crate) struct Host {
     overseer: Pid<Overseeing>,
     build: Option<Build>,
     quit: Quit,
-    /// The workers, each with the number of its actors.
-    workers: Vec<(Local<Worker>, usize)>,
-    /// Index of the worker of each actor.
-    actors: HashMap<ActorNumber, usize>,
+    workers: Workers,
+    /// True once the program has accepted this host.
+    has_joined: bool,
     /// Starts that have not been reported yet, with the reason if they failed.
     started: Vec<(ActorNumber, Option<String>)>,
     /// Ended actors that have not been reported yet.
@@ -63,8 +63,8 @@ impl Host {
             overseer,
             build,
             quit,
-            workers: Vec::new(),
-            actors: HashMap::new(),
+            workers: Workers::default(),
+            has_joined: false,
             started: Vec::new(),
             ended: Vec::new(),
             is_telling: false,
@@ -73,25 +73,23 @@ impl Host {
         }
     }
 
-    /// Starts the host on a node that has one thread for it, and `workers` further ones for actors.
+    /// Starts the host on a node that has reserved a thread for it. The host adds threads for its actors.
     pub(crate) fn spawn(
-        self,
+        mut self,
         node: &Node,
         kinds: Kinds,
-        workers: usize,
-    ) -> Result<(), libproc::SpawnError> {
+        cpus: usize,
+    ) -> Result<Local<Host>, libproc::SpawnError> {
+        self.workers = Workers::new(kinds, cpus);
         let pid = node.spawn_pinned(HOST, 0, || self)?;
         let host = node.local::<Host>(&pid);
         let host = host.ok_or(libproc::SpawnError::Draining)?;
-        let spawn = |thread| Worker::spawn(node, thread, kinds.clone(), host.clone());
-        let workers: Vec<_> = (1..=workers.max(1)).map(spawn).collect::<Result<_, _>>()?;
         host.run(|host, ctx| {
-            host.workers = workers.into_iter().map(|worker| (worker, 0)).collect();
             host.join(ctx);
             let forwarding = host.forwarder(ctx).run();
             ctx.defer(forwarding, |_, (), _| {});
         });
-        Ok(())
+        Ok(host)
     }
 
     fn join(&mut self, ctx: &mut Context<Self>) {
@@ -99,10 +97,21 @@ impl Host {
         let join = Join { host: self.number, pid: ctx.pid(), build: self.build.clone() };
         let joined = ctx.ask(&self.overseer, join);
         ctx.defer(joined, |host, joined, _| match joined {
-            Ok(true) => tracing::info!(host = host.number, "registered with the program"),
-            Ok(false) => (host.quit)("the program has rejected this host, or no longer needs it"),
-            Err(error) => (host.quit)(&format!("the program did not answer: {error}")),
+            Ok(true) => {
+                host.has_joined = true;
+                tracing::info!(host = host.number, "registered with the program");
+            }
+            Ok(false) => {
+                (host.quit)("the program has rejected this host, or no longer needs it", 0)
+            }
+            Err(error) => host.fail_to_join(&error),
         });
+    }
+
+    fn fail_to_join(&mut self, why: &dyn std::fmt::Display) {
+        let address = self.overseer.upid().address();
+        let advice = "open its ports to agents, or start it on a machine of the cluster";
+        (self.quit)(&format!("cannot reach the run at {address} ({why}): {advice}"), 1);
     }
 
     /// Sends the address of an actor of the program to `found`, once it is running.
@@ -130,7 +139,7 @@ impl Host {
         ctx: &mut Context<Self>,
     ) {
         for (number, _) in actors.iter().filter(|(_, refusal)| refusal.is_some()) {
-            self.forget(*number);
+            self.forget(*number, ctx);
         }
         self.started.extend(actors);
         self.tell(ctx);
@@ -142,16 +151,10 @@ impl Host {
         reason: ExitReason,
         ctx: &mut Context<Self>,
     ) {
-        self.forget(number);
+        self.forget(number, ctx);
         self.ended.push((number, reason));
         // Report all actors that end during this turn together.
         ctx.local().run(|host, ctx| host.tell(ctx));
-    }
-
-    fn forget(&mut self, number: ActorNumber) {
-        if let Some(worker) = self.actors.remove(&number) {
-            self.workers[worker].1 -= 1;
-        }
     }
 
     /// Reports all actors that have started or ended since the last report.
@@ -188,21 +191,8 @@ impl Process for Host {
 
 impl Handler<Start> for Host {
     type Result = ();
-    fn handle(&mut self, Start { actors }: Start, _: &mut Context<Self>) {
-        let mut parts: Vec<Vec<Recipe>> = vec![Vec::new(); self.workers.len()];
-        for recipe in actors {
-            let workers = self.workers.iter_mut().enumerate();
-            if let Some((index, (_, count))) = workers.min_by_key(|(_, (_, count))| *count) {
-                *count += 1;
-                self.actors.insert(recipe.number, index);
-                parts[index].push(recipe);
-            }
-        }
-        for ((worker, _), part) in self.workers.iter().zip(parts) {
-            if !part.is_empty() {
-                worker.run(move |worker, ctx| worker.start(part, ctx));
-            }
-        }
+    fn handle(&mut self, Start { actors }: Start, ctx: &mut Context<Self>) {
+        self.workers.start(actors, ctx);
     }
 }
 
@@ -215,27 +205,27 @@ impl Handler<Redirect> for Host {
     }
 }
 
-impl Handler<Stop> for Host {
+impl Handler<SetAbandoned> for Host {
     type Result = ();
-    fn handle(&mut self, Stop { actor }: Stop, _: &mut Context<Self>) {
-        if let Some(index) = self.actors.get(&actor) {
-            let (worker, _) = &self.workers[*index];
-            worker.run(move |worker, ctx| worker.stop(actor, ctx.node()));
-        }
+    fn handle(&mut self, SetAbandoned { ids }: SetAbandoned, ctx: &mut Context<Self>) {
+        crate::abandoned::publish(ctx.node(), ids);
     }
 }
 
 impl Handler<Leave> for Host {
     type Result = ();
     fn handle(&mut self, _: Leave, _: &mut Context<Self>) {
-        (self.quit)("the program had lost contact with this host");
+        (self.quit)("the program had lost contact with this host", 0);
     }
 }
 
 impl Handler<Exited> for Host {
     type Result = ();
     fn handle(&mut self, Exited { reason, .. }: Exited, _: &mut Context<Self>) {
+        if !self.has_joined {
+            return self.fail_to_join(&reason);
+        }
         // The program restarts the actors elsewhere, so they must not continue here.
-        (self.quit)(&format!("lost contact with the program: {reason}"));
+        (self.quit)(&format!("lost contact with the program: {reason}"), 0);
     }
 }

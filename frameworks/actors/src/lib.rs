@@ -43,6 +43,7 @@ extern crate self as actors;
 
 #[doc(hidden)]
 pub mod __private;
+mod abandoned;
 mod builds;
 mod cluster;
 mod context;
@@ -54,6 +55,7 @@ mod error;
 #[doc(hidden)]
 pub mod fleet;
 mod host;
+mod inputs;
 mod joining;
 mod kinds;
 mod launcher;
@@ -61,6 +63,7 @@ mod losses;
 #[doc(hidden)]
 pub mod member;
 mod operator_service;
+mod os_thread;
 mod output;
 mod overseer;
 mod panics;

@@ -1,6 +1,7 @@
 //! Executes the decisions of the fleet, and connects it with the master, the hosts and the user's
 //! code.
 
+mod abandoning;
 mod actions;
 mod children;
 mod ending;
@@ -25,7 +26,7 @@ use types::{Offer, TaskRequest};
 
 use crate::builds::{BuildCheck, Verdict};
 use crate::error::SpawnError;
-use crate::fleet::{End, Fleet, HostNumber, Output, Shortage};
+use crate::fleet::{ActorNumber, End, Fleet, HostNumber, Output, Shortage};
 use crate::launcher::Launcher;
 use crate::losses::LossNotifier;
 use crate::protocol::{Excuse, Find, Hosting, Join, Leave, Location, Overseeing, Report};
@@ -61,6 +62,10 @@ pub(crate) struct Overseer {
     /// The machines of hosts that were found dead before their agent has reported why.
     unexplained: BTreeMap<HostNumber, String>,
     waiting: Waiting,
+    /// The ids of stopped actors that may still block a thread of a host.
+    abandoned: BTreeMap<(HostNumber, ActorNumber), String>,
+    /// False once the end of the run stops the actors, which has its own time limit.
+    may_abandon: bool,
     moves: moves::Moves,
     losses: LossNotifier,
     tells: Ledger,
@@ -94,6 +99,8 @@ impl Overseer {
             numbers: BTreeMap::new(),
             unexplained: BTreeMap::new(),
             waiting: Waiting::default(),
+            abandoned: BTreeMap::new(),
+            may_abandon: true,
             moves: moves::Moves::default(),
             losses: LossNotifier::default(),
             tells: Ledger::default(),
@@ -168,6 +175,9 @@ impl Overseer {
     }
 
     pub(crate) fn explain(&mut self, why: String) {
+        if self.fleet.is_start_unexplained() {
+            tell(&format!("a host failed to start, and is retried: {why}"));
+        }
         self.fleet.explain(why);
     }
 }
@@ -209,6 +219,10 @@ impl Actor for Overseer {
         self.look(ctx);
         self.check_teams(ctx);
     }
+
+    fn stopped(&mut self, ctx: &mut Context<Self>) {
+        crate::abandoned::forget(ctx.node());
+    }
 }
 
 impl Process for Overseer {
@@ -238,6 +252,7 @@ impl Handler<Join> for Overseer {
             self.lives.insert(host, ctx.node().life_of(pid.upid()));
             self.hosts.insert(host, pid);
             self.send_all_moves(host, ctx);
+            self.send_abandoned(host, ctx);
         }
         self.step(ctx, |fleet, now| fleet.joined(host, now))
     }

@@ -17,6 +17,7 @@ use sdk::Options;
 use types::{FrameworkCapability, FrameworkInfo, Resources, Role};
 
 use crate::fleet::Limits;
+use crate::inputs::Inputs;
 use crate::kinds::Kinds;
 use crate::protocol::LABEL;
 
@@ -41,6 +42,7 @@ pub struct Program {
     command: Option<Vec<String>>,
     own_words: Vec<String>,
     fetch: Option<String>,
+    inputs: Inputs,
     /// False if it runs in this process when there is no master.
     needs_cluster: bool,
 }
@@ -89,6 +91,7 @@ impl Program {
             command: None,
             own_words: own_words(),
             fetch: None,
+            inputs: Inputs::default(),
             needs_cluster: true,
         }
     }
@@ -187,6 +190,29 @@ impl Program {
     #[must_use]
     pub fn silence(mut self, silence: Duration) -> Program {
         self.silence = silence;
+        self
+    }
+
+    /// Gives each host a copy of a file or directory, at the same path relative to its working directory. Symbolic
+    /// links are followed, and executables stay executable. Deployed entities get no copy.
+    ///
+    /// [`run`](Program::run) fails before `main`, also without a cluster, if the path is absolute, contains `..`,
+    /// cannot be read, or has more than 4 GB.
+    #[must_use]
+    pub fn file(mut self, path: impl Into<PathBuf>) -> Program {
+        self.inputs.paths.push(path.into());
+        self
+    }
+
+    /// Gives hosts the value that an environment variable has when the run starts. If it is not set here, it is not set
+    /// there. Deployed entities do not get it.
+    ///
+    /// The value is not part of the definitions of tasks. Like a [`file`](Program::file), it is an unencrypted upload:
+    /// operators can read it, and so can tasks of the run's [`role`](Program::role) and of those below it. For the role
+    /// `*`, these are all tasks.
+    #[must_use]
+    pub fn env(mut self, name: impl Into<String>) -> Program {
+        self.inputs.variables.insert(name.into());
         self
     }
 

@@ -1,5 +1,6 @@
 //! Messages between a program and its hosts, and requests of operators.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -61,6 +62,8 @@ protocol! {
         message SpawnChildren { spawn: Spawn } -> Result<Addresses, SpawnError>;
         /// Stops an actor permanently.
         message StopActor { upid: Upid } -> ();
+        /// Reports stopped actors whose method has not returned. If it does, their end follows in a [`Report`].
+        message ReportAbandoned { host: HostNumber, actors: Vec<ActorNumber> } -> ();
     }
 }
 
@@ -71,8 +74,10 @@ protocol! {
         message Start { actors: Vec<Recipe> } -> ();
         /// Redirects the former addresses of actors that were restarted on another host.
         message Redirect { moves: Vec<Move> } -> ();
-        /// Stops an actor.
-        message Stop { actor: ActorNumber };
+        /// Stops an actor. With `may_abandon`, the host waits only briefly for a method that is running.
+        message Stop { actor: ActorNumber, #[serde(default)] may_abandon: bool };
+        /// Replaces the ids of the run's abandoned actors.
+        message SetAbandoned { ids: BTreeSet<String> };
         /// Ends a host that was unreachable, in case it can be reached again.
         message Leave {} -> ();
         /// Returns when the overseer has received the output that was written so far.

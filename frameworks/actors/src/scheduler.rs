@@ -28,7 +28,7 @@ pub(crate) struct Scheduler {
     requests: Vec<TaskRequest>,
     /// Constraints for the agents that can run the executable. The overseer does not get other agents or their offers.
     constraints: Vec<Constraint>,
-    /// The executable, if it is an upload.
+    /// The executable and the inputs. `None`: hosts need no upload.
     uploads: Option<Arc<[UploadDigest]>>,
     /// Why agents may lack the executable.
     caveat: Option<String>,
@@ -38,8 +38,8 @@ impl Scheduler {
     /// Forwards all events to this overseer from now on.
     pub(crate) fn serve(&mut self, overseer: Local<Overseer>, source: &Source) {
         self.overseer = Some(overseer);
-        self.constraints = source.constraints().to_vec();
-        self.uploads = source.upload().map(|digest| Arc::from([digest]));
+        self.constraints = source.constraints();
+        self.uploads = Some(source.uploads()).filter(|all| !all.is_empty());
         self.caveat = source.caveat();
         if let Some(agents) = self.agents.take() {
             self.set_agents(agents);
@@ -143,13 +143,8 @@ impl Framework for Scheduler {
     }
 
     fn on_failed(&mut self, failed: FailedTask, _: &mut Calls) {
-        let tail = failed.stderr.as_deref().unwrap_or_default().trim();
-        let why = match tail.lines().next_back() {
-            Some(line) => format!("{}: {line}", failed.reason()),
-            None => failed.reason(),
-        };
         if let Some(overseer) = &self.overseer {
-            let why = self.with_caveat(why);
+            let why = self.with_caveat(failed.explanation());
             overseer.run(move |overseer, _| overseer.explain(why));
         }
     }

@@ -3,6 +3,7 @@
 //! A run uploads `/proc/self/exe`, so a later `cargo build` cannot mix versions. If that is not possible, its hosts
 //! start from the same path on their agents.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use sdk::executable::{NotSent, SentProgram};
@@ -12,6 +13,7 @@ use types::{Constraint, FrameworkInfo, UploadDigest, Uri};
 
 use crate::builds::{Build, BuildCheck};
 use crate::error::Result;
+use crate::inputs::SentInputs;
 use crate::overseer::tell;
 use crate::protocol::HOST;
 use crate::scheduler::Scheduler;
@@ -27,6 +29,7 @@ pub(crate) struct Source {
     /// The program and its arguments.
     words: Vec<String>,
     origin: Origin,
+    pub(crate) inputs: SentInputs,
 }
 
 #[derive(Debug, Clone)]
@@ -47,7 +50,7 @@ impl Source {
             (_, fetch) => Origin::Chosen { fetch },
         };
         let words = command.unwrap_or(own).to_vec();
-        Source { words, origin }
+        Source { words, origin, inputs: SentInputs::default() }
     }
 
     /// Uploads this executable for the tasks of a framework, unless the user has chosen another one. Returns the check
@@ -92,20 +95,22 @@ impl Source {
         matches!(self.origin, Origin::Sent { .. })
     }
 
-    /// Returns the constraints for agents that can run the executable.
-    pub(crate) fn constraints(&self) -> &[Constraint] {
+    /// Returns the constraints for agents that can run the executable, and fetch the inputs.
+    pub(crate) fn constraints(&self) -> Vec<Constraint> {
         match &self.origin {
-            Origin::Sent { constraints, .. } => constraints,
-            Origin::Chosen { .. } | Origin::SamePath(_) => &[],
+            Origin::Sent { constraints, .. } => constraints.clone(),
+            _ if self.inputs.uploads().is_empty() => Vec::new(),
+            _ => vec![Constraint::supports_uploads()],
         }
     }
 
-    /// Returns the upload that hosts need.
-    pub(crate) fn upload(&self) -> Option<UploadDigest> {
-        match self.origin {
+    /// Returns the uploads that hosts need.
+    pub(crate) fn uploads(&self) -> Arc<[UploadDigest]> {
+        let executable = match &self.origin {
             Origin::Sent { digest, .. } => Some(digest),
             Origin::Chosen { .. } | Origin::SamePath(_) => None,
-        }
+        };
+        executable.into_iter().chain(self.inputs.uploads()).copied().collect()
     }
 
     /// Returns why agents may lack the executable. `None`: it was sent, or the user has chosen it.
@@ -119,21 +124,24 @@ impl Source {
         ))
     }
 
-    /// Sets the command of a host's task, and the file that its agent fetches.
+    /// Sets the command of a host's task, and the files that its agent fetches.
     pub(crate) fn apply(&self, task: Task) -> Task {
         let (value, name) = match &self.origin {
             Origin::Chosen { fetch: Some(uri) } => (uri.clone(), HOST),
             Origin::Sent { digest, name, .. } => (digest.uri(name), name.as_str()),
-            Origin::Chosen { fetch: None } | Origin::SamePath(_) => return task.argv(&self.words),
+            Origin::Chosen { fetch: None } | Origin::SamePath(_) => {
+                return self.inputs.apply(task, self.words.clone());
+            }
         };
+        let name = self.inputs.unused_name(name);
         let arguments = self.words.iter().skip(1).cloned();
         let words = [format!("./{name}")].into_iter().chain(arguments);
-        task.argv(words).uri(Uri {
+        self.inputs.apply(task, words.collect()).uri(Uri {
             value,
             executable: true,
             extract: false,
             cache: true,
-            output_file: Some(name.to_owned()),
+            output_file: Some(name),
         })
     }
 }

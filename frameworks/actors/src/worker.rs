@@ -13,6 +13,7 @@ use crate::context;
 use crate::fleet::{ActorNumber, Parent};
 use crate::host::Host;
 use crate::kinds::Kinds;
+use crate::os_thread::OsThread;
 use crate::output::turns;
 use crate::panics::Panic;
 use crate::protocol::{Recipe, id_of};
@@ -29,6 +30,10 @@ pub(crate) struct Worker {
     host: Local<Host>,
     actors: BTreeMap<Upid, ActorNumber>,
     addresses: BTreeMap<ActorNumber, Upid>,
+    /// `None`: other code runs on this thread too, so its child processes may not belong to actors.
+    pub(crate) os_thread: Option<OsThread>,
+    /// True if the host has given up this thread.
+    is_retired: bool,
 }
 
 impl Worker {
@@ -45,6 +50,8 @@ impl Worker {
             host,
             actors: BTreeMap::new(),
             addresses: BTreeMap::new(),
+            os_thread: None,
+            is_retired: false,
         };
         let pid = node.spawn_pinned(&format!("host.worker{thread}"), thread, make)?;
         node.local::<Worker>(&pid).ok_or(SpawnError::Draining)
@@ -68,7 +75,24 @@ impl Worker {
                 Err(error) => results.push((number, Some(error.to_string()))),
             }
         }
+        self.clean_up(ctx);
         self.host.run(|host, ctx| host.actors_started(results, ctx));
+    }
+
+    /// Ends this worker with its last actor.
+    pub(crate) fn retire(&mut self, ctx: &mut Context<Self>) {
+        self.is_retired = true;
+        self.clean_up(ctx);
+    }
+
+    /// Ends the child processes of this thread, if it has no actor left.
+    fn clean_up(&self, ctx: &mut Context<Self>) {
+        if self.actors.is_empty() {
+            self.os_thread.into_iter().for_each(OsThread::end_children);
+            if self.is_retired {
+                ctx.stop();
+            }
+        }
     }
 
     pub(crate) fn stop(&self, number: ActorNumber, node: &Node) {
@@ -88,9 +112,10 @@ impl Process for Worker {
 
 impl Handler<Exited> for Worker {
     type Result = ();
-    fn handle(&mut self, Exited { upid, reason }: Exited, _: &mut Context<Self>) {
+    fn handle(&mut self, Exited { upid, reason }: Exited, ctx: &mut Context<Self>) {
         if let Some(number) = self.actors.remove(&upid) {
             context::forget(&upid);
+            self.clean_up(ctx);
             if let Some(spawned) = self.addresses.remove(&number) {
                 turns::forget(&spawned);
             }

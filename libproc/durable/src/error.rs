@@ -26,10 +26,22 @@ impl Error {
     }
 }
 
-/// Converts any error of the program's own code.
-impl<E: std::error::Error + Send + Sync + 'static> From<E> for Error {
+/// Converts any error of the program's own code, also a boxed one, that of `anyhow`, and a text.
+impl<E: Into<Box<dyn std::error::Error + Send + Sync>>> From<E> for Error {
     fn from(error: E) -> Error {
         Error(error.into())
+    }
+}
+
+impl From<Error> for anyhow::Error {
+    fn from(error: Error) -> anyhow::Error {
+        anyhow::Error::from_boxed(error.0)
+    }
+}
+
+impl From<Error> for Box<dyn std::error::Error> {
+    fn from(error: Error) -> Self {
+        error.0
     }
 }
 

@@ -9,7 +9,6 @@ use entities::{EntityError, NotStarted};
 use hyper::StatusCode;
 use hyper::header::{self, HeaderValue};
 use libproc::AskError;
-use libproc::text::Chain;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -23,6 +22,9 @@ pub type Result<T = (), E = Failure> = std::result::Result<T, E>;
 ///
 /// A method that returns it stores nothing, and its caller gets the same value. Over HTTP and in a handler of axum it
 /// becomes a response with this status and the body `{"error": "…"}`.
+///
+/// `?` converts errors of I/O, parsing, JSON and `anyhow`, and boxed errors, to status 500. For any other error, add
+/// `.context("…")` of `anyhow`.
 ///
 /// A call also fails if it gets no reply. The status is then 503 if the method has not run, and 504 if that is unknown.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -268,18 +270,6 @@ impl std::error::Error for Failure {}
 impl From<std::io::Error> for Failure {
     fn from(error: std::io::Error) -> Failure {
         Failure::internal(error.to_string())
-    }
-}
-
-impl From<AskError> for Failure {
-    fn from(error: AskError) -> Failure {
-        Failure::internal(Chain(&error).to_string())
-    }
-}
-
-impl From<EntityError> for Failure {
-    fn from(error: EntityError) -> Failure {
-        Failure::internal(Chain(&error).to_string())
     }
 }
 

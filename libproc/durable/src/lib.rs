@@ -19,6 +19,7 @@ mod encoded;
 mod entity_kinds;
 mod error;
 mod failure;
+mod failure_conversions;
 mod gateway;
 pub mod guide;
 mod health;

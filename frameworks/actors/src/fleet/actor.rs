@@ -277,6 +277,9 @@ impl Fleet {
     ) -> Vec<Output> {
         for (number, refused) in actors {
             let Some(actor) = self.actors.get_mut(&number) else {
+                if refused.is_some() {
+                    self.release_abandoned(host, number);
+                }
                 continue; // it has ended already
             };
             if actor.state != State::Placed(host) {
@@ -311,6 +314,7 @@ impl Fleet {
             if actor.is_some_and(|actor| actor.state.host() == Some(host)) {
                 self.end(number, why, now);
             }
+            self.release_abandoned(host, number);
         }
         self.fill();
         self.done()

@@ -71,7 +71,7 @@ impl Fleet {
         };
         let open = self.hosts.iter().filter(|(_, host)| {
             let fits = host.free.contains(class.need()) && class.takes(&host.place);
-            host.is_of_use() && fits && self.may_share(number, host)
+            host.is_of_use() && fits && self.may_share(number, host) && !self.is_retiring(host)
         });
         open.map(|(number, host)| (host.actors.len(), *number)).collect()
     }

@@ -1,6 +1,6 @@
 //! A host: a task on an agent that runs actors.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use types::{Offer, Resources};
@@ -20,6 +20,8 @@ pub(super) struct Host {
     /// When its task was launched.
     pub(super) since: Duration,
     pub(super) actors: BTreeSet<ActorNumber>,
+    /// Stopped actors whose method has not returned, with the resources that they still hold.
+    pub(super) abandoned: BTreeMap<ActorNumber, Resources>,
     /// When its last actor ended.
     pub(super) idle_since: Duration,
 }
@@ -45,6 +47,7 @@ impl Host {
             phase: Phase::ToCome,
             since: now,
             actors: BTreeSet::new(),
+            abandoned: BTreeMap::new(),
             idle_since: now,
         }
     }

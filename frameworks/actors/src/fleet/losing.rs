@@ -54,6 +54,11 @@ impl Fleet {
         self.limits.certainty
     }
 
+    /// Returns true if hosts have ended before they registered, and [`explain`](Fleet::explain) was not called.
+    pub(crate) fn is_start_unexplained(&self) -> bool {
+        self.false_starts > 0 && !self.is_explained
+    }
+
     /// Sets a more precise reason for hosts that ended before they registered.
     pub fn explain(&mut self, why: String) {
         (self.why_not, self.is_explained) = (why, true);

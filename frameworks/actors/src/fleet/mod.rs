@@ -1,6 +1,7 @@
 //! Decides which hosts a program needs, and which actor runs on which host. Pure: takes the time as
 //! an argument, and returns the actions to take.
 
+mod abandoning;
 mod actor;
 mod family;
 mod filling;
@@ -231,6 +232,7 @@ impl Fleet {
         self.end_separation(now);
         self.fill();
         self.lose_patience(now);
+        self.kill_retired(now);
         self.give_back(now);
         self.done()
     }

@@ -107,6 +107,7 @@ impl Fleet {
     fn seats(&self, number: ClassNumber, class: &Class) -> Seats {
         let hosts = self.hosts.iter();
         let hosts = hosts.filter(|(_, host)| host.is_of_use() && class.takes(&host.place));
+        let hosts = hosts.filter(|(_, host)| !self.is_retiring(host));
         let (mut numbers, mut sites) = (Vec::new(), Vec::new());
         for (number, host) in hosts {
             numbers.push(*number);

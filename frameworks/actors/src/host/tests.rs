@@ -8,7 +8,7 @@ use super::*;
 use crate::fleet::End;
 use crate::overseer::Addresses;
 use crate::protocol::Location;
-use crate::protocol::{SpawnChildren, StopActor};
+use crate::protocol::{Recipe, ReportAbandoned, SpawnChildren, StopActor};
 
 const SILENCE: Duration = Duration::from_secs(1);
 /// Time for which user code blocks its thread.
@@ -86,6 +86,11 @@ impl Handler<StopActor> for Accepting {
     fn handle(&mut self, _: StopActor, _: &mut Context<Self>) {}
 }
 
+impl Handler<ReportAbandoned> for Accepting {
+    type Result = ();
+    fn handle(&mut self, _: ReportAbandoned, _: &mut Context<Self>) {}
+}
+
 impl Handler<Find> for Accepting {
     type Result = Result<Location, Option<End>>;
     fn handle(&mut self, _: Find, _: &mut Context<Self>) -> Self::Result {
@@ -101,7 +106,7 @@ async fn blocking_constructor_and_handler_keep_the_connection() {
     let ((joins, mut joined), (quits, mut quit)) = (unbounded_channel(), unbounded_channel());
     let (reports, mut reported) = unbounded_channel();
     let overseer = program.spawn("overseer", Accepting(joins, reports));
-    let quits = Box::new(move |why: &str| drop(quits.send(why.to_owned())));
+    let quits = Box::new(move |why: &str, _| drop(quits.send(why.to_owned())));
     let mut kinds = Kinds::default();
     kinds.add::<Slow>();
     let host = Host::new(0, overseer, None, quits);
@@ -124,4 +129,19 @@ async fn blocking_constructor_and_handler_keep_the_connection() {
     assert_eq!(quit.try_recv().ok(), None);
     node.shutdown().await;
     program.shutdown().await;
+}
+
+#[tokio::test]
+async fn host_that_cannot_reach_its_run_fails_and_names_the_address() {
+    // The socket holds a port, and refuses connections.
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let address = socket.local_addr().unwrap();
+    let (node, (quits, mut quit)) = (Node::bind("127.0.0.1:0").await.unwrap(), unbounded_channel());
+    let quits = Box::new(move |why: &str, code| drop(quits.send((why.to_owned(), code))));
+    let overseer = Pid::assume(Upid::new("overseer", address).unwrap());
+    Host::new(0, overseer, None, quits).spawn(&node, Kinds::default(), 1).unwrap();
+    let (why, code) = quit.recv().await.unwrap();
+    assert!(code == 1 && why.contains(&format!("cannot reach the run at {address}")), "{why}");
+    node.shutdown().await;
 }

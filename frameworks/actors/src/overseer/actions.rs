@@ -28,7 +28,7 @@ impl Overseer {
                 Output::Start(host, actors) => self.start_actors(host, &actors, ctx),
                 Output::Stop(host, actor) => {
                     if let Some(host) = self.hosts.get(&host) {
-                        ctx.tell(host, Stop { actor });
+                        ctx.tell(host, Stop { actor, may_abandon: self.may_abandon });
                     }
                 }
                 Output::Kill(host) => {

@@ -88,6 +88,7 @@ impl Cluster {
 
     /// Stops all actors, and names those that have not ended after [`GRACE`].
     async fn stop_actors(&self) {
+        self.overseer.run(|it, _| it.may_abandon = false);
         self.overseer.run(|it, ctx| it.step(ctx, |fleet, now| ((), fleet.stop_all(now))));
         let ended = async {
             while self.overseer.with(|it, _| it.fleet.remaining().next().is_some()).await

@@ -33,10 +33,10 @@ impl Program {
         capture::start()?;
         let ran = libproc::run(async {
             // No actor may continue after this point, so the process exits without cleanup.
-            let quit: Quit = Box::new(|why: &str| {
+            let quit: Quit = Box::new(|why: &str, code| {
                 capture::stop();
                 eprintln!("stopping this host: {why}");
-                exit(0)
+                exit(code)
             });
             let key = ProgramKey::from_env();
             match self.open_host(config, key, Build::own, quit).await {
@@ -74,7 +74,7 @@ impl Program {
         let config = variable(VARIABLE).ok_or_else(|| Error::new("the task is not a host"))?;
         let key = variable(KEY_VARIABLE).and_then(|key| key.parse().ok());
         let (quits, mut quit) = mpsc::unbounded_channel();
-        let quits = Box::new(move |why: &str| drop(quits.send(why.to_owned())));
+        let quits = Box::new(move |why: &str, _| drop(quits.send(why.to_owned())));
         let node = self.open_host(config, key, || None, quits).await?;
         let drained = async {
             signal.await;

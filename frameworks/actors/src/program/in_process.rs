@@ -1,12 +1,14 @@
 //! Runs a program without a cluster. Its overseer and one host share a node, so actors restart as on a cluster.
 
 #[cfg(test)]
+mod blocking_tests;
+#[cfg(test)]
 mod tests;
 
 use std::ffi::OsString;
 
 use durable::hosting::{OwnEntities, host_beside_main, private_node};
-use libproc::Node;
+use libproc::{Local, Node};
 use tokio::sync::oneshot;
 
 use super::Program;
@@ -26,10 +28,12 @@ impl Program {
         arguments: Vec<OsString>,
         main: impl AsyncFnOnce(Cluster) -> Result,
     ) -> Result {
+        self.inputs.check()?;
         let Program { app, mut kinds, limits, .. } = self;
-        let main = async move |cluster: Cluster| {
+        let main = async move |(cluster, host): (Cluster, Local<Host>)| {
             let result = main(cluster.clone()).await;
             cluster.finish(true).await;
+            let _ = host.with(Host::abandon_remaining).await; // only fails if `main` has shut down the node
             result
         };
         let workers = std::thread::available_parallelism().map_or(1, usize::from);
@@ -57,14 +61,19 @@ impl Program {
 }
 
 /// Starts the overseer and the host on a node that has `workers` threads besides its reserved one.
-async fn begin(node: &Node, kinds: Kinds, limits: Limits, workers: usize) -> Result<Cluster> {
+async fn begin(
+    node: &Node,
+    kinds: Kinds,
+    limits: Limits,
+    workers: usize,
+) -> Result<(Cluster, Local<Host>)> {
     kinds.offer(node);
     let ((fleet, host), (ready, overseer)) = (Fleet::in_process(limits), oneshot::channel());
     let process = Overseer::new(fleet, None, BuildCheck::default(), None, ready);
     let pid = node.spawn_pinned(OVERSEER, 0, || process)?;
     let overseer = overseer.await?;
     // This host loses its overseer only when the node shuts down, which also ends its actors.
-    let quit = Box::new(|_: &str| {});
-    Host::new(host, pid, None, quit).spawn(node, kinds.clone(), workers)?;
-    Ok(Cluster::new(node.clone(), overseer, kinds))
+    let quit = Box::new(|_: &str, _| {});
+    let host = Host::new(host, pid, None, quit).spawn(node, kinds.clone(), workers)?;
+    Ok((Cluster::new(node.clone(), overseer, kinds), host))
 }

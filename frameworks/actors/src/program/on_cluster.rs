@@ -108,6 +108,8 @@ impl Program {
         self.kinds.offer(&node);
         let mut source =
             Source::new(&self.own_words, self.command.as_deref(), self.fetch.as_deref());
+        let role = self.info.roles.first().cloned().unwrap_or_default();
+        source.inputs = Box::pin(self.inputs.send(scheduler.master(), &role)).await?;
         // A program without kinds of actors only starts the hosts that it asks for.
         let builds = if has_executable && (self.kinds.has_actors() || self.limits.least > 0) {
             Box::pin(source.prepare(&scheduler, &self.info)).await?
