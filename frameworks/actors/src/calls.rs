@@ -1,7 +1,7 @@
 //! Sends the calls of one node to spawned actors, in order and as far as there is room.
 //!
-//! `queues` decides, and this module carries out its actions on the thread that has caused them. No process is involved,
-//! so a call leaves at once, also if its caller then blocks.
+//! `queues` decides, and this module carries out its actions on the thread that has caused them. No process is
+//! involved, so a call leaves at once, also if its caller then blocks.
 
 mod pending;
 mod queues;
@@ -10,6 +10,7 @@ mod request;
 mod simulation;
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
@@ -96,6 +97,10 @@ impl Dispatcher {
         Calls(node).state()
     }
 
+    pub(crate) fn has_waiting_calls(&self) -> bool {
+        self.queues.lock().waiting_bytes() > 0
+    }
+
     /// See [`Program::call_queue`](crate::Program::call_queue).
     pub(crate) fn set_limit(&self, bytes: usize) {
         self.limit.store(bytes, Relaxed);
@@ -155,6 +160,11 @@ impl Directory {
             }
         }
         calls.into_iter().map(|call| Pending::new(call.caller)).collect()
+    }
+
+    /// See [`Queues::set_abandoned`].
+    pub(crate) fn set_abandoned(&self, ids: BTreeSet<String>) {
+        self.change_calls(|queues| queues.set_abandoned(ids));
     }
 
     /// Changes the queues, and carries out the resulting actions.
@@ -226,8 +236,9 @@ impl CallListener for Caller {
                 directory.change_calls(|queues| queues.progressed(ticket, State::Deferred))
             }
             CallEvent::Ended(Ok(reply)) => {
-                drop(directory.change_calls(|queues| queues.answered(ticket)));
-                self.finish(Ok(reply));
+                if directory.change_calls(|queues| queues.answered(ticket)).is_some() {
+                    self.finish(Ok(reply));
+                }
             }
             CallEvent::Ended(Err(error)) => {
                 let attempt = self.attempt().expect("only a call that was sent can end");

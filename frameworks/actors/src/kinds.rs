@@ -77,6 +77,9 @@ impl Kinds {
 
 /// Decodes arguments. A long blob in them shares its memory with the other actors that have received it.
 fn decode<A: Spawnable>((short, long): Encoded<'_>) -> Option<A::Args> {
+    // Joining copies the arguments. Taking turns keeps a team from needing one copy for each of its threads.
+    static JOINING: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
+    let _turn = (!long.is_empty()).then(|| JOINING.lock());
     let args = join(short, &long);
     let _shared = share_equal(long.into_iter().map(|(_, part)| part).collect());
     let plain = if values::is_extended(&args) { None } else { libproc::decode(&args).ok() };

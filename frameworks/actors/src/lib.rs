@@ -56,6 +56,7 @@ mod error;
 #[doc(hidden)]
 pub mod fleet;
 mod host;
+mod inputs;
 mod joining;
 mod kinds;
 mod launcher;
@@ -63,6 +64,7 @@ mod losses;
 #[doc(hidden)]
 pub mod member;
 mod operator_service;
+mod os_thread;
 mod output;
 mod overseer;
 mod panics;

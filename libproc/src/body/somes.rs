@@ -36,7 +36,8 @@ impl Encoder<'_> {
 
     /// Appends a trailer for the fields that need one. Returns false if a `Some` would be lost anyway.
     ///
-    /// A field can restore its own `Some` with `deserialize_with`, as is usual in patches. It must not get a second one.
+    /// A field can restore its own `Some` with `deserialize_with`, as is usual in patches. It must not get a second
+    /// one.
     #[cold]
     pub(super) fn append_checked_trailer(&mut self, start: usize, round_trip: RoundTrip) -> bool {
         let (count, mut bytes) = (self.somes.len(), Vec::new());
@@ -91,7 +92,8 @@ pub(super) fn expanded(body: &[u8]) -> Option<Vec<u8>> {
 }
 
 impl Decoder<'_> {
-    /// Returns true if a nil follows, after any further [`SOME`]. Their number is limited, because each uses stack space.
+    /// Returns true if a nil follows, after any further [`SOME`]. Their number is limited, because each uses stack
+    /// space.
     #[cold]
     pub(super) fn is_nil_ahead(&self) -> bool {
         self.rest.iter().take(DEPTH_MAX as usize).find(|byte| **byte != SOME) == Some(&NIL)

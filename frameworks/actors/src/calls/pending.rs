@@ -166,7 +166,7 @@ impl Drop for Pending {
         if !state.is_finished {
             state.wait = None;
             drop(state);
-            self.caller.directory.change_calls(|queues| queues.abandon(self.caller.ticket));
+            self.caller.directory.change_calls(|queues| queues.detach(self.caller.ticket));
         }
     }
 }

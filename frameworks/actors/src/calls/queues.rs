@@ -17,6 +17,7 @@ use libproc::{AskError, Upid};
 use tokio::time::Instant;
 
 use crate::error::SpawnError;
+use crate::fleet::End;
 use pools::Pool;
 pub(crate) use pools::PoolId;
 
@@ -89,6 +90,7 @@ pub(super) struct Queues<T> {
     lanes: HashMap<Upid, Lane>,
     pools: BTreeMap<PoolId, Pool>,
     waiting_bytes: usize,
+    abandoned: BTreeSet<String>,
     /// Lanes that may be able to continue.
     changed: VecDeque<Upid>,
     /// Have to be carried out in this order.
@@ -154,6 +156,7 @@ impl<T> Default for Queues<T> {
             lanes: HashMap::new(),
             pools: BTreeMap::new(),
             waiting_bytes: 0,
+            abandoned: BTreeSet::new(),
             changed: VecDeque::new(),
             actions: VecDeque::new(),
         }
@@ -313,7 +316,7 @@ impl<T: Clone> Queues<T> {
     }
 
     /// Records that the caller no longer waits for a call. It is still sent, but not handled a second time.
-    pub(super) fn abandon(&mut self, ticket: Ticket) {
+    pub(super) fn detach(&mut self, ticket: Ticket) {
         let Some(entry) = self.remove(ticket) else { return };
         match entry.dropped > 0 && entry.state < State::Sent {
             true => {
@@ -321,6 +324,22 @@ impl<T: Clone> Queues<T> {
             }
             false => self.insert(ticket, Entry { repeat: Repeat::Absent, ..entry }),
         }
+        self.settle();
+    }
+
+    /// Replaces the ids of the actors that were stopped in a method that has not returned, and fails their calls. The
+    /// blocked thread holds these calls, so only their callers can end them.
+    pub(super) fn set_abandoned(&mut self, ids: BTreeSet<String>) {
+        let is_held =
+            |entry: &Entry<T>| entry.lane.as_ref().is_some_and(|key| ids.contains(key.id()));
+        let held = self.calls.iter().filter(|(_, entry)| is_held(entry));
+        for ticket in BTreeSet::from_iter(held.map(|(ticket, _)| *ticket)) {
+            let entry = self.remove(ticket);
+            self.actions.extend(
+                entry.map(|entry| Action::Fail(entry.call, SpawnError::Gone(End::Stopped))),
+            );
+        }
+        self.abandoned = ids;
         self.settle();
     }
 
@@ -395,6 +414,10 @@ impl<T: Clone> Queues<T> {
         match lane.phase {
             Phase::Locating => {}
             _ if lane.calls == 0 && lane.pools.is_empty() => drop(self.lanes.remove(key)),
+            Phase::Open if self.abandoned.contains(key.id()) => {
+                lane.phase = Phase::Stalled;
+                self.changed.push_back(key.clone());
+            }
             Phase::Stalled if lane.active > 0 => {}
             Phase::Stalled => {
                 let route = Route { key: key.clone(), address: lane.address.clone() };
@@ -419,7 +442,8 @@ impl<T: Clone> Queues<T> {
             && self.oldest_in_pools(lane).is_none_or(|(oldest, _)| ticket < oldest);
         // However large a call is, a team's member may have one of them in its mailbox.
         let has_room = lane.sent_bytes < window || (window > WINDOW && lane.active == 1);
-        (lane.phase == Phase::Open && is_next && has_room).then_some(lane)
+        let is_open = lane.phase == Phase::Open && !self.abandoned.contains(lane.address.id());
+        (is_open && is_next && has_room).then_some(lane)
     }
 
     /// Sends a call, together with those of its group that can share the message.

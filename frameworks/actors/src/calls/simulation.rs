@@ -124,7 +124,8 @@ async fn rig(world: &World) -> Rig {
         Overseer::new(fleet, None, BuildCheck::default(), None, ready)
     });
     let (pid, overseer) = (pid.unwrap(), overseer.await.unwrap());
-    let new_host = || Host::new(number, pid.clone(), None, Box::new(|why: &str| panic!("{why}")));
+    let new_host =
+        || Host::new(number, pid.clone(), None, Box::new(|why: &str, _| panic!("{why}")));
     new_host().spawn(&host, kinds.clone(), 1).unwrap();
     caller.spawn(HOST, new_host());
     Rig { cluster: Cluster::new(main, overseer, kinds), host, caller }
@@ -144,8 +145,8 @@ fn simulate<T: 'static>(seed: u64, script: impl AsyncFnOnce(World, Rig) -> T + '
     })
 }
 
-/// Makes random calls to two actors. Returns the rank and the number of each, and whether it has a reply. `None`: it was
-/// told.
+/// Makes random calls to two actors. Returns the rank and the number of each, and whether it has a reply. `None`: it
+/// was told.
 async fn call_at_random(
     node: Node,
     pids: Vec<Pid<StoreProtocol>>,

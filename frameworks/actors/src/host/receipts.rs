@@ -4,8 +4,9 @@ use libproc::Reply;
 use libproc::prelude::*;
 
 use super::Host;
-use crate::protocol::{AbandonTells, GetTells, Notice, StopActor};
-use crate::tells::{Ledger, Progress, Receipts};
+use crate::calls::Dispatcher;
+use crate::protocol::{AbandonTells, FinishSending, GetTells, Notice, StopActor};
+use crate::tells::{CHECK, Grace, Ledger, Progress, Receipts};
 
 impl Receipts for Host {
     fn ledger(&mut self) -> &mut Ledger {
@@ -25,6 +26,41 @@ impl Handler<GetTells> for Host {
     type Result = Reply<Progress>;
     fn handle(&mut self, _: GetTells, ctx: &mut Context<Self>) -> Self::Result {
         Reply(self.progress(ctx.node()))
+    }
+}
+
+impl Handler<FinishSending> for Host {
+    type Result = Later<()>;
+    fn handle(&mut self, _: FinishSending, ctx: &mut Context<Self>) -> Later<()> {
+        let ((answer, later), sent) = (Later::new(), self.progress(ctx.node()).sent);
+        self.answer_when_sent(answer, sent, Grace::new(), ctx);
+        later
+    }
+}
+
+impl Host {
+    /// Waits for the first `sent` told calls. The last call to an actor may run for as long as the program, so it is
+    /// only awaited for a while, once it has left this host.
+    fn answer_when_sent(
+        &mut self,
+        answer: Answer<()>,
+        sent: u64,
+        mut grace: Grace,
+        ctx: &mut Context<Self>,
+    ) {
+        let is_transferring = self.progress(ctx.node()).is_transferring;
+        let is_over = grace.is_over(is_transferring);
+        let is_done = match self.tells.most_open_before(sent) {
+            0 => is_over || !is_transferring,
+            1 => is_over && !Dispatcher::of(ctx.node()).has_waiting_calls(),
+            _ => false,
+        };
+        if !is_done {
+            ctx.after(CHECK, move |host, ctx| host.answer_when_sent(answer, sent, grace, ctx));
+            return;
+        }
+        self.tells.take_notices().into_iter().for_each(|text| self.notify(text, ctx));
+        answer.send(());
     }
 }
 

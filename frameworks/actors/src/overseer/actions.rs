@@ -6,7 +6,7 @@ use types::{Filters, Offer, Resources};
 
 use super::{Overseer, ip_of};
 use crate::fleet::{HostNumber, Output};
-use crate::protocol::Stop;
+use crate::protocol::{FinishSending, Stop};
 use crate::scheduler::{Scheduler, task_of};
 
 /// How long the rest of an offer is declined while more hosts are needed.
@@ -22,13 +22,10 @@ impl Overseer {
                 Output::Start(host, actors) => self.start_actors(host, &actors, ctx),
                 Output::Stop(host, actor) => {
                     if let Some(host) = self.hosts.get(&host) {
-                        ctx.tell(host, Stop { actor });
+                        ctx.tell(host, Stop { actor, may_abandon: self.may_abandon });
                     }
                 }
-                Output::Kill(host) => {
-                    let task = task_of(host);
-                    self.call(ctx, move |_, calls| calls.kill(&task));
-                }
+                Output::Kill(host) => self.kill(host, ctx),
                 Output::Runs(actor, host) => {
                     if let Some(host) = self.hosts.get(&host) {
                         self.waiting.runs(actor, host.upid().address());
@@ -52,6 +49,20 @@ impl Overseer {
             self.requests.clone_from(&requests);
             self.call(ctx, move |scheduler, _| scheduler.want(requests));
         }
+    }
+
+    /// Ends a host. One that is connected first sends the calls and replies that its former actors have left.
+    fn kill(&self, host: HostNumber, ctx: &mut Context<Self>) {
+        let kill = move |_: &mut Scheduler, calls: &mut Calls| calls.kill(&task_of(host));
+        let Some(pid) = self.hosts.get(&host).filter(|pid| self.numbers.contains_key(pid.upid()))
+        else {
+            return self.call(ctx, kill);
+        };
+        let finished = ctx.ask(pid, FinishSending {});
+        ctx.defer(finished, move |overseer, finished, ctx| match finished {
+            Err(AskError::Timeout) => overseer.kill(host, ctx),
+            _ => overseer.call(ctx, kill),
+        });
     }
 
     /// Runs a closure in the scheduler's next turn.

@@ -84,12 +84,17 @@ impl Ledger {
         self.open.get(actor).is_some_and(|calls| calls.range(..number).next().is_some())
     }
 
+    /// Returns the most calls with a lower number and without an outcome that one actor has, counted up to two.
+    pub(crate) fn most_open_before(&self, number: u64) -> usize {
+        self.open.values().map(|calls| calls.range(..number).take(2).count()).max().unwrap_or(0)
+    }
+
     pub(super) fn progress(&self) -> Progress {
         Progress { sent: self.sent, is_settled: self.open.is_empty(), is_transferring: false }
     }
 
     /// Describes the failures since the last call.
-    pub(super) fn take_notices(&mut self) -> Vec<String> {
+    pub(crate) fn take_notices(&mut self) -> Vec<String> {
         let mut notices = Vec::new();
         for (Cause { actor, why, is_certain }, methods) in std::mem::take(&mut self.failed) {
             let verb = if is_certain { "did not complete" } else { "may not have completed" };

@@ -2,6 +2,13 @@
 
 #![allow(unreachable_pub, reason = "as a user writes it")]
 
+#[path = "../../../examples/pool.rs"]
+#[allow(dead_code, reason = "its `main` would look for a cluster")]
+mod pool;
+#[path = "../../../examples/predict.rs"]
+#[allow(dead_code, reason = "its `main` would look for a cluster")]
+mod predict;
+
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -88,6 +95,7 @@ fn run(app: App, main: impl AsyncFnOnce(Cluster) -> MainResult) {
     limits.retries.most = 1;
     let arguments = ["--store=memory:", "--listen=127.0.0.1:0"].map(Into::into).to_vec();
     let program = app.actor::<Counter>().actor::<Relay>().limits(limits);
+    let program = program.actor::<pool::Worker>().actor::<predict::Predictor>();
     libproc::run_main(Box::pin(program.run_in_process(arguments, main))).unwrap();
 }
 
@@ -158,6 +166,17 @@ fn arguments_replies_and_initial_state_arrive_unchanged() {
     run(App::new("test"), async |cluster| {
         let relay = cluster.spawn_actor(Relay::remote(awkward())).await?;
         assert_eq!(cluster.at(&relay).swap(awkward()).await?, awkward());
+        Ok(())
+    });
+}
+
+#[test]
+fn examples_of_a_pool_and_a_model_have_the_right_results() {
+    run(App::new("test"), async |cluster| {
+        assert_eq!(pool::count_primes(&cluster, 100).await?, 9592);
+        assert_eq!(predict::predict(&cluster, vec![vec![7], vec![1, 49_999_999]]).await?, [3, 6]);
+        let empty = cluster.spawn_team([].map(counter)).await?;
+        assert_eq!(empty.any().divide(1).await, Err(SpawnError::EmptyTeam));
         Ok(())
     });
 }
