@@ -22,9 +22,10 @@ use tokio::time::Instant;
 
 use crate::directory::Directory;
 use crate::error::SpawnError;
+use crate::protocol::Move;
 use pending::Caller;
 pub(crate) use pending::{Pending, open_reply};
-use queues::{Action, PoolId, Queues, Sending, State};
+use queues::{Action, Queues, Sending, State};
 pub(crate) use queues::{Attempt, Repeat, Route, Search};
 pub(crate) use request::{Message, Request};
 
@@ -45,7 +46,7 @@ pub(crate) enum Receivers<'a> {
 
 /// The members of a team, of which one handles a call.
 pub(crate) struct Pool {
-    id: PoolId,
+    id: u64,
     pub(crate) members: Vec<Upid>,
 }
 
@@ -97,10 +98,6 @@ impl Dispatcher {
         Calls(node).state()
     }
 
-    pub(crate) fn has_waiting_calls(&self) -> bool {
-        self.queues.lock().waiting_bytes() > 0
-    }
-
     /// See [`Program::call_queue`](crate::Program::call_queue).
     pub(crate) fn set_limit(&self, bytes: usize) {
         self.limit.store(bytes, Relaxed);
@@ -117,7 +114,8 @@ impl Directory {
         repeat: Repeat,
     ) -> Vec<Pending> {
         let (request, limit) = (Arc::new(request), self.calls.limit.load(Relaxed));
-        let (node, size) = (&self.node, (request.size, repeat));
+        let (node, properties) =
+            (&self.node, (request.size, repeat, self.parent.map(|it| it.actor)));
         let make = |ticket| Call {
             request: request.clone(),
             caller: Arc::new(Caller::new(&request, ticket)),
@@ -126,12 +124,12 @@ impl Directory {
         let calls = self.change_calls(|queues| {
             let is_full = queues.waiting_bytes() >= limit;
             let calls = match to {
-                Receivers::All(routes) => queues.add(routes, size, make),
+                Receivers::All(routes) => queues.add(routes, properties, make),
                 Receivers::Any(Pool { id, members }) => {
                     let members = || members.iter().map(|member| self.route(member)).collect();
                     vec![queues.add_for_any(
                         (*id, &members, node.address().port().into()),
-                        size,
+                        properties,
                         make,
                     )]
                 }
@@ -160,6 +158,13 @@ impl Directory {
             }
         }
         calls.into_iter().map(|call| Pending::new(call.caller)).collect()
+    }
+
+    /// Redirects the former addresses of actors that were restarted on another host.
+    pub(crate) fn redirect(&self, moves: &[Move]) {
+        let daemon = self.node.daemon();
+        moves.iter().for_each(|moved| daemon.redirect(&moved.former, &moved.successor));
+        self.change_calls(|queues| queues.redirect(|address| daemon.successor_of(address)));
     }
 
     /// See [`Queues::set_abandoned`].

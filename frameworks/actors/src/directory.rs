@@ -37,7 +37,7 @@ pub struct Directory {
     pub(crate) calls: Arc<Dispatcher>,
     source: Source,
     /// The actor whose children this handle spawns. `None`: it does not belong to an actor.
-    parent: Option<Parent>,
+    pub(crate) parent: Option<Parent>,
     /// `None`: the handle belongs neither to `main` nor to a spawned actor, and cannot spawn.
     kinds: Option<Arc<Kinds>>,
     /// True if a panic is reported as [`SpawnError::Panicked`].

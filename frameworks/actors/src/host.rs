@@ -21,7 +21,7 @@ use crate::kinds::Kinds;
 use crate::overseer::Found;
 use crate::panics::Panic;
 use crate::protocol::{Excuse, Find, HOST, Hosting, Join, Leave, Overseeing};
-use crate::protocol::{Move, Redirect, Report, SetAbandoned, Start};
+use crate::protocol::{Redirect, Report, SetAbandoned, Start};
 use crate::tells::Ledger;
 use workers::Workers;
 
@@ -200,9 +200,7 @@ impl Handler<Start> for Host {
 impl Handler<Redirect> for Host {
     type Result = ();
     fn handle(&mut self, Redirect { moves }: Redirect, ctx: &mut Context<Self>) {
-        for Move { former, successor } in moves {
-            ctx.node().daemon().redirect(&former, &successor);
-        }
+        crate::Directory::of(ctx.node()).redirect(&moves);
     }
 }
 

@@ -5,6 +5,7 @@
 //! decoded and compared. If the type does not accept it, as when a matrix checks its size, the whole value is.
 
 use std::ops::Range;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use bytes::Bytes;
 
@@ -17,6 +18,9 @@ use crate::writer::{Next, Value, Writer};
 /// Minimum number of elements or bytes that count as long. The short form has as many, so shortening it again does not
 /// change it.
 pub(crate) const LONG: usize = 16 << 10;
+/// Maximum size of a value that is decoded whole, in bytes. The copy is affordable, and a type that asserts its
+/// invariants would print a panic for the short form.
+const DECODED_MAX: usize = 16 << 20;
 
 /// Returns bytes that outlive the value which is being written, if possible without copying them.
 type Keep = fn(&[u8]) -> Bytes;
@@ -53,15 +57,23 @@ pub fn encode_parts(
     keep: Keep,
 ) -> Result<Parts, Error> {
     let mut size = None;
-    if let Ok(short) = shorten(value, Form::Compact, Some(keep)) {
+    if let Ok(mut short) = shorten(value, Form::Compact, Some(keep)) {
         size = Some(short.size());
-        let decoded = match short.has_some {
-            true => decoder(&Form::Compact.prefixed(&short.bytes)),
-            false => decoder(&short.bytes),
+        let comes_back = || {
+            let is_shortened = short.gaps.as_ref().is_some_and(|gaps| gaps.size > 0);
+            let decoded = match short.has_some {
+                _ if is_shortened && short.size() <= DECODED_MAX => {
+                    decoder(&short.parts(&short.bytes.clone().into()).concat())
+                }
+                true => decoder(&Form::Compact.prefixed(&short.bytes)),
+                false => decoder(&short.bytes),
+            };
+            let write = |value: &dyn Value, form| shorten(value, form, None);
+            decoded.is_ok_and(|decoded| is_same(value, &short, &*decoded, write))
         };
-        let write = |value: &dyn Value, form| shorten(value, form, None);
-        if decoded.is_ok_and(|decoded| is_same(value, &short, &*decoded, write)) {
-            return Ok(short.into_parts());
+        if catch_unwind(AssertUnwindSafe(comes_back)).unwrap_or(false) {
+            let (size, written) = (short.size(), std::mem::take(&mut short.bytes));
+            return Ok(Parts { parts: short.parts(&written.into()), size });
         }
     }
     let whole = round_trip::encode(value, decoder, purpose)?;
@@ -180,18 +192,18 @@ impl Writer {
         self.bytes.len() - written + size
     }
 
-    fn into_parts(self) -> Parts {
-        let (size, short) = (self.size(), Bytes::from(self.bytes));
+    /// Returns the complete value, whose written bytes are `short`.
+    fn parts(&self, short: &Bytes) -> Vec<Bytes> {
         let mut parts = Vec::from_iter(self.has_some.then(|| Form::Compact.prefixed(&[]).into()));
         let mut start = 0;
-        for (gap, long) in self.gaps.into_iter().flat_map(|gaps| gaps.replaced) {
+        for (gap, long) in self.gaps.iter().flat_map(|gaps| &gaps.replaced) {
             parts.push(short.slice(start..gap.start));
-            parts.extend(long);
+            parts.extend_from_slice(long);
             start = gap.end;
         }
         parts.push(short.slice(start..));
         parts.retain(|part| !part.is_empty());
-        Parts { parts, size }
+        parts
     }
 }
 
@@ -229,6 +241,7 @@ mod tests {
         assert_eq!(parts("€".repeat(LONG))[1], "€".repeat(LONG));
         assert_eq!(parts((Some(None::<u8>), uuid::Uuid::max(), vec![0.5_f32; LONG + 1])).len(), 4);
         assert_eq!(size_of(&vec![0.5_f32; 2 * LONG]), 8 * LONG);
+        assert_eq!(parts((Some(()), "€".repeat(DECODED_MAX / 2))).len(), 4);
         // The header of this map grows after its entries were written.
         let rest =
             (0..20).map(|key| (key.to_string(), vec![-300; if key == 7 { 2 * LONG } else { 1 }]));
@@ -238,15 +251,17 @@ mod tests {
     #[test]
     fn type_that_rejects_the_short_form_is_verified_whole() {
         #[derive(PartialEq, Serialize, Deserialize)]
-        #[serde(try_from = "(usize, Vec<u32>)")]
-        struct Matrix(usize, Vec<u32>);
-        impl TryFrom<(usize, Vec<u32>)> for Matrix {
+        #[serde(try_from = "(usize, String)")]
+        struct Matrix(usize, String);
+        impl TryFrom<(usize, String)> for Matrix {
             type Error = &'static str;
-            fn try_from((size, cells): (usize, Vec<u32>)) -> Result<Matrix, &'static str> {
+            fn try_from((size, cells): (usize, String)) -> Result<Matrix, &'static str> {
+                assert!(size % 2 == 0 || size == cells.len());
                 (size == cells.len()).then_some(Matrix(size, cells)).ok_or("wrong size")
             }
         }
-        assert_eq!(parts(Matrix(2 * LONG, vec![7; 2 * LONG])).len(), 1);
+        let sizes = [2 * LONG, DECODED_MAX, DECODED_MAX + 1];
+        assert_eq!(sizes.map(|size| parts(Matrix(size, "a".repeat(size))).len()), [3, 1, 1]);
 
         #[derive(Serialize, Deserialize)]
         #[serde(untagged)]

@@ -4,7 +4,7 @@
 //! the mailbox of its actor. If the actor cannot be reached, the lane waits for the outcomes of all calls that it has
 //! sent, finds the actor again, and continues with the oldest call. So repeated calls keep their order too.
 //!
-//! A call to any member of a team waits in a *pool*, until the lane of a member is idle and has no older call.
+//! A call to any member of a team waits in a *pool*, until a member has finished the older calls of its caller.
 
 mod pools;
 #[cfg(test)]
@@ -17,9 +17,8 @@ use libproc::{AskError, Upid};
 use tokio::time::Instant;
 
 use crate::error::SpawnError;
-use crate::fleet::End;
-use pools::Pool;
-pub(crate) use pools::PoolId;
+use crate::fleet::{ActorNumber, End};
+use pools::{Pool, PoolId};
 
 /// Bytes of calls that one node sends ahead to one actor. The last call may exceed them.
 pub(super) const WINDOW: usize = 4 << 20;
@@ -33,6 +32,9 @@ const DROPPED_MAX: u32 = 3;
 
 /// The number of a call to one actor. Later calls have higher ones.
 pub(super) type Ticket = u64;
+
+/// The actor that makes a call. `None`: `main`, or code with a handle of the node.
+pub(super) type Owner = Option<ActorNumber>;
 
 /// The receiver of a call.
 #[derive(Clone)]
@@ -104,6 +106,7 @@ struct Entry<T> {
     /// Bytes in the queue, where the members of a team share the message.
     share: usize,
     repeat: Repeat,
+    owner: Owner,
     dropped: u32,
     /// The calls with the same message to the same node.
     group: Range<Ticket>,
@@ -131,10 +134,11 @@ struct Lane {
     waiting: BTreeSet<Ticket>,
     /// Weight of the calls that are `Sent`.
     sent_bytes: usize,
-    /// Numbers of its calls: all, those that are `Sent` or `Begun`, and those from pools.
+    /// Numbers of its calls: all, and those that are `Sent` or `Begun`.
     calls: usize,
     active: usize,
-    pooled: usize,
+    /// Numbers of the calls that keep the actor from being idle for the pools of their callers.
+    busy: HashMap<Owner, usize>,
     pools: Vec<PoolId>,
     searches: u32,
     broken: Option<Attempt>,
@@ -164,13 +168,14 @@ impl<T> Default for Queues<T> {
 }
 
 impl<T> Entry<T> {
-    fn new(call: T, (bytes, receivers): (usize, usize), repeat: Repeat) -> Entry<T> {
+    fn new(call: T, (bytes, receivers): (usize, usize), repeat: Repeat, owner: Owner) -> Entry<T> {
         let (weight, share) = (bytes + OVERHEAD, bytes / receivers + OVERHEAD);
         Entry {
             call,
             weight,
             share,
             repeat,
+            owner,
             dropped: 0,
             group: 0..0,
             lane: None,
@@ -194,7 +199,7 @@ impl<T: Clone> Queues<T> {
     pub(super) fn add(
         &mut self,
         routes: &[Route],
-        (bytes, repeat): (usize, Repeat),
+        (bytes, repeat, owner): (usize, Repeat, Owner),
         make: impl Fn(Ticket) -> T,
     ) -> Vec<T> {
         let node_of = |rank: &usize| routes[*rank].address.address();
@@ -204,7 +209,7 @@ impl<T: Clone> Queues<T> {
             let group = self.next..self.next + ranks.len() as u64;
             self.next = group.end;
             for (ticket, rank) in group.clone().zip(ranks) {
-                let entry = Entry::new(make(ticket), (bytes, routes.len()), repeat);
+                let entry = Entry::new(make(ticket), (bytes, routes.len()), repeat, owner);
                 calls[*rank] = Some(entry.call.clone());
                 self.lane_of(&routes[*rank]);
                 let lane = Some(routes[*rank].key.clone());
@@ -343,19 +348,32 @@ impl<T: Clone> Queues<T> {
         self.settle();
     }
 
+    /// Updates the lanes that only pools keep. Others learn about the move of their actor when a call fails.
+    pub(super) fn redirect(&mut self, successor_of: impl Fn(&Upid) -> Option<Upid>) {
+        for lane in self.lanes.values_mut().filter(|lane| lane.calls == 0) {
+            if let Some(successor) = successor_of(&lane.address) {
+                lane.address = successor;
+            }
+        }
+    }
+
     fn lane_of(&mut self, route: &Route) -> &mut Lane {
-        self.lanes.entry(route.key.clone()).or_insert_with(|| Lane {
+        let lane = self.lanes.entry(route.key.clone()).or_insert_with(|| Lane {
             address: route.address.clone(),
             phase: Phase::Open,
             waiting: BTreeSet::new(),
             sent_bytes: 0,
             calls: 0,
             active: 0,
-            pooled: 0,
+            busy: HashMap::new(),
             pools: Vec::new(),
             searches: 0,
             broken: None,
-        })
+        });
+        if lane.calls == 0 {
+            lane.address.clone_from(&route.address);
+        }
+        lane
     }
 
     fn insert(&mut self, ticket: Ticket, entry: Entry<T>) {
@@ -389,8 +407,15 @@ impl<T: Clone> Queues<T> {
         let Some(key) = &entry.lane else { return };
         let lane = self.lanes.get_mut(key).expect("a lane exists while it has calls");
         add(&mut lane.calls, 1);
-        add(&mut lane.pooled, entry.pool.is_some().into());
-        add(&mut lane.active, matches!(entry.state, State::Sent | State::Begun).into());
+        let is_active = matches!(entry.state, State::Sent | State::Begun);
+        add(&mut lane.active, is_active.into());
+        if is_active || (entry.pool.is_some() && entry.state < State::Sent) {
+            let busy = lane.busy.entry(entry.owner).or_default();
+            add(busy, 1);
+            if *busy == 0 {
+                lane.busy.remove(&entry.owner);
+            }
+        }
         match entry.state {
             State::Waiting | State::Broken => _ = list(&mut lane.waiting),
             State::Sent => add(&mut lane.sent_bytes, entry.weight),
@@ -438,8 +463,8 @@ impl<T: Clone> Queues<T> {
     /// Returns the lane of a call if this is its oldest one, and it has sent less than `window` bytes ahead.
     fn may_send(&self, ticket: Ticket, window: usize) -> Option<&Lane> {
         let lane = &self.lanes[self.calls.get(&ticket)?.lane.as_ref()?];
-        let is_next = lane.waiting.first() == Some(&ticket)
-            && self.oldest_in_pools(lane).is_none_or(|(oldest, _)| ticket < oldest);
+        let is_next =
+            lane.waiting.first() == Some(&ticket) && self.pool_before(lane, ticket).is_none();
         // However large a call is, a team's member may have one of them in its mailbox.
         let has_room = lane.sent_bytes < window || (window > WINDOW && lane.active == 1);
         let is_open = lane.phase == Phase::Open && !self.abandoned.contains(lane.address.id());

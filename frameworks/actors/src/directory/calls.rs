@@ -32,7 +32,7 @@ impl<P: Methods> Team<P> {
     }
 
     /// Returns the methods of one idle member, which makes the team a pool. A call waits until a member has finished
-    /// all earlier calls of this process. Otherwise, it is like a call with [`at`](Directory::at).
+    /// all earlier calls of this caller. Otherwise, it is like a call with [`at`](Directory::at).
     pub fn any(&self) -> P::Client<'_, AnyMember> {
         P::client(Target::new(&self.members, self.pids()))
     }

@@ -290,8 +290,8 @@ impl Fleet {
                     actor.state = State::Runs(host);
                     (actor.since, actor.has_run) = (now, true);
                     self.outputs.push(Output::Runs(number, host));
-                    // A busy host may have received the first request to stop it before that to start it.
-                    if actor.unwanted && self.families.is_child(number) {
+                    // The first request to stop it may have overtaken its arguments.
+                    if actor.unwanted {
                         self.outputs.push(Output::Stop(host, number));
                     }
                 }

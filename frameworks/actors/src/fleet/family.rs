@@ -24,10 +24,6 @@ pub(super) struct Families {
 }
 
 impl Families {
-    pub(super) fn is_child(&self, actor: ActorNumber) -> bool {
-        self.parents.contains_key(&actor)
-    }
-
     /// Forgets an actor that has ended permanently.
     pub(super) fn forget(&mut self, actor: ActorNumber) {
         if let Some(parent) = self.parents.remove(&actor)

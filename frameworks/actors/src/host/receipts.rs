@@ -4,7 +4,6 @@ use libproc::Reply;
 use libproc::prelude::*;
 
 use super::Host;
-use crate::calls::Dispatcher;
 use crate::protocol::{AbandonTells, FinishSending, GetTells, Notice, StopActor};
 use crate::tells::{CHECK, Grace, Ledger, Progress, Receipts};
 
@@ -39,8 +38,7 @@ impl Handler<FinishSending> for Host {
 }
 
 impl Host {
-    /// Waits for the first `sent` told calls. The last call to an actor may run for as long as the program, so it is
-    /// only awaited for a while, once it has left this host.
+    /// Waits for the outcomes of the first `sent` told calls, and for the replies that have not left yet.
     fn answer_when_sent(
         &mut self,
         answer: Answer<()>,
@@ -49,13 +47,7 @@ impl Host {
         ctx: &mut Context<Self>,
     ) {
         let is_transferring = self.progress(ctx.node()).is_transferring;
-        let is_over = grace.is_over(is_transferring);
-        let is_done = match self.tells.most_open_before(sent) {
-            0 => is_over || !is_transferring,
-            1 => is_over && !Dispatcher::of(ctx.node()).has_waiting_calls(),
-            _ => false,
-        };
-        if !is_done {
+        if self.tells.has_open_before(sent) || (is_transferring && !grace.is_over(true)) {
             ctx.after(CHECK, move |host, ctx| host.answer_when_sent(answer, sent, grace, ctx));
             return;
         }

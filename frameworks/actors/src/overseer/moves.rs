@@ -113,9 +113,7 @@ impl Overseer {
         if moves.is_empty() {
             return;
         }
-        for Move { former, successor } in &moves {
-            ctx.node().daemon().redirect(former, successor);
-        }
+        crate::Directory::of(ctx.node()).redirect(&moves);
         for host in self.hosts.keys() {
             self.send_moves(*host, &moves, ctx);
         }

@@ -84,9 +84,9 @@ impl Ledger {
         self.open.get(actor).is_some_and(|calls| calls.range(..number).next().is_some())
     }
 
-    /// Returns the most calls with a lower number and without an outcome that one actor has, counted up to two.
-    pub(crate) fn most_open_before(&self, number: u64) -> usize {
-        self.open.values().map(|calls| calls.range(..number).take(2).count()).max().unwrap_or(0)
+    /// Like [`is_open_before`](Ledger::is_open_before), for all actors.
+    pub(crate) fn has_open_before(&self, number: u64) -> bool {
+        self.open.keys().any(|actor| self.is_open_before(actor, number))
     }
 
     pub(super) fn progress(&self) -> Progress {

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use libproc::Upid;
 
-use super::{Action, Entry, Lane, Queues, Repeat, Route, Ticket};
+use super::{Action, Entry, Lane, Owner, Queues, Repeat, Route, Ticket};
 use crate::error::SpawnError;
 
-/// Identifies a set of members.
-pub(crate) type PoolId = u64;
+/// The hash of the members, and the caller. Each caller has its own pool, so it does not matter which share a process.
+pub(super) type PoolId = (u64, Owner);
 
 /// Exists while it has unfinished calls.
 #[derive(Default)]
@@ -32,11 +32,11 @@ impl<T: Clone> Queues<T> {
     /// of `spread` begin with different members.
     pub(in crate::calls) fn add_for_any(
         &mut self,
-        (id, members, spread): (PoolId, &dyn Fn() -> Vec<Route>, usize),
-        (bytes, repeat): (usize, Repeat),
+        (team, members, spread): (u64, &dyn Fn() -> Vec<Route>, usize),
+        (bytes, repeat, owner): (usize, Repeat, Owner),
         make: impl Fn(Ticket) -> T,
     ) -> T {
-        let ticket = self.next;
+        let (ticket, id) = (self.next, (team, owner));
         self.next += 1;
         if self.pools.get(&id).is_none_or(|pool| pool.members.is_empty()) {
             let routes = members();
@@ -49,35 +49,41 @@ impl<T: Clone> Queues<T> {
         let call = make(ticket);
         self.insert(
             ticket,
-            Entry { pool: Some(id), ..Entry::new(call.clone(), (bytes, 1), repeat) },
+            Entry { pool: Some(id), ..Entry::new(call.clone(), (bytes, 1), repeat, owner) },
         );
         self.settle();
         call
     }
 
-    pub(super) fn oldest_in_pools(&self, lane: &Lane) -> Option<(Ticket, PoolId)> {
-        lane.pools.iter().filter_map(|id| Some((*self.pools[id].waiting.first()?, *id))).min()
+    /// Returns a pool of the lane in which an older call of the same caller waits.
+    pub(super) fn pool_before(&self, lane: &Lane, ticket: Ticket) -> Option<PoolId> {
+        let mut own =
+            lane.pools.iter().copied().filter(|(_, owner)| *owner == self.calls[&ticket].owner);
+        own.find(|id| self.pools[id].waiting.first().is_some_and(|oldest| *oldest < ticket))
     }
 
-    /// Gives an open lane the oldest call of its pools if it is idle. Called if it cannot send a call of its own.
+    /// Gives an open lane the oldest call of the pools for which it is idle. Called if it cannot send a call of its
+    /// own.
     pub(super) fn serve_pools(&mut self, key: &Upid) {
         let lane = &self.lanes[key];
-        let is_idle = lane.active == 0 && lane.pooled == 0;
-        match (self.oldest_in_pools(lane), lane.waiting.first()) {
-            (Some((ticket, _)), _) if is_idle => {
-                if let Some(entry) = self.remove(ticket) {
-                    self.insert(ticket, Entry { lane: Some(key.clone()), ..entry });
-                }
+        let first = lane.waiting.first().copied();
+        if let Some((first, id)) =
+            first.and_then(|first| Some((first, self.pool_before(lane, first)?)))
+        {
+            self.pools.entry(id).or_default().blocked.insert((first, key.clone()));
+        }
+        let mut oldest = first;
+        for id in lane.pools.iter().filter(|(_, owner)| !lane.busy.contains_key(owner)) {
+            let pool = self.pools.entry(*id).or_default();
+            match pool.waiting.first() {
+                Some(ticket) => oldest = oldest.into_iter().chain([*ticket]).min(),
+                None => _ = pool.idle.insert(key.clone()),
             }
-            (Some((ticket, id)), Some(own)) if ticket < *own => {
-                self.pools.entry(id).or_default().blocked.insert((*own, key.clone()));
-            }
-            (None, _) if is_idle => {
-                for id in &lane.pools {
-                    self.pools.entry(*id).or_default().idle.insert(key.clone());
-                }
-            }
-            _ => {}
+        }
+        if let Some(ticket) = oldest.filter(|_| oldest != first)
+            && let Some(entry) = self.remove(ticket)
+        {
+            self.insert(ticket, Entry { lane: Some(key.clone()), ..entry });
         }
     }
 

@@ -8,18 +8,22 @@ fn route(name: char) -> Route {
 }
 
 #[derive(Default)]
-struct Rig(Queues<Ticket>);
+struct Rig(Queues<Ticket>, Owner);
 
 impl Rig {
     fn call(&mut self, names: &str, bytes: usize, repeat: Repeat) -> String {
-        self.0.add(&Vec::from_iter(names.chars().map(route)), (bytes, repeat), |ticket| ticket);
+        self.0.add(&Vec::from_iter(names.chars().map(route)), (bytes, repeat, self.1), |ticket| {
+            ticket
+        });
         self.actions()
     }
 
     fn call_any(&mut self) -> String {
-        self.0.add_for_any((1, &|| vec![route('a'), route('b')], 0), (1, Repeat::Lost), |ticket| {
-            ticket
-        });
+        self.0.add_for_any(
+            (1, &|| vec![route('a'), route('b')], 0),
+            (1, Repeat::Lost, self.1),
+            |ticket| ticket,
+        );
         self.actions()
     }
 
@@ -121,4 +125,22 @@ fn pool_fails_only_when_its_last_member_has_ended() {
     assert_eq!(rig.fail(0, AskError::Unreachable), "find b");
     assert_eq!(rig.locate('b', Some(SpawnError::Ending)), "fail 0, fail 1");
     rig.assert_empty();
+}
+
+#[test]
+fn pool_waits_neither_for_deferred_replies_nor_for_other_callers() {
+    let mut rig = Rig::default();
+    assert_eq!([(); 4].map(|()| rig.call_any()), ["0a", "1b", "", ""]);
+    rig.0.progressed(0, State::Deferred);
+    assert_eq!(rig.actions(), "2a");
+    rig.1 = Some(7);
+    assert_eq!([rig.call("a", 1, Repeat::Lost), rig.call_any()], ["4a", "5b"]);
+}
+
+#[test]
+fn idle_member_of_a_pool_is_called_at_its_new_address() {
+    let mut rig = Rig::default();
+    assert_eq!(rig.call_any(), "0a");
+    rig.0.redirect(|_| Some(route('c').address));
+    assert_eq!([rig.call_any(), rig.call("a", 1, Repeat::Lost)], ["1c", "2a"]);
 }
