@@ -13,7 +13,8 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
 
 use libproc::__private::{CallEvent, CallListener, Callee, Calls};
 use libproc::{AskError, Node, Upid};
@@ -74,6 +75,11 @@ pub(crate) struct Dispatcher {
     /// Held while actions are carried out, which keeps their order. An action can cause further ones.
     acting: ReentrantMutex<RefCell<()>>,
     limit: AtomicUsize,
+    /// See [`Limits::certainty`](crate::Limits::certainty). Unset: hosts cannot be lost.
+    certainty: OnceLock<Duration>,
+    /// Numbers of the calls whose futures were dropped without ever being awaited: unfinished ones, and failed ones.
+    unclaimed: AtomicUsize,
+    unclaimed_failures: AtomicUsize,
 }
 
 /// A call to one actor.
@@ -89,6 +95,9 @@ impl Default for Dispatcher {
             queues: Mutex::default(),
             acting: ReentrantMutex::default(),
             limit: QUEUE_BYTES.into(),
+            certainty: OnceLock::new(),
+            unclaimed: 0.into(),
+            unclaimed_failures: 0.into(),
         }
     }
 }
@@ -96,6 +105,14 @@ impl Default for Dispatcher {
 impl Dispatcher {
     pub(crate) fn of(node: &Node) -> Arc<Dispatcher> {
         Calls(node).state()
+    }
+
+    pub(crate) fn has_unclaimed_calls(&self) -> bool {
+        self.unclaimed.load(Relaxed) > 0
+    }
+
+    pub(crate) fn set_certainty(&self, certainty: Duration) {
+        self.certainty.get_or_init(|| certainty);
     }
 
     /// See [`Program::call_queue`](crate::Program::call_queue).
@@ -118,7 +135,7 @@ impl Directory {
             (&self.node, (request.size, repeat, self.parent.map(|it| it.actor)));
         let make = |ticket| Call {
             request: request.clone(),
-            caller: Arc::new(Caller::new(&request, ticket)),
+            caller: Arc::new(Caller::new(&request, ticket, repeat == Repeat::Lost)),
         };
         let mut excess = Vec::new();
         let calls = self.change_calls(|queues| {
@@ -224,7 +241,20 @@ fn locate(directory: &Directory, search: Search) {
     }
     let mut located = Located(directory.clone(), search.route.key.clone(), Err(SpawnError::Ending));
     Calls(&directory.node).spawn(Box::pin(async move {
-        located.2 = located.0.search(search).await;
+        let Located(directory, key, result) = &mut located;
+        // After one such time, the search only continues if the host counts as lost. After another, the host has ended.
+        let waits_for_room = async {
+            if let Some(certainty) = directory.calls.certainty.get() {
+                tokio::time::sleep(2 * *certainty).await;
+                directory.change_calls(|queues| queues.return_to_pools(key));
+            }
+            std::future::pending().await
+        };
+        *result = tokio::select! {
+            biased;
+            address = directory.search(search) => address,
+            never = waits_for_room => never,
+        };
         drop(located);
     }));
 }
@@ -236,6 +266,9 @@ impl CallListener for Caller {
             CallEvent::Sent(wait) => self.set_wait(Some(wait)),
             CallEvent::Begun => {
                 directory.change_calls(|queues| queues.progressed(ticket, State::Begun))
+            }
+            CallEvent::Deferred if !self.needs_reply => {
+                self.on_event(CallEvent::Ended(Err(AskError::Pending)));
             }
             CallEvent::Deferred => {
                 directory.change_calls(|queues| queues.progressed(ticket, State::Deferred))

@@ -48,6 +48,8 @@ pub(crate) struct Host {
     /// The latest panics of actors, for their callers.
     panics: VecDeque<(Panic, Instant)>,
     tells: Ledger,
+    /// True while a check for waiting told calls is scheduled.
+    watches_backlog: bool,
 }
 
 impl Host {
@@ -70,6 +72,7 @@ impl Host {
             is_telling: false,
             panics: VecDeque::new(),
             tells: Ledger::default(),
+            watches_backlog: false,
         }
     }
 

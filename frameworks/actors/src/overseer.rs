@@ -12,7 +12,7 @@ mod stalled_teams;
 mod starting;
 mod waiting;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -73,6 +73,8 @@ pub(crate) struct Overseer {
     tells: Ledger,
     /// True once a told call of any node has failed.
     has_lost_tells: bool,
+    /// The hosts with told calls that would be lost with them.
+    backlogs: BTreeSet<HostNumber>,
     /// The parts of arguments that the fleet does not have.
     long_arguments: BTreeMap<ActorNumber, LongParts>,
     pauses: pauses::Pauses,
@@ -111,6 +113,7 @@ impl Overseer {
             losses: LossNotifier::default(),
             tells: Ledger::default(),
             has_lost_tells: false,
+            backlogs: BTreeSet::new(),
             long_arguments: BTreeMap::new(),
             pauses: pauses::Pauses::default(),
             is_closed: false,
@@ -175,6 +178,7 @@ impl Overseer {
         };
         self.step(ctx, |fleet, now| ((), fleet.lost(host, why, now)));
         self.report_late_reason(host, why);
+        self.report_backlog(host);
         self.lives.remove(&host);
         if let Some(pid) = self.hosts.remove(&host) {
             ctx.unlink(pid.upid());

@@ -245,6 +245,12 @@ impl Program {
     }
 }
 
+/// Returns the time after which an unreachable host has ended: both sides have to notice the loss, and the host needs
+/// time to exit.
+fn certainty(silence: Duration) -> Duration {
+    2 * silence + Duration::from_secs(1)
+}
+
 /// Returns the path of this executable and its arguments.
 fn own_words() -> Vec<String> {
     let program = env::current_exe().unwrap_or_else(|_| PathBuf::from("program"));

@@ -59,6 +59,8 @@ protocol! {
         message Print { host: HostNumber, batch: Batch } -> ();
         /// Delivers a notice about failed told calls, which a flood of output does not drop.
         message Notice { text: String } -> ();
+        /// Reports that told calls of a host have begun to wait, or no longer do.
+        message ReportBacklog { host: HostNumber, has_backlog: bool };
         /// Starts children of an actor, and returns their addresses once they are running.
         message SpawnChildren { spawn: Spawn } -> Result<Addresses, SpawnError>;
         /// Stops an actor permanently.

@@ -10,6 +10,7 @@ use libproc::__private::Calls;
 use libproc::prelude::*;
 use tokio::time::Instant;
 
+use crate::calls::Dispatcher;
 use crate::error::SpawnError;
 pub(crate) use ledger::{Ledger, Progress};
 
@@ -62,8 +63,13 @@ pub(crate) trait Receipts: Process {
     /// Stops the actor with this current or former address, before it handles further messages.
     fn stop_now(&mut self, upid: Upid, ctx: &mut Context<Self>);
 
+    /// Called after a call was added to the ledger.
+    fn on_told(&mut self, _: &mut Context<Self>) {}
+
     fn progress(&mut self, node: &Node) -> Progress {
-        Progress { is_transferring: Calls(node).wait_for_network(), ..self.ledger().progress() }
+        let Progress { sent, is_settled, .. } = self.ledger().progress();
+        let is_settled = is_settled && !Dispatcher::of(node).has_unclaimed_calls();
+        Progress { sent, is_settled, is_transferring: Calls(node).wait_for_network() }
     }
 
     /// Awaits the receipt of a call, and reports a failure.
@@ -75,6 +81,7 @@ pub(crate) trait Receipts: Process {
         ctx: &mut Context<Self>,
     ) {
         let number = self.ledger().open(&actor, method);
+        self.on_told(ctx);
         ctx.defer(receipt, move |this, outcome, ctx| {
             if this.ledger().close(&actor, number, outcome) {
                 ctx.after(GATHER, |this, ctx| {

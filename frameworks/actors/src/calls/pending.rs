@@ -2,6 +2,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -26,7 +27,8 @@ pub(super) struct Caller {
     pub(super) ticket: Ticket,
     name: &'static str,
     until: Option<Instant>,
-    is_receipt: bool,
+    /// False if the caller only waits until the call is handled, which has no time limit.
+    pub(super) needs_reply: bool,
     state: Mutex<State>,
 }
 
@@ -35,6 +37,8 @@ struct State {
     outcome: Option<Result<CallReply, SpawnError>>,
     is_finished: bool,
     was_awaited: bool,
+    /// True if its future was dropped without ever being awaited.
+    is_unclaimed: bool,
     waker: Option<Waker>,
     attempt: Option<Attempt>,
     /// `None`: no `async` handler has made the call.
@@ -44,14 +48,18 @@ struct State {
 }
 
 impl Caller {
-    pub(super) fn new(Request { directory, terms, .. }: &Request, ticket: Ticket) -> Caller {
-        let (name, until, is_receipt) = (terms.name, terms.until, terms.is_receipt);
+    pub(super) fn new(
+        Request { directory, terms, .. }: &Request,
+        ticket: Ticket,
+        needs_reply: bool,
+    ) -> Caller {
+        let (name, until) = (terms.name, terms.until);
         Caller {
             directory: directory.clone(),
             ticket,
             name,
             until,
-            is_receipt,
+            needs_reply,
             state: Mutex::default(),
         }
     }
@@ -76,8 +84,22 @@ impl Caller {
     pub(super) fn finish(&self, outcome: Result<CallReply, SpawnError>) {
         let outcome = outcome.map_err(|error| error.of_method(self.name));
         self.update(|state| {
-            (state.outcome, state.is_finished, state.wait) = (Some(outcome), true, None)
+            (state.outcome, state.is_finished, state.wait) = (Some(outcome), true, None);
+            if state.is_unclaimed {
+                self.log_unclaimed(state);
+                self.directory.calls.unclaimed.fetch_sub(1, Relaxed);
+            }
         });
+    }
+
+    /// Logs the failure of a call that no caller will see. Of many, it logs fewer and fewer.
+    fn log_unclaimed(&self, state: &State) {
+        let Some(Err(error)) = &state.outcome else { return };
+        let so_far = self.directory.calls.unclaimed_failures.fetch_add(1, Relaxed) + 1;
+        if so_far.is_power_of_two() {
+            let (method, error) = (self.name, libproc::text::Chain(error));
+            tracing::warn!(method, %error, so_far, "a call whose future was never awaited has failed");
+        }
     }
 
     /// Fails the call, unless it was sent.
@@ -100,7 +122,7 @@ impl Caller {
         };
         match self.until {
             Some(until) => Some(until.saturating_duration_since(Instant::now())),
-            None => (!self.is_receipt).then(of_attempt),
+            None => self.needs_reply.then(of_attempt),
         }
     }
 }
@@ -163,7 +185,12 @@ impl Future for Pending {
 impl Drop for Pending {
     fn drop(&mut self) {
         let mut state = self.caller.state.lock();
+        state.is_unclaimed = self.caller.needs_reply && !state.was_awaited;
+        if state.is_unclaimed {
+            self.caller.log_unclaimed(&state);
+        }
         if !state.is_finished {
+            self.caller.directory.calls.unclaimed.fetch_add(state.is_unclaimed.into(), Relaxed);
             state.wait = None;
             drop(state);
             self.caller.directory.change_calls(|queues| queues.detach(self.caller.ticket));

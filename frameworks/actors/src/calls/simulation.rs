@@ -75,6 +75,15 @@ impl Store {
         (self.model.len(), self.model.as_ptr().addr())
     }
 
+    fn check(&self) -> Result<(), String> {
+        Err("the disk is full".to_owned())
+    }
+
+    async fn tick(&mut self, cx: &AsyncContext<Self>, own: Pid<StoreProtocol>) {
+        sleep(Duration::from_secs(1)).await;
+        cx.cluster().at(&own).tick(own.clone()).tell();
+    }
+
     /// Replies when three calls have arrived.
     fn meet(&mut self, _data: Blob) -> Later<()> {
         let (answer, later) = Later::new();
@@ -330,5 +339,42 @@ fn value_beyond_the_limit_fails_on_the_same_node_and_on_another() {
         }
         let refused = cluster.spawn_actor(Store::remote(0, data(0, size))).await.unwrap_err();
         assert!(refused.to_string().contains("the limit is 1 GiB"), "{refused}");
+    });
+}
+
+#[test]
+fn run_completes_calls_that_are_never_awaited_and_logs_returned_errors() {
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let _logging = tracing::subscriber::set_default(
+        tracing_subscriber::fmt().with_writer(log.reopen().unwrap()).finish(),
+    );
+    simulate(1, async |_, Rig { cluster, .. }| {
+        let team = cluster
+            .spawn_team([0, 1].map(|rank| Store::remote(rank, Blob::default())))
+            .await
+            .unwrap();
+        let [store, ticking] = team.pids() else { unreachable!() };
+        cluster.at(ticking).tick(ticking.clone()).await.unwrap();
+        cluster.stop(ticking);
+        cluster.at(store).check().tell();
+        (0..9).for_each(|number| {
+            drop(cluster.at(store).exchange(number, data(number, WINDOW), 0).into_future())
+        });
+        cluster.finish(true).await.unwrap();
+        assert_eq!(HANDLED.take().len(), 9);
+    });
+    assert!(std::fs::read_to_string(log).unwrap().contains("the disk is full"));
+}
+
+#[test]
+fn run_fails_if_a_host_is_lost_with_waiting_told_calls() {
+    simulate(1, async |world, Rig { cluster, host, caller }| {
+        let pid = caller.spawn("store", Store::default());
+        world.hold("host", "caller");
+        Cluster::of(&host).at(&pid).model().tell();
+        sleep(Duration::from_secs(1)).await;
+        world.crash("host").await;
+        cluster.overseer.run(|it, ctx| it.host_ended(0, "it has crashed", ctx));
+        assert!(cluster.finish(true).await.is_err());
     });
 }

@@ -7,7 +7,7 @@ use libproc::__private::{Sends, Target};
 use libproc::text::Chain;
 use libproc::{Accepts, Methods, Pid, Wire};
 
-use super::submitting::{replies, reply};
+use super::submitting::{error_in, replies, reply};
 use super::{Boxed, Directory};
 use crate::calls::{Manner, Message, Receivers};
 use crate::error::SpawnError;
@@ -45,7 +45,7 @@ macro_rules! sends {
 
         fn tell<P: Accepts<M> + 'static, M: Wire + Clone>(&self, $pids: &[Pid<P>], message: M) {
             let $this = self;
-            $directory.submit_told($to, Message::new::<P, M>(message));
+            $directory.submit_told($to, Message::new::<P, M>(message), error_in::<M>());
         }
 
         fn ask<P: Accepts<M> + 'static, M: Wire + Clone>(

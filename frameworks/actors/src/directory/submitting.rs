@@ -5,15 +5,28 @@ use std::time::Duration;
 use futures_util::TryStreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use libproc::__private::{CallReply, Calls};
-use libproc::{Pid, Upid, Wire};
+use libproc::{AskError, Pid, Upid, Wire};
 
 use super::{Boxed, Directory, Source};
 use crate::calls::{Manner, Message, Pending, Receivers, Repeat, Request, Route, open_reply};
 use crate::error::SpawnError;
+use crate::protocol::number_of;
 use crate::tells::{Receipts as _, any_member_like};
 
 /// The calls of one message, or the reason why it cannot be sent.
 pub(crate) type Submitted = Result<Vec<Pending>, SpawnError>;
+
+/// Returns the error in a reply.
+type ErrorIn = fn(CallReply) -> Option<serde_json::Value>;
+
+/// Returns an [`ErrorIn`] if the reply to `M` is a `Result<(), E>`. Other replies of told calls are not sent, because
+/// they may be large.
+pub(super) fn error_in<M: Wire>() -> Option<ErrorIn> {
+    let name = std::any::type_name::<M::Result>().trim_start_matches("libproc::checked::Checked<");
+    name.starts_with("core::result::Result<(),").then_some(|reply| {
+        Some(serde_json::to_value(reply.open::<M>().ok()?).ok()?.get_mut("Err")?.take())
+    })
+}
 
 impl Directory {
     pub(crate) fn routes<P>(&self, pids: &[Pid<P>]) -> Vec<Route> {
@@ -33,19 +46,19 @@ impl Directory {
         manner: Manner,
         within: Option<Duration>,
     ) -> Submitted {
-        self.submit_as(to, message, (manner, Repeat::Lost), within)
+        self.submit_as(to, message, (manner, Repeat::Lost, false), within)
     }
 
-    /// Makes a call. If it is handled at most once, its caller only gets a receipt.
+    /// Makes a call. With `is_receipt`, its reply is not sent.
     fn submit_as(
         &self,
         to: Receivers<'_>,
         message: Message,
-        (manner, repeat): (Manner, Repeat),
+        (manner, repeat, is_receipt): (Manner, Repeat, bool),
         within: Option<Duration>,
     ) -> Submitted {
         let (name, mut terms) = (message.name, Calls(&self.node).terms(message.name, within));
-        terms.is_receipt = repeat < Repeat::Lost;
+        terms.is_receipt = is_receipt;
         terms.handler.take_if(|_| manner == Manner::Told);
         let leaves_node = match to {
             Receivers::All(routes) => {
@@ -62,10 +75,16 @@ impl Directory {
     }
 
     /// Makes a told call, and passes its receipts to the process that awaits them.
-    pub(super) fn submit_told(&self, to: Receivers<'_>, message: Message) {
+    pub(super) fn submit_told(
+        &self,
+        to: Receivers<'_>,
+        message: Message,
+        error_in: Option<ErrorIn>,
+    ) {
         let method = message.name;
-        let mut calls =
-            self.submit_as(to, message, (Manner::Told, Repeat::Absent), None).map(Vec::into_iter);
+        let mut calls = self
+            .submit_as(to, message, (Manner::Told, Repeat::Absent, error_in.is_none()), None)
+            .map(Vec::into_iter);
         let actors = match to {
             Receivers::All(routes) => {
                 routes.iter().map(|route| route.key.id().to_owned()).collect()
@@ -76,7 +95,28 @@ impl Directory {
         };
         for actor in actors {
             let call = calls.as_mut().map(Iterator::next).map_err(|error| error.clone());
-            let receipt = Box::pin(async { call?.ok_or(SpawnError::Ending)?.await.map(drop) });
+            let is_to_itself =
+                self.parent.is_some_and(|caller| number_of(&actor) == Some(caller.actor));
+            let receiver = actor.clone();
+            let receipt = Box::pin(async move {
+                match call?.ok_or(SpawnError::Ending)?.await {
+                    Ok(reply) => {
+                        if let Some(error) = error_in.and_then(|error_in| error_in(reply)) {
+                            tracing::warn!(receiver, method, %error, "a told call has returned an error");
+                        }
+                    }
+                    // The method has returned a `Later`.
+                    Err(SpawnError::Answer(AskError::Pending)) => {}
+                    // An actor that repeats its work in this way always has a call left when it is stopped.
+                    Err(
+                        SpawnError::Gone(_)
+                        | SpawnError::NoSuchActor(_)
+                        | SpawnError::Answer(AskError::Lost),
+                    ) if is_to_itself => {}
+                    Err(error) => return Err(error),
+                }
+                Ok(())
+            });
             match &self.source {
                 Source::Program(overseer) => {
                     overseer.run(move |it, ctx| it.track(actor, method, receipt, ctx))
@@ -116,8 +156,12 @@ impl Directory {
         let (this, lookups) = (self.clone(), Vec::from_iter(routes.into_iter().map(refresh)));
         Box::pin(async move {
             let routes = all_or_first_error(lookups).await?;
-            let calls =
-                this.submit_as(Receivers::All(&routes), message, (Manner::Awaited, repeat), None);
+            let calls = this.submit_as(
+                Receivers::All(&routes),
+                message,
+                (Manner::Awaited, repeat, true),
+                None,
+            );
             gather(calls).await.map(drop)
         })
     }

@@ -69,6 +69,11 @@ impl Handler<crate::protocol::Notice> for Accepting {
     fn handle(&mut self, _: crate::protocol::Notice, _: &mut Context<Self>) {}
 }
 
+impl Handler<crate::protocol::ReportBacklog> for Accepting {
+    type Result = ();
+    fn handle(&mut self, _: crate::protocol::ReportBacklog, _: &mut Context<Self>) {}
+}
+
 impl Handler<Excuse> for Accepting {
     type Result = ();
     fn handle(&mut self, _: Excuse, _: &mut Context<Self>) {}

@@ -21,6 +21,8 @@ use crate::worker::Worker;
 const RETURN: Duration = Duration::from_secs(1);
 /// The thread of actors if the node cannot add one, as in a simulation. Other processes use it too.
 const COMMON: ThreadNumber = 1;
+/// Interval at which the processes are killed that an abandoned method has started since.
+const SWEEP: Duration = Duration::from_millis(200);
 
 /// The workers of a host.
 #[derive(Default)]
@@ -31,6 +33,8 @@ pub(super) struct Workers {
     ids: BTreeMap<ActorNumber, String>,
     /// Actors that were stopped more than [`RETURN`] ago. The flag is set when their thread has received the request.
     late: BTreeMap<ActorNumber, Arc<AtomicBool>>,
+    /// The threads of abandoned actors, until their methods return.
+    abandoned: BTreeMap<ActorNumber, OsThread>,
 }
 
 impl Workers {
@@ -87,7 +91,7 @@ impl Workers {
             worker.run(Worker::retire);
             if let Some(os_thread) = os_thread.get() {
                 os_thread.lower_priority();
-                os_thread.kill_children();
+                self.abandoned.extend(actors.iter().map(|actor| (*actor, *os_thread)));
             }
             abandoned.extend(actors);
         }
@@ -101,16 +105,29 @@ impl Host {
         self.workers.threads.leave(actor);
         self.workers.ids.remove(&actor);
         self.workers.late.remove(&actor);
+        self.workers.abandoned.remove(&actor);
         self.abandon_overdue(ctx);
     }
 
     /// Gives up the actors that have not stopped at the end of a run without a cluster.
     pub(crate) fn abandon_remaining(&mut self, ctx: &mut Context<Self>) {
         self.workers.abandon(true, ctx.node());
+        self.sweep(ctx);
+    }
+
+    fn sweep(&mut self, ctx: &mut Context<Self>) {
+        self.workers.abandoned.values().for_each(|thread| drop(thread.kill_children()));
+        if !self.workers.abandoned.is_empty() {
+            ctx.after(SWEEP, Host::sweep);
+        }
     }
 
     fn abandon_overdue(&mut self, ctx: &mut Context<Self>) {
+        let is_sweeping = !self.workers.abandoned.is_empty();
         let actors = self.workers.abandon(false, ctx.node());
+        if !is_sweeping {
+            self.sweep(ctx);
+        }
         if !actors.is_empty() {
             self.request(ReportAbandoned { host: self.number, actors }, ctx, |_, _, _| {});
         }

@@ -61,7 +61,12 @@ impl Overseer {
         let finished = ctx.ask(pid, FinishSending {});
         ctx.defer(finished, move |overseer, finished, ctx| match finished {
             Err(AskError::Timeout) => overseer.kill(host, ctx),
-            _ => overseer.call(ctx, kill),
+            Ok(()) => {
+                // Newer calls can only come from an actor that was stopped.
+                overseer.backlogs.remove(&host);
+                overseer.call(ctx, kill);
+            }
+            Err(_) => overseer.call(ctx, kill),
         });
     }
 

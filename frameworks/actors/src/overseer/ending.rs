@@ -12,7 +12,7 @@ use crate::cluster::Cluster;
 use crate::error::Error;
 use crate::fleet::HostNumber;
 use crate::output::terminal;
-use crate::protocol::{AbandonTells, FlushOutput, GetTells, Hosting};
+use crate::protocol::{AbandonTells, FlushOutput, GetTells, Hosting, ReportBacklog};
 use crate::scheduler::task_of;
 use crate::tells::{CHECK, GRACE, Grace, Ledger, Receipts};
 
@@ -37,7 +37,31 @@ impl Receipts for Overseer {
     }
 }
 
+impl Handler<ReportBacklog> for Overseer {
+    type Result = ();
+    fn handle(
+        &mut self,
+        ReportBacklog { host, has_backlog }: ReportBacklog,
+        _: &mut Context<Self>,
+    ) {
+        match has_backlog {
+            true => self.backlogs.insert(host),
+            false => self.backlogs.remove(&host),
+        };
+    }
+}
+
 impl Overseer {
+    /// Reports the told calls that a host had not completed when it ended.
+    pub(super) fn report_backlog(&mut self, host: HostNumber) {
+        if self.backlogs.remove(&host) && !self.is_closed {
+            let task = task_of(host);
+            self.report_lost_tells(&format!(
+                "{task} has ended before the calls that its actors had told were completed"
+            ));
+        }
+    }
+
     /// Reports the open calls of this node. Hosts are expected to end from now on.
     pub(crate) fn close(&mut self) {
         self.is_closed = true;
@@ -56,7 +80,7 @@ impl Cluster {
     pub(crate) async fn finish(&self, stops_actors: bool) -> Result<(), Error> {
         if !self.settle_tells().await {
             terminal::notify(&format!(
-                "told calls are still open {GRACE:?} after the end of `main`: await calls that take longer"
+                "some calls are still open {GRACE:?} after the end of `main`: await calls that take longer"
             ));
         }
         if stops_actors {

@@ -10,7 +10,7 @@ use sdk::programs::{KEY_VARIABLE, ProgramKey};
 use tokio::sync::mpsc;
 use types::TaskInfo;
 
-use super::Program;
+use super::{Program, certainty};
 use crate::builds::Build;
 use crate::calls::Dispatcher;
 use crate::error::{Error, Result};
@@ -114,6 +114,7 @@ impl Program {
         let here = SocketAddr::new(config.ip, 0).to_string();
         let node = builder.accept_calls().bind(&here).await?;
         Dispatcher::of(&node).set_limit(self.call_queue);
+        Dispatcher::of(&node).set_certainty(certainty(config.silence));
         self.kinds.offer(&node);
         let overseer = Pid::assume(config.overseer);
         let build = if config.is_sent { None } else { build() };

@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 use std::process::exit;
-use std::time::Duration;
 
 use api::runs::RELAY_LABEL;
 use libproc::Node;
@@ -10,7 +9,7 @@ use sdk::Options;
 use tokio::sync::oneshot;
 use types::Role;
 
-use super::Program;
+use super::{Program, certainty};
 use crate::builds::BuildCheck;
 use crate::calls::Dispatcher;
 use crate::cluster::Cluster;
@@ -108,6 +107,7 @@ impl Program {
         let (node, trust) = self.bind(beside, scheduler.master(), masters).await?;
         self.kinds.offer(&node);
         Dispatcher::of(&node).set_limit(self.call_queue);
+        Dispatcher::of(&node).set_certainty(certainty(self.silence));
         let mut source =
             Source::new(&self.own_words, self.command.as_deref(), self.fetch.as_deref());
         let role = self.info.roles.first().cloned().unwrap_or_default();
@@ -118,11 +118,7 @@ impl Program {
         } else {
             BuildCheck::default()
         };
-        let limits = Limits {
-            // Both sides have to notice the loss, and the host needs time to end.
-            certainty: 2 * self.silence + Duration::from_secs(1),
-            ..self.limits.clone()
-        };
+        let limits = Limits { certainty: certainty(self.silence), ..self.limits.clone() };
         let launcher = Launcher { source: source.clone(), silence: self.silence, trust };
         let (ready, overseer) = oneshot::channel();
         let process = Overseer::new(

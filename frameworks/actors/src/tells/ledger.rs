@@ -12,7 +12,7 @@ use crate::error::SpawnError;
 pub(crate) struct Progress {
     /// Number of calls that were ever told.
     pub(crate) sent: u64,
-    /// True if all of them have an outcome.
+    /// True if all of them have an outcome, and so have the calls whose futures were never awaited.
     pub(crate) is_settled: bool,
     /// True if calls or replies of the node wait for the network.
     #[serde(default)]
@@ -89,7 +89,7 @@ impl Ledger {
         self.open.keys().any(|actor| self.is_open_before(actor, number))
     }
 
-    pub(super) fn progress(&self) -> Progress {
+    pub(crate) fn progress(&self) -> Progress {
         Progress { sent: self.sent, is_settled: self.open.is_empty(), is_transferring: false }
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use libproc::Upid;
 
-use super::{Action, Entry, Lane, Owner, Queues, Repeat, Route, Ticket};
+use super::{Action, Entry, Lane, Owner, Queues, Repeat, Route, State, Ticket};
 use crate::error::SpawnError;
 
 /// The hash of the members, and the caller. Each caller has its own pool, so it does not matter which share a process.
@@ -98,6 +98,18 @@ impl<T: Clone> Queues<T> {
             }
         }
         self.changed.pop_front().or_else(|| self.pools.values_mut().find_map(Pool::next_lane))
+    }
+
+    /// Gives the calls of a lost member to others, because it still waits for its restart.
+    pub(in crate::calls) fn return_to_pools(&mut self, key: &Upid) {
+        for ticket in self.lanes.get(key).map(|lane| lane.waiting.clone()).unwrap_or_default() {
+            if self.has_members(self.calls[&ticket].pool)
+                && let Some(entry) = self.remove(ticket)
+            {
+                self.insert(ticket, Entry { state: State::Waiting, lane: None, ..entry });
+            }
+        }
+        self.settle();
     }
 
     /// Removes a member that has ended. The calls of a pool fail with `error` if it was the last one.

@@ -144,3 +144,11 @@ fn idle_member_of_a_pool_is_called_at_its_new_address() {
     rig.0.redirect(|_| Some(route('c').address));
     assert_eq!([rig.call_any(), rig.call("a", 1, Repeat::Lost)], ["1c", "2a"]);
 }
+
+#[test]
+fn pool_does_not_wait_for_the_restart_of_a_lost_member() {
+    let mut rig = Rig::default();
+    assert_eq!([rig.call_any(), rig.fail(0, AskError::Unreachable)], ["0a", "find a"]);
+    rig.0.return_to_pools(&route('a').key);
+    assert_eq!(rig.actions(), "0b");
+}
