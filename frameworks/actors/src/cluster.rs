@@ -263,8 +263,8 @@ impl Cluster {
         losses
     }
 
-    /// Stops an actor permanently, and then its children. It first has up to ten seconds for the calls that the
-    /// caller has sent with [`.tell()`](libproc::Call::tell). Other messages in its queue are dropped.
+    /// Stops an actor permanently, and then its children. It first has up to ten seconds for the calls that were
+    /// sent to it with [`.tell()`](libproc::Call::tell). Other messages in its queue are dropped.
     pub fn stop<P>(&self, pid: &Pid<P>) {
         self.directory.stop(pid);
     }

@@ -10,6 +10,7 @@ mod pauses;
 mod reporting;
 mod stalled_teams;
 mod starting;
+mod stopping;
 mod waiting;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -75,6 +76,10 @@ pub(crate) struct Overseer {
     has_lost_tells: bool,
     /// The hosts with told calls that would be lost with them.
     backlogs: BTreeSet<HostNumber>,
+    /// The actors whose stop was just requested, by id.
+    to_stop: BTreeMap<String, ActorNumber>,
+    /// Number of such groups that have not been stopped completely.
+    pending_stops: usize,
     /// The parts of arguments that the fleet does not have.
     long_arguments: BTreeMap<ActorNumber, LongParts>,
     pauses: pauses::Pauses,
@@ -114,6 +119,8 @@ impl Overseer {
             tells: Ledger::default(),
             has_lost_tells: false,
             backlogs: BTreeSet::new(),
+            to_stop: BTreeMap::new(),
+            pending_stops: 0,
             long_arguments: BTreeMap::new(),
             pauses: pauses::Pauses::default(),
             is_closed: false,

@@ -87,6 +87,9 @@ protocol! {
         message FlushOutput {} -> ();
         /// Returns the state of the calls that the actors of the host have told.
         message GetTells {} -> Progress;
+        /// Returns those of the `actors` that have not completed the told calls with numbers below `before`. `None`:
+        /// all calls so far.
+        message GetOpenTells { actors: Vec<String>, before: Option<u64> } -> (Vec<String>, Progress);
         /// Returns when the end of the host would lose no reply, and none of the calls that were told so far.
         message FinishSending {} -> ();
         /// Stops waiting for these calls, and returns the last notices about them.

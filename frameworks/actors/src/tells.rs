@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use crate::calls::Dispatcher;
 use crate::error::SpawnError;
+use crate::protocol::GetOpenTells;
 pub(crate) use ledger::{Ledger, Progress};
 
 /// Maximum time for which `stop` and the end of `main` wait for told calls. The latter then waits as long for
@@ -60,9 +61,6 @@ pub(crate) trait Receipts: Process {
     /// Passes a notice about failed calls to the terminal of the run.
     fn notify(&mut self, text: String, ctx: &mut Context<Self>);
 
-    /// Stops the actor with this current or former address, before it handles further messages.
-    fn stop_now(&mut self, upid: Upid, ctx: &mut Context<Self>);
-
     /// Called after a call was added to the ledger.
     fn on_told(&mut self, _: &mut Context<Self>) {}
 
@@ -93,26 +91,11 @@ pub(crate) trait Receipts: Process {
         });
     }
 
-    /// Stops an actor when it has completed the calls that this node has told it so far, or after [`GRACE`].
-    fn stop_after_tells(&mut self, upid: Upid, ctx: &mut Context<Self>) {
-        let sent = self.ledger().progress().sent;
-        stop_when_done(self, upid, sent, Grace::new(), ctx);
-    }
-}
-
-fn stop_when_done<A: Receipts>(
-    this: &mut A,
-    upid: Upid,
-    sent: u64,
-    mut grace: Grace,
-    ctx: &mut Context<A>,
-) {
-    let is_open = [upid.id(), &any_member_like(upid.id())]
-        .iter()
-        .any(|actor| this.ledger().is_open_before(actor, sent));
-    if is_open && !grace.is_over(Calls(ctx.node()).wait_for_network()) {
-        ctx.after(CHECK, move |this, ctx| stop_when_done(this, upid, sent, grace, ctx));
-    } else {
-        this.stop_now(upid, ctx);
+    /// Answers [`GetOpenTells`].
+    fn open_tells(&mut self, request: GetOpenTells, node: &Node) -> (Vec<String>, Progress) {
+        let (GetOpenTells { mut actors, before }, ledger) = (request, self.ledger());
+        let is_open = |actor: &str| ledger.is_open_before(actor, before.unwrap_or(u64::MAX));
+        actors.retain(|actor| is_open(actor) || is_open(&any_member_like(actor)));
+        (actors, self.progress(node))
     }
 }

@@ -79,9 +79,8 @@ impl Store {
         Err("the disk is full".to_owned())
     }
 
-    async fn tick(&mut self, cx: &AsyncContext<Self>, own: Pid<StoreProtocol>) {
-        sleep(Duration::from_secs(1)).await;
-        cx.cluster().at(&own).tick(own.clone()).tell();
+    async fn work(&mut self) {
+        sleep(Duration::from_millis(500)).await;
     }
 
     /// Replies when three calls have arrived.
@@ -348,14 +347,14 @@ fn run_completes_calls_that_are_never_awaited_and_logs_returned_errors() {
     let _logging = tracing::subscriber::set_default(
         tracing_subscriber::fmt().with_writer(log.reopen().unwrap()).finish(),
     );
-    simulate(1, async |_, Rig { cluster, .. }| {
+    simulate(1, async |_, Rig { cluster, host, .. }| {
         let team = cluster
             .spawn_team([0, 1].map(|rank| Store::remote(rank, Blob::default())))
             .await
             .unwrap();
-        let [store, ticking] = team.pids() else { unreachable!() };
-        cluster.at(ticking).tick(ticking.clone()).await.unwrap();
-        cluster.stop(ticking);
+        let [store, busy] = team.pids() else { unreachable!() };
+        (0..2).for_each(|_| Cluster::of(&host).at(busy).work().tell());
+        cluster.stop(busy);
         cluster.at(store).check().tell();
         (0..9).for_each(|number| {
             drop(cluster.at(store).exchange(number, data(number, WINDOW), 0).into_future())

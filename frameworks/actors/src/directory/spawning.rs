@@ -15,7 +15,6 @@ use crate::overseer::Spawn;
 use crate::protocol::id_of;
 use crate::remote::Remote;
 use crate::team::Team;
-use crate::tells::Receipts as _;
 
 impl Directory {
     pub(crate) fn owned_by(self, parent: Option<Parent>, kinds: Option<Arc<Kinds>>) -> Directory {
@@ -56,8 +55,8 @@ impl Directory {
         })
     }
 
-    /// Stops an actor permanently, and then its children. It first has up to ten seconds for the calls that the
-    /// caller has sent with [`.tell()`](libproc::Call::tell). Other messages in its queue are dropped.
+    /// Stops an actor permanently, and then its children. It first has up to ten seconds for the calls that were
+    /// sent to it with [`.tell()`](libproc::Call::tell). Other messages in its queue are dropped.
     ///
     /// # Panics
     /// If the node given to [`Cluster::of`](crate::Cluster::of) does not belong to a program.
@@ -66,9 +65,9 @@ impl Directory {
         let upid = pid.upid().clone();
         match &self.source {
             Source::Program(overseer) => {
-                overseer.run(move |it, ctx| it.stop_after_tells(upid, ctx))
+                overseer.run(move |it, ctx| it.stop_after_tells(&upid, ctx))
             }
-            Source::Host(host) => host.run(move |host, ctx| host.stop_after_tells(upid, ctx)),
+            Source::Host(host) => host.run(move |host, ctx| host.stop_actor(upid, ctx)),
             // A spawned actor loses its host only when it is about to end.
             Source::Missing => assert!(self.parent.is_some(), "{}", SpawnError::NoProgram),
         }

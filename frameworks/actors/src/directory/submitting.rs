@@ -10,7 +10,6 @@ use libproc::{AskError, Pid, Upid, Wire};
 use super::{Boxed, Directory, Source};
 use crate::calls::{Manner, Message, Pending, Receivers, Repeat, Request, Route, open_reply};
 use crate::error::SpawnError;
-use crate::protocol::number_of;
 use crate::tells::{Receipts as _, any_member_like};
 
 /// The calls of one message, or the reason why it cannot be sent.
@@ -95,8 +94,6 @@ impl Directory {
         };
         for actor in actors {
             let call = calls.as_mut().map(Iterator::next).map_err(|error| error.clone());
-            let is_to_itself =
-                self.parent.is_some_and(|caller| number_of(&actor) == Some(caller.actor));
             let receiver = actor.clone();
             let receipt = Box::pin(async move {
                 match call?.ok_or(SpawnError::Ending)?.await {
@@ -107,12 +104,6 @@ impl Directory {
                     }
                     // The method has returned a `Later`.
                     Err(SpawnError::Answer(AskError::Pending)) => {}
-                    // An actor that repeats its work in this way always has a call left when it is stopped.
-                    Err(
-                        SpawnError::Gone(_)
-                        | SpawnError::NoSuchActor(_)
-                        | SpawnError::Answer(AskError::Lost),
-                    ) if is_to_itself => {}
                     Err(error) => return Err(error),
                 }
                 Ok(())

@@ -1,4 +1,4 @@
-//! Passes the requests of this host's actors, to spawn others, to the program.
+//! Passes the requests of this host's actors, to spawn and stop others, to the program.
 
 use libproc::__private::Calls;
 use libproc::prelude::*;
@@ -7,8 +7,7 @@ use super::{Host, TELL_AGAIN};
 use crate::arguments::{self, join};
 use crate::error::SpawnError;
 use crate::overseer::{Spawn, Spawned};
-use crate::protocol::{Overseeing, SpawnChildren};
-use crate::tells::Receipts as _;
+use crate::protocol::{Overseeing, SpawnChildren, StopActor};
 
 impl Host {
     /// Sends the addresses of new actors to `spawned`, once they are running.
@@ -37,9 +36,13 @@ impl Host {
             };
             // A parent that has stopped waiting does not get the addresses, and so cannot stop its children.
             if let Err(Ok(addresses)) = spawned.send(answer) {
-                addresses.upids(&kind).for_each(|upid| host.stop_now(upid, ctx));
+                addresses.upids(&kind).for_each(|upid| host.stop_actor(upid, ctx));
             }
         });
+    }
+
+    pub(crate) fn stop_actor(&self, upid: Upid, ctx: &mut Context<Self>) {
+        self.request(StopActor { upid }, ctx, |_, _, _| {});
     }
 
     /// Sends a request that the program handles at most once. It is repeated only if it was not accepted: a lost

@@ -6,7 +6,7 @@ use libproc::Reply;
 use libproc::prelude::*;
 
 use super::Host;
-use crate::protocol::{AbandonTells, FinishSending, GetTells, Notice, ReportBacklog, StopActor};
+use crate::protocol::{AbandonTells, FinishSending, GetOpenTells, GetTells, Notice, ReportBacklog};
 use crate::tells::{CHECK, Grace, Ledger, Progress, Receipts};
 
 /// Time after which the program learns about an open told call. Most have their receipt earlier.
@@ -26,9 +26,12 @@ impl Receipts for Host {
             self.watch_backlog(false, ctx);
         }
     }
+}
 
-    fn stop_now(&mut self, upid: Upid, ctx: &mut Context<Self>) {
-        self.request(StopActor { upid }, ctx, |_, _, _| {});
+impl Handler<GetOpenTells> for Host {
+    type Result = Reply<(Vec<String>, Progress)>;
+    fn handle(&mut self, request: GetOpenTells, ctx: &mut Context<Self>) -> Self::Result {
+        Reply(self.open_tells(request, ctx.node()))
     }
 }
 

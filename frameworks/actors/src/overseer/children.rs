@@ -6,7 +6,6 @@ use tokio::sync::oneshot;
 use super::{Addresses, Overseer};
 use crate::error::SpawnError;
 use crate::protocol::{SpawnChildren, StopActor};
-use crate::tells::Receipts as _;
 
 impl Handler<SpawnChildren> for Overseer {
     type Result = Later<Result<Addresses, SpawnError>>;
@@ -23,6 +22,6 @@ impl Handler<SpawnChildren> for Overseer {
 impl Handler<StopActor> for Overseer {
     type Result = ();
     fn handle(&mut self, StopActor { upid }: StopActor, ctx: &mut Context<Self>) {
-        self.stop_now(upid, ctx);
+        self.stop_after_tells(&upid, ctx);
     }
 }

@@ -29,12 +29,6 @@ impl Receipts for Overseer {
     fn notify(&mut self, text: String, _: &mut Context<Self>) {
         self.report_lost_tells(&text);
     }
-
-    fn stop_now(&mut self, upid: Upid, ctx: &mut Context<Self>) {
-        if let Some(actor) = self.actor_at(&upid) {
-            self.stop(actor, ctx);
-        }
-    }
 }
 
 impl Handler<ReportBacklog> for Overseer {
@@ -129,6 +123,10 @@ impl Cluster {
 
     /// Stops all actors, and names those that have not ended after [`GRACE`].
     async fn stop_actors(&self) {
+        // The actors that the program has stopped itself get less time to return from a method.
+        while self.overseer.with(|it, _| it.pending_stops > 0).await == Ok(true) {
+            sleep(CHECK).await;
+        }
         self.overseer.run(|it, _| it.may_abandon = false);
         self.overseer.run(|it, ctx| it.step(ctx, |fleet, now| ((), fleet.stop_all(now))));
         let ended = async {
