@@ -299,6 +299,8 @@ def main() -> None:
     # A reader has none of the settings of CI.
     for name in ["RUSTC_WORKSPACE_WRAPPER", "CLIPPY_ARGS", "CARGO_TARGET_DIR"]:
         os.environ.pop(name, None)
+    # Debug information takes much of the build time, and no page uses it.
+    os.environ["CARGO_PROFILE_DEV_DEBUG"] = "false"
 
     with new_cluster(built / "tepui") as cluster:
         for page, crate in [("../README.md", "actors"), ("FRAMEWORKS.md", "sdk"), ("STATE.md", "state")]:
