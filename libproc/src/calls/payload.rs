@@ -32,7 +32,7 @@ impl Payload {
     /// Encodes the value that `write` appends, and returns it with its size in bytes.
     ///
     /// # Errors
-    /// [`AskError::TooLarge`] beyond [`VALUE_MAX`], and [`AskError::Undecodable`] if `write` fails.
+    /// [`AskError::TooLarge`] if the value exceeds [`VALUE_MAX`], and [`AskError::Undecodable`] if `write` fails.
     pub fn encode(write: &dyn Fn(&mut Vec<u8>) -> bool) -> Result<(Payload, usize), AskError> {
         let mut buffer = Vec::new();
         let outer = BUFFER.replace((&raw const buffer).addr());

@@ -10,7 +10,7 @@ use super::{CallTerms, Calls};
 use crate::pid::Upid;
 use crate::waits::{QUEUED, WaitsFor};
 
-/// Records that a handler may wait for the receiver of its call, until this is dropped.
+/// Tells the search for deadlocks that a handler may be waiting for its call. Dropping it removes that record.
 pub struct CallWait {
     waits: Arc<WaitsFor>,
     /// Number of the ask, or [`QUEUED`].

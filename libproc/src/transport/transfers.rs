@@ -18,7 +18,7 @@ use crate::terms::{self, Tags};
 const IN_TRANSIT_MAX: u64 = super::frame::WINDOW_STEP as u64;
 /// Unsent bytes of replies beyond which the processes that have produced them handle no further call of this peer.
 const REPLIES_MAX: usize = 8 << 20;
-/// Maximum length of a message for several receivers that is repeated in the frame of each, in bytes.
+/// A message for several receivers is copied for each of them up to this many bytes. A longer one is sent once.
 const REPEATED_MAX: usize = 128;
 
 #[derive(Default)]

@@ -32,7 +32,7 @@ fn answers_to_unresponsive_peer_fill_the_outbox() {
         (0..100).take_while(|number| outbox.reply(*number, &write(&page)) == Ok(false)).count();
     assert!(taken > 0 && taken < 20, "{taken} answers of a mebibyte");
     assert!(outbox.is_busy() && !outbox.is_overfull());
-    assert_eq!(outbox.reply(7, &write(&"short")), Ok(false), "hardly longer than a refusal");
+    assert_eq!(outbox.reply(7, &write(&"short")), Ok(false), "the answer is small");
     while !outbox.is_overfull() {
         outbox.failed(1, &AskError::Lost);
         outbox.refused(1, &AskError::Busy);
