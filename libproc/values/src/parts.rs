@@ -1,8 +1,9 @@
 //! Encodes large values that are sent and not stored, without holding several copies of them.
 //!
 //! Most of a large value is in long texts, byte strings and lists of numbers, whose elements always come back
-//! unchanged. The writer keeps each of these apart, and writes only its beginning. Only this short form of the value is
-//! decoded and compared. If the type does not accept it, as when a matrix checks its size, the whole value is.
+//! unchanged. So the writer sets this data aside, and produces a *short form* of the value with only its first
+//! elements. Above 16 MiB, only the short form is decoded to verify the value. If the type rejects the short form, as
+//! a matrix that checks its size does, the whole value is verified instead.
 
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
