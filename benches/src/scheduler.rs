@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context as _, bail};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 
 /// A running scheduler. Dropping this stops it, and removes its temporary state file.
 pub(crate) struct Scheduler {
@@ -36,8 +38,7 @@ impl Scheduler {
 
 impl Drop for Scheduler {
     fn drop(&mut self) {
-        let pid = self.child.id().to_string();
-        let _ = Command::new("kill").args(["-INT", &pid]).status();
+        let _ = kill(Pid::from_raw(self.child.id().cast_signed()), Signal::SIGINT);
         let _ = self.child.wait();
         let _ = std::fs::remove_file(&self.state);
     }

@@ -12,6 +12,7 @@ use durable::entities::{Kinds, Store};
 use durable::hosting::{Credentials, Peers, client_of};
 use durable::libproc::{Node, env};
 use durable::prelude::*;
+use rustix::process::{Signal, kill_process};
 use state::Storage as _;
 use state_postgres::{Database, PostgresStorage};
 
@@ -57,7 +58,7 @@ impl Host {
 
 impl Drop for Host {
     fn drop(&mut self) {
-        let _ = Command::new("kill").arg(self.0.id().to_string()).status();
+        let _ = kill_process(rustix::process::Pid::from_child(&self.0), Signal::TERM);
         let _ = self.0.wait();
     }
 }

@@ -6,6 +6,8 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context as _, bail, ensure};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use serde::Serialize;
 use serde_json::{Value, json};
 use services::version::Version;
@@ -128,8 +130,7 @@ impl Program {
 
 impl Drop for Program {
     fn drop(&mut self) {
-        let pid = self.child.id().to_string();
-        let _ = Command::new("kill").args(["-INT", &pid]).status();
+        let _ = kill(Pid::from_raw(self.child.id().cast_signed()), Signal::SIGINT);
         let _ = self.child.wait();
     }
 }

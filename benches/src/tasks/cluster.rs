@@ -7,6 +7,8 @@ use std::process::{Child, Command, Stdio};
 use std::thread;
 
 use anyhow::{Context, bail};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 
 /// More resources than the machine has, so that they do not limit the rate.
 const RESOURCES: &str = "cpus:1000;mem:1000000";
@@ -83,7 +85,7 @@ impl Cluster {
         for pid in children(self.up.id())? {
             let command = fs::read_to_string(format!("/proc/{pid}/cmdline"))?;
             if command.split('\0').nth(1) == Some("agent") {
-                signal("-STOP", pid)?;
+                signal(Signal::SIGSTOP, pid)?;
                 return Ok(Stopped(pid));
             }
         }
@@ -116,25 +118,21 @@ pub(crate) struct Stopped(u32);
 impl Stopped {
     /// Resumes the agent.
     pub(crate) fn go_on(self) -> anyhow::Result<()> {
-        signal("-CONT", self.0)
+        signal(Signal::SIGCONT, self.0)
     }
 }
 
 impl Drop for Cluster {
     fn drop(&mut self) {
         // `tepui up` stops its cluster on SIGINT. Killing it would leave the daemons running.
-        let pid = self.up.id().to_string();
-        let _ = Command::new("kill").args(["-INT", &pid]).status();
+        let _ = kill(Pid::from_raw(self.up.id().cast_signed()), Signal::SIGINT);
         let _ = self.up.wait();
     }
 }
 
-fn signal(name: &str, pid: u32) -> anyhow::Result<()> {
-    let done = Command::new("kill").args([name, &pid.to_string()]).status()?;
-    match done.success() {
-        true => Ok(()),
-        false => bail!("could not signal process {pid}"),
-    }
+fn signal(signal: Signal, pid: u32) -> anyhow::Result<()> {
+    kill(Pid::from_raw(pid.cast_signed()), signal)
+        .with_context(|| format!("could not signal process {pid}"))
 }
 
 pub(crate) fn children(pid: u32) -> anyhow::Result<Vec<u32>> {
