@@ -24,7 +24,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from pathlib import Path
 
 from machines import MASTER, TERMINAL, Cluster, eventually, new_cluster
@@ -40,9 +40,12 @@ PREBUILT_CARGO = """#!/bin/sh
 compile() {{
     rustc --edition=2024 -Dwarnings -Cstrip=symbols {crates} -o program src/main.rs "$@"
 }}
+build() {{
+    compile && mkdir -p target/debug && cp program "target/debug/${{PWD##*/}}"
+}}
 case "$*" in
-    build) compile && mkdir -p target/debug && cp program "target/debug/${{PWD##*/}}" ;;
-    run) compile && exec ./program ;;
+    build) build ;;
+    run) build && exec ./program ;;
     test) compile --test && exec ./program ;;
     *) exec '{cargo}' "$@" ;;
 esac
@@ -281,8 +284,9 @@ def run_complete_scheduler(reader: Reader, cluster: Cluster) -> None:
     reader.type(f"{curl} $({cluster.operator} tepui admin token other) -X POST {url}", ["…may not change…", "403"])
 
 
-def follow_actors(reader: Reader) -> None:
-    reader.follow("TUTORIAL-ACTORS.md")
+def follow_actors(reader: Reader, built: Path) -> None:
+    with nullcontext() if "TEPUI_TEST_REAL_CARGO" in os.environ else prebuilt(reader, built, "durable"):
+        reader.follow("TUTORIAL-ACTORS.md")
     reader.type("cargo fmt --check", [])
     for page in ["README.md", "libproc/durable/README.md"]:
         if reader.program not in (ROOT / page).read_text():
@@ -309,7 +313,7 @@ def main() -> None:
         with new_reader(cluster) as reader:
             follow_scheduler(reader, built)
         with new_reader(cluster) as reader:
-            follow_actors(reader)
+            follow_actors(reader, built)
 
     with new_reader() as reader:
         reader.follow("TUTORIAL-MESSAGES.md")
