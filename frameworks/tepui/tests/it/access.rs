@@ -141,6 +141,7 @@ fn command_and_shell_outlive_a_token_that_is_renewed() {
     shell(
         "tepui admin token ci > later && tepui admin token ci --for=15s > token && cp token first",
     );
+    let expiring = Program::start(with_token("first", &["run", "echo started; sleep 1000"]));
     let waiting = "echo started; until [ -e end ]; do sleep 0.1; done; echo continued";
     let run = Program::start(with_token(
         "token",
@@ -149,7 +150,6 @@ fn command_and_shell_outlive_a_token_that_is_renewed() {
     run.line(|line| line == "started");
     let exec = Program::start(with_token("token", &["exec", "host", "sh", "-c", waiting]));
     exec.line(|line| line == "started");
-    let expiring = Program::start(with_token("first", &["run", "echo started; sleep 1000"]));
     expiring.line(|line| line == "started");
     shell("mv later token");
 

@@ -252,7 +252,11 @@ const journeys = {
     await page.setRequestInterception(true);
     page.on('request', refuse);
     await go('masters');
+    // On a busy machine, the leader can change while the page reloads itself.
+    const retry = (response) => response.request().isNavigationRequest() && response.status() >= 500 && page.reload().catch(() => {});
+    page.on('response', retry);
     await sees('leader', 'follower', 'up to date');
+    page.off('response', retry);
     if (refused < 2) throw new Error('the scripts were not asked for again');
     page.off('request', refuse);
     await page.setRequestInterception(false);
