@@ -144,7 +144,7 @@ fn stream_has_one_receiver() {
 
 #[test]
 fn unopened_stream_expires() {
-    sim::run(1, async |world| {
+    sim::Simulation::new(1).step(SECOND / 20).run(async |world| {
         let (here, there) = (world.start("here").await, world.start("there").await);
         for to in [&here, &there] {
             let (mut sender, items) = stream(&here, 1);

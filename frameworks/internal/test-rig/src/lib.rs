@@ -65,9 +65,14 @@ pub fn retry<T, E: Debug>(
                 assert!(start.elapsed() < limit, "not within {limit:?}: {what}: {error:#?}")
             }
         }
-        // Attempts that start programs get longer pauses.
-        std::thread::sleep(began.elapsed().clamp(PAUSE, 10 * PAUSE));
+        pause_after(began);
     }
+}
+
+/// Pauses after a check for an event that started at `began`. Checks that start programs get longer pauses, so that
+/// a waiting test uses little of a core.
+pub fn pause_after(began: Instant) {
+    std::thread::sleep((2 * began.elapsed()).clamp(PAUSE, 40 * PAUSE));
 }
 
 /// [`retry`] for asynchronous attempts, for at most [`PATIENCE`].

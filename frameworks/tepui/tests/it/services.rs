@@ -124,7 +124,8 @@ fn drained_instance_ends_after_its_replacement_is_healthy() {
 
     // Fewer instances than wanted have an exit code of their own.
     services.succeed(&["show", "web", "--exit-code"]);
-    services.succeed(&["scale", "web", "90"]);
+    std::fs::remove_file(&go).unwrap();
+    services.succeed(&["scale", "web", "3"]);
     let few = services.run(&["show", "web", "--exit-code"]);
     assert_eq!(few.code, Some(1), "{}", few.text());
 }

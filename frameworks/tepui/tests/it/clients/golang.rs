@@ -30,7 +30,8 @@ fn build(program_name: &str) -> Result<PathBuf, String> {
     go.env("GOFLAGS", "-p=1")
         .env("GOGC", "400") // the compiler collects garbage less often: a quarter less processor time
         .env("GOCACHE", directory.join("cache"));
-    go.arg("build").arg("-o").arg(&built).arg(script(program_name).join("main.go"));
+    go.args(["build", "-gcflags=github.com/...=-N -l -dwarf=false", "-ldflags=-w"]); // compiles faster
+    go.arg("-o").arg(&built).arg(script(program_name).join("main.go"));
     succeed(go)?;
     Ok(built)
 }

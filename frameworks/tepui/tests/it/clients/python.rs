@@ -38,6 +38,9 @@ pub(crate) const PYMESOS: PythonClient = PythonClient {
     requirements: &["pymesos==0.3.15", "kazoo==2.11.0"],
 };
 
+/// Options of the C compiler for extension modules. Optimizing would take longer than the tests run.
+const NOT_OPTIMIZED: &str = "-O0 -g0";
+
 impl PythonClient {
     /// The interpreter with the client, installed if it was not; or why that cannot be.
     pub(crate) fn install(&self) -> Result<PathBuf, String> {
@@ -57,24 +60,24 @@ impl PythonClient {
             if self.shared && !open(&python) {
                 copy(&python, venv)?;
             } else {
-                let mut make = Command::new(python);
-                make.args(["-m", "venv"]).arg(venv);
-                succeed(make)?;
+                new_environment(&python, venv)?;
             }
             let install = |requirements: &[&str]| {
                 let mut pip = Command::new(&inside);
                 // Python compiles a module when it is first imported; tests import few.
                 pip.args(["-m", "pip", "install", "--quiet", "--no-compile"]);
                 pip.arg("--disable-pip-version-check").args(requirements);
+                pip.env("CFLAGS", NOT_OPTIMIZED);
                 succeed(pip)
             };
             if !self.tools.is_empty() {
                 install(self.tools)?;
             }
             if self.http_parser {
+                let (clients, _turn) = super::place("http-parser")?;
                 let mut build = Command::new(&inside);
-                build.arg(script("build_http_parser.py"));
-                build.env("CFLAGS", "-O0"); // optimizing takes longer than the tests run
+                build.arg(script("build_http_parser.py")).arg(clients.join("http-parser"));
+                build.env("CFLAGS", NOT_OPTIMIZED);
                 succeed(build)?;
             }
             install(self.requirements)?;
@@ -94,6 +97,21 @@ impl PythonClient {
         command.arg(script(name));
         Some(command)
     }
+}
+
+/// Creates a virtual environment with pip, as a copy of an empty one. Installing pip takes several seconds.
+fn new_environment(python: &Path, venv: &Path) -> Result<(), String> {
+    let name = format!("empty-{}", python.display()).replace('/', "-");
+    let (clients, _turn) = place(&name)?;
+    let empty = clients.join(name);
+    once(&empty, |empty| {
+        let mut make = Command::new(python);
+        make.args(["-m", "venv"]).arg(empty.join("venv"));
+        succeed(make)
+    })?;
+    let mut copy = Command::new("cp");
+    copy.arg("-a").arg(empty.join("venv")).arg(venv);
+    succeed(copy)
 }
 
 /// True if every user can enter this directory, and those above it.

@@ -225,6 +225,7 @@ impl Machine {
     pub(crate) fn eventually(&self, text: &str, wanted: impl Fn(&str) -> bool) -> String {
         let until = Instant::now() + SETTLED;
         loop {
+            let began = Instant::now();
             let done = self.try_sh(text);
             if done.code == Some(0) && wanted(&done.stdout) {
                 return done.stdout;
@@ -237,7 +238,7 @@ impl Machine {
                 done.stderr,
                 self.logs(),
             );
-            std::thread::sleep(Duration::from_millis(100));
+            test_rig::pause_after(began);
         }
     }
 
