@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::path::Path;
 
 use api::access::Level;
-use api::access::{Object, Permission};
+use api::access::{Object, Permission, has_teams};
 use api::agent::SetAccess;
 use api::audit::Action;
 use api::authentication::Realm;
@@ -30,6 +30,7 @@ impl Handler<SetAccess> for Agent {
     fn handle(&mut self, SetAccess { rules, changes }: SetAccess, ctx: &mut Context<Self>) {
         if self.obeys(ctx) {
             self.options.grants.update_rules(rules, changes);
+            self.guard_volumes();
         }
     }
 }
@@ -46,10 +47,7 @@ impl Agent {
     /// Returns whether the cluster may have several teams: it has ACLs, or grants to run tasks in different roles.
     pub(crate) fn separates_teams(&self) -> bool {
         let rules = self.options.grants.rules();
-        let grants =
-            rules.grants.iter().filter(|it| matches!(it.level, Level::Run | Level::Manage));
-        let mut roles = grants.map(|grant| &grant.role).filter(|role| !role.is_any());
-        rules.acls.is_some() || roles.next().is_some_and(|first| roles.any(|role| role != first))
+        rules.acls.is_some() || has_teams(&rules.grants)
     }
 
     /// Returns the sender of the current message.

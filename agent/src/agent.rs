@@ -25,6 +25,7 @@ pub(crate) mod provisioning;
 pub(crate) mod recovering;
 mod reporting_health;
 mod resolving_secrets;
+mod separating;
 pub(crate) mod stopping;
 mod taking;
 mod time_limits;

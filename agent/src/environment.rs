@@ -9,6 +9,8 @@ use libproc::Upid;
 use nix::unistd::{User, geteuid};
 use types::{AgentId, ContainerId, ExecutorInfo, FrameworkId};
 
+use crate::team_ids::user_name;
+
 /// Name of the agent's actor in Apache Mesos.
 pub(crate) const PROCESS: &str = "slave(1)";
 
@@ -112,7 +114,7 @@ pub(crate) fn own_user() -> String {
 /// inherited.
 pub(crate) fn add_name(variables: &mut BTreeMap<String, String>, user: Option<&str>) {
     for (name, user) in ours::USER_NAMES.into_iter().filter_map(|name| Some((name, user?))) {
-        variables.entry(name.to_owned()).or_insert_with(|| user.to_owned());
+        variables.entry(name.to_owned()).or_insert_with(|| user_name(user).to_owned());
     }
 }
 
@@ -122,7 +124,7 @@ pub(crate) fn add_home(variables: &mut BTreeMap<String, String>, user: Option<&s
         return;
     }
     let found = match user {
-        Some(name) => User::from_name(name),
+        Some(name) => User::from_name(user_name(name)),
         None => User::from_uid(geteuid()),
     };
     let Ok(Some(user)) = found else {

@@ -59,6 +59,7 @@ mod service_names;
 mod sessions;
 pub mod simulated;
 mod status_updates;
+mod team_ids;
 mod token;
 mod usage;
 mod volumes;

@@ -22,7 +22,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use nix::unistd::{Uid, User};
+use nix::unistd::User;
+
+use crate::team_ids::user_name;
 
 /// Name of the symbolic link to the latest run.
 const LATEST: &str = "latest";
@@ -144,8 +146,13 @@ impl Sandbox {
 
     /// Returns the user that owns the sandbox. `None`: root, or an unknown user.
     pub(crate) fn owner(&self) -> Option<String> {
+        self.account().map(|account| user_name(&account).to_owned())
+    }
+
+    /// Like [`owner`](Sandbox::owner), but distinguishes the accounts of teams.
+    pub(crate) fn account(&self) -> Option<String> {
         let uid = fs::metadata(&self.directory).ok()?.uid();
-        let user = User::from_uid(Uid::from_raw(uid)).ok().flatten();
+        let user = containers::account_with_id(uid);
         user.filter(|user| !user.uid.is_root()).map(|user| user.name)
     }
 
@@ -225,7 +232,7 @@ fn check_name(id: &str) -> Result<(), SandboxError> {
 }
 
 fn find_user(name: &str) -> Result<User, SandboxError> {
-    match User::from_name(name) {
+    match containers::account_named(name) {
         Ok(Some(user)) => Ok(user),
         Ok(None) => Err(SandboxError::User(name.to_string())),
         Err(errno) => Err(SandboxError::io("look up", Path::new(name))(errno.into())),

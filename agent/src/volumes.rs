@@ -6,6 +6,7 @@
 
 mod attach;
 mod problems;
+mod teams;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -162,7 +163,12 @@ impl Volumes {
         if let Some(root) = self.missing_disk(volume) {
             return Err(VolumeError::Disk { id, root });
         }
+        let record_team = || {
+            self.record_team(volume, &directory, user)
+                .map_err(|source| VolumeError::Make { id: id.clone(), source })
+        };
         if directory.is_dir() {
+            record_team()?;
             return Ok(Some(directory));
         }
         if holding.files != VolumeFiles::Unused {
@@ -172,10 +178,12 @@ impl Volumes {
             return Err(VolumeError::Make { id, source });
         }
         Sandbox::at(&directory).make(user)?;
-        // Paths to volumes lead through these directories, also for tasks of other users.
+        record_team()?;
+        // Paths to volumes lead through these directories, also for tasks of other users. `guard` sets the mode of
+        // the one between them.
         let volumes = self.on_disk(volume);
         let roles = volumes.join("roles");
-        for above in [&*volumes, &roles, directory.parent().unwrap_or(&roles)] {
+        for above in [&*volumes, directory.parent().unwrap_or(&roles)] {
             let open = fs::Permissions::from_mode(0o755);
             fs::set_permissions(above, open)
                 .map_err(|source| VolumeError::Make { id: id.clone(), source })?;
@@ -366,11 +374,13 @@ impl Discarded {
 
     /// Removes the label. Call this before a new volume can get the same id, because it would have the same label.
     pub(crate) fn remove_label(&self) {
-        match fs::remove_file(&self.label) {
-            Err(error) if error.kind() != ErrorKind::NotFound => {
-                tracing::warn!(label = ?self.label, %error, "could not remove the label of a volume");
+        for label in [&self.label, &teams::record_beside(&self.label)] {
+            match fs::remove_file(label) {
+                Err(error) if error.kind() != ErrorKind::NotFound => {
+                    tracing::warn!(?label, %error, "could not remove the label of a volume");
+                }
+                Ok(()) | Err(_) => {}
             }
-            Ok(()) | Err(_) => {}
         }
     }
 

@@ -199,6 +199,10 @@ impl MasterProcess {
         facts.secret_key_ids = self.secrets().key_ids();
         facts.uploads = self.uploads_without_copies(viewer);
         facts.volumes = self.volumes_seen_by(viewer);
+        let rules = self.options.grants.rules();
+        if rules.acls.is_none() && viewer.rights().operator {
+            facts.grants.clone_from(&rules.grants);
+        }
         (facts.master_started_ms, facts.now_ms) = (self.started_ms, unix_ms());
         Examination {
             facts,
@@ -220,6 +224,10 @@ impl Examination {
             .filter(|it| it.connected && it.version != api::VERSION)
             .map(|it| AgentVersion::new(&it.id, &it.info.hostname, &it.version))
             .collect();
+        let single =
+            snapshot.cluster.agents().filter(|it| it.connected && it.info.only_user.is_some());
+        facts.single_user_agents =
+            single.map(|it| (it.id.clone(), it.info.hostname.clone())).collect_map();
         for framework in snapshot.cluster.frameworks().filter(|it| it.is_active()) {
             let requests = framework.requests.iter().flat_map(|all| all.iter());
             facts.requests.extend(requests.map(|it| (framework.id.clone(), it.clone())));

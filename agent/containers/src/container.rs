@@ -22,6 +22,15 @@ pub enum ProcessPlacement {
 }
 
 impl ProcessPlacement {
+    /// Returns whether it has a mount namespace.
+    pub fn has_mounts(&self) -> bool {
+        match self {
+            ProcessPlacement::Here => false,
+            ProcessPlacement::New(container) => container.namespaces.mount,
+            ProcessPlacement::Inside(inside) => inside.container.namespaces.mount,
+        }
+    }
+
     /// Returns the image there. `None`: the files are those of the machine.
     pub fn image(&self) -> Option<&Image> {
         match self {

@@ -18,13 +18,13 @@ use nix::{
         stat::{SFlag, fstat},
     },
     unistd::{
-        Gid, Uid, User, chdir, fchown, getegid, geteuid, getgrouplist, getgroups, isatty, setgid,
+        Gid, Uid, chdir, fchown, getegid, geteuid, getgrouplist, getgroups, isatty, setgid,
         setgroups, setuid,
     },
 };
 
 use crate::{
-    Cgroup, Container, Ids, MappedIds, MappedNamespace, Privileges, UserNamespace,
+    Cgroup, Container, Ids, MappedIds, MappedNamespace, Privileges, UserNamespace, account_named,
     init::{self, Init},
     mapped_ids::enter_as_root,
     mounts::SANDBOX,
@@ -314,7 +314,7 @@ fn read_inside(init: u32, path: &str) -> io::Result<String> {
 
 /// Looks up a user of the machine.
 pub(crate) fn known(name: &str) -> Result<TargetUser, String> {
-    let found = User::from_name(name)
+    let found = account_named(name)
         .map_err(|errno| format!("user {name:?}: {}", io::Error::from(errno)))?
         .ok_or_else(|| format!("user {name:?}: unknown"))?;
     let c_name = CString::new(name).map_err(|_| format!("user {name:?}: no name"))?;
@@ -330,7 +330,7 @@ pub(crate) fn known(name: &str) -> Result<TargetUser, String> {
 /// Converts a user of the machine to ids. An image could map the name to any user, such as root.
 /// Names that only the image knows are returned unchanged.
 fn by_number(user: &str) -> Result<String, String> {
-    let found = User::from_name(user)
+    let found = account_named(user)
         .map_err(|errno| format!("user {user:?}: {}", io::Error::from(errno)))?;
     Ok(match found {
         Some(known) => format!("{}:{}", known.uid, known.gid),

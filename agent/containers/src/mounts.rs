@@ -10,6 +10,7 @@ mod order;
 mod overlay;
 mod points;
 mod system;
+mod team_names;
 mod volumes;
 
 use std::{
@@ -44,6 +45,7 @@ use order::{Target, outer_first};
 use overlay::lay;
 use points::make_directories;
 use system::{shared_memory, system_directories};
+pub use team_names::name_team_id;
 use volumes::{
     Source, give_files, mount_tmpfs, persistent_sources, point_on_machine, show, source_of,
 };
@@ -120,6 +122,9 @@ fn in_place(container: &Container, owner: &Owner) -> Result<(), String> {
     let mut persistent = persistent_sources(container)?;
     let has_names = container.network.is_some() || container.hosts.is_some();
     let names = has_names.then(|| NameFiles::of(container)).transpose()?;
+    if let Some(files) = team_names::files(container.user.as_deref()) {
+        files.cover(&container.sandbox)?;
+    }
     hide(container)?;
     device_files::in_place(container)?;
     secrets::prepare_machine(&container.secrets)?;
@@ -183,6 +188,8 @@ fn with_root(container: &Container, image: &Image, owner: &Owner) -> Result<(), 
     system_directories(container, machine.as_ref())?;
     groups.map_or(Ok(()), CgroupDirectories::mount)?;
     names.write()?;
+    let of_machine = container.user.as_deref().filter(|_| container.mapped_ids.is_none());
+    team_names::files(of_machine).map_or(Ok(()), NameFiles::write)?;
     devices.mount()?;
     new_files.iter().try_for_each(NewFiles::only_where_allowed)?;
     if user.is_some() && owner.mapped.is_none() {

@@ -119,7 +119,10 @@ impl Agent {
         }
         let command = tasks.tasks().first().and_then(|task| task.command.as_ref());
         let helper = LaunchRequest::helper(&executor.sandbox, &self.options.environment);
-        match self.user_of_command(framework, command) {
+        match self
+            .user_of_command(framework, command)
+            .and_then(|user| self.account_in(executor, user))
+        {
             Ok(user) => {
                 let (place, purpose) = (LaunchRequest { user, ..helper }, Purpose::HandOver(batch));
                 self.fetch((uris, secrets), place, container_id, purpose, ctx);

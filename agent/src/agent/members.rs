@@ -226,10 +226,14 @@ impl Agent {
         let mut volumes = Vec::new();
         if let Some(task) = executor.tasks.get(task_id) {
             let (user, holdings) = (self.user_for(task.user.as_deref())?, self.state.holdings());
+            let user = self.account_in(executor, user)?;
             let (user, has_image) = (user.as_deref(), request.is_some_and(|it| it.image.is_some()));
             volumes = self.volumes.attach(holdings, &task.resources, (user, has_image), None)?;
             let named = request.map_or(&[][..], |it| &it.named_volumes);
             volumes.extend(self.volumes.attach_named(holdings, named, (&task.role, user), None)?);
+            if !volumes.is_empty() {
+                self.guard_volumes();
+            }
         }
         if request.is_none() && devices == ContainerDevices::default() && volumes.is_empty() {
             return Ok(None);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use containers::ProcessPlacement;
+use containers::{ProcessPlacement, TeamId};
 use executor::environment::CREDENTIALS_FILE;
 use executor::{BuiltinTasks, KILL_GRACE, KillingState, Start};
 use libproc::Context;
@@ -74,6 +74,7 @@ impl Agent {
         let agent_id = self.info.id.as_ref().ok_or("the agent is not registered")?;
         let command = executor.info.command.as_ref().or(task.command.as_ref());
         let user = self.user_of_command(framework, command)?;
+        let user = self.account_for(executor, user)?;
         let sandbox = self.next_sandbox(framework_id, executor)?;
         sandbox.create(user.as_deref()).map_err(explain)?;
         self.limit_disk(sandbox.directory(), executor.demand().disk_mib);
@@ -103,6 +104,9 @@ impl Agent {
         let named = settings.map_or(&[][..], |it| &it.named_volumes);
         let whose = (&executor.role(), user.as_deref());
         volumes.extend(self.volumes.attach_named(holdings, named, whose, links)?);
+        if !used.is_empty() || !named.is_empty() {
+            self.guard_volumes();
+        }
         let hosts = || self.names.new_hosts_file(framework_id, executor, &self.forwarding);
         let place = self.options.containerizer.place(&ContainerSpec {
             container_id: executor.container_id.as_str(),
@@ -224,6 +228,7 @@ impl Agent {
         let user = first.and_then(|task| task.user.as_deref());
         // As in the launch, `None` leaves the user to the image.
         let user = user.and_then(|user| self.user_for(Some(user)).ok().flatten());
+        let user = self.account_in(executor, user).ok()?;
         let framework_id = executor.info.framework_id.as_ref();
         let devices = framework_id.and_then(|id| self.devices_of_container(id, executor).ok());
         let mut place = self.options.containerizer.inside(&ContainerSpec {
@@ -274,6 +279,9 @@ impl Agent {
         let Some(user) = user else {
             return Ok(None);
         };
+        if TeamId::of_account(user).is_some() {
+            return Err(format!("the user name {user} is reserved: use nobody"));
+        }
         let own = User::from_uid(geteuid()).ok().flatten();
         if own.is_some_and(|own| own.name == user) {
             return Ok(None);

@@ -93,6 +93,7 @@ impl Agent {
                 .chain(self.forwarding.problems())
                 .chain(self.firewall_problem())
                 .chain(volumes)
+                .chain(self.separation_problem())
                 .collect(),
             unreachable: self.forwarding.unreachable_peers(),
         };

@@ -115,7 +115,7 @@ impl Executor {
     }
 
     /// Returns whether a process in its container may use a volume. Processes can outlive their task.
-    pub(super) fn may_use(&self, volume: &Holding) -> bool {
+    pub(crate) fn may_use(&self, volume: &Holding) -> bool {
         let tasks = self.tasks.values().map(|task| &task.resources);
         let ended = self.ended.iter().map(|task| &task.resources);
         let mut all = tasks.chain(ended).chain([&self.info.resources]);

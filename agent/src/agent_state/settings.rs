@@ -81,7 +81,7 @@ impl ContainerSettings {
     }
 
     /// Returns the settings of the executor and of its tasks.
-    pub(super) fn all(&self) -> impl Iterator<Item = &ContainerRequest> {
+    pub(crate) fn all(&self) -> impl Iterator<Item = &ContainerRequest> {
         self.own().into_iter().chain(self.tasks.values())
     }
 }

@@ -9,8 +9,7 @@ use std::io::{self, Write as _};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use containers::{MappedIds, read_text};
-use nix::unistd::{Uid, User};
+use containers::{MappedIds, account_named, account_with_id, read_text};
 use serde::{Deserialize, Serialize};
 
 /// First id of all ranges. It is above the ids that useradd, SSSD and systemd assign by default.
@@ -45,7 +44,7 @@ impl IdRanges {
     /// # Errors
     /// The user does not exist, all ranges are taken, or the file cannot be read or written.
     pub(super) fn assign(&self, name: &str) -> Result<MappedIds, String> {
-        let user = User::from_name(name).ok().flatten();
+        let user = account_named(name).ok().flatten();
         let user = user.ok_or_else(|| format!("user {name:?}: unknown"))?;
         let (uid, gid) = (user.uid.as_raw(), user.gid.as_raw());
         let path = self.file.display();
@@ -70,7 +69,7 @@ impl IdRanges {
     /// Returns the ids for containers of a user. `None`: the user has no range.
     pub(super) fn find(&self, uid: u32) -> Option<MappedIds> {
         let offset = *self.read().ok()?.ranges.get(&uid)?;
-        let user = User::from_uid(Uid::from_raw(uid)).ok()??;
+        let user = account_with_id(uid)?;
         Some(MappedIds::new((uid, user.gid.as_raw()), offset))
     }
 

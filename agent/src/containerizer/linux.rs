@@ -318,6 +318,7 @@ impl Linux {
         let mut capabilities =
             request.bounding_capabilities.iter().chain(&request.effective_capabilities);
         if let Some(name) = capabilities.find_map(|it| it.first_of_machine()) {
+            let user = crate::team_ids::user_name(user);
             return Err(format!(
                 "the capability {name} has no effect in a container whose root is the user {user}: leave it out, or add \
                  --run-as=root if you may run tasks as root"

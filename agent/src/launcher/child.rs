@@ -153,6 +153,9 @@ impl Prepared {
         }
         dup2_stdout(&stdout).map_err(|errno| step("stdout", errno))?;
         dup2_stderr(&stderr).map_err(|errno| step("stderr", errno))?;
+        if let Some(user) = self.user.as_ref().filter(|_| !self.request.place.has_mounts()) {
+            containers::name_team_id(&user.name)?;
+        }
         for limit in &self.request.limits {
             limit.set().map_err(|errno| step(&format!("limit {:?}", limit.kind), errno))?;
         }
@@ -235,7 +238,7 @@ fn execute(program: Program) -> String {
 
 /// Looks up a user to switch to. `None`: it is the current one.
 fn other_user(name: &str) -> Result<Option<User>, String> {
-    let user = User::from_name(name)
+    let user = containers::account_named(name)
         .map_err(|errno| format!("user {name:?}: {}", text(errno)))?
         .ok_or_else(|| format!("user {name:?}: unknown"))?;
     let me = geteuid();

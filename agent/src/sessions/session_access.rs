@@ -10,6 +10,7 @@ use libproc::env::unix_ms;
 use libproc::prelude::*;
 
 use crate::agent::Agent;
+use crate::team_ids::user_name;
 
 /// Interval at which the permissions are checked again.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -71,7 +72,7 @@ impl Agent {
     ) -> Result<SessionAccess, NotAllowed> {
         let needed = needed.into_iter().map(|(permission, user)| {
             let user = user.filter(|_| self.options.switch_user);
-            (permission, user.map(str::to_owned))
+            (permission, user.map(|it| user_name(it).to_owned()))
         });
         let access =
             SessionAccess { client: Arc::new(Mutex::new(client)), needed: needed.collect() };

@@ -22,6 +22,7 @@ use crate::audit;
 use crate::launcher::{Io, LaunchRequest, Program, What};
 use crate::nested::{Name, RUNNING_MAX, Record};
 use crate::sandbox::Sandbox;
+use crate::team_ids::user_name;
 
 /// Maximum length of a command in the audit log, in characters.
 const COMMAND_MAX: usize = 200;
@@ -167,7 +168,15 @@ impl Agent {
         command.user = command.user.map(name_of_user);
         let user = match &command.user {
             _ if of_image.is_some() => None,
-            Some(user) => self.user_for(Some(user)).map_err(NotStarted::Refused)?,
+            Some(user) => {
+                let id = types::ContainerId::new(name.outermost()).ok();
+                let user = self.user_for(Some(user));
+                match id.and_then(|id| self.state.executor_in(&id)) {
+                    Some(executor) => user.and_then(|user| self.account_in(executor, user)),
+                    None => user,
+                }
+                .map_err(NotStarted::Refused)?
+            }
             None => around.clone(),
         };
         let requester = self.in_container(requester, name.outermost());
@@ -185,8 +194,8 @@ impl Agent {
         let inside = inside.map(|inside| (inside, around.as_deref()));
         let needed = inside.into_iter().chain([(own, user.as_deref())]);
         let access = self.check_session(requester, needed)?;
-        if let (ProcessPlacement::Inside(inside), Some(user)) = (&mut place, &command.user) {
-            inside.container.user = Some(user.clone());
+        if let (ProcessPlacement::Inside(inside), Some(named)) = (&mut place, &command.user) {
+            inside.container.user = Some(user.as_ref().unwrap_or(named).clone());
         }
         if let (ProcessPlacement::Inside(inside), Some(_)) = (&mut place, &of_image) {
             inside.container.user = None;
@@ -240,7 +249,8 @@ impl Agent {
         environment.extend(command.environment.0);
         let nested = self.nested_beside(&name);
         nested.remove(&name);
-        nested.add(name.clone(), Record::new(sandbox.clone(), own, user.clone()));
+        let owner = user.as_deref().map(|it| user_name(it).to_owned());
+        nested.add(name.clone(), Record::new(sandbox.clone(), own, owner));
         let request = LaunchRequest {
             container_id: name.to_string(),
             sandbox,

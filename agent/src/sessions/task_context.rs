@@ -12,7 +12,7 @@ use std::path::Path;
 
 use executor::TASKS;
 use executor::environment::CONTAINER_ID;
-use nix::unistd::{Uid, User, geteuid};
+use nix::unistd::geteuid;
 use types::TaskId;
 use types::small_code::Collect;
 
@@ -56,11 +56,10 @@ fn writes_for(pid: u32, task_id: &TaskId) -> bool {
 
 fn user(pid: u32) -> Option<String> {
     let uid = fs::metadata(format!("/proc/{pid}")).ok()?.uid();
-    let uid = Uid::from_raw(uid);
-    if uid == geteuid() {
+    if uid == geteuid().as_raw() {
         return None;
     }
-    Some(User::from_uid(uid).ok().flatten()?.name)
+    Some(containers::account_with_id(uid)?.name)
 }
 
 /// Returns the environment with which a program was started.

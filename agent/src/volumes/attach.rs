@@ -12,6 +12,7 @@ use types::{Holding, Resources, Role, VolumeFiles, VolumeMode};
 
 use super::Volumes;
 use crate::sandbox::Sandbox;
+use crate::team_ids::user_name;
 
 impl Volumes {
     /// Prepares the persistent volumes in `resources` for a task of `user`, and returns their mounts. If containers
@@ -73,7 +74,7 @@ impl Volumes {
             // A master of an earlier version has not checked role and user.
             let is_allowed = |holding: &&Holding| {
                 one.role.as_ref().is_some_and(|owner| role.for_volumes().is_within(owner))
-                    && holding.label.as_ref().is_some_and(|label| label.allows(user))
+                    && holding.label.as_ref().is_some_and(|label| label.allows(user.map(user_name)))
             };
             let holding = holdings.iter().find(|it| is_mounted_by(it, one)).filter(is_allowed);
             let unknown = || format!("the agent has no volume {} for this task", mount.name);

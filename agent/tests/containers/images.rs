@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use api::agent::Exec;
+use api::access::{Grant, Level, Rules};
+use api::agent::{Exec, RunTask, SetAccess};
 use api::session::{Attending, Window};
 use libproc::Probe;
 use mesos_api::convert::in_image;
@@ -10,7 +11,7 @@ use mesos_api::{self as v1, Message as _};
 use serde_json::{Value, json};
 use types::{CommandInfo, Reason, TaskId, TaskInfo, TaskState};
 
-use crate::mastered::framework_id;
+use crate::mastered::{framework, framework_id};
 use crate::rig::{Cluster, ISOLATION, assert_finished, pause, shell, with_agent};
 use crate::saved;
 
@@ -155,6 +156,31 @@ pub(crate) fn image_cannot_redefine_users_of_the_host() {
         for (sandbox, file) in [("alone", "stdout"), ("pod", "tasks/member/stdout")] {
             let said = cluster.read(sandbox, file);
             assert!(said.contains("Uid:") && !said.contains("Uid:\t0\t"), "{said}");
+        }
+    });
+}
+
+pub(crate) fn nobody_of_a_team_has_its_id_and_name_in_containers() {
+    with_agent(ISOLATION, async |cluster: &mut Cluster| {
+        let Some(base) = saved::base() else { return };
+        let users = saved::layer(&[("etc/passwd", 0o644, 0, "nobody:x:65534:65534::/:/bin/sh\n")]);
+        saved::save(&cluster.archives(), "users", &json!({"Env": ["PATH=/bin"]}), &[&base, &users]);
+        let role: types::Role = "shop".parse().unwrap();
+        let grant =
+            Grant { who: "ci".to_owned(), role: role.clone(), level: Level::Run, users: [].into() };
+        let rules = Rules { grants: vec![grant], ..Rules::default() };
+        cluster.node.tell(&cluster.agent, SetAccess { rules, changes: None });
+        let line = CommandInfo::shell("cat /etc/passwd /proc/self/status");
+        let command = Some(CommandInfo { user: Some("nobody".to_owned()), ..line });
+        let task = |id| TaskInfo { command: command.clone(), ..shell(id, "") };
+        for (id, task) in [("plain", task("plain")), ("image", within("users:1", task("image")))] {
+            cluster
+                .node
+                .tell(&cluster.agent, RunTask { framework: framework(), task, role: role.clone() });
+            assert_finished(&cluster.ends(1).await[id]);
+            let output = cluster.read(id, "stdout");
+            let uid = output.strip_prefix("nobody:x:").expect(&output).split(':').next().unwrap();
+            assert!(uid != "65534" && output.contains(&format!("Uid:\t{uid}\t")), "{output}");
         }
     });
 }

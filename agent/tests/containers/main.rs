@@ -68,6 +68,7 @@ fn main() {
         images::arguments_follow_the_entrypoint_of_an_image,
         images::tasks_of_a_group_have_their_own_images_and_volumes,
         images::image_cannot_redefine_users_of_the_host,
+        images::nobody_of_a_team_has_its_id_and_name_in_containers,
         images::nested_command_runs_in_the_image_of_its_task,
         images::nested_command_has_a_user_and_a_terminal_of_the_image,
         first::program_of_an_image_has_the_process_id_1,

@@ -59,6 +59,11 @@ impl Container {
 }
 
 impl NameFiles {
+    /// Describes other files, by their names and contents.
+    pub(super) fn with(written: Vec<(&'static str, String)>) -> NameFiles {
+        NameFiles { written, hosts: None }
+    }
+
     /// Determines the content, which must be done while the files of the machine are visible.
     ///
     /// # Errors
@@ -174,7 +179,9 @@ impl NameFiles {
             if !target.exists() {
                 return Ok(());
             }
-            fs::write(&source, text).map_err(|error| format!("could not write {name}: {error}"))?;
+            fs::write(&source, text)
+                .and_then(|()| fs::set_permissions(&source, fs::Permissions::from_mode(0o644)))
+                .map_err(|error| format!("could not write {name}: {error}"))?;
             bind(&hold(&source)?, &target, false)
         });
         let uncovered = umount2(sandbox, MntFlags::MNT_DETACH).map_err(|errno| {

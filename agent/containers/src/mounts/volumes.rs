@@ -63,7 +63,7 @@ fn check_reach(
                 "could not mount {}: the user {} may not enter a directory above it. Allow that with `chmod o+x`, or \
                  use another directory",
                 source.display(),
-                container.user.as_deref().unwrap_or_default()
+                container.user.as_deref().map_or("", crate::user_name)
             )),
         }
     })

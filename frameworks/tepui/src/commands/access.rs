@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use anyhow::{Context as _, Result, anyhow, bail};
 use api::access::{
     AccessChange, AccessQuestion, AccessSummary, EVERYONE, GROUP, Grant, Level, Mode, Permission,
+    shared_users,
 };
 use api::master::{ChangeAccess, CheckAccess, GetAccess};
 use clap::builder::PossibleValuesParser;
@@ -56,7 +57,8 @@ enum What {
         /// What to allow: view, run, manage or admin
         #[arg(long, value_name = "LEVEL", value_parser = flags::value::<Level>)]
         may: Level,
-        /// Users of the operating system to run tasks as, or * for all [default: the user with the name of the client]
+        /// Users of the operating system to run tasks as, or * for all [default: the user with the name of the
+        /// client, or the team's own nobody]
         #[arg(long = "as", value_name = "USER", value_delimiter = ',')]
         users: Vec<String>,
     },
@@ -122,10 +124,17 @@ pub(super) async fn run(args: Args, client: &Client) -> Result<ExitCode> {
                 users: users.into_iter().collect_set(),
             };
             grant.validate()?;
-            let said = grant.to_string();
+            let (said, role) = (grant.to_string(), grant.role.clone());
             let summary = change(client, AccessChange::Grant(grant)).await?;
             output::line(&said)?;
             note_mode(summary.mode);
+            // The grant is stored, so the command succeeds even if the others cannot be read.
+            if let Ok(all) = client.ask(GetAccess {}).await {
+                for shared in shared_users(&all.grants).iter().filter(|it| it.teams.contains(&role))
+                {
+                    output::note(&format!("warning: {shared}"));
+                }
+            }
         }
         What::Revoke { who, role } => {
             let said = match &role {

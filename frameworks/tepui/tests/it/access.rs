@@ -1,5 +1,6 @@
 //! Grants and access tokens: what a client may do, and what it sees.
 
+mod separation;
 mod tokens;
 
 use std::collections::BTreeSet;

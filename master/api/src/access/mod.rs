@@ -12,6 +12,7 @@ mod oidc;
 mod permission;
 mod rules;
 mod signatures;
+mod teams;
 mod token;
 
 pub use acls::{Acls, ENDPOINTS, InvalidAcls};
@@ -22,6 +23,7 @@ pub use oidc::{OidcIssuer, OidcRefusal, OidcSettings, OidcUser};
 pub use permission::{Permission, UnknownPermission};
 pub(crate) use rules::check_grants;
 pub use rules::{
-    EVERYONE, GROUP, Grant, InvalidGrant, Level, Mode, Object, Refusal, Rules, check_client,
+    EVERYONE, GROUP, Grant, InvalidGrant, Level, Mode, NOBODY, Object, Refusal, Rules, check_client,
 };
+pub use teams::{SharedUser, has_teams, shared_users};
 pub use token::{TokenEnded, TokenIssuer, TokenKeys, TokenLifetime, TokenSeed};

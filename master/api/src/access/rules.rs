@@ -152,7 +152,7 @@ impl Grant {
 }
 
 /// User for tasks of clients that do not correspond to a user.
-const NOBODY: &str = "nobody";
+pub const NOBODY: &str = "nobody";
 
 /// Checks that a name can be that of a client or group.
 ///

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use types::small_code::SortIndirect;
 
-use super::{Facts, Problem, SYNC, Subject, clock, group};
+use super::{Facts, Problem, SHARES_USER, SYNC, Severity, Subject, clock, group};
 use crate::clock::elapsed;
 use crate::master::{AgentState, AgentSummary};
 
@@ -89,7 +89,15 @@ impl Facts {
             };
             for problem in &condition.problems {
                 let rank = if problem.blocks_tasks { 3 } else { 4 };
-                found.push((rank, sick(&problem.code, format!("reports: {}", problem.text))));
+                let mut reported = sick(&problem.code, format!("reports: {}", problem.text));
+                if problem.code == SHARES_USER {
+                    if self.grants.is_empty() {
+                        continue; // the client is not an operator
+                    }
+                    (reported.severity, reported.group) =
+                        (Severity::Notice, group::NOTE.to_owned());
+                }
+                found.push((rank, reported));
             }
             if let Some(difference) = clock(condition.clock_ahead_ms) {
                 let text = format!("has a clock that is {difference} the master's. {SYNC}");

@@ -10,6 +10,7 @@ mod frameworks;
 mod health;
 mod masters;
 mod programs;
+mod teams;
 mod uploads;
 mod versions;
 mod volumes;
@@ -34,6 +35,7 @@ pub use health::ProgramSummary;
 #[doc(hidden)]
 pub use program_health as rule;
 pub use program_health::{Backlog, Health, HostFacts, Instances, StoreReport, StoreState};
+pub use teams::SHARES_USER;
 pub use versions::{AgentVersion, other_version, too_old};
 pub use work::why_closed;
 
@@ -56,7 +58,7 @@ pub struct Problem {
     pub subject: String,
     /// One line that says what is wrong and what to do.
     pub text: String,
-    /// Kind of the subject: `machine`, `master`, `framework`, `upload`, `volume`, or a [kind of
+    /// Kind of the subject: `machine`, `master`, `framework`, `upload`, `volume`, `user`, or a [kind of
     /// work](crate::work::kind).
     pub kind: String,
     /// Name of the subject for display.
@@ -191,6 +193,10 @@ pub struct Facts {
     pub agent_versions: Vec<AgentVersion>,
     /// Host names of the agents that are refused as [too old](too_old).
     pub too_old_agents: Vec<String>,
+    /// Host names of the connected agents that run all tasks as their own user.
+    pub single_user_agents: BTreeMap<types::AgentId, String>,
+    /// The grants. Empty unless the client is an operator.
+    pub grants: Vec<crate::access::Grant>,
     /// The frameworks.
     pub frameworks: Vec<FrameworkSummary>,
     /// Tasks that connected frameworks have requested.
@@ -233,6 +239,7 @@ impl Facts {
         all.extend(self.of_holders());
         all.extend(self.of_requests());
         all.extend(self.of_versions());
+        all.extend(self.of_teams());
         self.name_roles(&mut all);
         self.name_programs(&mut all);
         // Each kind gets the place of its first problem.

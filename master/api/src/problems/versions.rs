@@ -20,9 +20,9 @@ pub fn too_old(daemon: &str) -> String {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AgentVersion {
-    agent_id: AgentId,
-    hostname: String,
-    version: String,
+    pub(super) agent_id: AgentId,
+    pub(super) hostname: String,
+    pub(super) version: String,
 }
 
 impl AgentVersion {

@@ -5,11 +5,9 @@ use libproc::security::LocalUser;
 use types::Role;
 
 use super::{NotAllowed, Origin, Requester};
-use crate::access::{Object, Permission};
+use crate::access::{NOBODY, Object, Permission};
 use crate::authority::users::{ANY, SECRET};
 
-/// Default user for commands of remote callers that do not correspond to a local user.
-pub(super) const NOBODY: &str = "nobody";
 /// User that may act as every other one.
 pub(super) const ROOT: &str = "root";
 

@@ -4,10 +4,10 @@ use serde::{Deserialize, Serialize};
 use types::small_code::Collect;
 use types::{ExecutorInfo, FrameworkInfo, Resource, Resources, Role, Task};
 
-use super::acting::{NOBODY, ROOT};
+use super::acting::ROOT;
 use super::decision::Basis;
 use super::{Origin, Requester};
-use crate::access::{Grant, Level, Mode, Object, Permission};
+use crate::access::{Grant, Level, Mode, NOBODY, Object, Permission};
 use crate::authority::users::ANY;
 
 /// What a client may do, as the master tells it. Commands derive their defaults from it, and the console its buttons.
