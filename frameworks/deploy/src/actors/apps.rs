@@ -114,8 +114,7 @@ impl Apps {
     pub fn lost_key(&self) -> anyhow::Error {
         let name = &self.name;
         anyhow!(
-            "the master does not have the key of {name} any more: run `tepui actors remove {name} --keep-data`, and \
-             deploy it again with a new key"
+            "the master does not have the key of {name} any more: run `tepui actors replace-key {name}`"
         )
     }
 

@@ -110,7 +110,7 @@ pub fn deploy<'a>(
             is_connected: false,
             is_superseded: false,
         };
-        let opened = open_key(site, &facts.apps, options.run_as.as_deref()).await?;
+        let opened = open_key(site, &plan).await?;
         let result = Box::pin(deploying.carry_out(&content, &build, &opened)).await;
         // The next attempt can then have another name, number of replicas, size or user.
         if result.is_err()
@@ -154,17 +154,26 @@ fn not_uploaded(error: UploadError, apps: &Apps) -> anyhow::Error {
     }
 }
 
-/// Returns the key of a program, and creates one for a new program. Fails if it has another user than `run_as`.
-async fn open_key(site: Site<'_>, apps: &Apps, run_as: Option<&str>) -> Result<Opened> {
-    let name = &apps.name;
+/// Returns the key of a program, and creates one for a new program. Fails if it has another user than the
+/// requested one.
+async fn open_key(site: Site<'_>, plan: &Plan<'_>) -> Result<Opened> {
+    let (apps, run_as) = (&plan.facts.apps, plan.options.run_as.as_deref());
+    let (name, owner) = (&apps.name, apps.volumes.iter().find_map(|it| it.user.clone()));
+    if let Some((owner, user)) = owner.as_ref().zip(run_as)
+        && owner != user
+        && apps.has_only_volumes()
+        && plan.place == Place::Replicas
+    {
+        bail!(
+            "the data of {name} belongs to the user {owner}: keep this user, or delete the data with `tepui actors \
+             remove {name} --delete-data`"
+        );
+    }
     let user = match (site.key(name).await?, run_as) {
         (Some(opened), None) => return Ok(opened),
         (None, _) if apps.store.is_some() || apps.hosts.is_some() => return Err(apps.lost_key()),
         (_, Some(user)) => Some(user.to_owned()),
-        (None, None) => match apps.volumes.iter().find_map(|it| it.user.clone()) {
-            Some(owner) => Some(owner),
-            None => site.master.submitter(),
-        },
+        (None, None) => owner.or_else(|| site.master.submitter()),
     };
     let master = site.master.sdk();
     let created = programs::create(&master, site.role, name, user.as_deref()).await;

@@ -1,4 +1,5 @@
-//! The operations `tepui actors deploy` and `remove`. [`actors::deployment`] defines the apps of a program.
+//! The operations `tepui actors deploy`, `replace-key` and `remove`. [`actors::deployment`] defines the apps of a
+//! program.
 
 mod apps;
 mod deploying;
@@ -9,6 +10,7 @@ mod program;
 mod progress;
 mod record;
 mod removing;
+mod replacing_key;
 mod rollout;
 mod room;
 mod scaling;

@@ -16,9 +16,9 @@ use super::site::Site;
 use crate::{Code, compose};
 
 /// Maximum time for the instances of an app to end. Includes the time until the master gives up a silent agent.
-const ENDING: Duration = Duration::from_secs(120);
+pub(super) const ENDING: Duration = Duration::from_secs(120);
 
-/// The fate of the volumes and the key of a removed program.
+/// The fate of the volumes of a removed program. Its key is always deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Data {
@@ -30,7 +30,7 @@ pub enum Data {
 
 /// The changes of a removal.
 enum Plan {
-    /// Deletes the key, and leaves the data in the database with this URL.
+    /// Leaves the data in the database with this URL.
     LeaveDatabase(String),
     KeepReplicas,
     DeleteReplicas,
@@ -101,7 +101,9 @@ pub fn remove<'a>(
             Plan::KeepReplicas => {
                 site.remember(&apps).await?;
                 end(site, &apps, Data::Kept).await?;
-                format!("{name} has ended. Its data is kept for the next `tepui actors deploy`")
+                format!(
+                    "{name} has ended. Its data is kept for the next `tepui actors deploy`, which creates a new token"
+                )
             }
             Plan::DeleteReplicas => Box::pin(delete(site, &apps, recorded.as_ref())).await?,
         };
@@ -152,9 +154,9 @@ pub(super) async fn end(site: Site<'_>, apps: &Apps, data: Data) -> Result<()> {
             );
         }
     }
+    let removed = programs::remove(&site.master.sdk(), site.role, &apps.name).await;
+    removed.map_err(|error| site.key_error(&apps.name, error))?;
     if data == Data::Deleted {
-        let removed = programs::remove(&site.master.sdk(), site.role, &apps.name).await;
-        removed.map_err(|error| site.key_error(&apps.name, error))?;
         compose::await_deletion(site.services, site.master, site.here, &apps.group, &apps.volumes)
             .await?;
     }

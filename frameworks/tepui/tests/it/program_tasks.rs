@@ -199,6 +199,34 @@ fn programs_of_two_teams_have_their_own_tasks_which_outlast_a_revoked_member() {
 }
 
 #[test]
+fn member_keeps_no_access_after_the_steps_of_the_manual() {
+    let member = Member::with("farm");
+    let flags = format!("--tasks --env=EDITION={}", member.mark("1"));
+    let mut jobs = Jobs::deploy("farm", &flags, |line| member.run(&format!("tepui actors {line}")));
+    let job = json!({"seconds": 0, "toolchain": "gcc", "after": []});
+    jobs.post("before/submit", &job).ok_json();
+    let result = jobs.await_field("before", "/result/Ok");
+    let copied = member.run("tepui run --cpus=0.1 --secret=KEY=tepui.program-key.farm 'echo $KEY'");
+    let holders = || processes::with_variable("TEPUI_PROGRAM_KEY", copied.trim());
+    assert!(holders().iter().any(|pid| processes::variable(*pid, "TEPUI_WORKER").is_some()));
+
+    let page = include_str!("../../../../docs/SECURITY.md");
+    let section =
+        page.split_once("### When a member leaves").unwrap().1.split_once("\n#").unwrap().0;
+    for block in section.split("```sh\n").skip(1) {
+        let steps = block.split_once("```").unwrap().0.replace("bank", "farm");
+        member.run(&format!("set -e; unset TEPUI_TOKEN_FILE\n{steps}"));
+    }
+    assert_eq!(holders(), [0; 0]);
+    member.run("! tepui actors token farm");
+    assert_eq!(jobs.post("refused/submit", &job).status, 401);
+    jobs.authorization = member.run("cat farm.header").trim().replace("Authorization: ", "");
+    assert_eq!(jobs.await_field("before", "/result/Ok"), result);
+    jobs.post("after/submit", &job).ok_json();
+    assert_eq!(jobs.await_field("after", "/result/Ok"), "after:cold()");
+}
+
+#[test]
 fn workers_stay_warm_outlast_their_hosts_and_are_replaced_after_a_crash_and_an_upgrade() {
     let member = Member::with("farm");
     let flags = format!("--tasks --env=EDITION={}", member.mark("1"));

@@ -370,7 +370,7 @@ fn member_learns_what_goes_wrong_while_the_previous_version_serves() {
 
     let token = shell.sh("tepui actors token bank");
     shell.sh(&format!("tepui actors remove bank --keep-data; {DEPLOY} --hosts=1"));
-    assert_eq!(shell.sh("tepui actors token bank"), token);
+    assert_ne!(shell.sh("tepui actors token bank"), token);
     let named = "tepui actors ask bank account/ada Total --services=n1:8081";
     assert_eq!(shell.sh(named).trim(), "144");
 

@@ -10,6 +10,7 @@ mod keys;
 mod level;
 mod listed;
 mod remove;
+mod replace_key;
 mod replica;
 mod show;
 mod token;
@@ -63,6 +64,7 @@ enum Command {
     Scale(show::ScaleArgs),
     Ask(gateway::AskArgs),
     Token(token::Args),
+    ReplaceKey(replace_key::Args),
     RaiseLevel(level::Args),
     Backup(backup::BackupArgs),
     Restore(backup::RestoreArgs),
@@ -87,6 +89,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
         Command::Scale(args) => super::alone(show::scale(args)),
         Command::Ask(args) => super::alone(gateway::ask(args)),
         Command::Token(args) => super::alone(token::run(args)),
+        Command::ReplaceKey(args) => super::alone(replace_key::run(args)),
         Command::RaiseLevel(args) => super::alone(level::raise(args)),
         Command::Backup(args) => super::alone(backup::backup(args)),
         Command::Restore(args) => super::alone(backup::restore(args)),

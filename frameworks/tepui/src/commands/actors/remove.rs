@@ -10,7 +10,7 @@ use crate::commands::services::ServicesFlag;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
-  tepui actors remove bank --keep-data      # the next `deploy` continues with the data and the token
+  tepui actors remove bank --keep-data      # the next `deploy` continues with the data, and a new token
   tepui actors remove bank --delete-data
 ")]
 pub(super) struct Args {

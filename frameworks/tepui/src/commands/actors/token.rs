@@ -23,8 +23,8 @@ const AGAIN: Duration = Duration::from_millis(250);
 
 /// Prints the header with which clients reach the entities of a program over HTTP.
 ///
-/// The token allows all messages to all entities, and reading the metrics. It stays the same until you replace it, or
-/// remove the program with its data.
+/// The token allows all messages to all entities, and reading the metrics. It stays the same until you replace it or
+/// the key, or remove the program.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:

@@ -34,7 +34,7 @@ const CLUSTER: &[Way] = &[Way::Replicas, Way::DatabaseOnCluster];
 /// A feature, the ways that have it, and its test.
 type Row = (&'static str, &'static [Way], fn(&mut Shop));
 
-const TABLE: [Row; 9] = [
+const TABLE: [Row; 10] = [
     ("token", ALL, Shop::get_token),
     ("calls, posts, steps, watch", ALL, Shop::sell_one),
     ("ask, show, keys", ALL, Shop::inspect),
@@ -42,6 +42,7 @@ const TABLE: [Row; 9] = [
     ("SQL", DATABASE, Shop::query),
     ("watch and store in main", CLUSTER, Shop::run_main),
     ("scale, remove, deploy", CLUSTER, Shop::deploy_again),
+    ("replace-key", &[Way::DatabaseOnCluster], Shop::replace_key),
     ("failed posts", &[Way::DatabaseAlone], Shop::fail_a_post),
     ("backup", ALL, Shop::back_up),
 ];
@@ -298,6 +299,14 @@ impl Shop {
         self.actors("remove shop --keep-data");
         succeeded(self.deploy(""));
         self.get_token();
+        self.await_stock(1);
+    }
+
+    fn replace_key(&mut self) {
+        let earlier = self.token.clone();
+        self.actors("replace-key shop");
+        self.get_token();
+        assert_ne!(self.token, earlier);
         self.await_stock(1);
     }
 
