@@ -47,6 +47,8 @@ pub(crate) struct Lease {
     until: AtomicU64,
     /// End of the [short](SHORT) duration, in the same unit. `u64::MAX`: the lease has its full duration.
     short_until: AtomicU64,
+    /// Time at which it has expired or was given up, in the same unit. `u64::MAX`: it has not ended.
+    ended: AtomicU64,
     changed: Notify,
 }
 
@@ -54,7 +56,8 @@ impl Lease {
     fn new(address: SocketAddr, now: Instant) -> Lease {
         let id = format!("{LEASES}{}.{:?}", Level::LATEST, Version::fresh());
         let (until, short_until) = (AtomicU64::new(ENDED + 1), AtomicU64::new(u64::MAX));
-        Lease { id, address, began: now, until, short_until, changed: Notify::new() }
+        let ended = AtomicU64::new(u64::MAX);
+        Lease { id, address, began: now, until, short_until, ended, changed: Notify::new() }
     }
 
     fn age_at(&self, time: Instant) -> u64 {
@@ -121,13 +124,23 @@ impl Lease {
 
     /// Extends the lease. Its duration counts from when the renewal was *sent*, while other nodes
     /// count from when they read it. Returns false if it has ended.
-    fn renewed(&self, sent: Instant, length: Duration) -> bool {
+    pub(crate) fn renewed(&self, sent: Instant, length: Duration) -> bool {
         let until = self.age_at(sent + length);
         let extend = |before| (before != ENDED).then_some(until);
         self.until.fetch_update(Ordering::AcqRel, Ordering::Acquire, extend).is_ok()
     }
 
+    /// Returns when the lease has ended. A paused process notices that much later. `None`: it is valid.
+    pub(crate) fn ended_at(&self) -> Option<Instant> {
+        (!self.is_valid())
+            .then(|| self.began + Duration::from_micros(self.ended.load(Ordering::Acquire)))
+    }
+
     pub(crate) fn end(&self) {
+        let until = self.until.load(Ordering::Acquire);
+        if until != ENDED {
+            self.ended.fetch_min(until.min(self.age_at(Instant::now())), Ordering::AcqRel);
+        }
         self.until.store(ENDED, Ordering::Release);
         self.changed.notify_waiters();
     }

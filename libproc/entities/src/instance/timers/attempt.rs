@@ -11,7 +11,7 @@ use futures_util::future::BoxFuture;
 use libproc::prelude::*;
 use serde_bytes::ByteBuf;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::forms::key::escape;
 use crate::node::meters::Meter;
@@ -75,6 +75,16 @@ pub fn pause_ms(attempt: u32) -> u64 {
     (PAUSE_MS << attempt.saturating_sub(1).min(20)).min(PAUSE_MAX_MS)
 }
 
+/// Completes [`WITHOUT_LEASE`] after the end of a lease, and so at once after a long pause of the process.
+async fn lapsed(lease: &Lease) {
+    loop {
+        match lease.ended_at() {
+            Some(ended) => return sleep_until(ended + WITHOUT_LEASE).await,
+            None => sleep(CHECK).await,
+        }
+    }
+}
+
 impl Conditions {
     /// Completes when the attempt must be dropped.
     async fn ended(&mut self) {
@@ -84,17 +94,11 @@ impl Conditions {
                 None => pending().await,
             }
         };
-        let lapsed = async {
-            while self.lease.is_valid() {
-                sleep(CHECK).await;
-            }
-            sleep(WITHOUT_LEASE - CHECK).await;
-        };
         tokio::select! {
             biased; // the same order in each run of a simulation
             () = cancelled => {}
             _ = self.host_stopped.changed() => {}
-            () = lapsed => {}
+            () = lapsed(&self.lease) => {}
         }
     }
 }
@@ -194,6 +198,22 @@ impl Attempt {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn time_without_a_lease_counts_from_its_end_and_not_from_noticing() {
+        for (paused, is_given_up, expected) in
+            [(0, false, 15), (9, false, 15), (23, false, 23), (23, true, 23), (1, true, 11)]
+        {
+            let (lease, start) = (Lease::for_tests("a"), Instant::now());
+            lease.renewed(start, Duration::from_secs(5));
+            tokio::time::advance(Duration::from_secs(paused)).await;
+            if is_given_up {
+                lease.end();
+            }
+            lapsed(&lease).await;
+            assert_eq!(start.elapsed().as_secs(), expected, "{paused}");
+        }
+    }
 
     #[test]
     fn pauses_double_from_a_second_to_five_minutes() {
