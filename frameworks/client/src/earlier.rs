@@ -23,6 +23,11 @@ pub(crate) fn error_code(text: &str) -> Option<&'static str> {
     known.find_map(|(start, code)| text.starts_with(start).then_some(*code))
 }
 
+/// Returns true if an HTTP error is that of a node whose serving process has ended, or has not started yet.
+pub(crate) fn lacks_process(text: &str) -> bool {
+    text.starts_with("no such process;")
+}
+
 /// Returns the kind of a scheduler's refusal that has no code, because the scheduler or the message is of an earlier
 /// release.
 pub(crate) fn refusal<F: Served>(text: &str) -> ErrorKind {

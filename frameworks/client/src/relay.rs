@@ -10,7 +10,7 @@ use api::error_code;
 use api::master::{GetAccess, GetMaster};
 use election::{Detector, Masters};
 use hyper::StatusCode;
-use libproc::Security;
+use libproc::{AskError, Security};
 use sdk::HttpMaster;
 use sdk::http::HttpError;
 
@@ -139,6 +139,7 @@ fn explain(name: &str, who: &str, error: HttpError) -> Error {
         (Some(error_code::INVALID_TOKEN | error_code::UNKNOWN_KEY), _) => {
             invalid_token(text.split_once(": ").map_or(text, |(_, why)| why))
         }
+        (_, StatusCode::NOT_FOUND) if earlier::lacks_process(text) => Error::of_ask(who, AskError::NoProcess),
         (_, StatusCode::FORBIDDEN) => {
             ErrorKind::Forbidden.error(format!("{who} refused the request: {text}"))
         }
@@ -186,5 +187,7 @@ mod tests {
         assert_eq!(kind(401, None, "?"), ErrorKind::Unauthenticated);
         // A master of an earlier release.
         assert_eq!(kind(404, None, "Unknown agent."), ErrorKind::Unreachable);
+        // A scheduler that has lost its election, and is exiting.
+        assert_eq!(kind(404, None, "no such process; see /processes"), ErrorKind::Unreachable);
     }
 }
