@@ -2,6 +2,7 @@
 //! of seeds. Each host also publishes there which others it reaches, and `partition` decides which hosts serve.
 
 mod credentials;
+pub(crate) mod left_out;
 mod links;
 mod partition;
 mod ping;
@@ -28,7 +29,7 @@ use ping::Pings;
 use trust::Trust;
 
 pub use credentials::Credentials;
-pub(crate) use links::report_links;
+pub(crate) use links::Links;
 
 /// Interval at which a starting host looks for the others, and at which a running one does.
 const STARTING: Duration = Duration::from_millis(100);
@@ -45,9 +46,13 @@ pub(crate) struct Note {
 }
 
 impl Note {
-    /// `None`: the host has release 0.1.6.
+    /// `None`: the host has release 0.1.6, or 0.1.7 with replicas.
     pub(crate) fn of(lease: &OtherLease) -> Option<Note> {
         serde_json::from_str(lease.note.as_ref()?).ok()
+    }
+
+    fn publish(&self, store: &Store) {
+        store.set_lease_note(serde_json::to_string(self).expect("a note can be serialized"));
     }
 }
 
@@ -57,6 +62,8 @@ pub struct Contact {
     own: HostFacts,
     /// The reports of the other hosts that renew their leases.
     pub(crate) others: BTreeMap<SocketAddr, HostFacts>,
+    /// True if this host has lacked a lease for several seconds, while another host has had one.
+    pub(crate) is_left_out: bool,
 }
 
 impl Contact {
@@ -143,8 +150,8 @@ impl Search {
         }
         let mut note = Note { standing: self.standing.clone(), facts: own.clone() };
         note.facts.is_blocked = self.is_blocked;
-        self.store.set_lease_note(serde_json::to_string(&note).expect("a note can be serialized"));
-        self.contact.send_replace(Contact { own, others });
+        note.publish(&self.store);
+        self.contact.send_modify(|contact| (contact.own, contact.others) = (own, others));
     }
 
     /// Names the serving hosts that this one cannot reach. `None`: it reaches all.

@@ -14,6 +14,7 @@ use std::thread::available_parallelism;
 use std::time::Duration;
 
 use entities::{AdminError, Level, Store};
+use futures_util::future::OptionFuture;
 use libproc::prelude::*;
 use tokio::time::{sleep, timeout};
 
@@ -25,7 +26,7 @@ use crate::error::{Error, Result};
 use crate::gateway::{OwnNames, Port, Routes, Served, Server};
 use crate::log;
 use crate::member::{Instance, Settings, variable};
-use crate::peers::{Contact, Credentials, Peers, report_links};
+use crate::peers::{Contact, Credentials, Links, Peers, left_out};
 use crate::place::Purpose;
 use crate::start::{self, Start};
 use crate::tasks::endpoint::Endpoint;
@@ -156,6 +157,8 @@ pub(crate) struct Resident {
     credentials: Option<Credentials>,
     /// `None`: the store is not a database, or the host has not joined them yet.
     peers: Option<Peers>,
+    /// `None`: the store has no replicas, or the host is not between joining the others and serving.
+    links: Option<Links>,
 }
 
 impl Resident {
@@ -170,7 +173,8 @@ impl Resident {
         let client = Client::new(&node, store.clone(), &kinds, values);
         let routes = routes.into_inner().map(|routes| routes(client.clone()));
         let served = Served::new(name, (node, client), kinds, tokens);
-        Resident { served, starts, routes, check, database: None, credentials: None, peers: None }
+        let (database, credentials, peers, links) = Default::default();
+        Resident { served, starts, routes, check, database, credentials, peers, links }
     }
 
     pub(crate) fn client(&self) -> Client {
@@ -236,10 +240,12 @@ impl Resident {
             if !self.served.is_deployed {
                 runner::spawn(&self.served.client, None);
             }
+            let links = OptionFuture::from(self.links.take().map(|it| Box::pin(it.follow())));
             let Served { node, tokens, store, is_deployed, contact, .. } = &self.served;
             tokio::select! {
                 ended = Box::pin(self.host_until(stop)) => outcome = ended,
-                ended = Box::pin(report_links(node, store, contact)), if store.has_replicas() => outcome = ended,
+                ended = Box::pin(left_out::follow(node, store, contact)), if !store.is_exclusive() => outcome = ended,
+                Some(never) = links => match never {},
                 () = tokens.follow(store) => {}
             }
             if self.database.is_some() && !is_deployed {
@@ -329,6 +335,9 @@ impl Resident {
             tracing::warn!("waiting for the store of {name}: {why}");
         };
         self.check.run(name, store, kinds, tokens).await?;
+        if store.has_replicas() {
+            self.links = Some(Box::pin(Links::join(name, (node, store), contact.clone())).await?);
+        }
         kinds.host(store)?;
         while timeout(REPORT, store.ready()).await.is_err() {
             waiting(&"this host has no lease");

@@ -42,6 +42,11 @@ impl Gateway {
 
     /// Answers `/health`. Sends no request to the store.
     pub(super) async fn health(&self) -> Outcome {
+        if self.served.contact.borrow().is_left_out {
+            return Err(Failure::unavailable(
+                "this host cannot reach the store, and other hosts can: check the network of its machine",
+            ));
+        }
         self.probe(is_blocked(&self.served.node).await).map(|()| b"null".to_vec())
     }
 

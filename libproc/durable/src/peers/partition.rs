@@ -38,7 +38,7 @@ pub(super) struct Host {
     pub(super) address: SocketAddr,
     /// False if it may have ended.
     pub(super) is_renewing: bool,
-    /// `None`: it has release 0.1.6, and never yields.
+    /// `None`: it has release 0.1.6, or 0.1.7 with replicas, and never yields.
     pub(super) standing: Option<Standing>,
 }
 
@@ -85,10 +85,10 @@ pub(crate) enum Role {
 
 /// Measures for how long a condition has been true.
 #[derive(Default)]
-struct Streak(Option<Instant>);
+pub(super) struct Streak(Option<Instant>);
 
 impl Streak {
-    fn observe(&mut self, is_true: bool, now: Instant) -> Duration {
+    pub(super) fn observe(&mut self, is_true: bool, now: Instant) -> Duration {
         self.0 = is_true.then_some(self.0.unwrap_or(now));
         self.0.map_or(Duration::ZERO, |since| now - since)
     }

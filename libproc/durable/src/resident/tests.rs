@@ -367,6 +367,25 @@ fn blocked_handler_fails_only_the_health_check_and_the_status() {
 }
 
 #[test]
+fn other_members_learn_whether_a_host_has_a_lease() {
+    use crate::peers::left_out::any_host_serves;
+    run_test(async {
+        let mut deployment = Deployment::new(Protection::None);
+        let host = deployment.start(kinds_of::<Account>()).await?;
+        let Instance { access, seeds, .. } = &deployment.instance;
+        let member = access.join(HERE.ip(), seeds).await?;
+        while !any_host_serves(&member).await {
+            sleep(POLL).await;
+        }
+        host.store.clone().close().await;
+        assert!(!any_host_serves(&member).await);
+        member.shutdown().await;
+        host.stop().await;
+        Ok(())
+    });
+}
+
+#[test]
 fn host_has_workers_for_its_cores_and_its_reservation() {
     for (cpus, cores, workers) in [(0.25, 1, 1), (0.25, 2, 2), (0.25, 96, 8), (11.5, 11, 12)] {
         assert_eq!(super::worker_count(cpus, cores), workers, "{cpus} of {cores}");

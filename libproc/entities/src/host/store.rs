@@ -399,6 +399,13 @@ impl Store {
             .is_some_and(|(lease, _)| !lease.borrow().as_ref().is_some_and(is_valid))
     }
 
+    /// Returns true if this node has a valid lease.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_lease(&self) -> bool {
+        self.lease_id().is_some() && !self.lacks_lease()
+    }
+
     /// Returns true if the store is [exclusive](Store::exclusive).
     #[doc(hidden)]
     #[must_use]
