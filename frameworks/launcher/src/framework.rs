@@ -9,6 +9,7 @@ mod record;
 mod simulation;
 #[cfg(test)]
 mod tests;
+mod unreported;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,6 +31,7 @@ use types::{Filters, Offer, OfferId, TaskId, TaskRequest};
 use crate::terms::Terms;
 use choosing::{EXPIRY, Held};
 use record::{OfProgram, Record};
+pub(crate) use unreported::outlasts_launcher;
 
 /// Maximum number of tasks that were never launched. Twice the window, which changes while answers are on their way.
 const WAITING_MAX: usize = 2000;
@@ -73,6 +75,8 @@ pub(crate) struct Launcher {
     tasks: BTreeMap<String, Known>,
     /// Keys of the named tasks in the queue, by their entities and names.
     named: BTreeMap<(String, String), BTreeSet<String>>,
+    /// Ids of the [`unreported`] tasks.
+    unreported: BTreeSet<String>,
     bytes: usize,
     /// `None`: the program has not said whether it has a scheduler.
     has_scheduler: Option<bool>,
@@ -105,6 +109,7 @@ impl Launcher {
             queue,
             tasks,
             named,
+            unreported: BTreeSet::new(),
             bytes,
             has_scheduler,
             held,
@@ -137,6 +142,9 @@ impl Launcher {
 
     /// Sets what later tasks may use. Without terms, all tasks are killed.
     pub(crate) fn set_terms(&mut self, terms: Option<Terms>, calls: &mut Calls) {
+        if terms.is_none() {
+            self.store_unreported(calls);
+        }
         if terms.is_none() || terms != self.terms {
             let is_outdated = |known: &&Known| terms.is_none() || self.is_unlaunched(known);
             let ids = Vec::from_iter(
@@ -160,6 +168,9 @@ impl Launcher {
 
     /// Returns the next report, and for each of its events the sandbox whose output it still lacks.
     pub(crate) fn report(&mut self, calls: &Calls) -> (Report, Vec<Option<Place>>) {
+        if self.terms.is_some() {
+            self.end_unreported();
+        }
         let mut report = Report {
             version: VERSION,
             room_bytes: BYTES_MAX.saturating_sub(self.bytes),
@@ -191,7 +202,10 @@ impl Launcher {
                 None => known.silent_until_ms = calls.steady_ms() + UNDELIVERED.as_millis() as u64,
             }
         }
-        orders.forgotten.iter().for_each(|id| self.forget(id, calls));
+        for id in &orders.forgotten {
+            self.remove_unreported(id, calls);
+            self.forget(id, calls);
+        }
         for id in &orders.withdrawn {
             if self.tasks.get(key(id)).is_some_and(|known| self.is_unlaunched(known)) {
                 self.forget(id, calls);
@@ -344,6 +358,7 @@ impl Launcher {
 
 impl Framework for Launcher {
     fn on_restored(&mut self, mut kept: Kept, calls: &mut Calls) -> Result<(), state::Error> {
+        self.restore_unreported(&mut kept)?;
         for (_, record) in kept.take_all_up_to::<Record, { record::FORMAT }>(record::PREFIX)? {
             self.submit(record, calls);
         }

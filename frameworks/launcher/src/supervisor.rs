@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use actors::deployment::group;
 use anyhow::{Context as _, Result, bail, ensure};
+use api::master::GetRoleRules;
 use api::programs::{LABEL, ProgramKey, TASKS_LABEL};
 use bytes::Bytes;
 use durable::tasks::Exit;
@@ -16,7 +17,7 @@ use libproc::{Pid, Upid};
 use sdk::{Remote, Sandbox, Starting};
 use services::path::PathId;
 use services::scheduler::ServiceScheduler;
-use state::State;
+use state::{MemoryStorage, State, Transaction};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
@@ -24,7 +25,7 @@ use types::{FrameworkId, FrameworkInfo};
 
 use crate::admission::admit;
 use crate::below::below;
-use crate::framework::{Launcher, Place};
+use crate::framework::{Launcher, Place, outlasts_launcher};
 use crate::hosts;
 use crate::terms::Terms;
 
@@ -34,6 +35,8 @@ const STATES: &str = "launchers/";
 const PROGRAMS_MAX: usize = 100;
 /// Interval at which the apps are read, and pause after a failure.
 const PAUSE: Duration = Duration::from_millis(500);
+/// Interval at which the rules of the role are read.
+const RULES: Duration = Duration::from_secs(5);
 /// Time for which no host may answer before that is logged.
 const SILENCE: Duration = Duration::from_secs(60);
 /// Number of failed exchanges after which the key is read again.
@@ -64,21 +67,43 @@ fn deployed(scheduler: &ServiceScheduler) -> BTreeMap<String, Terms> {
     programs.collect()
 }
 
-/// Returns the programs whose launchers have stored something.
-async fn stored(state: Option<&State>) -> Result<BTreeSet<String>> {
-    let Some(state) = state else { return Ok(BTreeSet::new()) };
+/// Returns the programs whose launchers have not ended.
+async fn stored(state: &State) -> Result<BTreeSet<String>> {
     let names = below(state, STATES.to_owned()).names().await?;
-    Ok(names.iter().filter_map(|name| Some(name.split_once('/')?.0.to_owned())).collect())
+    let variables = names.iter().filter_map(|name| name.split_once('/'));
+    let own = variables.filter(|(_, variable)| !outlasts_launcher(variable));
+    Ok(own.map(|(program, _)| program.to_owned()).collect())
+}
+
+/// Removes the state of a launcher that has ended without tasks, except what the next one needs.
+async fn clear(state: &State) -> Result<()> {
+    let mut transaction = Transaction::default();
+    for variable in state.fetch_all_encoded("").await? {
+        if !outlasts_launcher(variable.name()) {
+            transaction.expunge(variable);
+        }
+    }
+    ensure!(state.commit(transaction).await?, "another scheduler has changed its state");
+    Ok(())
 }
 
 /// Runs the launchers of the programs of a scheduler, until it ends. Their frameworks are like `info`.
 pub async fn supervise(scheduler: Remote<ServiceScheduler>, info: FrameworkInfo) {
     let mut launchers: BTreeMap<String, (watch::Sender<Option<Terms>>, JoinHandle<()>)> =
         BTreeMap::new();
+    let state = scheduler.state().cloned().unwrap_or_else(|| State::new(MemoryStorage::default()));
+    let role = info.roles.first().cloned().unwrap_or_default();
+    let (mut max_timeout, mut rules_due) = (None, Instant::now());
     // Those of removed programs have tasks to kill.
     let mut has_read_state = false;
     while let Some(mut programs) = scheduler.ask(|scheduler, _| deployed(scheduler)).await {
-        let earlier = if has_read_state { None } else { stored(scheduler.state()).await.ok() };
+        if !programs.is_empty() && rules_due <= Instant::now() {
+            let rules = scheduler.master().ask(GetRoleRules {}, 4 * PAUSE).await;
+            max_timeout = rules.map_or(max_timeout, |rules| rules.of(&role).max_limit());
+            rules_due = Instant::now() + RULES;
+        }
+        programs.values_mut().for_each(|terms| terms.max_timeout = max_timeout);
+        let earlier = if has_read_state { None } else { stored(&state).await.ok() };
         has_read_state |= earlier.is_some();
         launchers.retain(|_, (_, task)| !task.is_finished());
         for name in earlier.into_iter().flatten().chain(programs.keys().cloned()) {
@@ -87,8 +112,9 @@ pub async fn supervise(scheduler: Remote<ServiceScheduler>, info: FrameworkInfo)
                 let labels =
                     info.labels.clone().with(TASKS_LABEL, group(&name).unwrap_or_default());
                 let info = FrameworkInfo { name: format!("{name}-tasks"), labels, ..info.clone() };
-                let program =
-                    Program { name: name.clone(), scheduler: scheduler.clone(), info, deployed };
+                let (scheduler, state) =
+                    (scheduler.clone(), below(&state, format!("{STATES}{name}/")));
+                let program = Program { name: name.clone(), scheduler, info, state, deployed };
                 launchers.insert(name, (sender, tokio::spawn(program.run())));
             }
         }
@@ -105,6 +131,7 @@ struct Program {
     name: String,
     scheduler: Remote<ServiceScheduler>,
     info: FrameworkInfo,
+    state: State,
     /// `None`: the program was removed, or may no longer start tasks.
     deployed: watch::Receiver<Option<Terms>>,
 }
@@ -128,12 +155,10 @@ impl Program {
     }
 
     async fn launch(&mut self) -> Result<()> {
-        let state =
-            self.scheduler.state().map(|state| below(state, format!("{STATES}{}/", self.name)));
         let ((node, master), news) = (self.scheduler.master().parts(), Arc::new(Notify::new()));
         let (mut launcher, starting) = (
             Launcher::new(&self.name, news.clone()),
-            Starting { within: None, state: state.clone() },
+            Starting { within: None, state: Some(self.state.clone()) },
         );
         let (admission, arrivals) = mpsc::unbounded_channel();
         launcher.admission = Some(admission);
@@ -148,10 +173,7 @@ impl Program {
         }
         launcher.ask(|_, calls| calls.stop()).await;
         handle.ended().await?;
-        if let Some(state) = state {
-            sdk::clear_state(&state).await?;
-        }
-        Ok(())
+        clear(&self.state).await
     }
 
     /// Returns when the program has gone, and none of its tasks is left. `None`: the launcher has ended.
@@ -172,7 +194,14 @@ impl Program {
                     continue;
                 }
             };
-            match self.exchange(launcher, news, deployed, &mut contact).await {
+            // The hosts of a removed program may never answer, and tasks would keep starting meanwhile.
+            let mut changes = self.deployed.clone();
+            let exchanged = tokio::select! {
+                biased;
+                exchanged = self.exchange(launcher, news, deployed, &mut contact) => exchanged,
+                true = async { changes.wait_for(Option::is_none).await.is_ok() } => continue,
+            };
+            match exchanged {
                 Ok(bytes) => {
                     contact.answered = Instant::now();
                     sleep(GAP * (1 + bytes / GAP_BYTES) as u32).await;
@@ -262,5 +291,25 @@ impl Program {
             let lines = exit.stderr.split_inclusive('\n');
             exit.stderr = lines.skip_while(|line| line.starts_with("fetcher: ")).collect();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use state::Variable;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn ended_launcher_leaves_only_unreported_tasks_and_is_not_started_for_them() {
+        let whole = State::new(MemoryStorage::default());
+        let own = below(&whole, format!("{STATES}unreported/"));
+        for name in ["life", "framework-id", "kept/unreported/1"] {
+            own.store(Variable::absent(name).mutate(1)).await.unwrap().unwrap();
+        }
+        assert_eq!(Vec::from_iter(stored(&whole).await.unwrap()), ["unreported"]);
+        clear(&own).await.unwrap();
+        assert_eq!(own.names().await.unwrap(), ["kept/unreported/1"]);
+        assert!(stored(&whole).await.unwrap().is_empty());
     }
 }

@@ -1,15 +1,16 @@
-//! What the tasks of a program may use. Everything here comes from the definition of its hosts. Performs no I/O.
+//! What the tasks of a program may use. That follows from its hosts' definition and its role. Performs no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use actors::deployment::{HOSTS, PLATFORM, group};
 use actors::member::{Protection, Settings};
 use anyhow::{Context as _, Result, bail, ensure};
 use api::programs::program_of_secret;
 use durable::tasks::Task;
-use durable::tasks::exchange::VERSION_VARIABLE;
+use durable::tasks::exchange::{LIMIT_VARIABLE, VERSION_VARIABLE};
 use jobs::spec::{Command, Spec};
 use sdk::TaskSpec;
 use sdk::retry::Retries;
@@ -27,6 +28,8 @@ pub(crate) struct Terms {
     pub(crate) hosts: Vec<SocketAddr>,
     /// The definitions of these hosts by their versions. Workers are made from them.
     pub(crate) builds: BTreeMap<String, Arc<App>>,
+    /// Maximum time limit of a task in its role. `None`: unlimited.
+    pub(crate) max_timeout: Option<Duration>,
 }
 
 impl Terms {
@@ -44,6 +47,7 @@ impl Terms {
             program: settings.name,
             hosts: Vec::new(),
             builds: BTreeMap::new(),
+            max_timeout: None,
         })
     }
 
@@ -117,6 +121,12 @@ impl Terms {
         let own = &mut spec.task;
         own.need = need.gpus(task.gpus.into());
         own.timeout = task.timeout.filter(|limit| *limit <= types::MAX_TASK_DURATION);
+        // The user has not chosen the limit of a worker, so the role shortens it instead of refusing it.
+        if let Some(most) = self.max_timeout.filter(|_| task.worker.is_some()) {
+            let limit = own.timeout.map_or(most, |limit| limit.min(most));
+            own.timeout = Some(limit);
+            own.env.insert(LIMIT_VARIABLE.to_owned(), limit.as_millis().to_string());
+        }
         own.run_as = Some(self.user.clone());
         for text in &task.constraints {
             own.constraints.push(text.parse()?);
@@ -203,6 +213,24 @@ pub(crate) mod tests {
         assert!(!own.env.contains_key("LD_PRELOAD"));
         task.worker = Some("v2".to_owned());
         assert!(terms.job(&task).unwrap_err().to_string().contains("no host has the version"));
+    }
+
+    #[test]
+    fn role_shortens_only_the_time_limits_of_workers() {
+        let builds = [("v1".to_owned(), Arc::new(hosts(Some(true))))].into();
+        let terms = Terms { builds, max_timeout: Some(Duration::from_secs(60)), ..terms() };
+        for (worker, wanted, seconds, variable) in [
+            (Some("v1"), 4800, 60, Some("60000")),
+            (Some("v1"), u64::MAX, 60, Some("60000")),
+            (Some("v1"), 30, 30, Some("30000")),
+            (None, 4800, 4800, None),
+        ] {
+            let mut task = Task::shell("true").timeout(Duration::from_secs(wanted));
+            task.worker = worker.map(str::to_owned);
+            let own = terms.job(&task).unwrap().task;
+            assert_eq!(own.timeout, Some(Duration::from_secs(seconds)));
+            assert_eq!(own.env.get(LIMIT_VARIABLE).map(String::as_str), variable);
+        }
     }
 
     #[test]

@@ -59,6 +59,8 @@ enum Planted {
     MatchByName,
     /// The launcher takes the permitted secrets from the task.
     TrustTheAnswer,
+    /// The launcher of a removed program leaves nothing for its successor.
+    RemovalForgets,
 }
 
 struct World {
@@ -180,6 +182,13 @@ impl World {
         let (terms, crashes) = (self.terms.clone(), self.cluster.crashes());
         let report = self.cluster.visit(|launcher, calls| {
             launcher.set_terms(terms, calls);
+            if self.planted == Some(Planted::RemovalForgets) {
+                launcher
+                    .unreported
+                    .clone()
+                    .iter()
+                    .for_each(|id| launcher.remove_unreported(id, calls));
+            }
             launcher.report(calls).0
         });
         let (events, forgotten) = (report.events.clone(), report.begun.clone());
@@ -410,6 +419,74 @@ async fn check_properties(world: &mut World) -> Result<(), &'static str> {
     properties.into_iter().find(|(holds, _)| !holds).map_or(Ok(()), |(_, property)| Err(property))
 }
 
+/// Works off tasks with `at_most_once` through outages, removals and restarts. Returns the violated property.
+async fn check_at_most_once(world: &mut World) -> Result<(), &'static str> {
+    const ROUNDS: u32 = 8;
+    const TASKS: u32 = 5;
+    world.loss = 0.2;
+    for round in 0..ROUNDS {
+        // Three run at a time, so the others start during the event.
+        for number in round * TASKS..(round + 1) * TASKS {
+            let seconds = world.chance.random_range(0..4);
+            world.submit(number, task(number, seconds).cpus(4.0).at_most_once()).await;
+        }
+        world.pass(1).await;
+        // A removal is an outage with `--tasks=false`.
+        let [has_outage, turns_off, restarts] = [1, 2, 4].map(|bit| round & bit != 0);
+        if has_outage {
+            world.stop_host().await;
+            let seconds = world.chance.random_range(1..8);
+            world.pass(seconds).await;
+        }
+        if turns_off {
+            world.terms = None;
+            world.exchange().await;
+            let seconds = world.chance.random_range(0..3);
+            world.pass(seconds).await;
+        }
+        if restarts {
+            world.cluster.crash();
+        }
+        if has_outage {
+            world.start_host(None).await;
+        }
+        world.terms = Some(terms());
+        world.pass(3).await;
+    }
+    world.loss = 0.0;
+    world.pass(60).await;
+    for number in 0..ROUNDS * TASKS {
+        match (&world.attempts(number)[..], &world.verdicts(number).await[..]) {
+            ([Finished], [Verdict::Succeeded]) | ([_], [Verdict::Lost]) => {}
+            ([_], _) => return Err("each task has one true result"),
+            _ => return Err("each task starts once"),
+        }
+    }
+    world.cluster.crash();
+    let launcher = world.cluster.framework();
+    (launcher.is_empty() && launcher.unreported.is_empty()).then_some(()).ok_or("no record is left")
+}
+
+/// Returns true if a check fails with a planted fault.
+fn is_found(
+    seed: u64,
+    planted: Planted,
+    check: impl AsyncFnOnce(&mut World) -> Result<(), &'static str> + std::panic::UnwindSafe,
+) -> bool {
+    match std::panic::catch_unwind(move || simulate(seed, Some(planted), check)) {
+        Ok(checked) => checked.is_err(),
+        // The simulated master panics if a task id is used again.
+        Err(panic) => panic.downcast::<String>().unwrap().ends_with("is launched twice"),
+    }
+}
+
+#[test]
+fn at_most_once_holds_by_seed() {
+    for seed in libproc::sim::seeds(6) {
+        assert_eq!(simulate(seed, None, check_at_most_once), Ok(()), "seed {seed}");
+    }
+}
+
 #[test]
 fn properties_hold_by_seed() {
     for seed in libproc::sim::seeds(12) {
@@ -421,13 +498,7 @@ fn properties_hold_by_seed() {
 fn each_planted_fault_is_found() {
     use Planted::*;
     for planted in [AnswerFromMemory, SilenceIsEmpty, NoSecondScan, MatchByName, TrustTheAnswer] {
-        // The simulated master panics if a task id is used again.
-        let is_found = |seed| match std::panic::catch_unwind(|| {
-            simulate(seed, Some(planted), check_properties)
-        }) {
-            Ok(checked) => checked.is_err(),
-            Err(panic) => panic.downcast::<String>().unwrap().ends_with("is launched twice"),
-        };
-        assert!((0..30).any(is_found), "{planted:?}");
+        assert!((0..30).any(|seed| is_found(seed, planted, check_properties)), "{planted:?}");
     }
+    assert!((0..6).any(|seed| is_found(seed, RemovalForgets, check_at_most_once)));
 }

@@ -40,6 +40,8 @@ pub const VERSION_VARIABLE: &str = "MARATHON_APP_VERSION";
 /// Variable that makes the executable of the hosts a worker. Its value is the id of the task and then its
 /// [`argv`](Task::argv), as a list in JSON.
 pub const WORKER_VARIABLE: &str = "TEPUI_WORKER";
+/// Variable with the time limit of a worker in milliseconds. Only set if its role has a maximum.
+pub const LIMIT_VARIABLE: &str = "TEPUI_WORKER_LIMIT_MS";
 /// Number of tasks that are read at once.
 const READ_MAX: usize = 128;
 

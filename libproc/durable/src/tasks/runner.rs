@@ -124,13 +124,21 @@ impl Runner {
         {
             return Ok(IDLE);
         }
-        if !store.claim_tasks().await.map_err(Failure::unavailable)? {
+        if !store.holds_tasks().await.map_err(Failure::unavailable)? {
             self.drop_attempts(self.controls.keys().cloned().collect());
             self.machines.clear();
-            return Ok(POLL);
+            if !store.claim_tasks().await.map_err(Failure::unavailable)? {
+                return Ok(POLL);
+            }
         }
         let mut report = self.machines.report(self.now_ms());
         let orders = answer(&self.client, &mut report).await?;
+        // If this host was paused, another one may have started the confirmed attempts.
+        if !orders.confirmed.is_empty()
+            && !store.holds_tasks().await.map_err(Failure::unavailable)?
+        {
+            return Ok(Duration::ZERO);
+        }
         let has_news = !orders.is_empty();
         for action in self.machines.apply(&report.events, orders, self.now_ms()) {
             match action {

@@ -14,7 +14,7 @@ use super::{Pool, WorkerStep, thread};
 use crate::error::{Error, Result};
 use crate::member::{Instance, JOIN, Settings, variable};
 use crate::place::Purpose;
-use crate::tasks::exchange::{Added, VERSION_VARIABLE, WORKER_VARIABLE};
+use crate::tasks::exchange::{Added, LIMIT_VARIABLE, VERSION_VARIABLE, WORKER_VARIABLE};
 use crate::tasks::window::class;
 use crate::tasks::{Exit, Verdict};
 use crate::{App, Client};
@@ -94,7 +94,9 @@ impl Worker<'_> {
         let mut changes = store.step_changes(kind, options.name);
         let mut queue = store.step_queue((kind, options.name), self.id, version);
         let (began, mut idle_since) = (Instant::now(), Instant::now());
-        while began.elapsed() < LIFE {
+        // The second half of a short time limit is left for the last attempt.
+        let limit = variable(LIMIT_VARIABLE).map_or(LONGEST, Duration::from_millis);
+        while began.elapsed() < LIFE.min(limit / 2) {
             changes.changed.mark_unchanged();
             let (claim, idle) = (queue.claim().await, idle_since.elapsed());
             match claim {

@@ -166,6 +166,15 @@ impl Store {
         router.ask_host_of(&key, report, Instant::now() + REPORT).await.is_ok()
     }
 
+    /// Returns true if no other host has run tasks since this one has [claimed](Store::claim_tasks) them.
+    pub async fn holds_tasks(&self) -> Result<bool, StorageError> {
+        if self.is_exclusive() {
+            return Ok(true);
+        }
+        let runner = self.entity_store().storage.get(RUNNER).await?;
+        Ok(runner.zip(self.lease_id()).is_some_and(|(it, lease)| it.value == lease.as_bytes()))
+    }
+
     /// Makes this host the one that runs tasks as its own processes, unless another one is. Returns true if it is.
     pub async fn claim_tasks(&self) -> Result<bool, StorageError> {
         let (store, Some(lease)) = (self.entity_store(), self.lease_id()) else {
