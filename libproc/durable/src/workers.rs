@@ -10,12 +10,14 @@ mod worker;
 use std::time::Duration;
 
 use entities::__private::{Needs, PreparedStep, StepOptions};
+use entities::Entity as _;
 use futures_util::future::{FutureExt as _, select};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::entity_kinds::EntityKinds;
 use crate::tasks::Task;
 use crate::{Client, Failure, Result};
+use pool::Supply;
 
 pub(crate) use pool::Pool;
 pub(crate) use worker::{serve_as_task, serve_in_host};
@@ -26,6 +28,8 @@ const REPORT: Duration = Duration::from_secs(1);
 const SWEEP: Duration = Duration::from_secs(5);
 /// Time after which an entry shows that the running workers are busy.
 const OVERDUE: Duration = Duration::from_millis(500);
+/// Time for which steps may wait without any worker before that counts as a failure.
+const UNSERVED: Duration = Duration::from_secs(60);
 
 /// A step that runs in workers.
 #[derive(Clone, Copy)]
@@ -78,8 +82,51 @@ impl WorkerStep {
         }
     }
 
+    /// Lists the pool as failed work while steps are overdue and workers cannot start. `unserved`: the time since which
+    /// this host has seen overdue steps and no worker.
+    async fn note_failure(
+        &self,
+        client: &Client,
+        is_overdue: bool,
+        unserved: &mut Option<Instant>,
+    ) -> Result {
+        let since = unserved.take().unwrap_or_else(Instant::now);
+        let supply = match is_overdue {
+            true => client.get::<Pool>(self.name()).supply().await?,
+            false => Supply::Ready,
+        };
+        let failure = match supply {
+            Supply::Ready => None,
+            Supply::Failing { starts, reason } => {
+                Some((starts, format!("a worker cannot start: {}", reason.replace('\n', ": "))))
+            }
+            Supply::Starting => {
+                *unserved = Some(since);
+                if since.elapsed() < UNSERVED {
+                    return Ok(()); // another host may have waited for longer
+                }
+                Some((
+                    1,
+                    "no worker has started for a minute: `tepui explain` shows why".to_owned(),
+                ))
+            }
+        };
+        if failure.is_some() {
+            // Usually workers do this, and the failure must end with the last step.
+            let _ = timeout(SWEEP, client.store().dequeue_cancelled(self.kind, self.options.name))
+                .await;
+        }
+        let noted = client.store().set_failed_start((Pool::KIND, &self.name()), failure).await;
+        noted.map_err(Failure::unavailable)
+    }
+
     /// Reports the queue to the pool, unless it is empty and `was_waiting` is false. Returns true if steps wait.
-    async fn report(&self, client: &Client, was_waiting: bool) -> Result<bool> {
+    async fn report(
+        &self,
+        client: &Client,
+        was_waiting: bool,
+        unserved: &mut Option<Instant>,
+    ) -> Result<bool> {
         let (store, most) = (client.store(), self.options.concurrency.unwrap_or(1) as usize);
         let ages = store
             .queued_ages(self.kind, self.options.name, most)
@@ -92,6 +139,7 @@ impl WorkerStep {
                 pool::Demand { waiting: ages.len(), overdue, most },
             );
             pool.demand(self.task(store.worker_version()), demand).at_most_once().await?;
+            self.note_failure(client, overdue > 0, unserved).await?;
         }
         Ok(!ages.is_empty())
     }
@@ -100,12 +148,14 @@ impl WorkerStep {
         client.store().ready().await;
         let (mut changes, mut is_waiting) =
             (client.store().step_changes(self.kind, self.options.name), false);
+        let mut unserved = None;
         loop {
             changes.changed.mark_unchanged();
-            is_waiting = self.report(&client, is_waiting).await.unwrap_or_else(|error| {
-                tracing::debug!(?error, step = self.name(), "cannot request workers, retrying");
-                true
-            });
+            is_waiting =
+                self.report(&client, is_waiting, &mut unserved).await.unwrap_or_else(|error| {
+                    tracing::debug!(?error, step = self.name(), "cannot request workers, retrying");
+                    true
+                });
             match is_waiting {
                 true => sleep(REPORT).await,
                 false => drop(timeout(SWEEP, changes.changed.changed()).await),

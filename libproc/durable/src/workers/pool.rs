@@ -44,6 +44,17 @@ pub(crate) struct Demand {
     pub(super) most: usize,
 }
 
+/// Whether the workers of a step start.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Supply {
+    /// No worker is ready yet.
+    Starting,
+    /// At least one worker is ready.
+    Ready,
+    /// The last workers have ended before they were ready.
+    Failing { starts: u32, reason: String },
+}
+
 impl Demand {
     /// Returns how many workers of a version should be starting, besides those that are `ready`. So their number at
     /// most doubles, and a full cluster holds few waiting ones. `others` have other versions.
@@ -93,8 +104,19 @@ impl Pool {
         true
     }
 
+    pub(crate) fn supply(&self) -> Supply {
+        match self.failed_starts {
+            0 if self.workers.values().any(|worker| worker.is_ready) => Supply::Ready,
+            0 => Supply::Starting,
+            starts => {
+                Supply::Failing { starts, reason: self.last_failure.clone().unwrap_or_default() }
+            }
+        }
+    }
+
     fn ended(&mut self, cx: &Cx<Self>, number: u64, #[reply] exit: Exit) {
-        if self.workers.remove(&number).is_some_and(|worker| !worker.is_ready) {
+        let was_starting = self.workers.remove(&number).is_some_and(|worker| !worker.is_ready);
+        if was_starting {
             self.failed_starts = self.failed_starts.saturating_add(1);
             self.paused_until =
                 Some(cx.now() + Duration::from_millis(pause_ms(self.failed_starts)));
@@ -105,6 +127,8 @@ impl Pool {
             tracing::warn!(exit.reason, exit.hostname, stderr = words, "a worker has failed");
             self.last_failure =
                 Some([&*exit.hostname, &exit.reason, &words].join("\n").trim().to_owned());
+        } else if was_starting {
+            self.last_failure = Some("its `main` has returned without calling `serve`".to_owned());
         } else if self.workers.is_empty() {
             cx.delete();
         }

@@ -10,7 +10,7 @@ use durable::entities::__private::Claim;
 use durable::entities::Store;
 use durable::libproc::{Node, run_alone};
 use durable::prelude::*;
-use durable::tasks::{Exit, Task};
+use durable::tasks::{Exit, Task, Verdict};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use serde::{Deserialize, Serialize};
@@ -157,6 +157,48 @@ fn workers_double_up_to_their_limit_and_end_without_work() {
         assert_eq!((running(attempts), workers(&app).await), (0, 8));
         app.pass(60 * SECOND).await;
         assert_eq!(workers(&app).await, 0);
+        Ok(())
+    });
+}
+
+#[test]
+fn step_without_workers_is_failed_work_until_one_starts_or_it_is_cancelled() {
+    test(async |app, _| {
+        let errors = async || {
+            let rows = app.store().waiting(10).await.unwrap();
+            assert!(rows.iter().all(|row| row.is_problem() && row.key == "frame.Render"));
+            String::from_iter(rows.into_iter().filter_map(|row| row.error))
+        };
+        let fail = async |exit: Exit| {
+            let id = app.store().task_ids("", 1).await.unwrap().remove(0);
+            let exit = values::encode(&exit, values::Purpose::Reply).unwrap();
+            assert!(app.store().report_task(&id, None, Some(exit)).await);
+            app.pass(5 * SECOND).await;
+        };
+        let frame = app.get::<Frame>("a");
+        app.agents([("small", 1.0)]);
+        frame.start(100, String::new()).await?;
+        app.pass(50 * SECOND).await;
+        assert_eq!(errors().await, "");
+        app.pass(15 * SECOND).await;
+        assert!(errors().await.contains("no worker has started"));
+        frame.cancel().await?;
+        app.pass(5 * SECOND).await;
+        assert_eq!(errors().await, "");
+
+        frame.start(100, String::new()).await?;
+        app.pass(2 * SECOND).await;
+        fail(Exit::code(0)).await;
+        assert!(errors().await.contains("without calling `serve`"));
+        fail(Exit::new(Verdict::Invalid, "a secret is missing")).await;
+        app.restart().await;
+        app.pass(5 * SECOND).await;
+        assert_eq!(errors().await, "a worker cannot start: a secret is missing");
+        // This step then waits behind the other one, which is not a failure.
+        app.get::<Frame>("b").start(0, String::new()).await?;
+        app.agents([("large", 2.0)]);
+        app.pass(70 * SECOND).await;
+        assert_eq!(errors().await, "");
         Ok(())
     });
 }

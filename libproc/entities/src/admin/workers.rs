@@ -9,7 +9,7 @@ use state::{Change, Entry, StorageError};
 use tokio::time::{Instant, sleep};
 
 use crate::admin::tasks::TaskChanges;
-use crate::forms::key::unescape;
+use crate::forms::key::{escape, unescape};
 use crate::forms::queued::{QUEUED, prefix_of, step_of, time_ms_of, topic};
 use crate::host::store::Store;
 use crate::instance::timers::attempt::{Attempt, StepOutcome};
@@ -83,6 +83,26 @@ impl Store {
         let age =
             |name: &String| Duration::from_millis(store.now_ms().saturating_sub(time_ms_of(name)));
         Ok(names.iter().map(age).collect())
+    }
+
+    /// Lists an entity that cannot start its workers as failed work, with the number of failures and their reason.
+    /// The entry ends with `None`, or when the entity restarts.
+    pub async fn set_failed_start(
+        &self,
+        (kind, key): (&str, &str),
+        failure: Option<(u32, String)>,
+    ) -> Result<(), StorageError> {
+        self.entity_store().set_failed_start((kind, &escape(key)), failure).await
+    }
+
+    /// Removes the cancelled steps among the first entries of a queue.
+    pub async fn dequeue_cancelled(
+        &self,
+        kind: &'static str,
+        step: &str,
+    ) -> Result<(), StorageError> {
+        // No entity assigns a step to a worker with this version.
+        Box::pin(self.step_queue((kind, step), "", "(none)").claim()).await.map(drop)
     }
 
     /// `worker` is the id of a task in the store.

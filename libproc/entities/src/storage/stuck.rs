@@ -2,7 +2,7 @@
 //!
 //! | variable | meaning |
 //! | --- | --- |
-//! | `stuck/KIND/KEY/start` | the entity cannot start |
+//! | `stuck/KIND/KEY/start` | the entity cannot start, or the workers that it manages cannot |
 //! | `stuck/KIND/KEY/reminder/NAME` | the last attempts of a timer or a step have failed |
 //!
 //! A note is not part of a commit of its entity, and earlier releases do not remove it. So it only counts while the
@@ -80,6 +80,10 @@ pub(crate) struct Stuck {
     last_ms: u64,
 }
 
+fn start_variable(kind: &str, key: &str) -> String {
+    format!("{STUCK}{kind}/{key}/start")
+}
+
 impl Stuck {
     /// Describes the latest of `attempts` failures in a row, in this `epoch` of the entity.
     pub(crate) fn new(what: Work, name: &str, error: &str, attempts: u32, epoch: u64) -> Stuck {
@@ -89,7 +93,7 @@ impl Stuck {
 
     fn variable(&self, kind: &str, key: &str) -> String {
         match self.what {
-            Work::Start => format!("{STUCK}{kind}/{key}/start"),
+            Work::Start => start_variable(kind, key),
             _ => format!("{STUCK}{kind}/{key}/reminder/{}", escape(&self.name)),
         }
     }
@@ -147,6 +151,31 @@ impl EntityStore {
             }
         };
         noted.map(log).boxed()
+    }
+
+    /// Sets or removes the note about the start of a running entity. Writes nothing if the note is up to date.
+    pub(crate) async fn set_failed_start(
+        &self,
+        (kind, key): (&str, &str),
+        failure: Option<(u32, String)>,
+    ) -> Result<(), StorageError> {
+        let (name, now_ms) = (start_variable(kind, key), self.now_ms());
+        let found = self.storage.get(&name).await?;
+        let was = found.as_ref().map(|entry| entry.version);
+        let Some((attempts, error)) = failure else {
+            let Some(expected) = was else { return Ok(()) };
+            return self.storage.commit(vec![Change::Expunge { name, expected }]).await.map(drop);
+        };
+        let epoch = record::read(self.storage.get(&Names::record(kind, key)).await?)?.epoch;
+        let earlier: Option<Stuck> = found.and_then(|entry| decode(&entry.value).ok());
+        let mut note = Stuck::new(Work::Start, "", &error, attempts, epoch);
+        (note.since_ms, note.last_ms) =
+            earlier.as_ref().map_or((now_ms, now_ms), |it| (it.since_ms, it.last_ms));
+        if earlier.as_ref() != Some(&note) {
+            note.last_ms = now_ms;
+            self.storage.commit(vec![set(&name, Version::fresh(), encode(&note), was)]).await?;
+        }
+        Ok(())
     }
 
     /// Reads a note, and compares it with the record of its entity. `None`: it no longer exists.
