@@ -43,8 +43,7 @@ pub(crate) const MASTER_VARIABLES: [&str; 2] = ["TEPUI_MASTER", "MESOS_MASTER"];
 /// or an [access token](Options::for_user). Warnings go to standard error, unless the program sets up its own log.
 ///
 /// # Errors
-/// There is no master, it rejects the framework, or the framework [fails](crate::Calls::fail). Also fails 12 seconds
-/// after the refusal of requests or of an operation without an id, unless a task has run or a retry has succeeded.
+/// There is no master, it rejects the framework, or the framework [fails](crate::Calls::fail).
 pub fn run<F: Framework>(framework: F, info: FrameworkInfo) -> Result {
     run_with(framework, info, Options::from_env())
 }

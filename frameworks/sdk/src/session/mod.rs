@@ -28,7 +28,7 @@ use api::scheduler::{Failure, FromExecutor, Rejected, Subscribed};
 use rand::Rng;
 use rand::rngs::StdRng;
 use types::{Filters, FrameworkId, FrameworkInfo, Offer, OfferId, OperationStatus, Role};
-use types::{OperationState, Source, TaskRequest, TaskState, TaskStatus};
+use types::{OperationState, TaskRequest, TaskState, TaskStatus};
 
 use self::calls::{decline, reconcile, reconcile_operations, tell_kill};
 use self::operations::Operations;
@@ -109,8 +109,6 @@ pub(crate) enum Wake {
     GiveUp,
     /// Check tasks without updates.
     Tick,
-    /// End if the framework has made no progress since the refusal with this number.
-    Refused(u64),
 }
 
 /// How a session ended.
@@ -182,7 +180,7 @@ pub(crate) struct MasterSession {
     tasks: Tasks,
     operations: Operations,
     refusals: Refusals,
-    /// True if the framework is a whole program without clients, which a lasting refusal ends.
+    /// True if the framework is a whole program without clients.
     pub(crate) is_standalone: bool,
     /// True if all tasks have to be reconciled after the next subscription.
     ask_all: bool,
@@ -425,14 +423,6 @@ impl MasterSession {
                 Contact::Admitted => vec![],
             },
             (_, Wake::Tick) => self.tick(),
-            (_, Wake::Refused(number)) => match self.refusals.take_lasting(number) {
-                Some(text)
-                    if self.is_standalone && self.is_subscribed() && self.tasks.is_empty() =>
-                {
-                    self.end(None, Ending::Failed(text))
-                }
-                Some(_) | None => vec![],
-            },
             // An answer has arrived, or a later attempt has begun.
             (_, Wake::Subscribe(_)) => vec![],
         }
@@ -546,9 +536,6 @@ impl MasterSession {
                 update_id,
             }))
         });
-        if status.source != Source::Master {
-            self.refusals.progressed();
-        }
         let shown = self.tasks.updated(&status);
         let kill = self.tasks.lost_kill(&status).map(|kill| tell_kill(&framework_id, kill));
         let show = shown.then_some(Output::Show(Event::Update(status)));

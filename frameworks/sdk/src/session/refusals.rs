@@ -1,28 +1,16 @@
 //! Refusals for which the framework receives no event: of requests, of operations without an id, and of other calls
-//! that the master drops. Each is logged. A program that makes no progress afterwards ends with the reason.
+//! that the master drops. Each is logged.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use api::master::Accept;
 use types::{MAX_DATA_BYTES, OperationId, OperationState, OperationStatus, Role, TaskRequest};
 
 use super::recent::Recent;
-use super::{Output, ToMaster, Wake};
+use super::{Output, ToMaster};
 
-/// Time for progress after a refusal. Declined offers return twice within it.
-pub(super) const GRACE: Duration = Duration::from_secs(12);
 /// Maximum number of warnings that are remembered, so that they are not repeated.
 const WARNINGS_MAX: usize = 64;
-/// Name of the call that sends requests.
-const REQUEST: &str = "REQUEST";
-
-/// The first refusal since the last progress.
-struct Refusal {
-    number: u64,
-    call: &'static str,
-    text: String,
-}
 
 /// Refusals of one session.
 pub(super) struct Refusals {
@@ -30,9 +18,8 @@ pub(super) struct Refusals {
     adds_ids: bool,
     /// Names of the unanswered operations whose ids the session has chosen.
     operations: BTreeMap<OperationId, &'static str>,
-    /// Last number of an operation or a refusal.
+    /// Last number of an operation.
     count: u64,
-    unresolved: Option<Refusal>,
     warnings: Recent<String>,
 }
 
@@ -42,14 +29,13 @@ impl Refusals {
             adds_ids: false,
             operations: BTreeMap::new(),
             count: 0,
-            unresolved: None,
             warnings: Recent::new(WARNINGS_MAX),
         }
     }
 
     /// Forgets the calls of the previous subscription, whose answers may be lost.
     pub(super) fn subscribed(&mut self, adds_ids: bool) {
-        (self.adds_ids, self.unresolved) = (adds_ids, None);
+        self.adds_ids = adds_ids;
         self.operations.clear();
     }
 
@@ -66,8 +52,7 @@ impl Refusals {
                 return vec![];
             }
             ToMaster::SetRequests(list) => {
-                let reason = list.requests.iter().find_map(|request| fault_of(request, roles));
-                return self.decided(REQUEST, reason);
+                ("REQUEST", list.requests.iter().find_map(|request| fault_of(request, roles)))
             }
             ToMaster::Revive(revive) => ("REVIVE", missing_role(&revive.roles, roles)),
             ToMaster::Suppress(suppress) => ("SUPPRESS", missing_role(&suppress.roles, roles)),
@@ -101,39 +86,13 @@ impl Refusals {
         let Some(call) = ended.flatten() else { return vec![] };
         let reason = status.message.as_deref().unwrap_or("reason unknown");
         match status.state {
-            OperationState::Finished => self.decided(call, None),
+            OperationState::Finished => vec![],
             // Without an agent, only the offer was invalid.
             OperationState::Error | OperationState::Failed if status.agent_id.is_some() => {
-                self.decided(call, Some(reason.to_owned()))
+                self.warn(refused(call, reason))
             }
             _ => self.warn(format!("{call} was not applied: {reason}")),
         }
-    }
-
-    /// Records why a call was refused. `None`: it was accepted.
-    fn decided(&mut self, call: &'static str, reason: Option<String>) -> Vec<Output> {
-        let Some(reason) = reason else {
-            self.unresolved.take_if(|refusal| refusal.call == call);
-            return vec![];
-        };
-        let text = refused(call, &reason);
-        let mut outputs = self.warn(text.clone());
-        if self.unresolved.is_none() {
-            self.count += 1;
-            self.unresolved = Some(Refusal { number: self.count, call, text });
-            outputs.push(Output::Wake(GRACE, Wake::Refused(self.count)));
-        }
-        outputs
-    }
-
-    /// Records that a task has reached its agent.
-    pub(super) fn progressed(&mut self) {
-        self.unresolved = None;
-    }
-
-    /// Removes a refusal at the end of its grace period, and returns its text. `None`: there was progress.
-    pub(super) fn take_lasting(&mut self, number: u64) -> Option<String> {
-        Some(self.unresolved.take_if(|refusal| refusal.number == number)?.text)
     }
 
     /// Returns a warning, unless it repeats a recent one.

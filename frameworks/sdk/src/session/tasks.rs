@@ -79,11 +79,6 @@ impl Tasks {
         self.known.insert(task.task_id.clone(), known);
     }
 
-    /// Returns whether all known tasks have ended.
-    pub(crate) fn is_empty(&self) -> bool {
-        self.known.is_empty()
-    }
-
     /// Returns whether a task with this id is on an agent, as far as the session knows.
     pub(crate) fn is_running(&self, task_id: &TaskId) -> bool {
         let state = self.known.get(task_id).and_then(|known| known.state);

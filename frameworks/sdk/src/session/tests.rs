@@ -3,7 +3,7 @@
 use api::master::ReconcileTask;
 use api::scheduler::RejectionCause;
 use rand::SeedableRng;
-use types::{AgentId, CommandInfo, MasterInfo, Resources, TaskId, TaskInfo, UpdateId};
+use types::{AgentId, CommandInfo, MasterInfo, Resources, Source, TaskId, TaskInfo, UpdateId};
 use types::{Filters, FrameworkCapability, Operation, Reason};
 
 use super::*;
@@ -440,70 +440,37 @@ fn offers_before_the_subscription_are_declined() {
     assert_eq!(scene.step(Input::Offers(vec![missed])), [declined]);
 }
 
-/// Returns the warnings among outputs, and the outputs at the end of the grace period that they start.
-fn after_grace(
-    scene: &mut Scene,
-    outputs: Vec<Output>,
-    meanwhile: Option<Input>,
-) -> (Vec<String>, Vec<Output>) {
-    if let Some(input) = meanwhile {
-        scene.step(input);
-    }
-    let (mut warnings, mut later) = (Vec::new(), Vec::new());
-    for output in outputs {
-        match output {
-            Output::Warn(text) => warnings.push(text),
-            Output::Wake(refusals::GRACE, wake) => later.extend(scene.step(Input::Woken(wake))),
-            _ => {}
-        }
-    }
-    (warnings, later)
+#[test]
+fn refused_operation_without_id_is_only_logged() {
+    let mut scene = Scene::running();
+    scene.session.is_standalone = true;
+    scene.session.refusals.subscribed(true);
+    let offer = offer();
+    scene.step(Input::Offers(vec![offer.clone()]));
+    let operations = vec![Operation::Reserve { resources: offer.resources }];
+    let call = Call::Accept { offer_ids: vec![offer.id], operations, filters: Filters::NONE };
+    let sent = scene.step(Input::Called(call));
+    let [Output::Tell(ToMaster::Accept(accept))] = &sent[..] else { panic!("{sent:?}") };
+    let outputs = scene.step(Input::Operated(OperationStatus {
+        operation_id: accept.operation_ids[0].clone().unwrap(),
+        state: OperationState::Error,
+        message: Some("no".to_owned()),
+        agent_id: Some(offer.agent_id),
+        converted: Resources::new(),
+    }));
+    assert_eq!(outputs, [Output::Warn("RESERVE was refused: no".to_owned())]);
 }
 
 #[test]
-fn refused_operation_without_id_ends_only_an_idle_program() {
-    let finished = TaskStatus::new(task_id("t"), TaskState::Finished, Source::Executor, 0);
-    for (mut scene, is_standalone, meanwhile, ends) in [
-        (Scene::running(), true, None, true),
-        (Scene::running(), false, None, false),
-        (Scene::running(), true, Some(Input::Broken), false),
-        (Scene::launched(), true, None, false),
-        (Scene::launched(), true, Some(Input::Updated(finished)), false),
-    ] {
-        scene.session.is_standalone = is_standalone;
-        scene.session.refusals.subscribed(true);
-        let offer = offer();
-        scene.step(Input::Offers(vec![offer.clone()]));
-        let operations = vec![Operation::Reserve { resources: offer.resources }];
-        let call = Call::Accept { offer_ids: vec![offer.id], operations, filters: Filters::NONE };
-        let sent = scene.step(Input::Called(call));
-        let [Output::Tell(ToMaster::Accept(accept))] = &sent[..] else { panic!("{sent:?}") };
-        let outputs = scene.step(Input::Operated(OperationStatus {
-            operation_id: accept.operation_ids[0].clone().unwrap(),
-            state: OperationState::Error,
-            message: Some("no".to_owned()),
-            agent_id: Some(offer.agent_id),
-            converted: Resources::new(),
-        }));
-        assert!(!outputs.iter().any(|output| matches!(output, Output::Show(_))));
-        let text = "RESERVE was refused: no".to_owned();
-        let end = ends.then(|| Output::End(None, Ending::Failed(text.clone())));
-        assert_eq!(after_grace(&mut scene, outputs, meanwhile), (vec![text], Vec::from_iter(end)));
-    }
-}
-
-#[test]
-fn refused_request_is_logged_once_and_ends_the_program_unless_corrected() {
+fn refused_request_is_logged_once() {
     let valid = TaskRequest::new("a", Resources::new().cpus(1.0), 1);
     let foreign = TaskRequest { role: Role::new("other").unwrap(), ..valid.clone() };
     for invalid in [foreign, TaskRequest::new("a", Resources::new(), 1)] {
         let mut scene = Scene::running();
-        scene.session.is_standalone = true;
-        for (next, expected) in [(&valid, (1, 0)), (&invalid, (0, 1))] {
-            let outputs = scene.step(Input::Requested(vec![invalid.clone()]));
-            let next = Some(Input::Requested(vec![next.clone()]));
-            let (warnings, end) = after_grace(&mut scene, outputs, next);
-            assert_eq!((warnings.len(), end.len()), expected);
-        }
+        let warnings = [&invalid, &valid, &invalid].map(|request| {
+            let outputs = scene.step(Input::Requested(vec![request.clone()]));
+            outputs.iter().filter(|output| matches!(output, Output::Warn(_))).count()
+        });
+        assert_eq!(warnings, [1, 0, 0]);
     }
 }
