@@ -53,12 +53,14 @@ impl Settings {
         wanted: Option<Duration>,
         rules: &RoleRules,
     ) -> Result<Option<Duration>, Refused> {
-        let at_most = |time: Duration, most: Option<Duration>| most.map_or(time, |it| it.min(time));
+        let at_most =
+            |time: Duration, most: Option<Duration>| time.min(most.unwrap_or(MAX_TASK_DURATION));
         let of_queue = self.default_timeout.map(|it| at_most(it, rules.max_limit()));
         let of_role = rules.default_limit().map(|it| at_most(it, self.max_timeout));
         // The master would give the default of the role to a task without a limit.
         let unlimited = of_role.map(|_| MAX_TASK_DURATION);
         let longest = [self.max_timeout, rules.max_limit(), unlimited].into_iter().flatten().min();
+        let longest = longest.map(|it| it.min(MAX_TASK_DURATION));
         let timeout = wanted.or(of_queue).or(of_role).filter(|it| !it.is_zero()).or(longest);
         match timeout.zip(self.max_timeout) {
             Some((wanted, most)) if wanted > most => Err(Refused::Timeout { wanted, most }),
@@ -103,6 +105,8 @@ mod tests {
             ([Some(2), None], [Some(1), Some(5)], None, 2),
             ([Some(9), None], [None, Some(5)], None, 5),
             ([None, Some(3)], [Some(4), Some(5)], None, 3),
+            ([Some(99_999), None], none, None, 87_600),
+            ([None, Some(99_999)], none, None, 87_600),
             ([None, Some(9)], [None, Some(5)], zero, 5),
         ] {
             let hours = |count: Option<u32>| count.map(|count| count * HOUR);

@@ -62,6 +62,9 @@ pub enum BadTaskSpec {
     /// The master would refuse the time to stop.
     #[error("the time to stop is too long: the maximum is {} s", types::MAX_TASK_DURATION.as_secs())]
     StopTimeout,
+    /// The master would refuse the time limit.
+    #[error("the time limit is above the maximum of ten years: set a shorter one, or leave it out")]
+    Timeout,
 }
 
 impl BadTaskSpec {
@@ -143,6 +146,9 @@ impl TaskSpec {
             return Err(BadTaskSpec::NoImage(field));
         }
         options.validate(image.is_some())?;
+        if self.timeout > Some(types::MAX_TASK_DURATION) {
+            return Err(BadTaskSpec::Timeout);
+        }
         if let Some(user) = run_as {
             BadTaskSpec::check_name("the user to run as", user)?;
         }
@@ -224,6 +230,9 @@ mod tests {
             valid.map_or_else(|error| error.to_string(), |()| String::new())
         };
         assert_eq!(checked(&command, |_| {}), "");
+        assert_eq!(checked(&command, |spec| spec.timeout = Some(types::MAX_TASK_DURATION)), "");
+        let too_long = checked(&command, |spec| spec.timeout = Some(2 * types::MAX_TASK_DURATION));
+        assert!(too_long.contains("ten years"), "{too_long}");
         let in_image = |spec: &mut TaskSpec| spec.image = Some("redis".to_owned());
         assert_eq!(checked(&Command::Image(Vec::new()), in_image), "");
         for command in
