@@ -58,15 +58,18 @@ impl Start {
                 false => others.push(word),
             }
         }
+        let has_database = self.store.as_deref().is_some_and(names_database);
         match command {
             Some(command) if self.names_master && command != ["--help"] => {
-                return Mode::Conflict(SEPARATOR);
+                return match self.needs_cluster && !has_database {
+                    true => Mode::Anywhere(Vec::new()),
+                    false => Mode::Conflict(SEPARATOR),
+                };
             }
             // Without the program's own `--force`, which must not replace a backup.
             Some(command) => return Mode::Command([options, command].concat()),
             None => {}
         }
-        let has_database = self.store.as_deref().is_some_and(names_database);
         if self.needs_cluster {
             self.arguments.retain(|it| {
                 it == "--force" || is_option(it, "--listen") || is_option(it, "--mem")
@@ -179,5 +182,15 @@ mod tests {
         };
         assert_eq!(mode(None), Anywhere(vec![]));
         assert_eq!(mode(DATABASE), Host(words("--mem=64")));
+    }
+
+    #[test]
+    fn released_program_with_a_named_master_gets_the_separator() {
+        let mode = |store, names_master| {
+            Start { needs_cluster: true, ..start("--tepui --status", store, names_master) }.mode()
+        };
+        assert_eq!(mode(None, true), Anywhere(vec![]));
+        assert_eq!(mode(None, false), Command(words("--status")));
+        assert_eq!(mode(DATABASE, true), Conflict(SEPARATOR));
     }
 }

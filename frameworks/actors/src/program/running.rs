@@ -37,7 +37,8 @@ impl Program {
     /// or entities instead, and does not return. Neither does it if the program has entities and `TEPUI_STORE` names a
     /// PostgreSQL database: the process is then one of their [hosts](durable::guide::postgres), and needs no master.
     /// After the argument `--tepui`, such a program takes the [options](durable::guide::running) of an `App`, such as
-    /// `--backup=FILE`, and exits without `main`. Parse your own arguments within `main`.
+    /// `--backup=FILE`, and exits without `main`. Parse your own arguments within `main`. If a program from
+    /// [`Program::new`] is given a master and no database, `main` runs and gets `--tepui` like any other argument.
     ///
     /// # Errors
     /// Returns errors of `main`, and fails if there is no master or the connection to it is lost
