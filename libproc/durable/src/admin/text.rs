@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use entities::Work;
 use serde_json::{Value, json};
 
 use super::{Report, Row};
@@ -91,7 +90,6 @@ impl Row {
     /// Returns the line of a program's own `--waiting`. Scripts parse it, so it must not change.
     pub(super) fn line(&self) -> String {
         let Row { entity, work, name, attempts, .. } = self;
-        let work = if *work == Work::Timer { "reminder".to_owned() } else { work.to_string() };
         let error = self.error.as_deref().unwrap_or("it runs at the next start");
         let (kind, key) = (&entity.kind, entity.key.escape_debug());
         one_line(&format!("{kind}/{key} {work} {name}: {attempts} attempts, {error}"))
@@ -150,5 +148,18 @@ mod tests {
     #[test]
     fn only_invisible_characters_are_escaped() {
         assert_eq!(super::one_line("\"zoë\"\n\x1b[2J\u{202e}"), r#""zoë"\n\u001b[2J\u202e"#);
+    }
+
+    #[test]
+    fn timer_is_a_reminder_in_each_output() {
+        let row = serde_json::json!({
+            "entity": {"kind": "desk", "key": "a"}, "stored_as": "", "work": entities::Work::Timer, "name": "Note",
+            "attempts": 0, "can_retry": false, "is_problem": true,
+        });
+        let row: super::Row = serde_json::from_value(row).unwrap();
+        assert_eq!(row.json()["work"], "reminder");
+        for text in [row.line(), super::table(&[row])] {
+            assert!(text.contains(" reminder Note"), "{text}");
+        }
     }
 }

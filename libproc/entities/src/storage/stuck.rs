@@ -31,7 +31,7 @@ pub enum Work {
     Post,
     /// A post that was set aside: see [`FailedPost`](crate::FailedPost).
     FailedPost,
-    /// The earlier name of [`Work::Timer`], which is also its name in JSON.
+    /// The earlier name of [`Work::Timer`], which is also its name in JSON and in the output of commands.
     Reminder,
     /// A step that is late, or has failed and runs again after a pause.
     Step,
@@ -53,7 +53,7 @@ impl std::fmt::Display for Work {
         f.write_str(match *self {
             Work::Post => "post",
             Work::FailedPost => "failed post",
-            Work::Timer => "timer",
+            Work::Timer => "reminder",
             Work::Step => "step",
             Work::Start => "start",
             Work::Other => "work",
