@@ -4,8 +4,8 @@
 //! is outside of the program's group, where earlier commands would refuse it.
 
 use actors::deployment;
-use anyhow::{Context as _, Result};
-use serde_json::json;
+use anyhow::{Context as _, Result, ensure};
+use serde_json::{Value, json};
 use services::definition::definition;
 use services::path::PathId;
 use services::protocol::{Apply, List, Remove};
@@ -17,6 +17,10 @@ use super::site::Site;
 
 /// Group of all records.
 const GROUP: &str = "/tepui-removed";
+/// Variable of a record with the number of its format. 0.1.7 has stored format 1 without it.
+const FORMAT: &str = "FORMAT";
+/// The format that this release reads and writes.
+const OWN_FORMAT: &str = "1";
 /// Variable of a record with the exact name of the program. Several names have the same id.
 const PROGRAM: &str = "PROGRAM";
 /// Variable of a record with the URL of the database. Missing if the data is in replicas.
@@ -39,11 +43,22 @@ pub(super) fn id(name: &str) -> Result<PathId> {
     Ok(format!("{GROUP}{}", deployment::group(name)?).parse()?)
 }
 
+/// Fails if the record with this definition has the format of a later release.
+fn check_format(name: &str, app: &Value) -> Result<()> {
+    let format = app["env"][FORMAT].as_str().unwrap_or(OWN_FORMAT);
+    ensure!(
+        format == OWN_FORMAT,
+        "the record of the removed program {name} has format {format} of a later release: upgrade this command"
+    );
+    Ok(())
+}
+
 impl Site<'_> {
     /// Reads the record of a program. `None`: there is no record.
     pub(super) async fn record(&self, name: &str) -> Result<Option<Record>> {
         let views = self.services.ask_patiently(List { group: id(name)? }).await?;
         let Some(app) = views.first().map(|view| definition(&view.app)) else { return Ok(None) };
+        check_format(name, &app)?;
         let read = |variable: &str| app["env"][variable].as_str().map(str::to_owned);
         let record = Record { place: Place::of(read(DATABASE)), password_secret: read(SECRET) };
         Ok((app["env"][PROGRAM] == name).then_some(record))
@@ -55,7 +70,7 @@ impl Site<'_> {
         let (name, hosts) = (&apps.name, definition(&view.app));
         let mut app = json!({
             "id": id(name)?.as_str(), "instances": 0, "cmd": "true", "cpus": 0.01, "mem": 32, "ports": [],
-            "user": view.app.user, "env": {PROGRAM: name},
+            "user": view.app.user, "env": {FORMAT: OWN_FORMAT, PROGRAM: name},
         });
         if let Some(url) = apps.database() {
             app["env"][DATABASE] = url.into();
@@ -76,5 +91,17 @@ impl Site<'_> {
             Err(error) if error.kind() != &client::ErrorKind::NotFound => Err(error.into()),
             Ok(_) | Err(_) => Ok(()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_later_formats_are_refused() {
+        let variables = [json!({}), json!({"FORMAT": "1"}), json!({"FORMAT": "2"})];
+        let are_read = variables.map(|env| check_format("bank", &json!({"env": env})).is_ok());
+        assert_eq!(are_read, [true, true, false]);
     }
 }

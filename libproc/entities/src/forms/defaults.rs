@@ -2,10 +2,22 @@
 //!
 //! An entity stores its default state with its first change. Releases up to 0.1.6 did not, so a new `Default` would
 //! change their entities. The first later host of a kind therefore records its default in the variable `defaults/KIND`.
+//!
+//! Format 1 is only the encoded state, as 0.1.7 reads it. Later formats begin with [`NUMBERED`] and a byte with their number.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use values::{Fields, Purpose};
+
+/// Latest format of the variable.
+pub(crate) const FORMAT: u32 = 1;
+/// Bytes with which no encoded state begins.
+const NUMBERED: &[u8] = &[0xc1, 0];
+
+/// Returns the format of the variable with this value.
+pub(crate) fn format_of(value: &[u8]) -> u32 {
+    value.strip_prefix(NUMBERED).and_then(<[u8]>::first).map_or(1, |number| (*number).into())
+}
 
 pub(crate) fn name_of(kind: &str) -> String {
     format!("defaults/{kind}")

@@ -13,7 +13,7 @@ use libproc::__private::fnv1a;
 use serde::{Deserialize, Serialize};
 use values::{Change, Decoder, Difference, Fields};
 
-use crate::forms::record::Record;
+use crate::forms::record::{Record, decode, encode};
 use crate::forms::stored_state::StoredState;
 
 /// Number of signatures at one place, and of places, from which all count as accepted. Limits the stored size.
@@ -127,6 +127,23 @@ pub(crate) struct Accepted {
 }
 
 impl Accepted {
+    /// Latest format of the variable.
+    pub(crate) const FORMAT: u32 = 1;
+
+    /// Returns the value of the variable.
+    pub(crate) fn to_bytes(&self) -> Vec<u8> {
+        Fields::one("format", &encode(&Self::FORMAT)).added_to(&encode(self))
+    }
+
+    /// Returns the format of the variable with this value. 0.1.7 has stored format 1 without its number.
+    pub(crate) fn format_of(value: &[u8]) -> u32 {
+        #[derive(Deserialize)]
+        struct Numbered {
+            format: u32,
+        }
+        decode::<Numbered>(value).map_or(1, |numbered| numbered.format)
+    }
+
     pub(crate) fn covers(&self, finding: &Finding) -> bool {
         match self.changes.get(&finding.place()) {
             Some(known) => {

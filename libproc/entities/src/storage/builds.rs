@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use state::{StorageError, Version};
@@ -43,6 +44,17 @@ pub(crate) fn served_of(kind: &str) -> String {
 
 fn name_of(kind: &str) -> String {
     format!("accepted/{kind}")
+}
+
+/// Fails if the variable `name` has a format above `latest`.
+fn check_format(name: &str, format: u32, latest: u32) -> Result<(), StorageError> {
+    if format <= latest {
+        return Ok(());
+    }
+    Err(StorageError::failed(
+        format!("read {name:?}, which has format {format} of a later release"),
+        std::io::Error::other("build the program with that release of tepui"),
+    ))
 }
 
 impl EntityStore {
@@ -130,6 +142,7 @@ impl EntityStore {
         kind: &str,
     ) -> Result<Option<(Accepted, Version)>, StorageError> {
         let Some(entry) = self.storage.get(&name_of(kind)).await? else { return Ok(None) };
+        check_format(&entry.name, Accepted::format_of(&entry.value), Accepted::FORMAT)?;
         let accepted = decode(&entry.value).map_err(|_| StorageError::Damaged(entry.name))?;
         Ok(Some((accepted, entry.version)))
     }
@@ -147,8 +160,17 @@ impl EntityStore {
         let (stored, was) = self.stored_changes(kind).await?.unzip();
         let mut merged = stored.clone().unwrap_or_default();
         merged.merge(&own);
-        let change = set(&name_of(kind), Version::fresh(), encode(&merged), was);
+        let change = set(&name_of(kind), Version::fresh(), merged.to_bytes(), was);
         Ok(stored == Some(merged) || self.storage.commit(vec![change]).await?)
+    }
+
+    /// Reads the recorded default state. `None`: no host has recorded one.
+    pub(crate) async fn stored_default(&self, kind: &str) -> Result<Option<Bytes>, StorageError> {
+        let Some(entry) = self.storage.get(&defaults::name_of(kind)).await? else {
+            return Ok(None);
+        };
+        check_format(&entry.name, defaults::format_of(&entry.value), defaults::FORMAT)?;
+        Ok(Some(entry.value))
     }
 
     /// Stores the default state, unless an earlier host has. Returns false if it must be called again.
@@ -159,6 +181,37 @@ impl EntityStore {
                 self.storage.commit(vec![set(&name, Version::fresh(), default, None)]).await
             }
             None => Ok(true),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use state::MemoryStorage;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_later_formats_are_refused() {
+        let store = EntityStore::new(Arc::new(MemoryStorage::default()));
+        let accepted = Accepted::default();
+        let variables = [
+            ("accepted/released", encode(&accepted)),
+            ("accepted/current", accepted.to_bytes()),
+            ("accepted/later", b"\x81\xa6format\x02".to_vec()),
+            ("defaults/current", b"\x81\xa6format\x02".to_vec()),
+            ("defaults/later", vec![0xc1, 0, 2]),
+        ];
+        let changes = variables.map(|(name, value)| set(name, Version::fresh(), value, None));
+        assert!(store.storage.commit(changes.into()).await.unwrap());
+        for kind in ["released", "current"] {
+            assert_eq!(store.stored_changes(kind).await.unwrap().unwrap().0, accepted);
+        }
+        assert!(store.stored_default("current").await.unwrap().is_some());
+        for error in
+            [store.stored_changes("later").await.err(), store.stored_default("later").await.err()]
+        {
+            assert!(error.unwrap().to_string().contains("format 2 of a later release"));
         }
     }
 }

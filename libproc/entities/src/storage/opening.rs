@@ -10,7 +10,6 @@ use futures_util::future::{try_join, try_join_all, try_join5};
 use serde_bytes::ByteBuf;
 use state::{Change, Storage, StorageError, Version};
 
-use crate::forms::defaults;
 use crate::forms::level::Level;
 use crate::forms::pending::{Pending, PendingId};
 use crate::forms::record::{Names, Owner, Record, decode, encode, read, set};
@@ -283,7 +282,7 @@ impl EntityStore {
             return Ok(None);
         }
         let (kind, _) = crate::forms::post::entity_of(&names.record);
-        Ok(self.storage.get(&defaults::name_of(kind)).await?.map(|entry| entry.value))
+        self.stored_default(kind).await
     }
 
     /// Reads the state of an entity for a reader with these types, without taking it over. Returns `None` if it has not

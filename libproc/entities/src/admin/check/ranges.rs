@@ -11,9 +11,9 @@ use serde_bytes::ByteBuf;
 use state::{Entry, Page, StorageError, Version};
 
 use crate::forms::level::is_marker;
+use crate::forms::post;
 use crate::forms::record::{Names, RECORDS, Record, decode};
 use crate::forms::stored_state::StoredState;
-use crate::forms::{defaults, post};
 use crate::storage::entity_store::EntityStore;
 
 /// Maximum number of records or posts in one request. The storage limits their size.
@@ -190,8 +190,7 @@ impl<'a> EntityReader<'a> {
 
     async fn default_of(&mut self, kind: &str) -> Result<Option<Bytes>, StorageError> {
         if !self.defaults.contains_key(kind) {
-            let entry = self.store.storage.get(&defaults::name_of(kind)).await?;
-            self.defaults.insert(kind.to_owned(), entry.map(|entry| entry.value));
+            self.defaults.insert(kind.to_owned(), self.store.stored_default(kind).await?);
         }
         Ok(self.defaults[kind].clone())
     }
