@@ -164,8 +164,11 @@ impl Site<'_> {
                 format!("{what} failed {FAILURES} times: {reason}.")
             }
             Setback::NoRoom(explanation) => {
-                let replicas = view.tasks.iter().filter(|_| part == Part::Replica);
-                let taken: Vec<&str> = replicas.map(|task| task.host.as_str()).collect();
+                let siblings = view
+                    .tasks
+                    .iter()
+                    .filter(|task| part == Part::Replica || task.config == view.config);
+                let taken: Vec<&str> = siblings.map(|task| task.agent_id.as_str()).collect();
                 let agents = self.master.agents().await.unwrap_or_default();
                 self.here.note(&format!("{explanation}\n"));
                 let advice = room::advice(part, &view.app, self.role, &agents, &taken);

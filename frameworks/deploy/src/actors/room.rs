@@ -12,20 +12,23 @@ pub(super) enum Part {
     Replica,
 }
 
+fn properties(agent: &AgentSummary) -> AgentProperties<'_> {
+    AgentProperties {
+        id: &agent.agent_id,
+        hostname: &agent.hostname,
+        attributes: &agent.attributes,
+    }
+}
+
 /// Returns the active agents whose properties meet the constraints of an app.
 fn suitable<'a>(
     app: &'a App,
     agents: &'a [AgentSummary],
 ) -> impl Iterator<Item = &'a AgentSummary> {
     agents.iter().filter(|agent| {
-        let properties = AgentProperties {
-            id: &agent.agent_id,
-            hostname: &agent.hostname,
-            attributes: &agent.attributes,
-        };
         let mut constraints = app.constraints.iter().filter(|it| it.is_of_agent());
         agent.state == AgentState::Active
-            && constraints.all(|it| it.fits_agent(properties, &Siblings::default()))
+            && constraints.all(|it| it.fits_agent(properties(agent), &Siblings::default()))
     })
 }
 
@@ -35,8 +38,9 @@ pub(super) fn machines(app: &App, agents: &[AgentSummary]) -> usize {
     names.len()
 }
 
-/// Names what the closest agent lacks for another instance, and the option that helps. `taken`: machines that cannot
-/// have another one. `None`: no agent lacks CPUs, memory or disk space.
+/// Names the constraint that excludes all agents from another instance, or else what the closest agent lacks, and the
+/// option that helps. `taken`: the ids of the agents of the present instances. `None`: the cause is neither a constraint
+/// between instances, nor a lack of CPUs, memory or disk space.
 pub(super) fn advice(
     part: Part,
     app: &App,
@@ -48,8 +52,27 @@ pub(super) fn advice(
     for volume in app.data_volumes() {
         need += types::Resources::new().disk_mib(volume.size_mib);
     }
-    let others = suitable(app, agents).filter(|it| !taken.contains(&it.hostname.as_str()));
-    let shortages = others.filter_map(|agent| {
+    let mut others: Vec<_> = suitable(app, agents).collect();
+    for constraint in app.constraints.iter().filter(|it| it.is_of_siblings()) {
+        let mut siblings = Siblings::default();
+        for agent in
+            taken.iter().filter_map(|id| agents.iter().find(|it| it.agent_id.as_str() == *id))
+        {
+            siblings.add_on(constraint, properties(agent), 1);
+        }
+        let had_agents = !others.is_empty();
+        others.retain(|agent| constraint.fits_agent(properties(agent), &siblings));
+        if had_agents && others.is_empty() {
+            let (who, way_out) = match part {
+                Part::Host => ("host", "use fewer hosts, or deploy with another --constraint"),
+                Part::Replica => ("replica", "or use fewer replicas"),
+            };
+            return Some(format!(
+                "the constraint {constraint} leaves no machine for another {who}: add a machine, {way_out}"
+            ));
+        }
+    }
+    let shortages = others.into_iter().filter_map(|agent| {
         let free = (&agent.total - &agent.used).allocatable_to(role);
         let names = [ResourceName::MEM, ResourceName::CPUS, ResourceName::DISK].into_iter();
         let amounts = names.map(|name| (need.scalar(&name), free.scalar(&name), name));
@@ -143,12 +166,36 @@ mod tests {
         );
         assert_eq!(advice(Part::Host, json!({"mem": 64}), &[]), None);
         assert_eq!(
-            advice(Part::Replica, json!({"mem": 768}), &["n1"]).unwrap(),
+            advice(
+                Part::Replica,
+                json!({"mem": 768, "constraints": [["hostname", "UNIQUE"]]}),
+                &["n1-600"]
+            )
+            .unwrap(),
             "a replica needs 768 MiB, and n2 has 200 MiB: use --store-size"
         );
         let volumes = json!([{"containerPath": "data", "persistent": {"size": 1_280}}]);
         let large = json!({"mem": 64, "container": {"type": "MESOS", "volumes": volumes}});
         let disk = advice(Part::Replica, large, &[]).unwrap();
         assert!(disk.starts_with("a replica needs 1280 MiB of disk space"), "{disk}");
+    }
+
+    #[test]
+    fn advice_names_the_constraint_that_excludes_all_agents() {
+        let (once, twice) = (["n1-600", "n2-100"], ["n1-600", "n1-600", "n2-100", "n2-200"]);
+        for (constraint, taken, expected) in [
+            (json!(["hostname", "UNIQUE"]), &once[..], "hostname:UNIQUE leaves no machine"),
+            (json!(["hostname", "UNIQUE"]), &once[..1], "n2 has 1 CPUs: use --cpus"),
+            (
+                json!(["hostname", "MAX_PER", "2"]),
+                &twice[..],
+                "hostname:MAX_PER:2 leaves no machine",
+            ),
+            (json!(["hostname", "MAX_PER", "2"]), &once[..], "use --cpus"),
+        ] {
+            let app = app(json!({"mem": 64, "cpus": 2, "constraints": [constraint]}));
+            let advice = advice(Part::Host, &app, &Role::any(), &agents(), taken).unwrap();
+            assert!(advice.contains(expected), "{advice}");
+        }
     }
 }
