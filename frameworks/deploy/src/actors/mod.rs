@@ -3,6 +3,7 @@
 
 mod apps;
 mod deploying;
+mod excluded;
 mod left;
 mod place;
 mod plan;
@@ -18,6 +19,7 @@ mod site;
 
 pub use apps::{Apps, settings_of};
 pub use deploying::{Ready, Stage, deploy};
+pub use excluded::excluded_build;
 pub use plan::DeployOptions;
 pub use program::{Contents, Program};
 pub use removing::{Data, remove};

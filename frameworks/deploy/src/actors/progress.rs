@@ -163,6 +163,7 @@ impl Site<'_> {
                 };
                 format!("{what} failed {FAILURES} times: {reason}.")
             }
+            Setback::Excluded(reason) => format!("{reason}."),
             Setback::NoRoom(explanation) => {
                 let siblings = view
                     .tasks

@@ -8,6 +8,8 @@ use services::app::App;
 use services::scheduler::{Deployed, Failure};
 use services::view::AppView;
 
+use super::excluded::excluded_build;
+
 /// Number of failed starts after which a version does not work.
 pub(super) const FAILURES: usize = 3;
 /// Time for which an instance may find no room. The master may not have freed the resources of an ended task yet.
@@ -27,6 +29,8 @@ const PASSING: [&str; 4] = ["OFFERED", "HELD", "PREEMPTING", "MASTER_STARTING"];
 pub(super) enum Setback {
     /// [`FAILURES`] instances have failed. Contains the last one.
     Fails(Failure),
+    /// The level of the store excludes the build. Contains the explanation.
+    Excluded(String),
     /// No agent has room for an instance.
     NoRoom(Box<Explanation>),
     /// Nothing has changed for this time.
@@ -117,6 +121,9 @@ impl Rollout {
         let failure =
             failure.filter(|it| it.config == view.config && it.at_ms >= self.change.version.0);
         if let Some(failure) = failure {
+            if let Some(reason) = excluded_build(failure) {
+                return Some(Err(Setback::Excluded(reason)));
+            }
             self.failed.insert(failure.task_id.clone());
             if self.failed.len() >= FAILURES {
                 return Some(Err(Setback::Fails(failure.clone())));
@@ -295,6 +302,17 @@ pub(super) mod tests {
         }
         assert!(
             matches!(fail("3", NEW, 2_000), Some(Err(Setback::Fails(last))) if last.task_id == "3")
+        );
+    }
+
+    #[test]
+    fn first_failure_of_an_excluded_build_ends_the_change() {
+        let message =
+            "this program does not host the kind `(level 3: needs a tepui after 0.1.6)`".to_owned();
+        let failure = Some(Failure { message, at_ms: 2_000, config: NEW, ..Failure::default() });
+        let outcome = rollout().look(&AppView { failure, ..deploying(&[(OLD, true)]) }, &[], at(1));
+        assert!(
+            matches!(outcome, Some(Err(Setback::Excluded(text))) if text.contains("before 0.1.7"))
         );
     }
 

@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use actors::deployment::HOSTS;
 use anyhow::{Result, bail};
 use api::work::Wait;
 use client::earlier;
+use deploy::actors::excluded_build;
 use libproc::env::Instant;
 use serde_json::json;
 use services::deployment::DeploymentId;
@@ -315,6 +317,21 @@ pub(in crate::commands) async fn finish_apps(
     finish(client, deployed, &action, affected, flags).await
 }
 
+/// Undoes a deployment and fails if `app` has the hosts of a program, and the level of its store excludes their build.
+async fn undo_excluded_build(client: &Client, app: &PathId, deployed: Deployed) -> Result<()> {
+    if !app.as_str().ends_with(HOSTS) {
+        return Ok(());
+    }
+    let Ok(view) = client.ask(Show { app: app.clone() }).await else { return Ok(()) };
+    let failure =
+        view.failure.filter(|it| it.config == view.config && it.at_ms >= deployed.version.0);
+    let Some(reason) = failure.as_ref().and_then(excluded_build) else { return Ok(()) };
+    match client.ask(Undo { id: deployed.id }).await {
+        Ok(_) => bail!("{reason}. The change of {app} was undone"),
+        Err(error) => bail!("{reason}. The change of {app} could not be undone: {error}"),
+    }
+}
+
 /// Prints the started deployment, and waits for its end if requested. The `affected` apps have to work, even if the
 /// deployment does not change them.
 async fn finish(
@@ -346,6 +363,9 @@ async fn finish(
         let deployment = all.into_iter().find(|deployment| deployment.id == id);
         if let Some(deployment) = &deployment {
             let had_failed = progress.has_failed();
+            if let [app] = &deployment.apps[..] {
+                undo_excluded_build(client, app, deployed).await?;
+            }
             for (place, (app, waits)) in deployment.waits.iter().enumerate() {
                 let reasons = deployment.reasons.get(place).map_or(&[][..], |it| &it.1);
                 let news = progress.news(app, &earlier::reasons(reasons, waits));
