@@ -40,7 +40,8 @@ pub enum Purpose {
     Read,
     /// To change existing data.
     Change,
-    /// To fill the store. Creates a missing file or schema.
+    /// To fill the store. Creates a missing file or schema. A new file is removed again, unless it is
+    /// [kept](Opened::keep).
     Create,
 }
 
@@ -79,9 +80,16 @@ impl Place {
     /// If it is missing, locked, damaged or unreachable.
     pub async fn open(&self, name: &str, purpose: Purpose) -> Result<Opened> {
         let may_be_new = matches!(purpose, Purpose::Serve | Purpose::Create);
+        let mut new_file = NewFile(None);
         let source = match self {
             Place::File(path) if may_be_new || path.try_exists()? => {
-                Source::File(open_file(name, path)?)
+                let is_new = purpose == Purpose::Create && !path.try_exists()?;
+                let storage = open_file(name, path);
+                // Another process may have created the file meanwhile.
+                if is_new && (storage.is_ok() || !is_locked(path)) {
+                    new_file.0 = path.canonicalize().ok();
+                }
+                Source::File(storage?)
             }
             Place::Memory if purpose == Purpose::Serve => Source::Memory,
             Place::File(_) | Place::Memory => {
@@ -94,7 +102,7 @@ impl Place {
             }
             Place::Replicas => Source::Replicas,
         };
-        Ok(Opened { place: self.clone(), purpose, source })
+        Ok(Opened { place: self.clone(), purpose, new_file, source })
     }
 
     /// Protects the data from a backup with `--force`.
@@ -114,17 +122,32 @@ impl Place {
     }
 }
 
-fn open_file(name: &str, path: &Path) -> Result<FileStorage> {
+fn is_locked(path: &Path) -> bool {
     let is_locked = |file: File| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock));
+    path.is_file() && File::open(path).is_ok_and(is_locked)
+}
+
+fn open_file(name: &str, path: &Path) -> Result<FileStorage> {
     match FileStorage::open(path) {
         Ok(storage) => Ok(storage.refusing_when_full()),
-        Err(_) if path.is_file() && File::open(path).is_ok_and(is_locked) => {
-            Err(Error::new(format!(
-                "{} is in use by another process: stop {name} first, or name another file with --store=file:PATH",
-                path.display()
-            )))
-        }
+        Err(_) if is_locked(path) => Err(Error::new(format!(
+            "{} is in use by another process: stop {name} first, or name another file with --store=file:PATH",
+            path.display()
+        ))),
         Err(error) => Err(error.into()),
+    }
+}
+
+/// Removes the file of a failed restore when it is dropped. A host would serve it as an empty store.
+struct NewFile(Option<PathBuf>);
+
+impl Drop for NewFile {
+    fn drop(&mut self) {
+        if let Some(path) = &self.0
+            && let Err(error) = std::fs::remove_file(path)
+        {
+            tracing::warn!(path = %path.display(), %error, "cannot remove the file of a failed restore");
+        }
     }
 }
 
@@ -139,10 +162,17 @@ enum Source {
 pub struct Opened {
     place: Place,
     purpose: Purpose,
+    /// Dropped first, while `source` still locks the file.
+    new_file: NewFile,
     source: Source,
 }
 
 impl Opened {
+    /// Keeps a file that [`Purpose::Create`] has created, because it is complete.
+    pub fn keep(&mut self) {
+        self.new_file.0 = None;
+    }
+
     /// Returns the database. `None`: the store is of another kind.
     pub fn database(&self) -> Option<&Database> {
         match &self.source {
@@ -213,5 +243,17 @@ mod tests {
         open(Purpose::Create).await.unwrap();
         assert!(place.check_differs_from(&directory.path().join("./bank.data")).is_err());
         node.shutdown().await;
+    }
+
+    #[tokio::test]
+    async fn failed_restore_removes_only_a_file_that_it_has_created() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("bank.data");
+        let place = Place::File(path.clone());
+        drop(place.open("bank", Purpose::Create).await.unwrap());
+        assert_eq!(directory.path().read_dir().unwrap().count(), 0);
+        place.open("bank", Purpose::Create).await.unwrap().keep();
+        drop(place.open("bank", Purpose::Create).await);
+        assert!(path.exists());
     }
 }

@@ -78,8 +78,9 @@ fn stream(file: &Path) -> io::Result<Box<dyn Write>> {
 
 pub(super) async fn restore(app: &App, place: &Place, file: &Path) -> Result {
     let backup = Backup::read(file, &app.name)?;
-    let (_node, store, opened) = open(app, place, Purpose::Create).await?;
+    let (_node, store, mut opened) = open(app, place, Purpose::Create).await?;
     backup.restore(&store, opened.database().is_some()).await?;
+    opened.keep();
     println!("the store of {} in {opened} is restored", app.name);
     Ok(())
 }

@@ -148,7 +148,7 @@ fn not_recovered(apps: &Apps, error: &AdminError) -> anyhow::Error {
 pub(super) async fn restore(args: &RestoreArgs) -> Result<()> {
     let name = &args.program;
     let backup = args.file.as_deref().map(|file| read(file, name)).transpose()?;
-    let way = way::find(&args.way, name, Need::Store).await?;
+    let mut way = way::find(&args.way, name, Need::Store).await?;
     let restored = async {
         let (member, apps) = (way.member()?, way.deployed.as_ref().map(|deployed| &deployed.apps));
         match (member.condition().await, &backup) {
@@ -171,6 +171,9 @@ pub(super) async fn restore(args: &RestoreArgs) -> Result<()> {
         member.check().await
     };
     let restored = restored.await;
+    if let (Ok(()), Some(opened)) = (&restored, &mut way.to_fill) {
+        opened.keep();
+    }
     let place = way.place.as_ref().map(|place| format!(" in {place}")).unwrap_or_default();
     way.leave(restored).await?;
     output::line(&format!("the store of {name}{place} is restored"))

@@ -12,7 +12,7 @@ use std::net::SocketAddr;
 use actors::member::Access;
 use anyhow::{Context as _, Result, anyhow, bail};
 use durable::admin::{self, Admin, Answers, Console, Host, Socket, Terminal};
-use durable::hosting::{Place, Purpose, STORE_VARIABLE};
+use durable::hosting::{Opened, Place, Purpose, STORE_VARIABLE};
 use libproc::Node;
 use serde_json::Value;
 use services::protocol::Peers;
@@ -69,6 +69,8 @@ pub(super) struct Way {
     program: Option<Box<dyn Answers>>,
     /// The store, if this process has opened it.
     member: Option<Member>,
+    /// The store that the user has named, for [`Need::Store`].
+    pub(super) to_fill: Option<Opened>,
     /// The node that talks to a deployed host.
     node: Option<Node>,
     /// The credentials for HTTP that the store has supplied.
@@ -163,6 +165,7 @@ impl Way {
             None => Some(Credentials::from_env()),
         };
         self.program = Some(Box::new(admin));
+        self.to_fill = (need == Need::Store).then_some(opened);
         Ok(())
     }
 
