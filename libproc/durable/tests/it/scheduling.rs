@@ -170,6 +170,45 @@ fn due_timers_run_in_order_and_can_still_be_cancelled() {
 }
 
 #[test]
+fn retry_runs_a_failed_timer_unless_it_was_cancelled() {
+    for action in ["fail", "panic"] {
+        // A timer that runs again fails again.
+        for (change, failures) in
+            [("other", 1), ("cancel", 0), ("replace", 0), ("delete", 0), ("repeat", 1)]
+        {
+            clocks(&IsDown::default()).test(async |test| {
+                let (clock, store) = (test.get::<Clock>("a"), test.store());
+                clock.plan(0, words(action), SECOND).await?;
+                test.pass(9 * SECOND).await;
+                match change {
+                    "cancel" => clock.unset(action.into()).await?,
+                    "replace" => clock.set(action.into(), "new".into(), SECOND).await?,
+                    "delete" => clock.erase(false).await?,
+                    "repeat" => clock.plan(0, words(action), SECOND).await?,
+                    other => clock.unset(other.into()).await?,
+                }
+                test.pass(9 * SECOND).await;
+                test.restart().await;
+                let rows = store.waiting(9).await.unwrap();
+                let cancelled =
+                    rows.iter().filter(|row| row.error.as_ref().unwrap().contains("cancelled"));
+                assert_eq!(cancelled.count(), usize::from(change != "other"), "{action} {change}");
+                for row in rows {
+                    assert!(store.retry(&row).await.unwrap());
+                }
+                test.pass(60 * SECOND).await;
+                let rows = store.waiting(9).await.unwrap();
+                assert_eq!(rows.len(), failures, "{action} {change}");
+                for row in rows {
+                    assert!(store.discard(&row).await.unwrap());
+                }
+                Ok(())
+            });
+        }
+    }
+}
+
+#[test]
 fn overdue_timers_run_before_the_call_that_starts_their_entity() {
     clocks(&IsDown::default()).test(async |test| {
         let actions: Vec<String> = (0..900).map(|number| number.to_string()).collect();

@@ -123,6 +123,14 @@ fn age(since_ms: u64, now_ms: u64) -> Duration {
 }
 
 impl EntityStore {
+    /// Returns true for the post of a timer that was cancelled after it had failed.
+    async fn is_cancelled(&self, stored: &StoredPost) -> Result<bool, StorageError> {
+        let Some(mark) = &stored.post.mark else { return Ok(false) };
+        let (kind, key) = post::entity_of(&stored.name);
+        let record = record::read(self.storage.get(&Names::record(kind, key)).await?);
+        Ok(record.is_ok_and(|record| mark.is_cancelled(&record)))
+    }
+
     /// Reads the row of a post or a note. `None`: it is not listed.
     async fn row(&self, variable: &str) -> Result<Option<Waiting>, StorageError> {
         if variable.starts_with(STUCK) {
@@ -130,7 +138,12 @@ impl EntityStore {
             return Ok(noted.map(|noted| Waiting::of_note(variable, noted, self.now_ms())));
         }
         let entry = self.storage.get(variable).await?;
-        let row = entry.map(|entry| Waiting::of_post(&entry, self.now_ms()));
+        let mut row = entry.map(|entry| Waiting::of_post(&entry, self.now_ms()));
+        if let Some(Waiting { stored: Some(stored), error: Some(error), .. }) = &mut row
+            && self.is_cancelled(stored).await?
+        {
+            error.push_str(" (cancelled or replaced since then, so a retry only deletes it)");
+        }
         Ok(row.filter(|row| row.error.is_some() || row.age.is_none_or(|age| age >= LATE)))
     }
 
@@ -261,7 +274,8 @@ impl Store {
         self.entity_store().rows(&format!("{FAILED}{}", scope.unwrap_or_default()), most).await
     }
 
-    /// Retries a failed post, or ends the pause of a timer that has failed. The entity runs it within seconds.
+    /// Retries a failed post, or ends the pause of a timer that has failed. The entity runs it within seconds,
+    /// unless it has cancelled or replaced the timer.
     /// Returns false if the work has changed since it was listed, or [cannot be retried](Waiting::can_retry).
     ///
     /// # Errors

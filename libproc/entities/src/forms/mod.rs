@@ -18,5 +18,6 @@ pub(crate) mod schema;
 pub(crate) mod stored_state;
 pub(crate) mod task;
 pub(crate) mod timer_action;
+pub(crate) mod timer_mark;
 pub(crate) mod timing;
 pub(crate) mod value;

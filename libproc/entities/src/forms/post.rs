@@ -18,6 +18,7 @@ use state::{Change, Entry, Version};
 use crate::forms::key::{Kind, decode_kind};
 use crate::forms::level::Level;
 use crate::forms::record::{FORMAT, encode, encode_with, set};
+use crate::forms::timer_mark::TimerMark;
 
 pub(crate) const WORK: &str = "work/";
 pub(crate) const FAILED: &str = "failed/";
@@ -53,6 +54,9 @@ pub(crate) struct Post {
     /// Receives the reply. `None`: it is discarded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) then: Option<Continuation>,
+    /// Set for a timer of the receiver. `None`: the post cannot be cancelled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) mark: Option<Box<TimerMark>>,
 }
 
 /// A message that is posted when a reply or the result of a step is known.
@@ -163,6 +167,7 @@ impl Post {
             posted_ms,
             attempts: 0,
             then: None,
+            mark: None,
         }
     }
 

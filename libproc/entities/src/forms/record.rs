@@ -140,7 +140,8 @@ pub(crate) struct Record {
     /// Time until which earlier replies may be in batches, in milliseconds since 1970.
     #[serde(default)]
     pub(crate) batches_until_ms: u64,
-    /// Number of attempts of a timer that have not succeeded, by name.
+    /// Number of attempts of a timer that have not succeeded, by name. Also has the
+    /// [marks](crate::forms::timer_mark) of timers that have become failed posts.
     #[serde(rename = "panics", default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) failures: BTreeMap<String, u32>,
     /// Number of events that versions lower than `version` have stored. `None`: an earlier release has raised the

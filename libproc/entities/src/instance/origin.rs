@@ -49,11 +49,16 @@ impl<A: Entity> Inner<A> {
                     self.journal.add(change);
                 }
             }
-            Some(Origin::Timer(post)) => {
+            Some(Origin::Timer(mut post)) => {
                 tracing::error!(
                     %upid, name = post.message, error,
                     "the method of a timer or of a step's result has failed, and is kept as a failed post"
                 );
+                // A record without a state is removed with its last timer, which would look like a deletion.
+                post.mark.take_if(|_| self.journal.record().length() == 0);
+                if let Some(mark) = &mut post.mark {
+                    self.journal.add_mark(mark);
+                }
                 let (epoch, number) = (self.journal.epoch(), self.journal.length());
                 self.journal.add(post.addition_as_failed(
                     error,

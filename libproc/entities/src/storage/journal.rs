@@ -110,6 +110,8 @@ struct Begun {
     time_ms: Option<u64>,
     /// Changed timers and steps with their previous values.
     actions: Vec<(String, Option<TimerAction>)>,
+    /// Names and ids of the removed marks of failed timers.
+    marks: Vec<(String, u32)>,
     /// The unwritten state before the handler replaced it. `None`: it has not.
     unwritten: Option<Option<NewState>>,
     /// Number of replies to remember.
@@ -270,6 +272,7 @@ impl Journal {
         self.begun.bytes = self.bytes;
         self.begun.timers.clear();
         self.begun.actions.clear();
+        self.begun.marks.clear();
         self.begun.unwritten = None;
         self.begun.time_ms = None;
         self.begun.replies = 0;

@@ -192,6 +192,9 @@ impl<A: Entity> Inner<A> {
         runs_async: bool,
         ctx: &mut Context<Shell<A>>,
     ) -> Soon<R> {
+        if let Some(mark) = &stored.post.mark {
+            self.journal.remove_mark(mark.timer());
+        }
         let post = OpenPost {
             stored,
             work: self.handler.take_work().unwrap_or_default(),
@@ -401,6 +404,16 @@ impl<A: Entity> Shell<A> {
         if let Some((order, reminder)) = Order::of(&stored.post) {
             self.inner.journal.add(stored.removal());
             self.carry_out(order, &reminder, ctx);
+            return Ok(());
+        }
+        if stored
+            .post
+            .mark
+            .as_ref()
+            .is_some_and(|mark| mark.is_cancelled(self.inner.journal.record()))
+        {
+            self.inner.journal.add(stored.removal());
+            self.write(ctx);
             return Ok(());
         }
         let (name, body) = (stored.post.message.clone(), stored.post.body.clone());

@@ -11,6 +11,7 @@ use libproc::prelude::*;
 
 use crate::forms::order::{Order, RELEASE};
 use crate::forms::timer_action::{Task, TimerAction};
+use crate::forms::timer_mark::TimerMark;
 use crate::forms::timing::Delay;
 use crate::instance::calls::Stashed;
 use crate::instance::entity::Entity;
@@ -387,7 +388,10 @@ impl<A: Entity> Shell<A> {
         let attempts = inner.journal.failures_of(name).saturating_add(1);
         // No write begins before the method has returned, and its failure does not undo this.
         inner.journal.set_action(name, None);
-        let post = inner.new_post(timer.message.clone(), timer.body.clone(), timer.then.clone());
+        let mut post =
+            inner.new_post(timer.message.clone(), timer.body.clone(), timer.then.clone());
+        post.mark =
+            Some(Box::new(TimerMark::new(name, inner.journal.record(), inner.journal.length())));
         inner.handler.set_origin(Some(Origin::Timer(Box::new(post))));
         if let Some(error) = failure {
             inner.record_failure(error, ctx);

@@ -7,6 +7,7 @@ use crate::forms::level::Level;
 use crate::forms::pending::{INLINE_MAX, Pending};
 use crate::forms::record::Record;
 use crate::forms::timer_action::{Task, TimerAction};
+use crate::forms::timer_mark::{self, TimerMark};
 use crate::forms::timing::{self, Delay, QUEUED_MS, Timing};
 
 /// Pause before a timer runs again that has panicked, in milliseconds. Doubles each time, up to
@@ -63,6 +64,7 @@ impl Journal {
 
     /// Sets a timer or a step. `None` removes it.
     pub(crate) fn set_action(&mut self, name: &str, action: Option<(TimerAction, Delay)>) {
+        self.remove_mark(name);
         let (action, delay) = action.unzip();
         let is_set = action.is_some();
         self.has_had_tasks |= action.as_ref().is_some_and(|action| action.task_id().is_some());
@@ -85,6 +87,22 @@ impl Journal {
             self.length += 1;
             self.begun.actions.push((name.to_owned(), before));
             self.set_timer(name, delay);
+        }
+    }
+
+    /// Adds the mark of a failed timer to the write with its post.
+    pub(crate) fn add_mark(&mut self, mark: &mut TimerMark) {
+        mark.add_to(&mut self.record);
+    }
+
+    /// Removes the mark of the timer with this name, if it has failed.
+    pub(crate) fn remove_mark(&mut self, timer: &str) {
+        if !self.record.failures.is_empty()
+            && let Some(name) = timer_mark::name_for(timer)
+            && let Some(mark) = self.record.failures.remove_entry(&name)
+        {
+            self.length += 1;
+            self.begun.marks.push(mark);
         }
     }
 
@@ -227,6 +245,7 @@ impl Journal {
     }
 
     pub(super) fn undo_actions(&mut self) {
+        self.record.failures.extend(self.begun.marks.drain(..));
         while let Some((name, before)) = self.begun.actions.pop() {
             match before {
                 Some(action) => self.record.actions.insert(name, action),
