@@ -288,7 +288,8 @@ pub fn finish<A: Entity, M: Wire>(
     error: Option<String>,
     reply: &M::Result,
 ) {
-    let reply = scope.encode_reply::<M>(reply);
+    let needs_value = error.is_some() && crate::reply::needs_error_value::<A>(M::NAME);
+    let reply = scope.encode_reply::<M>(reply, needs_value);
     finish_encoded(state, scope, cx.inner, error.map_or(Ok(None), Err), reply);
 }
 

@@ -236,6 +236,7 @@ impl Failure {
                 "the idempotency key was already used with other fields: repeat that request unchanged, or send this one \
                  with a new key",
             ),
+            AskError::JsonReply(_) => Failure::internal(format!("{kind}/{key}: {why}")),
             AskError::Erased => Failure::new(410, why.to_string()),
             AskError::TooLarge => Failure::internal(format!(
                 "{why}. If that is the reply, the method has taken effect: return less"

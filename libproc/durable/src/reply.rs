@@ -19,6 +19,24 @@ pub(crate) fn is_unwrapped(method: Method) -> bool {
     method.is_fallible || method.describe_error.is_some()
 }
 
+/// Returns true if the `Err` of the method with this message must be decoded: for its status, or as the outcome of a
+/// promise.
+pub(crate) fn needs_error_value<A: Entity>(message: &'static str) -> bool {
+    let method = method_of::<A>(message);
+    method.describe_error.is_some() || method.promised.is_some()
+}
+
+/// Like [`to_json`], for a reply that the host of its entity has written as JSON.
+pub(crate) fn of_json(method: Method, json: String) -> Result<Vec<u8>> {
+    match is_unwrapped(method) && json.starts_with(r#"{"Ok":"#) {
+        true => unwrap(method, Ok(json.into_bytes()), &()),
+        false if is_unwrapped(method) => Err(Failure::internal(
+            "the message was handled, but by a version of the program whose method returns another type",
+        )),
+        false => Ok(json.into_bytes()),
+    }
+}
+
 /// Returns the JSON of a reply, or its failure.
 pub(crate) fn to_json(method: Method, reply: &(impl Serialize + Any)) -> Result<Vec<u8>> {
     unwrap(method, values::write_json(reply), reply)
@@ -59,5 +77,22 @@ pub(crate) fn refusal(method: Method, reply: &(impl Serialize + Any)) -> Failure
             String::from_utf8_lossy(&json)
         )),
         Err(failure) => failure,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn json_of_another_host_is_unwrapped_like_a_value() {
+        for is_fallible in [false, true] {
+            let method = Method::new("add", "Add").fallible(is_fallible);
+            assert_eq!(
+                of_json(method, r#"{"Ok":5}"#.to_owned()),
+                to_json(method, &Result::<u8>::Ok(5))
+            );
+            assert_eq!(of_json(method, "5".to_owned()).is_err(), is_fallible);
+        }
     }
 }

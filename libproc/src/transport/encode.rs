@@ -90,7 +90,6 @@ pub(super) fn failure(bytes: &mut Vec<u8>, kind: Kind, number: u64, error: &AskE
     let start = bytes.len();
     begin(bytes, kind);
     bytes.extend_from_slice(&number.to_le_bytes());
-    // Never too large: an error has at most a short text.
     finish(bytes, start, &|bytes| match error {
         AskError::Panicked
         | AskError::Interrupted
@@ -109,7 +108,7 @@ pub(super) fn failure(bytes: &mut Vec<u8>, kind: Kind, number: u64, error: &AskE
         | AskError::NoParcel => body::encode(&AskError::Lost, bytes) && body::encode(error, bytes),
         error => body::encode(error, bytes),
     })
-    .unwrap_or(0)
+    .unwrap_or_else(|_| failure(bytes, kind, number, &AskError::TooLarge))
 }
 
 /// Decodes the error of an ask, as encoded by [`failure`].

@@ -452,6 +452,9 @@ impl Peer {
 }
 
 pub(crate) fn read_answer<M: Wire>(body: &[u8]) -> Outcome {
+    if M::IS_VERIFIED {
+        crate::ask::require_value(body)?;
+    }
     let value = M::answer_from_wire(body).map_err(|_| AskError::Undecodable)?;
     Ok(answer(value))
 }

@@ -152,6 +152,11 @@ impl<A: Entity> MessageVisitor<A::Protocol> for Collector<A> {
                     {
                         Ok(reply) if format == Format::Encoded => encoded::reply::<M>(&reply),
                         Ok(reply) => reply::to_json(method, &reply),
+                        Err(EntityError::Ask(AskError::JsonReply(json)))
+                            if format == Format::Json =>
+                        {
+                            reply::of_json(method, *json)
+                        }
                         Err(EntityError::Ask(AskError::Expired)) => Err(query::expired()),
                         Err(error) => Err(failure_of(client.store(), error, A::KIND, &key).await),
                     }

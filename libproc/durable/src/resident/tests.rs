@@ -52,6 +52,14 @@ pub(crate) struct Routing {
     ports: BTreeMap<u16, IpAddr>,
 }
 
+/// A reply that serde reads back as its first variant.
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+pub(crate) enum Receipt {
+    Short {},
+    Full { total: i64 },
+}
+
 entity! {
     pub(crate) protocol Banking for Account with scope {
         fn Deposit(&mut self, amount: u32) -> i64 {
@@ -68,6 +76,10 @@ entity! {
             drop(BLOCKS.1.wait_while(blocks, |blocks| *blocks));
             scope.keep(self, 1);
             self.total
+        }
+        fn Tip(&mut self) -> Receipt {
+            scope.keep(self, 1);
+            Receipt::Full { total: self.total }
         }
     }
 }
@@ -276,6 +288,29 @@ fn replacing_all_hosts_fails_no_request() {
         }
         assert_eq!(total, sent.get() as i64);
         futures_util::future::join_all(new.into_iter().map(Running::stop)).await;
+        Ok(())
+    });
+}
+
+#[test]
+fn each_host_serves_and_repeats_a_reply_that_has_only_json() {
+    run_test(async {
+        let mut deployment = Deployment::new(Protection::None);
+        let first = deployment.start(kinds_of::<Account>()).await?;
+        let second = deployment.start(kinds_of::<Account>()).await?;
+        let (a, b) = ("\nIdempotency-Key: a", "\nIdempotency-Key: b");
+        for (host, header, total) in [
+            (&first, "", 1),
+            (&second, "", 2),
+            (&first, a, 3),
+            (&second, b, 4),
+            (&second, a, 3),
+            (&first, b, 4),
+        ] {
+            let response = send(host, &format!("POST /account/ada/Tip{header}"), "").await;
+            assert_eq!(response, (200, format!(r#"{{"total":{total}}}"#)));
+        }
+        futures_util::future::join(first.stop(), second.stop()).await;
         Ok(())
     });
 }

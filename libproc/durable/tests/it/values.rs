@@ -102,7 +102,7 @@ fn value_that_would_not_come_back_fails_its_call_and_changes_nothing() {
     App::new("logs").entity::<Log>().test(async |test| {
         let log = test.get::<Log>("a");
         let mut failures = vec![log.echo(Visit::Payment { amount: 1 }).await.unwrap_err()];
-        for place in PLACES {
+        for place in PLACES.into_iter().filter(|place| *place != "reply") {
             failures.push(log.put(place.into(), false).await.unwrap_err());
         }
         for failure in failures {
@@ -138,7 +138,7 @@ fn new_form_is_refused_until_the_level_is_raised() {
 }
 
 #[test]
-fn argument_reply_and_refusal_cross_hosts() {
+fn values_cross_hosts_unless_they_have_only_json() {
     libproc::sim::run(1, async |world| {
         let (storage, here) = (MemoryStorage::default(), world.here().await);
         here.cluster([]).unwrap();
@@ -154,18 +154,16 @@ fn argument_reply_and_refusal_cross_hosts() {
         for key in (0..20).map(|key| key.to_string()) {
             let log = client.get::<Log>(&key);
             assert_eq!(log.echo(login()).await, Ok(login()));
-            assert_contains!(
-                log.put("reply".into(), false).await.unwrap_err().message(),
-                "`amount`"
-            );
-            hosts.insert(
-                durable::entities::Entities::<Log>::of(&here)
-                    .whereis(&key)
-                    .await
-                    .unwrap()
-                    .upid()
-                    .address(),
-            );
+            let entities = durable::entities::Entities::<Log>::of(&here);
+            let host = entities.whereis(&key).await.unwrap().upid().address();
+            let put = || log.put("reply".into(), false).key("a");
+            match host == here.address() {
+                true => assert_eq!(put().await, Ok(Some(Visit::Payment { amount: 1 }))),
+                false => assert_eq!(put().await.unwrap_err().status(), 500),
+            }
+            assert_contains!(put().await.unwrap_err().message(), "only available as JSON");
+            assert_eq!(log.calls().await, Ok(1));
+            hosts.insert(host);
         }
         assert_eq!(hosts.len(), 2);
     });

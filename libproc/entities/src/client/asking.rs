@@ -268,7 +268,7 @@ impl<'a> Sending<'a> {
                 },
             };
             let Err(error) = answer else { return Ok(()) };
-            if error != AskError::Pending {
+            if !matches!(error, AskError::Pending | AskError::JsonReply(_)) {
                 router.forget(key);
             }
             if error == AskError::Unreachable {
@@ -322,6 +322,7 @@ pub(crate) fn may_ask_again(error: &EntityError) -> bool {
                 | AskError::StoreFull
                 | AskError::RepliesFull
                 | AskError::InvalidValue(_)
+                | AskError::JsonReply(_)
                 | AskError::LimitExceeded(_)
                 | AskError::Deadlock
                 | AskError::Denied(_)

@@ -68,14 +68,11 @@ impl<A: Entity> Scope<'_, A> {
                 let value = state.on_async(message, scope).await;
                 scope.inner.get_mut().handler.audit().finish(state);
                 let inner = scope.inner.get_mut();
-                if request.is_some() || then.is_some() {
-                    let reply = inner.reply_to_store(&value);
-                    if let Some(then) = then {
-                        inner.send_reply(&then, &reply);
-                    }
-                    if let Some(request) = request {
-                        inner.remember(request, reply);
-                    }
+                if let Some(then) = then {
+                    inner.send_reply(&then, &inner.reply_to_post(&value));
+                }
+                if let Some(request) = request {
+                    inner.remember(request, inner.reply_to_remember(&value));
                 }
                 scope.check_lease().await;
                 scope.delete_if_requested();

@@ -66,7 +66,7 @@ impl<A: Entity> Scope<'_, A> {
             return reply;
         }
         let reply = handle(state, self);
-        let encoded = self.inner.reply_to_store(&reply);
+        let encoded = self.inner.reply_to_remember(&reply);
         self.inner.remember(request, encoded);
         reply
     }
@@ -89,7 +89,7 @@ impl<A: Entity> AsyncScope<'_, A> {
         self.inner.get_mut().remember(request, Vec::new());
         let reply = handle(state, self).await;
         let inner = self.inner.get_mut();
-        inner.remember(request, inner.reply_to_store(&reply));
+        inner.remember(request, inner.reply_to_remember(&reply));
         reply
     }
 

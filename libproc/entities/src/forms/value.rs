@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 
+use libproc::__private::JSON_REPLY;
 use libproc::{AskError, Wire};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -23,6 +24,19 @@ pub fn encode<T: Serialize + DeserializeOwned>(
     purpose: Purpose,
 ) -> Result<Vec<u8>, AskError> {
     values::encode(value, purpose).map_err(|error| invalid(subject, &error))
+}
+
+/// Encodes the reply to a call. One that would not come back is encoded as JSON, which is enough for HTTP clients.
+pub(crate) fn encode_for_caller<T: Serialize + DeserializeOwned>(reply: &T) -> Encoded {
+    match encode(&"the reply", reply, Purpose::Reply) {
+        // A value without a size may be so deep that its JSON would overflow the stack.
+        Err(_) if values::size_of(reply) > 0 => json_reply(values::write_json(reply)),
+        encoded => encoded,
+    }
+}
+
+fn json_reply(json: Result<Vec<u8>, values::Error>) -> Encoded {
+    json.map(|json| [JSON_REPLY, &json].concat()).map_err(|error| invalid(&"the reply", &error))
 }
 
 /// Encodes a message that is posted.
@@ -84,7 +98,14 @@ impl Level {
         self.admit(subject, &encoded).map(|()| encoded)
     }
 
-    /// Encodes a reply that is stored: for repeats of its request, or as a post.
+    /// Like [`encode_for_caller`], for a reply that is stored for repeats of its request.
+    pub(crate) fn encode_for_repeats<T: Serialize + DeserializeOwned>(self, reply: &T) -> Encoded {
+        let encoded = encode_for_caller(reply)?;
+        self.admit(&"the reply", &encoded)?;
+        Ok(encoded)
+    }
+
+    /// Encodes a reply that its receiver must decode, such as one that is posted.
     pub(crate) fn encode_reply<T: Serialize + DeserializeOwned>(self, reply: &T) -> Encoded {
         self.encode(&"the reply", reply, Purpose::Reply)
     }
@@ -103,15 +124,15 @@ impl Level {
 /// The encoding of messages to entities on other nodes, and of their replies. Used by `protocol!`.
 #[doc(hidden)]
 pub mod codec {
-    use libproc::__private::DecodeError;
+    use libproc::__private::{DecodeError, require_value};
     use serde::Serialize;
     use serde::de::{DeserializeOwned, Error as _};
     use values::Purpose;
 
     pub const IS_VERIFIED: bool = true;
 
-    fn append(encoded: Result<Vec<u8>, values::Error>, to: &mut Vec<u8>) -> bool {
-        let warn = |error: &values::Error| tracing::warn!(%error, "cannot send a value without changing it");
+    fn append<E: std::fmt::Display>(encoded: Result<Vec<u8>, E>, to: &mut Vec<u8>) -> bool {
+        let warn = |error: &E| tracing::warn!(%error, "cannot send a value without changing it");
         encoded.inspect_err(warn).map(|bytes| to.extend(bytes)).is_ok()
     }
 
@@ -120,7 +141,7 @@ pub mod codec {
     }
 
     pub fn encode_answer<T: Serialize + DeserializeOwned>(answer: &T, to: &mut Vec<u8>) -> bool {
-        append(values::encode(answer, Purpose::Reply), to)
+        append(super::encode_for_caller(answer), to)
     }
 
     pub fn decode_message<T: Serialize + DeserializeOwned>(body: &[u8]) -> Result<T, DecodeError> {
@@ -131,6 +152,7 @@ pub mod codec {
     }
 
     pub fn decode_answer<T: Serialize + DeserializeOwned>(body: &[u8]) -> Result<T, DecodeError> {
+        let body = require_value(body).map_err(DecodeError::custom)?;
         values::decode(body).map_err(DecodeError::custom)
     }
 }

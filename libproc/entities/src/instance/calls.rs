@@ -178,7 +178,7 @@ impl<A: Entity> Shell<A> {
         let respond = |state: &mut A, scope: &mut Scope<'_, A>| {
             if let Some(request) = request {
                 let fingerprint = Fingerprint::of(&message);
-                if let Some(reply) = scope.inner.repeated(request, &fingerprint) {
+                if let Some(reply) = scope.inner.repeated(request, &fingerprint, scope.ctx) {
                     return reply;
                 }
                 scope.inner.handler.set_origin(Some(Origin::Request(request, fingerprint)));
@@ -192,7 +192,7 @@ impl<A: Entity> Shell<A> {
                         error: None,
                         reply: scope
                             .inner
-                            .encode_reply::<M>(value)
+                            .encode_reply::<M>(value, false)
                             .unwrap_or_else(|error| refuse(error)),
                     },
                     (None, Soon::Later(_)) => Returned::default(),

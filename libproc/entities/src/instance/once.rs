@@ -1,7 +1,7 @@
 //! Requests that an entity handles once, however often they are sent.
 
 use delivery::RequestId;
-use libproc::__private::refuse;
+use libproc::__private::{refuse, require_value};
 use libproc::Soon;
 use libproc::prelude::*;
 use serde::Serialize;
@@ -19,12 +19,16 @@ use crate::storage::replies::Recalled;
 /// Sends an encoded reply to one of the askers of a request.
 pub(crate) type Asker = Box<dyn FnOnce(&Encoded) + Send>;
 
+fn value_in(reply: &Encoded) -> Result<&[u8], AskError> {
+    require_value(reply.as_deref().map_err(AskError::clone)?)
+}
+
 pub(crate) fn asker<R: Serialize + DeserializeOwned + Send + 'static>() -> (Asker, Later<R>) {
     let (answer, later) = Later::new();
-    let asker = move |reply: &Encoded| match reply.as_deref().map(decode::<R>) {
+    let asker = move |reply: &Encoded| match value_in(reply).map(decode::<R>) {
         Ok(Ok(reply)) => answer.send(reply),
         Ok(Err(_)) => answer.fail(AskError::Undecodable),
-        Err(error) => answer.fail(error.clone()),
+        Err(error) => answer.fail(error),
     };
     (Box::new(asker), later)
 }
@@ -40,6 +44,7 @@ impl<A: Entity> Inner<A> {
             Recalled::New => Ok(None),
             Recalled::Begun if self.handler.has_begun(request) => Ok(None),
             Recalled::Begun => Err(AskError::Interrupted),
+            Recalled::Replied(reply) if require_value(reply).is_err() => Err(AskError::Undecodable),
             Recalled::Replied(reply) => decode(reply).map(Some).map_err(|_| AskError::Undecodable),
             Recalled::Erased => Err(AskError::Erased),
             Recalled::Expired => Err(AskError::Expired),
@@ -56,19 +61,29 @@ impl<A: Entity> Inner<A> {
         self.recall(request, decode).unwrap_or_else(|error| refuse(error))
     }
 
-    /// Encodes a reply for the store. Ends the handler if it would not come back.
-    pub(crate) fn reply_to_store<R: Serialize + DeserializeOwned>(&self, reply: &R) -> Vec<u8> {
+    /// Encodes a reply for repeats of its request. Ends the handler if that fails.
+    pub(crate) fn reply_to_remember<R: Serialize + DeserializeOwned>(&self, reply: &R) -> Vec<u8> {
+        self.site.store().level().encode_for_repeats(reply).unwrap_or_else(|error| refuse(error))
+    }
+
+    /// Encodes a reply for a post. Ends the handler if it would not come back.
+    pub(crate) fn reply_to_post<R: Serialize + DeserializeOwned>(&self, reply: &R) -> Vec<u8> {
         self.site.store().level().encode_reply(reply).unwrap_or_else(|error| refuse(error))
     }
 
     /// Encodes the reply of the current handler, also for a caller on this node, so that the result of a call does not
-    /// depend on the host. Empty if nothing needs to be verified.
-    pub(crate) fn encode_reply<M: Wire>(&self, reply: &M::Result) -> Encoded {
+    /// depend on the host. Empty if nothing needs to be verified. `needs_value`: its JSON is not enough for an HTTP
+    /// response.
+    pub(crate) fn encode_reply<M: Wire>(&self, reply: &M::Result, needs_value: bool) -> Encoded {
         match self.handler.origin() {
             Some(Origin::Post(stored)) if stored.post.then.is_none() => Ok(Vec::new()),
             Some(Origin::Timer(post)) if post.then.is_none() => Ok(Vec::new()),
+            Some(Origin::Request(..)) if !needs_value => {
+                self.site.store().level().encode_for_repeats(reply)
+            }
             Some(_) => self.site.store().level().encode_reply(reply),
-            None if M::IS_VERIFIED => value::encode(&"the reply", reply, Purpose::Reply),
+            None if needs_value => value::encode(&"the reply", reply, Purpose::Reply),
+            None if M::IS_VERIFIED => value::encode_for_caller(reply),
             None => Ok(Vec::new()),
         }
     }
@@ -95,6 +110,7 @@ impl<A: Entity> Inner<A> {
         &mut self,
         request: RequestId,
         message: &Fingerprint,
+        ctx: &mut Context<Shell<A>>,
     ) -> Option<Soon<R>>
     where
         R: Serialize + DeserializeOwned + Send + 'static,
@@ -103,10 +119,33 @@ impl<A: Entity> Inner<A> {
         if self.journal.is_reused(request, message, now_ms) {
             refuse(AskError::IdReused);
         }
-        match self.backlog.has_askers(request) {
-            true => Some(Soon::Later(self.await_promised(request))),
-            false => self.replied(request).map(Soon::Now),
+        if self.backlog.has_askers(request) {
+            return Some(Soon::Later(self.await_promised(request)));
         }
+        match self.recall(request, decode) {
+            Ok(reply) => reply.map(Soon::Now),
+            Err(error) => {
+                let (asker, later) = asker();
+                self.repeat_json(request, error, asker, ctx);
+                Some(Soon::Later(later))
+            }
+        }
+    }
+
+    /// Answers a repeat whose reply has only JSON, as soon as that is stored. For any other request, ends the handler
+    /// with `error`.
+    fn repeat_json(
+        &mut self,
+        request: RequestId,
+        error: AskError,
+        asker: Asker,
+        ctx: &mut Context<Shell<A>>,
+    ) {
+        let Recalled::Replied(reply) = self.journal.recall(request, self.site.now_ms()) else {
+            refuse(error)
+        };
+        let Err(json) = require_value(reply) else { refuse(error) };
+        self.hold(ctx, move |_, _| asker(&Err(json)));
     }
 
     fn await_promised<R: Serialize + DeserializeOwned + Send + 'static>(
@@ -132,7 +171,8 @@ impl<A: Entity> Inner<A> {
         self.remember_first(request, message, encoded);
         let Soon::Later(later) = reply else { return reply };
         let level = self.site.store().level();
-        let reply = async move { level.encode_reply(&later.await.ok_or(AskError::Interrupted)?) };
+        let reply =
+            async move { level.encode_for_repeats(&later.await.ok_or(AskError::Interrupted)?) };
         ctx.defer_movable(reply, move |shell, reply, ctx| {
             // An error means that the entity stops.
             let _ = shell.enter(ctx, |_, scope| scope.reply_as_promised(request, reply));

@@ -69,9 +69,14 @@ impl<A: Entity> Scope<'_, A> {
         self.inner.hold(self.ctx, |_, _| act());
     }
 
-    /// Encodes the reply of a method, for [`finish`](Scope::finish).
-    pub fn encode_reply<M: Wire>(&self, reply: &M::Result) -> Result<Vec<u8>, AskError> {
-        self.inner.encode_reply::<M>(reply)
+    /// Encodes the reply of a method, for [`finish`](Scope::finish). `needs_value`: its JSON is not enough for an HTTP
+    /// response.
+    pub fn encode_reply<M: Wire>(
+        &self,
+        reply: &M::Result,
+        needs_value: bool,
+    ) -> Result<Vec<u8>, AskError> {
+        self.inner.encode_reply::<M>(reply, needs_value)
     }
 
     /// Stores the state and the effects of a method, or undoes it if its `outcome` is the text of an error. If

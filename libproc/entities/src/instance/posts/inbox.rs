@@ -218,7 +218,7 @@ impl<A: Entity> Inner<A> {
             // Only after a conversion back to `entity!`: methods reply at once.
             if let Some((then, reply)) = then.zip(reply) {
                 let _ = shell.enter(ctx, |_, scope| {
-                    scope.inner.send_reply(&then, &scope.inner.reply_to_store(&reply))
+                    scope.inner.send_reply(&then, &scope.inner.reply_to_post(&reply))
                 });
             }
             if let Some(name) = open_name {
