@@ -15,7 +15,7 @@ const ERRORS: [(&str, u32, &str); 3] = [
 pub fn excluded_build(failure: &Failure) -> Option<String> {
     let (_, level, release) = ERRORS.iter().find(|(text, ..)| failure.message.contains(text))?;
     Some(format!(
-        "this version of the program cannot start, because it was built with a tepui before {release}, and its store has \
-         level {level}: rebuild it with {release} or later, and deploy that build"
+        "this version of the program cannot start, because it was built with a tepui before {release}, and its store \
+         has level {level}: rebuild it with {release} or later, and deploy that build"
     ))
 }

@@ -39,8 +39,8 @@ pub(super) fn machines(app: &App, agents: &[AgentSummary]) -> usize {
 }
 
 /// Names the constraint that excludes all agents from another instance, or else what the closest agent lacks, and the
-/// option that helps. `taken`: the ids of the agents of the present instances. `None`: the cause is neither a constraint
-/// between instances, nor a lack of CPUs, memory or disk space.
+/// option that helps. `taken`: the ids of the agents of the present instances. `None`: the cause is neither a
+/// constraint between instances, nor a lack of CPUs, memory or disk space.
 pub(super) fn advice(
     part: Part,
     app: &App,

@@ -3,7 +3,8 @@
 //! An entity stores its default state with its first change. Releases up to 0.1.6 did not, so a new `Default` would
 //! change their entities. The first later host of a kind therefore records its default in the variable `defaults/KIND`.
 //!
-//! Format 1 is only the encoded state, as 0.1.7 reads it. Later formats begin with [`NUMBERED`] and a byte with their number.
+//! Format 1 is only the encoded state, as 0.1.7 reads it. Later formats begin with [`NUMBERED`] and a byte with their
+//! number.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
