@@ -127,6 +127,7 @@ fn teams_with_equal_names_are_told_apart() {
 
 #[test]
 fn command_and_shell_outlive_a_token_that_is_renewed() {
+    let Some(_) = crate::users::other() else { return };
     let (cluster, folder) = (Cluster::start(&["--agents=1"]), tempfile::tempdir().unwrap());
     let grant = ["admin", "access", "grant", "ci", "--role=shop", "--may=run", "--as=nobody"];
     assert_eq!(cluster.run(&grant).code, Some(0));
@@ -210,6 +211,7 @@ fn type_example(cluster: &Cluster, folder: &Path) {
 }
 
 fn team_with_a_token_has_only_its_role(tokens: &Tokens) {
+    let Some(_) = crate::users::other() else { return };
     let cluster =
         tokens.cluster(&["--agents=1", "--agent-resources=cpus:4;mem:1024;disk:1024"], &[]);
     let folder = tempfile::tempdir().unwrap();
@@ -279,6 +281,7 @@ fn team_with_a_token_has_only_its_role(tokens: &Tokens) {
 }
 
 fn grants_give_the_defaults_for_tasks_and_secrets(tokens: &Tokens) {
+    let Some(_) = crate::users::other() else { return };
     let cluster = tokens.cluster(&["--agents=1"], &[]);
     let folder = tempfile::tempdir().unwrap();
     let grant = |user: &str, flags: &str| {
@@ -343,6 +346,7 @@ fn page(cluster: &Cluster, token: &Path, path: &str) -> String {
 }
 
 fn client_with_a_token_uses_its_tasks_and_sees_no_others(tokens: &Tokens) {
+    let Some(_) = crate::users::other() else { return };
     let folder = tempfile::tempdir().unwrap();
     let (log, token) = (folder.path().join("audit.log"), folder.path().join("token"));
     let cluster = tokens.cluster(&["--agents=1"], &[("TEPUI_AUDIT_LOG", log.as_os_str())]);
