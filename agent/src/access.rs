@@ -111,7 +111,8 @@ impl Agent {
         let ended = ended.map(|executor| (executor.sandbox.as_path(), executor.role()));
         let roles = ended.chain(running).collect_map();
         sandboxes.retain(|(_, sandbox)| {
-            let role = sandbox.ancestors().find_map(|around| roles.get(around));
+            let mut around = sandbox.ancestors().filter(|it| !it.as_os_str().is_empty());
+            let role = around.find_map(|it| roles.get(it));
             let role = role.cloned().or_else(|| self.role_in_path(sandbox));
             sees_sandbox(&client.clone().in_role(role), sandbox)
         });
@@ -131,10 +132,11 @@ impl Agent {
         if requester.is_free() {
             return requester; // avoids searching
         }
-        let running = self.state.executors();
-        let running = running.filter(|executor| sandbox.starts_with(&executor.sandbox));
+        // An executor that could not be launched has an empty path, which is a prefix of every other one.
+        let is_in = |own: &Path| !own.as_os_str().is_empty() && sandbox.starts_with(own);
+        let running = self.state.executors().filter(|executor| is_in(&executor.sandbox));
         let ended = self.state.history.frameworks().flat_map(|it| &it.executors);
-        let ended = ended.filter(|executor| sandbox.starts_with(&executor.sandbox));
+        let ended = ended.filter(|executor| is_in(&executor.sandbox));
         let known = running.map(|it| it.role()).chain(ended.map(|it| it.role()));
         // The agent forgets ended tasks when it restarts, and their files stay.
         let role = { known }.next().or_else(|| self.role_in_path(sandbox));
@@ -162,7 +164,8 @@ impl Agent {
         requester.in_role(executor.map(|executor| executor.role()))
     }
 
-    /// Returns the role of the framework whose id the path of a sandbox contains.
+    /// Returns the role of the framework whose id the path of a sandbox contains. `None`: the framework is unknown, or
+    /// has roles of several teams.
     fn role_in_path(&self, sandbox: &Path) -> Option<Role> {
         let mut parts = sandbox.iter().skip_while(|part| *part != "frameworks");
         let id = parts.nth(1)?.to_str()?.parse().ok()?;
@@ -171,7 +174,9 @@ impl Agent {
             let mut ended = self.state.history.frameworks();
             ended.find(|it| it.framework_id == id).map(|it| &it.info)
         };
-        running.or_else(ended)?.roles.first().cloned()
+        let roles = &running.or_else(ended)?.roles;
+        let covers_all = |role: &&Role| role.is_any() || roles.iter().all(|it| it.is_within(role));
+        roles.iter().find(covers_all).cloned()
     }
 }
 
