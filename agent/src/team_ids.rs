@@ -82,7 +82,7 @@ pub(crate) fn choose(own: Option<TeamId>, data: &[Data]) -> Result<Option<TeamId
     let Some(other) = data.iter().find(|it| it.id != foreign.id) else { return Ok(foreign.id) };
     let remedy = own.map_or_else(
         || "copy the files of one to a new volume".to_owned(),
-        |own| format!("an operator has to {}", transfer(foreign, own)),
+        |own| format!("an operator has to {}", transfer(data, own)),
     );
     Err(format!(
         "the volumes {} and {} belong to different ids of the user nobody, so one task cannot mount both: {remedy}",
@@ -91,12 +91,14 @@ pub(crate) fn choose(own: Option<TeamId>, data: &[Data]) -> Result<Option<TeamId
     ))
 }
 
-/// Returns the instruction that gives data to a team.
-pub(crate) fn transfer(data: &Data, team: TeamId) -> String {
-    let (id, path) = (team.get(), data.path.display().to_string().replace('\'', r"'\''"));
+/// Returns the instruction that gives all of the data to a team.
+pub(crate) fn transfer(data: &[Data], team: TeamId) -> String {
+    let quoted = |it: &Data| format!(" '{}'", it.path.display().to_string().replace('\'', r"'\''"));
+    let paths: String = data.iter().filter(|it| it.id != Some(team)).map(quoted).collect();
+    let id = team.get();
     format!(
-        "stop its tasks, and run `chown -R {id}:{id} '{path}'` on the machine. If they run as the user of their image, \
-         copy the files to a new volume instead"
+        "stop the tasks that use them, and run `chown -R {id}:{id}{paths}` on the machine. If other teams need \
+         these files, or the tasks run as the user of their image, copy the files to a new volume instead"
     )
 }
 
@@ -133,5 +135,7 @@ mod tests {
         assert_eq!([with(own, &[other]), with(None, &[other])], [Ok(other), Ok(other)]);
         let mixed = with(own, &[own, None]).unwrap_err();
         assert!(mixed.contains("chown -R 2010000000:2010000000 '/b'"), "{mixed}");
+        let foreign = with(own, &[other, None]).unwrap_err();
+        assert!(foreign.contains("2010000000 '/a' '/b'`"), "{foreign}");
     }
 }

@@ -141,7 +141,7 @@ impl Volumes {
     }
 
     /// Returns the directory of a volume. `None`: the resource is not a volume.
-    fn directory(&self, volume: &Resource) -> Option<PathBuf> {
+    pub(crate) fn directory(&self, volume: &Resource) -> Option<PathBuf> {
         place(&self.on_disk(volume).join("roles"), volume)
     }
 

@@ -227,6 +227,7 @@ impl Agent {
         if let Some(task) = executor.tasks.get(task_id) {
             let (user, holdings) = (self.user_for(task.user.as_deref())?, self.state.holdings());
             let user = self.account_in(executor, user)?;
+            self.check_owners(user.as_deref(), &task.resources)?;
             let (user, has_image) = (user.as_deref(), request.is_some_and(|it| it.image.is_some()));
             volumes = self.volumes.attach(holdings, &task.resources, (user, has_image), None)?;
             let named = request.map_or(&[][..], |it| &it.named_volumes);

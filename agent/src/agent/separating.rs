@@ -11,7 +11,7 @@ use api::access::NOBODY;
 use api::master::AgentProblem;
 use api::problems::SHARES_USER;
 use containers::{TeamId, account_with_id};
-use types::Holding;
+use types::{Holding, Resources, Role};
 
 use crate::agent::Agent;
 use crate::agent_state::Executor;
@@ -32,7 +32,7 @@ impl Agent {
         if user.as_deref() != Some(NOBODY) {
             return Ok(user);
         }
-        let own = self.team_id(executor)?;
+        let own = self.team_id(&executor.role())?;
         Ok(choose(own, &self.data_of(executor, own))?.map(TeamId::account).or(user))
     }
 
@@ -50,7 +50,27 @@ impl Agent {
         }
         match nobody_of(executor) {
             Some(account) => Ok(Some(account)),
-            None => Ok(self.team_id(executor)?.map(TeamId::account).or(user)),
+            None => Ok(self.team_id(&executor.role())?.map(TeamId::account).or(user)),
+        }
+    }
+
+    /// Checks that a task can join a running executor of `account`. Mounting a volume of another id would change the
+    /// owner of its directory, but not of its files.
+    pub(crate) fn check_owners(
+        &self,
+        account: Option<&str>,
+        resources: &Resources,
+    ) -> Result<(), String> {
+        let Some(account) = account.filter(|it| user_name(it) == NOBODY) else { return Ok(()) };
+        let id = TeamId::of_account(account);
+        let holdings = self.state.holdings().iter();
+        let used = holdings.filter(|it| resources.iter().any(|volume| it.is_volume(volume)));
+        match used.filter_map(|it| self.volumes.data(it, id)).find(|data| data.id != id) {
+            Some(Data { path, .. }) => Err(format!(
+                "the volume {} belongs to another user id than the running executor: launch the task in a new executor",
+                path.display()
+            )),
+            None => Ok(()),
         }
     }
 
@@ -78,16 +98,17 @@ impl Agent {
         let task = executor.tasks.values().find(|task| !task.state.is_terminal())?;
         self.options.grants.rules().team_of(&task.role)?;
         let used = TeamId::of_account(&nobody_of(executor)?);
-        let remedy = match self.team_id(executor).ok()? {
+        let remedy = match self.team_id(&executor.role()).ok()? {
             None => {
                 "The user namespace of the agent has too few ids: give each team a user with --as"
                     .to_owned()
             }
             own if own == used => return None,
             Some(own) => {
-                match self.data_of(executor, Some(own)).iter().find(|it| it.id != Some(own)) {
-                    Some(data) => format!("A volume belongs to that id: {}", transfer(data, own)),
-                    None => "Restart the task".to_owned(),
+                let data = self.data_of(executor, Some(own));
+                match data.iter().any(|it| it.id != Some(own)) {
+                    true => format!("It mounts files of that id: {}", transfer(&data, own)),
+                    false => "Restart the task".to_owned(),
                 }
             }
         };
@@ -97,12 +118,10 @@ impl Agent {
         ))
     }
 
-    /// Returns the id of an executor's team. `None`: its role uses the machine's `nobody`.
-    fn team_id(&self, executor: &Executor) -> Result<Option<TeamId>, String> {
+    /// Returns the id of a role's team. `None`: the role uses the machine's `nobody`.
+    fn team_id(&self, role: &Role) -> Result<Option<TeamId>, String> {
         let rules = self.options.grants.rules();
-        rules
-            .team_of(&executor.role())
-            .map_or(Ok(None), |team| assign(&self.options.work_dir, team))
+        rules.team_of(role).map_or(Ok(None), |team| assign(&self.options.work_dir, &team))
     }
 
     /// Returns the existing volumes of an executor and its tasks, and their paths of the machine that `nobody` owns.
@@ -113,8 +132,18 @@ impl Agent {
         };
         let volumes = self.state.holdings().iter().filter(is_mounted);
         let paths = executor.settings.all().flat_map(|it| &it.volumes);
-        let paths = paths.filter_map(|it| data_of_machine(&it.source));
-        volumes.filter_map(|it| self.volumes.data(it, own)).chain(paths).collect()
+        let paths = paths.filter_map(|it| data_of_machine(&it.source, it.read_only));
+        let data = |it| self.volumes.data(it, own).or_else(|| self.new_volume_of_parent(it, own));
+        volumes.filter_map(data).chain(paths).collect()
+    }
+
+    /// Returns a volume without files if it belongs to a team above `own`. It must get the id of that team, because all
+    /// teams below can mount it, and would otherwise run with the id of the first one that did.
+    fn new_volume_of_parent(&self, holding: &Holding, own: Option<TeamId>) -> Option<Data> {
+        let volume = holding.volume()?;
+        let id = self.team_id(volume.reservation_role()?).ok().flatten();
+        let path = self.volumes.directory(volume)?;
+        (id != own).then_some(Data { path, id })
     }
 }
 
@@ -124,9 +153,13 @@ fn nobody_of(executor: &Executor) -> Option<String> {
 }
 
 /// Returns a path of the machine as data, if the machine's `nobody` owns it. Processes and terminals are not data.
-fn data_of_machine(source: &Path) -> Option<Data> {
+fn data_of_machine(source: &Path, is_read_only: bool) -> Option<Data> {
     let path = fs::canonicalize(source).ok().filter(|_| source.is_absolute())?;
-    let owner = account_with_id(fs::metadata(&path).ok()?.uid())?;
+    let metadata = fs::metadata(&path).ok()?;
+    if is_read_only && metadata.mode() & 0o004 != 0 {
+        return None; // every id can read it
+    }
+    let owner = account_with_id(metadata.uid())?;
     let is_data = !["/proc", "/dev", "/sys"].iter().any(|it| path.starts_with(it));
     (is_data && owner.name == NOBODY).then_some(Data { path, id: None })
 }

@@ -172,7 +172,7 @@ impl NameFiles {
     pub(super) fn cover(self, sandbox: &Path) -> Result<(), String> {
         self.cover_hosts()?;
         // The mounted files need a file system. It covers the sandbox until they are mounted.
-        let options = Some("mode=755,size=64k");
+        let options = Some("mode=755,size=40m"); // the files of users and groups can be large
         attach(Some("tmpfs"), sandbox, Some("tmpfs"), MsFlags::empty(), options)?;
         let mounted = self.written.into_iter().try_for_each(|(name, text)| {
             let (source, target) = (sandbox.join(name), Path::new("/etc").join(name));

@@ -22,15 +22,22 @@ pub fn has_teams(grants: &[Grant]) -> bool {
     roles.next().is_some_and(|first| roles.any(|role| role != first))
 }
 
-fn team_of<'a>(grants: &'a [Grant], role: &Role) -> Option<&'a Role> {
-    let own = of_teams(grants).filter(|it| it.users.is_empty() && it.covers(Some(role)));
-    own.map(|grant| &grant.role).max_by_key(|role| role.as_str().len())
+fn team_of(grants: &[Grant], role: &Role) -> Option<Role> {
+    let mut covering = of_teams(grants).filter(|it| it.covers(Some(role))).peekable();
+    if covering.peek().is_some() {
+        let own = covering.filter(|it| it.users.is_empty()).map(|grant| &grant.role);
+        return own.max_by_key(|role| role.as_str().len()).cloned();
+    }
+    // The services of a team continue after its last member has left, and must stay separated from other teams.
+    of_teams(grants).next()?;
+    let top: Role = role.as_str().split('/').next()?.parse().ok()?;
+    (top.for_volumes() != Role::default().for_volumes()).then_some(top)
 }
 
 impl Rules {
-    /// Returns the team whose id `nobody` has in a role: the nearest one with a grant that lists no users. `None`: the
-    /// role uses the machine's `nobody`.
-    pub fn team_of(&self, role: &Role) -> Option<&Role> {
+    /// Returns the team whose id `nobody` has in a role: the nearest role with a grant that lists no users, or the top
+    /// of a role without members. `None`: the role uses the machine's `nobody`.
+    pub fn team_of(&self, role: &Role) -> Option<Role> {
         team_of(&self.grants, role).filter(|_| self.acls.is_none())
     }
 }
@@ -45,13 +52,13 @@ pub struct SharedUser<'a> {
     pub teams: BTreeSet<&'a Role>,
 }
 
-/// Returns the users that different clients of different teams may use, and root if a team may use it.
+/// Returns the users that several teams may use, and root if a team may use it.
 pub fn shared_users(grants: &[Grant]) -> Vec<SharedUser<'_>> {
     if !has_teams(grants) {
         return Vec::new();
     }
     // The team distinguishes the ids of `nobody`.
-    let mut by_user: BTreeMap<(&str, Option<&Role>), Vec<&Grant>> = BTreeMap::new();
+    let mut by_user: BTreeMap<(&str, Option<Role>), Vec<&Grant>> = BTreeMap::new();
     for grant in of_teams(grants) {
         let own = (grant.users.is_empty() && grant.who != EVERYONE).then_some(&grant.who);
         for user in grant.users.iter().chain(own) {
@@ -64,7 +71,9 @@ pub fn shared_users(grants: &[Grant]) -> Vec<SharedUser<'_>> {
         }
     }
     let are_apart = |one: &Grant, other: &Grant| {
-        one.who != other.who && !one.role.is_within(&other.role) && !other.role.is_within(&one.role)
+        let is_nested = one.role.is_within(&other.role) || other.role.is_within(&one.role);
+        let is_listed = !one.users.is_empty() || !other.users.is_empty();
+        one.role != other.role && (one.who != other.who || is_listed && !is_nested)
     };
     let shared = by_user.into_iter().filter(|((user, _), all)| {
         *user == ROOT || all.iter().any(|one| all.iter().any(|other| are_apart(one, other)))
@@ -81,8 +90,8 @@ impl fmt::Display for SharedUser<'_> {
         let whose = if self.user == ROOT { "those of all teams" } else { "each other" };
         write!(
             f,
-            "tasks of {}{more} may run as {}, and can then read and signal {whose}. Repeat their grants without --as, \
-             or with another user for each team: see `tepui admin access list`",
+            "tasks of {}{more} may run as {}, and can then read and signal {whose}. Run `tepui admin access grant` \
+             again for these teams, without --as or with another user for each team",
             named.join(", "),
             self.user
         )
@@ -106,9 +115,23 @@ mod tests {
     #[test]
     fn team_is_the_nearest_role_with_a_grant_without_users() {
         let all = grants(&["a eng/shop", "b eng", "c ads nobody", "d *"]);
-        let team = |role: &str| team_of(&all, &role.parse().unwrap()).map(Role::as_str);
-        assert_eq!(["eng/shop/web", "eng/shops"].map(team), [Some("eng/shop"), Some("eng")]);
-        assert_eq!(["ads", "*"].map(team), [None; 2]);
+        let team = |role: &str| team_of(&all, &role.parse().unwrap());
+        assert_eq!(
+            ["eng/shop/web", "eng/shops"].map(team),
+            ["eng/shop", "eng"].map(|it| it.parse().ok())
+        );
+        assert_eq!(["ads", "*"].map(team), [None, None]);
+    }
+
+    #[test]
+    fn team_keeps_its_id_without_members_while_another_team_has_some() {
+        let team = |lines: &[&str]| team_of(&grants(lines), &"shop/web".parse().unwrap());
+        assert_eq!(
+            [team(&["a shop", "b ads"]), team(&["b ads"])],
+            ["shop"; 2].map(|it| it.parse().ok())
+        );
+        assert_eq!(team(&[]), None);
+        assert_eq!(team_of(&grants(&["b ads"]), &Role::default().for_volumes()), None);
     }
 
     #[test]
@@ -117,7 +140,10 @@ mod tests {
             (&["a shop", "b ads"][..], None),
             (&["a shop", "a ads", "* ads"], None),
             (&["a shop root"], None),
-            (&["a shop www", "b shop/web www"], None),
+            (&["a shop www", "a shop/web www"], None),
+            (&["a shop www", "b shop www"], None),
+            (&["a shop www", "b shop/web www"], Some("www")),
+            (&["a shop www", "a ads www"], Some("www")),
             (&["a shop nobody", "b ads nobody", "c ads"], None),
             (&["a shop nobody", "b ads nobody"], Some("nobody")),
             (&["a shop www", "b ads www ads"], Some("www")),

@@ -43,6 +43,19 @@ fn teams_have_their_own_nobody_and_keep_their_earlier_volumes() {
     run(refusal.split('`').find(|part| part.starts_with("chown")).expect(&refusal));
     assert_eq!(shop(both), id);
 
+    // The refused task above has no sandbox, and must not make later ones count as its team's.
+    let ads = |line: &str| run(&format!("TEPUI_TOKEN_FILE=ads tepui {line}"));
+    ads("run --name=ended echo theirs");
+    assert_eq!([ads("logs ended"), shop("logs ended || true")], ["theirs", ""]);
+
+    run(
+        "tepui admin access grant batch --role=shop/batch --may=run; umask 077; tepui admin token batch > batch",
+    );
+    shop("volumes common --create --size=1MB");
+    let batch = |flags: &str| run(&format!("TEPUI_TOKEN_FILE=batch tepui run {flags} id -u"));
+    assert_ne!(batch(""), id);
+    assert_eq!(batch("--volume=common:data"), id, "a volume has the id of its own role");
+
     let mark = folder.path().display().to_string();
     let sleeps = format!(
         "TEPUI_TOKEN_FILE=shop exec tepui run --name=target --cpus=0.1 'echo ours; exec env TARGET={mark} sleep 1000'"
@@ -60,7 +73,7 @@ fn teams_have_their_own_nobody_and_keep_their_earlier_volumes() {
          cat {sandbox}/stdout; {volumes}; true'"
     );
     assert_eq!(shop(&probe), "signal\nvariables\nours");
-    assert_eq!(run(&format!("TEPUI_TOKEN_FILE=ads tepui {probe}")), "");
+    assert_eq!(ads(&probe), "");
     assert_eq!(shop("logs target"), "ours");
     for flags in ["", "--user=nobody", &format!("--user={}", nobody.uid)] {
         assert_eq!(shop(&format!("exec {flags} target id -u")), id, "{flags}");
