@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use api::master::{KillTask, TaskSummary};
+use api::master::{AgentState, GetMaster, KillTask, TaskSummary};
 use libproc::env::Instant;
 use mesos_api::convert::UsedSecrets;
 use sdk::programs::{self, key_secret};
@@ -38,6 +38,8 @@ impl Site<'_> {
         ));
         programs::create(&master, self.role, name, Some(user)).await.map_err(refused)?;
 
+        // A restarted master learns of tasks only from their agents.
+        let awaited = self.master.ask(GetMaster {}).await?.awaited_agents;
         let mut holders = self.master.tasks(None, false).await?;
         holders.retain(|it| self.has_key(&it.task, name, user));
         // Hosts need the replicas until they have stopped.
@@ -50,6 +52,21 @@ impl Site<'_> {
                  machines, or switch them off and run `tepui admin gone`. Then repeat this command",
                 left.join(", ")
             );
+        }
+        if awaited > 0 {
+            bail!(
+                "{name} has a new key, but some agents have not reconnected since the master restarted, and their \
+                 tasks may still accept the earlier key. Repeat this command when `tepui status` no longer awaits them"
+            );
+        }
+        for agent in self.master.agents().await? {
+            if agent.state == AgentState::Unreachable {
+                self.here.note(&format!(
+                    "warning: {} is unreachable. If it runs a task of {name}, that task has the earlier key: switch \
+                     the machine off, or repeat this command when it has reconnected",
+                    agent.hostname
+                ));
+            }
         }
         self.await_successors(name, &holders).await
     }
