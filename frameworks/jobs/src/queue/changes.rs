@@ -91,6 +91,8 @@ impl Queue {
             Some(true) | None => job.is_held_by_operator,
         };
         let mut spec = Spec::clone(&job.spec);
+        // Earlier releases accepted longer limits.
+        spec.task.timeout = spec.task.timeout.map(|limit| limit.min(types::MAX_TASK_DURATION));
         change.apply(&mut spec)?;
         if change.timeout.is_some() {
             spec.task.timeout = change.timeout;
