@@ -18,7 +18,7 @@ use nix::unistd::Pid;
 use serde_json::json;
 
 use crate::clients::{self, get, once, program, script, succeed};
-use crate::support::{Cluster, TestDir, finish};
+use crate::support::{Cluster, TestDir, finish, finish_within};
 
 /// Name of the browser's program in Debian.
 const BROWSER: &str = "chromium";
@@ -72,7 +72,7 @@ fn repository() -> PathBuf {
 
 /// Runs a command that must succeed, and returns its output.
 fn check(command: Command) -> String {
-    let done = finish(command);
+    let done = finish_within(command, 3 * test_rig::PATIENCE); // it may compile
     assert_eq!(done.code, Some(0), "{}{}", done.text(), done.stderr);
     done.text()
 }
