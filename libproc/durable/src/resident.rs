@@ -157,7 +157,7 @@ pub(crate) struct Resident {
     credentials: Option<Credentials>,
     /// `None`: the store is not a database, or the host has not joined them yet.
     peers: Option<Peers>,
-    /// `None`: the store has no replicas, or the host is not between joining the others and serving.
+    /// Set by `start`, and taken when serving begins. Always `None` without replicas.
     links: Option<Links>,
 }
 

@@ -50,7 +50,7 @@ impl Launcher {
         }
     }
 
-    /// Adds those that are no longer being killed as lost tasks, so that the next report has their exits.
+    /// Marks unreported tasks as lost once they have stopped, so that the next report has their exits.
     pub(super) fn end_unreported(&mut self) {
         let ended = self.unreported.iter().filter(|id| !self.tasks.contains_key(key(id)));
         for id in Vec::from_iter(ended.cloned()) {

@@ -26,7 +26,7 @@ pub fn encode<T: Serialize + DeserializeOwned>(
     values::encode(value, purpose).map_err(|error| invalid(subject, &error))
 }
 
-/// Encodes the reply to a call. One that would not come back is encoded as JSON, which is enough for HTTP clients.
+/// Encodes the reply to a call. A reply that does not round-trip is encoded as JSON, which suffices for HTTP clients.
 pub(crate) fn encode_for_caller<T: Serialize + DeserializeOwned>(reply: &T) -> Encoded {
     match encode(&"the reply", reply, Purpose::Reply) {
         // A value without a size may be so deep that its JSON would overflow the stack.

@@ -47,7 +47,7 @@ pub(crate) struct Lease {
     until: AtomicU64,
     /// End of the [short](SHORT) duration, in the same unit. `u64::MAX`: the lease has its full duration.
     short_until: AtomicU64,
-    /// Time at which it has expired or was given up, in the same unit. `u64::MAX`: it has not ended.
+    /// Time at which the lease expired or was released, in the same unit. `u64::MAX`: it has not ended.
     ended: AtomicU64,
     changed: Notify,
 }
