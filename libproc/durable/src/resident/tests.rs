@@ -60,6 +60,18 @@ pub(crate) enum Receipt {
     Full { total: i64 },
 }
 
+/// A reply whose `Deserialize` panics.
+#[derive(Serialize)]
+pub(crate) struct Statement {
+    total: i64,
+}
+
+impl<'de> Deserialize<'de> for Statement {
+    fn deserialize<D: serde::Deserializer<'de>>(_: D) -> std::result::Result<Self, D::Error> {
+        panic!("a statement is only written")
+    }
+}
+
 entity! {
     pub(crate) protocol Banking for Account with scope {
         fn Deposit(&mut self, amount: u32) -> i64 {
@@ -80,6 +92,10 @@ entity! {
         fn Tip(&mut self) -> Receipt {
             scope.keep(self, 1);
             Receipt::Full { total: self.total }
+        }
+        fn Donate(&mut self) -> Statement {
+            scope.keep(self, 1);
+            Statement { total: self.total }
         }
     }
 }
@@ -307,8 +323,10 @@ fn each_host_serves_and_repeats_a_reply_that_has_only_json() {
             (&second, a, 3),
             (&first, b, 4),
         ] {
-            let response = send(host, &format!("POST /account/ada/Tip{header}"), "").await;
-            assert_eq!(response, (200, format!(r#"{{"total":{total}}}"#)));
+            for call in ["ada/Tip", "bob/Donate"] {
+                let response = send(host, &format!("POST /account/{call}{header}"), "").await;
+                assert_eq!(response, (200, format!(r#"{{"total":{total}}}"#)), "{call}");
+            }
         }
         futures_util::future::join(first.stop(), second.stop()).await;
         Ok(())

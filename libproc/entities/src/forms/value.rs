@@ -1,6 +1,7 @@
 //! Encodes the values of programs with the crate `values`, and words the refusal of those that would not come back.
 
 use std::fmt::Display;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use libproc::__private::JSON_REPLY;
 use libproc::{AskError, Wire};
@@ -28,7 +29,9 @@ pub fn encode<T: Serialize + DeserializeOwned>(
 
 /// Encodes the reply to a call. A reply that does not round-trip is encoded as JSON, which suffices for HTTP clients.
 pub(crate) fn encode_for_caller<T: Serialize + DeserializeOwned>(reply: &T) -> Encoded {
-    match encode(&"the reply", reply, Purpose::Reply) {
+    // Its `Deserialize` may be `unimplemented!()`. A panic in `Serialize` occurs again below.
+    let encoded = catch_unwind(AssertUnwindSafe(|| encode(&"the reply", reply, Purpose::Reply)));
+    match encoded.unwrap_or(Err(AskError::Panicked)) {
         // A value without a size may be so deep that its JSON would overflow the stack.
         Err(_) if values::size_of(reply) > 0 => json_reply(values::write_json(reply)),
         encoded => encoded,
