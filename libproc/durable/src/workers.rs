@@ -82,8 +82,8 @@ impl WorkerStep {
         }
     }
 
-    /// Lists the pool as failed work while steps are overdue and workers cannot start. `unserved`: the time since which
-    /// this host has seen overdue steps and no worker.
+    /// Lists the pool as failed work while steps are overdue and workers cannot start or do not respond. `unserved`:
+    /// the time since which this host has seen overdue steps and no worker.
     async fn note_failure(
         &self,
         client: &Client,
@@ -91,8 +91,9 @@ impl WorkerStep {
         unserved: &mut Option<Instant>,
     ) -> Result {
         let since = unserved.take().unwrap_or_else(Instant::now);
+        let version = client.store().worker_version();
         let supply = match is_overdue {
-            true => client.get::<Pool>(self.name()).supply().await?,
+            true => client.get::<Pool>(self.name()).supply(version.to_owned()).await?,
             false => Supply::Ready,
         };
         let failure = match supply {
@@ -100,6 +101,12 @@ impl WorkerStep {
             Supply::Failing { starts, reason } => {
                 Some((starts, format!("a worker cannot start: {}", reason.replace('\n', ": "))))
             }
+            Supply::Unresponsive { number } => Some((
+                1,
+                format!(
+                    "worker {number} does not respond: check its machine, or end its task with `tepui kill`"
+                ),
+            )),
             Supply::Starting => {
                 *unserved = Some(since);
                 if since.elapsed() < UNSERVED {

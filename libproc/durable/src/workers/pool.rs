@@ -1,16 +1,22 @@
 //! Decides how many workers a step has.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use entities::__private::pause_ms;
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 
 use crate::prelude::*;
 use crate::tasks::{Exit, Task};
 
 /// Number of the last characters of a worker's standard error that are kept after a failure.
 const LAST_WORDS: usize = 500;
+/// Interval at which a ready worker sends a heartbeat, also during an attempt.
+pub(super) const HEARTBEAT: Duration = Duration::from_secs(10);
+/// Time without a heartbeat after which a worker counts as unresponsive. Allows for two lost heartbeats.
+const UNRESPONSIVE: Duration = Duration::from_secs(40);
 
 /// The workers of the step whose name is its key. It only exists while it has some, or cannot start any.
 #[derive(Default, Serialize, Deserialize)]
@@ -27,11 +33,24 @@ pub(crate) struct Pool {
     last_failure: Option<String>,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 struct Worker {
     version: Option<String>,
     /// True once it has reached the hosts. From then on, it ends by itself.
     is_ready: bool,
+    /// Time of the first check since its last heartbeat. `None`: it was not checked since then. Not stored, so that
+    /// heartbeats cost no writes.
+    #[serde(skip)]
+    silent_since: Cell<Option<Instant>>,
+}
+
+impl Worker {
+    /// Starts the wait for the next heartbeat if necessary, and returns its duration so far.
+    fn check_silence(&self) -> Duration {
+        let since = self.silent_since.get().unwrap_or_else(Instant::now);
+        self.silent_since.set(Some(since));
+        since.elapsed()
+    }
 }
 
 /// The state of a queue.
@@ -44,7 +63,7 @@ pub(crate) struct Demand {
     pub(super) most: usize,
 }
 
-/// Whether the workers of a step start.
+/// Whether the workers of a step start and respond.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Supply {
     /// No worker is ready yet.
@@ -53,6 +72,8 @@ pub(crate) enum Supply {
     Ready,
     /// The last workers have ended before they were ready.
     Failing { starts: u32, reason: String },
+    /// The ready worker with this number no longer sends heartbeats.
+    Unresponsive { number: u64 },
 }
 
 impl Demand {
@@ -87,7 +108,7 @@ impl Pool {
                 let mut task = task.clone();
                 task.argv.push(number.to_string());
                 self.workers
-                    .insert(number, Worker { version: task.worker.clone(), is_ready: false });
+                    .insert(number, Worker { version: task.worker.clone(), ..Worker::default() });
                 self.count = number;
                 cx.run(task).named(number.to_string()).then(cx.me().ended(number));
             }
@@ -104,7 +125,20 @@ impl Pool {
         true
     }
 
-    pub(crate) fn supply(&self) -> Supply {
+    pub(crate) fn heartbeat(&self, number: u64) {
+        if let Some(worker) = self.workers.get(&number) {
+            worker.silent_since.set(None);
+        }
+    }
+
+    /// Expects heartbeats only from workers of the caller's `version`, because releases up to 0.1.7 send none.
+    pub(crate) fn supply(&self, version: String) -> Supply {
+        for (&number, worker) in &self.workers {
+            let sends_heartbeats = worker.is_ready && worker.version.as_ref() == Some(&version);
+            if sends_heartbeats && worker.check_silence() >= UNRESPONSIVE {
+                return Supply::Unresponsive { number };
+            }
+        }
         match self.failed_starts {
             0 if self.workers.values().any(|worker| worker.is_ready) => Supply::Ready,
             0 => Supply::Starting,
@@ -138,6 +172,44 @@ impl Pool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[derive(Default, Serialize, Deserialize)]
+    struct Job {}
+
+    #[entity]
+    impl Job {
+        pub(crate) fn start(&self, cx: &Cx<Self>) {
+            cx.me().build();
+        }
+
+        #[step(cpus = 2, concurrency = 1)]
+        async fn build() -> Result<(), String> {
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn worker_without_heartbeats_is_failed_work_until_it_responds() {
+        App::new("jobs").entity::<Job>().test(async |app| {
+            let errors_after = async |time| {
+                app.pass(time).await;
+                let rows = app.store().waiting(10).await.unwrap();
+                String::from_iter(rows.into_iter().filter_map(|row| row.error))
+            };
+            // The worker fits no machine, so the test sends its messages.
+            app.agents([("small", 1.0)]);
+            app.get::<Job>("a").start().await?;
+            app.pass(HEARTBEAT).await;
+            let pool = app.get::<Pool>("job.Build");
+            assert!(pool.ready(1).await?);
+            assert_eq!(errors_after(UNRESPONSIVE - HEARTBEAT).await, "");
+            assert!(errors_after(2 * HEARTBEAT).await.contains("worker 1 does not respond"));
+            assert!(matches!(pool.supply("later".into()).await?, Supply::Ready));
+            pool.heartbeat(1).await?;
+            assert_eq!(errors_after(HEARTBEAT).await, "");
+            Ok(())
+        });
+    }
 
     #[test]
     fn workers_double_up_to_the_overdue_steps_and_the_limit() {

@@ -10,6 +10,7 @@ use libproc::Node;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::pool::HEARTBEAT;
 use super::{Pool, WorkerStep, thread};
 use crate::error::{Error, Result};
 use crate::member::{Instance, JOIN, Settings, variable};
@@ -83,6 +84,16 @@ impl Worker<'_> {
         has_ended.then_some(()).ok_or_else(|| Error::new(text))
     }
 
+    async fn send_heartbeats(&self, number: u64) -> Infallible {
+        let pool = self.client.get::<Pool>(self.step.name());
+        sleep(HEARTBEAT).await;
+        loop {
+            let next = sleep(HEARTBEAT);
+            let _ = timeout(HEARTBEAT, pool.heartbeat(number)).await;
+            next.await;
+        }
+    }
+
     async fn serve(&self, number: u64, version: &str) -> Result {
         let (store, WorkerStep { kind, options, .. }) = (self.client.store(), self.step);
         let ready = self.client.get::<Pool>(self.step.name()).ready(number).await;
@@ -124,9 +135,13 @@ async fn serve(
     let [name, number] = argv else { return Err(unknown()) };
     let step =
         client.worker_steps().iter().find(|step| step.name() == *name).ok_or_else(unknown)?;
-    Worker { client, step, id, uses_threads }
-        .serve(number.parse().map_err(|_| unknown())?, version)
-        .await
+    let number = number.parse().map_err(|_| unknown())?;
+    let worker = Worker { client, step, id, uses_threads };
+    tokio::select! {
+        biased;
+        served = worker.serve(number, version) => served,
+        never = Box::pin(worker.send_heartbeats(number)) => match never {},
+    }
 }
 
 /// Runs a worker within the host of a program without a cluster.
