@@ -36,7 +36,7 @@ fn seen_from(own: SocketAddr, address: SocketAddr, mut standing: Option<Standing
 }
 
 impl Links {
-    /// Waits until the node reaches all serving hosts of the program `name`. Fails if it cannot for 20 seconds.
+    /// Waits until the node reaches all serving hosts of the program `name`. Fails after 20 s with a broken link.
     pub(crate) async fn join(
         name: &str,
         (node, store): (&Node, &Store),

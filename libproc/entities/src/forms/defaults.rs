@@ -10,7 +10,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use values::{Fields, Purpose};
 
-/// Latest format of the variable.
+/// Latest format number of the stored variable `defaults/KIND`.
 pub(crate) const FORMAT: u32 = 1;
 /// Bytes with which no encoded state begins.
 const NUMBERED: &[u8] = &[0xc1, 0];

@@ -127,7 +127,7 @@ pub(crate) struct Accepted {
 }
 
 impl Accepted {
-    /// Latest format of the variable.
+    /// Latest format number of the stored variable `accepted/KIND`.
     pub(crate) const FORMAT: u32 = 1;
 
     /// Returns the value of the variable.
