@@ -13,31 +13,31 @@ use libproc::prelude::*;
 use types::{AgentId, FrameworkId, MasterInfo, TaskStatus};
 
 use crate::Options;
-use crate::allocator_client::AllocatorClient;
-use crate::allocator_process::AllocatorProcess;
+use crate::agents::awaited::AwaitedAgents;
+use crate::agents::backlog::Backlog;
+use crate::agents::leaving::Leaving;
+use crate::agents::recall::Recall;
+use crate::agents::reregistration::Reregistration;
 use crate::audit::{Done, History, MachineEvents};
-use crate::awaited::AwaitedAgents;
-use crate::backlog::Backlog;
-use crate::change_error::ChangeError;
 use crate::claims::VolumeReports;
 use crate::cluster::{ClusterState, Framework, SnapshotMap};
-use crate::framework_metrics::EventCounts;
-use crate::held_offers::HeldOffers;
 use crate::http;
 use crate::ids::Ids;
-use crate::leaving::Leaving;
-use crate::metrics::Metrics;
-use crate::operations::Operations;
-use crate::preemption::Preemptions;
-use crate::quota::Quotas;
-use crate::recall::Recall;
+use crate::monitoring::framework_metrics::EventCounts;
+use crate::monitoring::metrics::Metrics;
+use crate::offers::allocator_client::AllocatorClient;
+use crate::offers::allocator_process::AllocatorProcess;
+use crate::offers::held_offers::HeldOffers;
+use crate::operators::change_error::ChangeError;
+use crate::operators::snapshot::{ClientSnapshot, Snapshot};
 use crate::registrar::{Recovered, Registrar};
 use crate::registry::{AgentRecord, Machines, Operation, RegistryLimits};
-use crate::reregistration::Reregistration;
-use crate::role_usage::UsageMeter;
+use crate::reservations::operations::Operations;
+use crate::roles::quota::Quotas;
+use crate::roles::usage::UsageMeter;
 use crate::routing::Routing;
 use crate::secrets::Recipients;
-use crate::snapshot::{ClientSnapshot, Snapshot};
+use crate::tasks::preemption::Preemptions;
 use crate::uploads::{Files, Masters, Uploading};
 
 /// Id of the allocator's process, unless it is taken.
@@ -78,7 +78,7 @@ pub(crate) struct MasterProcess {
     /// Open consoles.
     pub(crate) pages: http::Pages,
     /// The last answers of schedulers and other masters, for consoles and metrics.
-    pub(crate) shared_survey: crate::problems::SharedSurvey,
+    pub(crate) shared_survey: crate::monitoring::problems::SharedSurvey,
     /// Use of the cluster during the last day.
     pub(crate) usage_history: http::UsageHistory,
     /// Writes long pages in the background.
@@ -133,11 +133,11 @@ pub(crate) struct MasterProcess {
     pub(crate) volumes: VolumeReports,
     /// Transfers of uploads, and the files of all masters.
     pub(crate) uploading: Uploading,
-    pub(crate) relays: crate::runs::Relays,
+    pub(crate) relays: crate::programs::runs::Relays,
     /// Limits the snapshots that clients download at once.
     pub(crate) snapshot_downloads: http::SnapshotDownloads,
     /// Agents that are refused because of their release.
-    pub(crate) too_old: crate::too_old::TooOldAgents,
+    pub(crate) too_old: crate::agents::too_old::TooOldAgents,
     /// Number of agent registrations so far.
     pub(crate) sessions: u64,
     /// Number of reports of returning agents.
@@ -209,7 +209,7 @@ impl MasterProcess {
             task_names: BTreeSet::new(),
             routing: Routing::default(),
             volumes: VolumeReports::default(),
-            relays: crate::runs::Relays::default(),
+            relays: crate::programs::runs::Relays::default(),
             uploading: Uploading::new(Files::open(None), Masters::Listed(1), None),
             snapshot_downloads: http::SnapshotDownloads::default(),
             sessions: 0,

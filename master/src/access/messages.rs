@@ -14,9 +14,9 @@ use types::Role;
 
 use super::needs::{of_framework, of_roles, of_task};
 use crate::audit::{Action, Change};
-use crate::need::Need;
 use crate::process::MasterProcess;
 use crate::registry::{AccessRecord, Operation};
+use crate::reservations::need::Need;
 
 /// Explains why the rights of a client's groups do not count for a grant.
 const OUTLIVES: &str = "Members of a group cannot grant its rights to themselves, because those would outlive the \

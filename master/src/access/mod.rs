@@ -15,9 +15,9 @@ use libproc::prelude::*;
 use types::{Ability, AgentInfo, FrameworkId, Role, TaskId};
 
 use crate::cluster::Framework;
-use crate::need::Need;
 use crate::process::MasterProcess;
 use crate::registry::{AccessRecord, Operation};
+use crate::reservations::need::Need;
 
 pub(crate) use connections::{Connections, Permit, Purpose};
 

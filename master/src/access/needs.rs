@@ -9,9 +9,9 @@ use types::{AgentId, FrameworkId, Role, Task, TaskId};
 
 use crate::audit::Action;
 use crate::cluster::ClusterState;
-use crate::need::{Need, of_operation, of_resource, persistence};
 use crate::process::MasterProcess;
 use crate::registry::Maintenance;
+use crate::reservations::need::{Need, of_operation, of_resource, persistence};
 
 /// Everything that a client needs for an action.
 pub(crate) struct Needs<'a> {

@@ -10,9 +10,9 @@ use types::{AgentId, FrameworkId, Operation, Quota, Resources, Role, TaskId};
 
 use crate::claims::{ChangedVolume, Claimed};
 use crate::process::MasterProcess;
-use crate::programs::Program;
-use crate::quota::{Quotas, Weights};
+use crate::programs::keys::Program;
 use crate::registry::Maintenance;
+use crate::roles::quota::{Quotas, Weights};
 
 /// An action of a client. The module `access::needs` has the permissions for each.
 #[derive(Debug, Clone, PartialEq)]

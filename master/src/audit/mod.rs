@@ -19,7 +19,7 @@ use libproc::prelude::Context;
 use state::remote::Audited;
 use types::{FrameworkId, FrameworkInfo, TaskId};
 
-use crate::change_error::ChangeError;
+use crate::operators::change_error::ChangeError;
 use crate::process::MasterProcess;
 
 pub(crate) use action::Action;

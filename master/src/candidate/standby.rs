@@ -12,7 +12,7 @@ use libproc::metrics::Families;
 use libproc::prelude::*;
 use mesos_api::{Message as _, VersionInfo};
 
-use crate::metrics::add_leadership;
+use crate::monitoring::metrics::add_leadership;
 
 /// The process that has the master's id while another master leads.
 #[derive(Clone)]

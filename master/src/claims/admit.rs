@@ -11,8 +11,8 @@ use super::disks::id_of;
 use super::placement::{self, Machine, Placed};
 use super::space;
 use crate::cluster::PortClaim;
-use crate::holdings::limits;
-use crate::quota::Quotas;
+use crate::reservations::limits;
+use crate::roles::quota::Quotas;
 
 /// Maximum number of named volumes. Their list has to fit into one message.
 const VOLUMES_MAX: usize = 20_000;

@@ -22,11 +22,11 @@ use types::small_code::Collect;
 use types::{AgentId, Resource, Role, TaskId, VolumeMount};
 
 use crate::audit::{Action, Change};
-use crate::change_error::ChangeError;
-use crate::holdings::Planned;
+use crate::offers::validation::NamedVolumes;
+use crate::operators::change_error::ChangeError;
 use crate::process::MasterProcess;
 use crate::registry::{self, VolumeChanges, VolumeId, VolumeRecord, VolumeRecords};
-use crate::validation::NamedVolumes;
+use crate::reservations::holdings::Planned;
 
 use admit::{Admitted, Facts};
 pub(crate) use changes::ChangedVolume;

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use types::{AgentId, DrainConfig, FrameworkId, Reason, TaskState, TaskStatus};
 
 use super::{Agent, ClusterState};
-use crate::status::Word;
+use crate::tasks::status::Word;
 
 /// State of a deactivated agent.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,7 +5,7 @@ use api::master::FrameworkState;
 use types::{AgentId, FrameworkId, Resources, TaskId, TaskState, TaskStatus};
 
 use super::{Agent, ClusterState};
-use crate::status::Word;
+use crate::tasks::status::Word;
 
 impl ClusterState {
     /// Removes an agent that did not answer in time. Its tasks become unreachable. Returns the

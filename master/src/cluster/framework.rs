@@ -22,7 +22,7 @@ use super::ended_tasks::EndedTasks;
 use super::unreachable_tasks::UnreachableTasks;
 use super::workload::{ServiceMembers, Sums, Workload};
 use super::{Form, Record, Rendered};
-use crate::status::Word;
+use crate::tasks::status::Word;
 
 /// Later than any time in milliseconds, and small enough for the numbers of JavaScript.
 pub(super) const FIRST_SEQUENCE: u64 = 1 << 48;

@@ -10,7 +10,7 @@ use types::{KillPolicy, MAX_STATUSES, Reason, Role, Source, Task, TaskId, TaskSt
 
 use super::tasks::Charge;
 use super::{ClusterState, Framework, TaskEntry, UsedBy};
-use crate::status::Word;
+use crate::tasks::status::Word;
 
 /// Report of a reregistering agent.
 #[derive(Debug)]

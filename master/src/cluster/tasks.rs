@@ -9,7 +9,7 @@ use types::{
 use types::{Task, TaskId, TaskState, TaskStatus, UpdateId, Value};
 
 use super::{Agent, ClusterState, Executor, Framework, Freed, TaskEntry, UsedBy};
-use crate::status::Word;
+use crate::tasks::status::Word;
 
 /// Effect of a status update.
 #[derive(Debug, Clone, PartialEq, Eq)]

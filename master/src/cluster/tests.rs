@@ -15,7 +15,7 @@ use types::{DiscoveryInfo, Labels, REQUEST_LABEL, Visibility};
 use types::{Resources, Role, Source, Task, TaskId, TaskInfo, TaskState, TaskStatus, UpdateId};
 
 use super::*;
-use crate::status::Word;
+use crate::tasks::status::Word;
 
 /// Small numbers, so that events affect the same members.
 const AGENTS: u8 = 3;

@@ -10,8 +10,8 @@ use types::small_code::Collect;
 use types::{FrameworkId, TaskRequest};
 
 use super::{Found, is_meant, request};
+use crate::operators::snapshot::Snapshot;
 use crate::process::MasterProcess;
-use crate::snapshot::Snapshot;
 
 /// Maximum number of frameworks for which a query walks along the line.
 const FRAMEWORKS_MAX: usize = 10;

@@ -27,9 +27,9 @@ use types::{Scalar, TaskRequest, is_request_named};
 use self::others::OfferCounts;
 use self::request::{AgentFacts, Closed, Facts};
 use crate::cluster::{Agent, Framework};
-use crate::held_offers::HELD_MAX_MS;
+use crate::offers::held_offers::HELD_MAX_MS;
+use crate::operators::snapshot::{ClientSnapshot, Snapshot};
 use crate::process::MasterProcess;
-use crate::snapshot::{ClientSnapshot, Snapshot};
 
 /// Maximum number of requests for which a query tries remedies. Each takes about ten walks.
 const DETAILED: usize = 3;

@@ -9,8 +9,8 @@ use types::{FrameworkId, REQUEST_LABEL, Role, Task, TaskState, is_request_named}
 use super::words::{amounts, count, duration, joined, title, verb};
 use super::{Found, is_meant};
 use crate::cluster::{Framework, TaskEntry};
-use crate::from_operator::so_far;
-use crate::snapshot::Snapshot;
+use crate::operators::from_operator::so_far;
+use crate::operators::snapshot::Snapshot;
 
 /// Number of offers that each framework has received and declined, and whether it has suppressed offers in all its
 /// roles.

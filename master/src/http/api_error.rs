@@ -7,7 +7,7 @@ use libproc::http::{Method, Request, Respond, Response, StatusCode, header};
 use mesos_api::BadCall;
 use mesos_api::convert::FieldError;
 
-use crate::change_error::ChangeError;
+use crate::operators::change_error::ChangeError;
 use crate::registry::RegistryError;
 use crate::secrets::SecretError;
 

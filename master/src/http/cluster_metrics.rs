@@ -13,11 +13,11 @@ use types::small_code::{Collect, SortIndirect};
 use types::{AgentId, Reason, ResourceName, ResourceQuantities, Role, Scalar, TaskState};
 
 use crate::cluster::Agent;
-use crate::metrics::{Metrics, add_leadership};
-use crate::problems::Survey;
+use crate::monitoring::metrics::{Metrics, add_leadership};
+use crate::monitoring::problems::Survey;
+use crate::operators::snapshot::Snapshot;
 use crate::process::MasterProcess;
-use crate::roles::KnownRole;
-use crate::snapshot::Snapshot;
+use crate::roles::resources::KnownRole;
 
 /// Maximum number of frameworks and of roles that are shown individually, and of missing agents.
 const SHOWN: usize = 500;

@@ -15,9 +15,9 @@ use types::{AgentId, Operation};
 use super::api_error::ApiError;
 use super::operator::later_with;
 use crate::audit::Action;
-use crate::change_error::ChangeError;
-use crate::need::{Need, of_operation};
+use crate::operators::change_error::ChangeError;
 use crate::process::MasterProcess;
+use crate::reservations::need::{Need, of_operation};
 
 /// A change that an operator requests, with the resources in the format of the API.
 pub(super) enum HoldingsChange {

@@ -10,9 +10,9 @@ use mesos_api::maintenance::{InverseOfferStatus, Schedule, Window as WindowMessa
 use types::{AgentId, MachineId, Unavailability};
 
 use super::api_error::ApiError;
-use crate::machines::machine_of;
+use crate::agents::machines::machine_of;
+use crate::operators::snapshot::Snapshot;
 use crate::registry::{Maintenance, Window};
-use crate::snapshot::Snapshot;
 
 /// Maximum length of a hostname, in bytes.
 const MAX_HOSTNAME_BYTES: usize = 255;

@@ -75,7 +75,7 @@ pub(crate) use snapshot::SnapshotDownloads;
 pub(crate) use stream::Streams;
 pub(crate) use watching::Watchers;
 
-use crate::pages;
+use crate::monitoring::pages;
 use crate::process::MasterProcess;
 use openapi::Endpoints;
 

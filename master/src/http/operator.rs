@@ -26,11 +26,11 @@ use super::page::Page;
 use super::reads::Read;
 use super::v0::metrics::{PATIENCE, Wanted};
 use crate::audit::{Action, Change, Done};
-use crate::failover::Farewell;
+use crate::operators::snapshot::ClientSnapshot;
 use crate::process::MasterProcess;
-use crate::quota::Weights;
 use crate::registry::Maintenance;
-use crate::snapshot::ClientSnapshot;
+use crate::roles::quota::Weights;
+use crate::schedulers::failover::Farewell;
 
 /// Name of the API in error messages.
 const API: &str = "master::Call";

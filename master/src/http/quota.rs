@@ -13,9 +13,9 @@ use types::{Quota, ResourceLimits, ResourceName, ResourceQuantities, Role, Scala
 use super::api_error::ApiError;
 use super::operator::later;
 use crate::audit::Action;
+use crate::operators::snapshot::Snapshot;
 use crate::process::MasterProcess;
-use crate::quota::{Force, Quotas};
-use crate::snapshot::Snapshot;
+use crate::roles::quota::{Force, Quotas};
 
 /// Maximum amounts: 1 EiB in MiB, and a trillion of everything else.
 const MAX_MIB: f64 = (1_u64 << 40) as f64;

@@ -17,7 +17,7 @@ use super::api_error::ApiError;
 use super::page::{LOOK, Page, PageWriter};
 use super::stream::HEARTBEAT;
 use crate::cluster::{ClusterState, Form, Framework, TaskEntry};
-use crate::snapshot::{ClientSnapshot, Snapshot};
+use crate::operators::snapshot::{ClientSnapshot, Snapshot};
 
 /// Which part of the state is read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -11,7 +11,7 @@ use super::openapi::Endpoints;
 use super::operator::later;
 use super::v0::json;
 use crate::audit::Action;
-use crate::change_error::ChangeError;
+use crate::operators::change_error::ChangeError;
 use crate::process::MasterProcess;
 
 /// First component of the path.

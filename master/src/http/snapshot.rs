@@ -18,7 +18,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use super::api_error::ApiError;
 use crate::access::Purpose;
 use crate::audit::Action;
-use crate::change_error::ChangeError;
+use crate::operators::change_error::ChangeError;
 use crate::process::MasterProcess;
 use crate::secrets::Keys;
 use crate::snapshot_file::{self, Encrypter};

@@ -14,8 +14,8 @@ use serde::Serialize;
 
 use super::api_error::ApiError;
 use super::gate::check_page;
+use crate::operators::snapshot::Snapshot;
 use crate::process::MasterProcess;
-use crate::snapshot::Snapshot;
 
 /// A process to collect metrics from.
 #[derive(Debug, PartialEq, Eq, Serialize)]

@@ -12,7 +12,7 @@ use types::{AgentCapability as Capability, Resources, Role};
 use super::quota::plain_resources;
 use super::v0::agent::{offered_resources, pid_of, used_resources};
 use crate::cluster;
-use crate::snapshot::Snapshot;
+use crate::operators::snapshot::Snapshot;
 
 /// Capabilities of all agents.
 const CAPABILITIES: [Capability; 5] = [

@@ -16,8 +16,8 @@ use super::reads::write_subscribed;
 use super::sink::Sink;
 use super::stream::HEARTBEAT;
 use crate::access::Purpose;
+use crate::operators::snapshot::Snapshot;
 use crate::process::MasterProcess;
-use crate::snapshot::Snapshot;
 
 /// Maximum number of streams. A further one ends the oldest.
 const MAX_WATCHERS: usize = 1_000;

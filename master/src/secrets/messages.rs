@@ -9,7 +9,7 @@ use libproc::prelude::*;
 
 use super::{Planned, Secrets};
 use crate::audit::{Action, Done};
-use crate::change_error::ChangeError;
+use crate::operators::change_error::ChangeError;
 use crate::process::MasterProcess;
 
 /// Maximum number of clients that are about to send a secret.

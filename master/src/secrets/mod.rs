@@ -20,7 +20,7 @@ use mesos_api::convert::UsedSecrets;
 use types::{Role, Task, TaskId};
 
 use crate::cluster::{ClusterState, Framework};
-use crate::programs::key_for_task;
+use crate::programs::keys::key_for_task;
 use crate::registry::{Operation, Registry, SecretRecord};
 
 pub use keys::KeyFileError;

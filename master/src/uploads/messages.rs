@@ -16,7 +16,7 @@ use super::replication::Step;
 use super::retention::{self, Limit, REQUESTED_MS};
 use super::{ClientAnswer, OpenTransfer, needed, users};
 use crate::audit::Action;
-use crate::change_error::ChangeError;
+use crate::operators::change_error::ChangeError;
 use crate::process::MasterProcess;
 use crate::registry::{CatalogChange, UploadKey, UploadRecord};
 

@@ -29,7 +29,7 @@ use types::small_code::Collect;
 use types::{FrameworkId, Task};
 
 use crate::audit::Change;
-use crate::change_error::ChangeError;
+use crate::operators::change_error::ChangeError;
 use crate::process::MasterProcess;
 use crate::registrar::StoreResult;
 use crate::registry::{Catalog, CatalogChange, Operation, UploadKey, UploadRecord};

@@ -5,19 +5,19 @@ use std::path::{Path, PathBuf};
 
 /// Modules that contain only state and decisions.
 const STATE: &[&str] = &[
-    "accept",
-    "awaited",
-    "backlog",
+    "agents::awaited",
+    "agents::backlog",
+    "agents::leaving",
     "cluster",
-    "conversion",
-    "leaving",
-    "need",
-    "reconcile",
+    "offers::accept",
+    "offers::validation",
+    "operators::snapshot",
     "registry",
-    "roles",
-    "snapshot",
-    "status",
-    "validation",
+    "reservations::conversion",
+    "reservations::need",
+    "roles::resources",
+    "tasks::reconcile",
+    "tasks::status",
 ];
 
 /// Further modules that the state may import.
@@ -63,25 +63,30 @@ fn sources() -> Vec<(PathBuf, String)> {
     sources
 }
 
-/// Returns the modules of the master that a text refers to.
+/// Returns the paths in the master that a text refers to.
 fn imports(text: &str) -> impl Iterator<Item = &str> {
     let after = text.split("crate::").skip(1);
     after.map(|after| {
-        let end = after.find(|c: char| !c.is_alphanumeric() && c != '_');
+        let end = after.find(|c: char| !c.is_alphanumeric() && c != '_' && c != ':');
         &after[..end.unwrap_or(after.len())]
     })
 }
 
 fn module(path: &Path) -> String {
-    let first = path.components().next().unwrap().as_os_str();
-    first.to_str().unwrap().trim_end_matches(".rs").to_owned()
+    path.to_str().unwrap().trim_end_matches(".rs").replace('/', "::")
+}
+
+/// Returns whether `name` is one of `modules`, or an item in one of them.
+fn is_in(modules: &[&str], name: &str) -> bool {
+    let mut rests = modules.iter().filter_map(|module| name.strip_prefix(module));
+    rests.any(|rest| rest.is_empty() || rest.starts_with("::"))
 }
 
 #[test]
 fn only_the_process_imports_http() {
     for (path, text) in sources() {
-        let may = ["http", "process", "lib"].contains(&module(&path).as_str());
-        let found = imports(&text).any(|name| name == "http");
+        let may = is_in(&["http", "process", "lib"], &module(&path));
+        let found = imports(&text).any(|name| is_in(&["http"], name));
         assert!(may || !found, "{} imports crate::http", path.display());
     }
 }
@@ -90,12 +95,12 @@ fn only_the_process_imports_http() {
 fn state_imports_neither_http_nor_actors() {
     let mut checked = 0;
     for (path, text) in sources() {
-        if !STATE.contains(&module(&path).as_str()) {
+        if !is_in(STATE, &module(&path)) {
             continue;
         }
         checked += 1;
         for name in imports(&text) {
-            let may = STATE.contains(&name) || BESIDE.contains(&name);
+            let may = is_in(STATE, name) || is_in(BESIDE, name);
             assert!(may, "{} imports crate::{name}", path.display());
         }
         for forbidden in ["libproc::prelude", "libproc::http"] {

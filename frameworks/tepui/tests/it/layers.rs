@@ -26,7 +26,7 @@ const MESSAGES: &[&str] = &[
     "master/released-api/",
     "master/src/candidate/standby.rs",
     "master/src/cluster/framework.rs",
-    "master/src/framework_metrics.rs",
+    "master/src/monitoring/framework_metrics.rs",
 ];
 
 /// Returns the modules that each module imports, without those that only its tests use.

@@ -1,7 +1,7 @@
 //! What is out of order in a cluster, and what to do about it. Pure.
 //!
 //! These rules are the only ones: the master applies them for `tepui status`, the console and its metrics. A new kind
-//! of problem needs a rule here, and a line in `master/src/problems.rs` if the master has to collect a new
+//! of problem needs a rule here, and a line in `master/src/monitoring/problems.rs` if the master has to collect a new
 //! [fact](Facts).
 
 mod agents;

@@ -12,7 +12,7 @@ use types::{FrameworkInfo, Operation, UploadDigest};
 use super::*;
 use crate::claims::{ChangedVolume, Claimed};
 use crate::cluster::{Framework, HistoryLimits};
-use crate::programs::Program;
+use crate::programs::keys::Program;
 
 /// Returns who may carry out an action in the role `shop`, on work of the user `www`.
 ///

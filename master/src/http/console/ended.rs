@@ -15,8 +15,8 @@ use crate::cluster::{Framework, TaskEntry};
 use crate::http::page::{LOOK, Page};
 use crate::http::reads::all_frameworks;
 use crate::http::v0;
+use crate::operators::snapshot::Snapshot;
 use crate::process::MasterProcess;
-use crate::snapshot::Snapshot;
 
 /// Time for which failed tasks are part of the overview.
 const FAILED_MS: u64 = 24 * 3_600_000;

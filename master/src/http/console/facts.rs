@@ -16,13 +16,13 @@ use serde_json::{Value, json};
 use types::{FrameworkId, ResourceQuantities, Role, Scalar};
 
 use super::overview;
-use crate::allocator_process::{Allocating, GetTakingOffers};
+use crate::agents::recovered::agent_of;
 use crate::cluster::Agent;
 use crate::http::sink::WeakSink;
 use crate::http::v0;
+use crate::offers::allocator_process::{Allocating, GetTakingOffers};
+use crate::operators::snapshot::Snapshot;
 use crate::process::MasterProcess;
-use crate::recovered::agent_of;
-use crate::snapshot::Snapshot;
 
 /// Frameworks that receive offers, with their roles.
 type TakingOffers = BTreeMap<FrameworkId, Vec<Role>>;

@@ -17,8 +17,8 @@ use crate::cluster::{Agent, ClusterState, Framework, TaskEntry};
 use crate::http::page::{LOOK, Page};
 use crate::http::reads::all_frameworks;
 use crate::http::v0;
+use crate::operators::snapshot::Snapshot;
 use crate::process::MasterProcess;
-use crate::snapshot::Snapshot;
 
 /// Maximum number of tasks in each of the lists of [`Found`].
 const TASKS_MAX: usize = 2_000;

@@ -21,8 +21,8 @@ use types::{FrameworkId, TaskId};
 use super::api_error::ApiError;
 use super::openapi::Endpoints;
 use crate::audit::Action;
-use crate::from_scheduler::KilledBy;
 use crate::process::MasterProcess;
+use crate::schedulers::from_scheduler::KilledBy;
 
 pub(crate) use facts::Pages;
 pub(super) use files::{is_public, page};

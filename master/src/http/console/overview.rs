@@ -23,8 +23,8 @@ use crate::cluster::{Agent, ClusterState, Deactivation, Form, Framework, TaskEnt
 use crate::http::page::{LOOK, Page};
 use crate::http::reads::all_frameworks;
 use crate::http::v0;
+use crate::operators::snapshot::Snapshot;
 use crate::process::MasterProcess;
-use crate::snapshot::Snapshot;
 
 /// Maximum number of tasks of a cluster that is sent as a whole, unless the request contains another one.
 const TASKS_MAX: usize = 20_000;

@@ -17,7 +17,7 @@ use tokio::sync::{Notify, mpsc};
 
 pub(crate) use page_writer::PageWriter;
 
-use crate::snapshot::{ClientSnapshot, Snapshot};
+use crate::operators::snapshot::{ClientSnapshot, Snapshot};
 
 /// Size of the first part, in bytes. It is written in the master's process.
 const FIRST_BYTES: usize = 16 << 10;

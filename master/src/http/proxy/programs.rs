@@ -27,7 +27,7 @@ use crate::http::api_error::{ApiError, only};
 use crate::http::openapi::Endpoints;
 use crate::http::v0;
 use crate::process::MasterProcess;
-use crate::programs::Program;
+use crate::programs::keys::Program;
 use crate::registry::ProgramRecord;
 
 /// Endpoints of tasks that reveal neither keys nor data of entities.

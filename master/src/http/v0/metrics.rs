@@ -9,14 +9,14 @@ use types::small_code::Collect;
 use types::{ResourceName, Resources, Scalar, Source, TaskState};
 
 use super::task;
-use crate::allocator_process::{Allocating, GetRoles};
-use crate::framework_metrics::EventCounts;
 use crate::http::cluster_metrics::ENDED;
 use crate::http::page::{LOOK, Page};
-use crate::metrics::Metrics;
-use crate::operation_metrics::OperationCounts;
+use crate::monitoring::framework_metrics::EventCounts;
+use crate::monitoring::metrics::Metrics;
+use crate::monitoring::operation_metrics::OperationCounts;
+use crate::offers::allocator_process::{Allocating, GetRoles};
+use crate::operators::snapshot::Snapshot;
 use crate::process::MasterProcess;
-use crate::snapshot::Snapshot;
 
 /// Default time limit for other processes of the node to report their metrics.
 pub(in crate::http) const PATIENCE: Duration = Duration::from_secs(5);

@@ -28,8 +28,8 @@ use serde::de::DeserializeOwned;
 use super::api_error::{ApiError, ApiResult};
 use super::page::Page;
 
+use crate::operators::snapshot::Snapshot;
 use crate::process::MasterProcess;
-use crate::snapshot::Snapshot;
 
 /// Maximum length of an error about a body, in characters. It can quote the whole body.
 const MAX_SHOWN: usize = 512;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Serialize, Serializer};
 use types::{FrameworkId, ResourceLimits, ResourceQuantities, Role};
 
-use crate::roles::KnownRole;
+use crate::roles::resources::KnownRole;
 
 #[derive(Serialize)]
 pub(super) struct Roles<'a> {

@@ -20,8 +20,8 @@ use crate::cluster::{Form, Framework, TaskEntry};
 use crate::http::api_error::{ApiError, ApiResult};
 use crate::http::gate::check_page;
 use crate::http::page::{LOOK, Page};
+use crate::operators::snapshot::Snapshot;
 use crate::process::MasterProcess;
-use crate::snapshot::Snapshot;
 
 type Ctx = Context<MasterProcess>;
 

@@ -1,0 +1,5 @@
+//! Schedulers: their subscriptions, their calls, and their failover.
+
+pub(crate) mod failover;
+pub(crate) mod from_scheduler;
+mod subscription;
