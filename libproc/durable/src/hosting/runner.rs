@@ -8,6 +8,7 @@ mod process;
 #[cfg(test)]
 mod tests;
 mod unguarded;
+mod watcher;
 
 use std::collections::BTreeMap;
 use std::pin::pin;

@@ -56,6 +56,24 @@ impl Retz<'_> {
         eventually(&format!("a job writes {file}"), || read().ends_with('\n'));
         read().trim().to_owned()
     }
+
+    /// Starts a task with two processes, and waits for its watcher. Returns the id of the task's parent, and a check
+    /// that the processes, the watcher and the directory no longer exist.
+    fn start_watched(&self, key: &str) -> (i32, impl Fn() -> bool + use<>) {
+        let record = format!("echo $PPID $PWD /proc/$$/exe /proc/$!/exe > ~/{key}");
+        self.submit(key, &format!("sleep 1000 & {record}; wait"));
+        let words = Vec::from_iter(self.line_in(key).split(' ').map(str::to_owned));
+        let argument = format!("{}\0", words[1].rsplit('/').next().unwrap());
+        let is_watched = move || {
+            fs::read_dir("/proc").unwrap().flatten().any(|process| {
+                fs::read(process.path().join("cmdline"))
+                    .is_ok_and(|line| line.ends_with(argument.as_bytes()))
+            })
+        };
+        eventually("the watcher starts", &is_watched);
+        let parent = words[0].parse().unwrap();
+        (parent, move || words[1..].iter().all(|path| !Path::new(path).exists()) && !is_watched())
+    }
 }
 
 fn signal(pid: i32, signal: Signal) {
@@ -118,6 +136,9 @@ fn program_that_another_executable_has_loaded_runs_tasks_without_guards() {
     retz.line_in("child");
     retz.call("a/kill", &json!({}));
     retz.line_in("child.cleaned");
+    let (host, is_removed) = retz.start_watched("b");
+    signal(host, Signal::KILL);
+    eventually("the task is removed", is_removed);
 }
 
 #[test]
@@ -130,15 +151,30 @@ fn terminated_guard_loses_its_attempt() {
 }
 
 #[test]
-fn command_ends_when_its_host_and_its_guard_are_killed() {
+fn task_is_removed_when_its_guard_is_killed_alone_or_with_its_host() {
+    let directory = tempfile::tempdir().unwrap();
+    let retz = Retz::start(directory.path());
+    let (guard, is_removed) = retz.start_watched("alone");
+    signal(guard, Signal::KILL);
+    eventually("the host removes the task", is_removed);
+
+    let (guard, is_removed) = retz.start_watched("both");
+    signal(retz.program.pid(), Signal::STOP); // so that the host cannot end the task
+    signal(guard, Signal::KILL);
+    signal(retz.program.pid(), Signal::KILL);
+    eventually("the watcher removes the task", is_removed);
+}
+
+#[test]
+fn first_process_ends_with_its_guard_without_help_from_the_host_or_the_watcher() {
     let directory = tempfile::tempdir().unwrap();
     let retz = Retz::start(directory.path());
     retz.submit("a", "echo $PPID > ~/guard; echo /proc/$$/exe > ~/command; exec sleep 1000");
     let command = retz.line_in("command");
-    signal(retz.program.pid(), Signal::STOP); // so that the host cannot end the command
+    signal(retz.program.pid(), Signal::STOP);
     signal(retz.line_in("guard").parse().unwrap(), Signal::KILL);
-    signal(retz.program.pid(), Signal::KILL);
     eventually("the command ends", || !Path::new(&command).exists());
+    signal(retz.program.pid(), Signal::KILL);
 }
 
 #[test]

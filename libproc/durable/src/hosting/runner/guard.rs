@@ -7,6 +7,7 @@
 //! task. If the input ends, as after `kill -9` of the host, the guard kills the task at once.
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt as _;
@@ -72,8 +73,8 @@ impl Launch {
 /// A message from a guard to its host, as JSON.
 #[derive(Serialize, Deserialize)]
 pub(super) enum Report {
-    /// The command runs in the process group with this id.
-    Started(i32),
+    /// The command runs in this process group and this directory, whose path need not be valid UTF-8.
+    Started(i32, OsString),
     /// The command has not started, for this reason.
     Failed(String),
     /// The command has ended with this status of `wait`.
@@ -198,9 +199,9 @@ fn end_with_guard(command: &mut Command) -> &mut Command {
 async fn run(launch: Launch, host: &mut Host) -> io::Result<Report> {
     let exits = unix::signal(SignalKind::child())?;
     let mut terminations = unix::signal(SignalKind::terminate())?;
-    let (child, _directory) = launch.spawn(end_with_guard)?;
+    let (child, directory) = launch.spawn(end_with_guard)?;
     let mut processes = Processes { leader: Pid::from_child(&child), status: None, exits };
-    send(host, Report::Started(processes.leader.as_raw_pid())).await;
+    send(host, Report::Started(processes.leader.as_raw_pid(), directory.path().into())).await;
     let (has_grace, is_terminated) = tokio::select! {
         biased;
         _ = terminations.recv() => (true, true),

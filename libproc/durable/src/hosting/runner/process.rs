@@ -17,6 +17,7 @@ use tokio::time::timeout;
 
 use super::guard::{self, Launch, Report};
 use super::unguarded;
+use super::watcher::Watcher;
 use crate::methods::tasks::{Exit, Task, Verdict};
 
 /// Time for the rest of the output. A process that the guard could not kill may keep it open.
@@ -76,13 +77,19 @@ fn exit_of(status: ExitStatus) -> Exit {
 /// Blocks until a guard has exited, and returns how its task has ended.
 fn wait(mut guard: Child, socket: &UnixStream) -> io::Result<Exit> {
     let reports = serde_json::Deserializer::from_reader(BufReader::new(socket)).into_iter();
-    let (last, status) = (reports.map_while(Result::ok).last(), guard.wait());
+    let mut reports = reports.map_while(Result::ok).peekable();
+    let _watcher = match reports.peek() {
+        Some(Report::Started(group, directory)) => Watcher::start(*group, directory.as_ref()),
+        _ => None,
+    };
+    let (last, status) = (reports.last(), guard.wait());
     match last {
         Some(Report::Ended(status)) => return Ok(exit_of(ExitStatus::from_raw(status))),
         Some(Report::Failed(reason)) => return Ok(Exit::new(Verdict::Failed, reason)),
         Some(Report::Terminated) => return Ok(Exit::lost()),
-        Some(Report::Started(group)) => {
+        Some(Report::Started(group, directory)) => {
             let _ = Pid::from_raw(group).map(|group| kill_process_group(group, Signal::KILL));
+            let _ = std::fs::remove_dir_all(directory);
         }
         None => {}
     }
@@ -131,8 +138,9 @@ async fn with_output<F: Future<Output = io::Result<Exit>>>(
 async fn try_run(task: &Task, label: &str, stop: impl Future) -> io::Result<Exit> {
     let launch = Launch { argv: task.argv.clone(), env: task.env.clone() };
     if !guard::is_available() {
-        let (leader, _directory) =
+        let (leader, directory) =
             launch.spawn(|command| command.stdout(Stdio::piped()).stderr(Stdio::piped()))?;
+        let _watcher = Watcher::start(Pid::from_child(&leader).as_raw_pid(), directory.path());
         return with_output(leader, label, |it| unguarded::wait(it, stop).map_ok(exit_of)).await;
     }
     let (guard, socket) = guard::spawn().map_err(|error| {
