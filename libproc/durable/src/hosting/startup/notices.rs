@@ -15,6 +15,8 @@ use crate::operations::place::{Place, STORE_VARIABLE};
 const CONNECTION: [&str; 3] = [PASSWORDS[0], PASSWORDS[1], "TEPUI_LEASE_STORE"];
 /// The variables whose values a deployment chooses by itself.
 const REPLACED: [&str; 3] = [STORE_VARIABLE, TOKEN_VARIABLE, PORT_VARIABLE];
+/// The variables that name a master, in the order of their precedence.
+const MASTERS: [&str; 2] = ["TEPUI_MASTER", "MESOS_MASTER"];
 const NO_DATABASE: &str = "it only applies if the store is PostgreSQL";
 
 /// A decision, and the notices that the user must see before it is carried out.
@@ -43,6 +45,8 @@ pub(super) enum Notice {
         setting: String,
         reason: &'static str,
     },
+    /// A variable that names a master. This is not a warning, because users often export it for the command `tepui`.
+    MasterIgnored(&'static str),
     MainSkipped,
 }
 
@@ -52,6 +56,10 @@ impl fmt::Display for Notice {
             Notice::Ignored { setting, reason } => {
                 write!(f, "warning: {setting} is ignored, because {reason}")
             }
+            Notice::MasterIgnored(variable) => write!(
+                f,
+                "note: {variable} is ignored, because this process uses no cluster: `tepui actors` deploys and manages programs there"
+            ),
             Notice::MainSkipped => write!(
                 f,
                 "{STORE_VARIABLE} names a database, so this process hosts entities: unset it to run `main`"
@@ -99,6 +107,11 @@ pub(super) fn without_cluster(
     env: &Environment,
 ) -> Vec<Notice> {
     let mut notices = unreadable_variables(env);
+    let master = MASTERS.into_iter().find(|name| env.setting(name).is_some());
+    notices.extend(master.map(Notice::MasterIgnored));
+    for option in &options.replaced {
+        notices.push(ignored(&format!("an earlier {option}"), "only the last one applies"));
+    }
     let has_database = matches!(host.store, Place::Database(_));
     if has_database {
         let reason = "the token is kept in the database: the option --token prints it";

@@ -1,5 +1,6 @@
 //! The command line of a program that runs without masters. It has few options, and clap would delay each first build.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::iter::{Peekable, empty};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -59,6 +60,8 @@ pub(super) struct Options {
     pub(super) memory: Option<u64>,
     overlap: Option<Duration>,
     row: Option<String>,
+    /// The options whose value a later, different one has replaced.
+    pub(super) replaced: BTreeSet<String>,
 }
 
 /// The work of a process that hosts no entities.
@@ -190,15 +193,16 @@ impl Options {
             let value = given.take().map(Ok).or_else(|| arguments.next());
             value.unwrap_or_else(|| Err(format!("{option} needs a value: see --help")))
         };
+        let mut is_replaced = false;
         match option {
             "--listen" => {
                 let text = value()?;
-                self.listen = Some(address(&text, env)?);
+                is_replaced = replace(&mut self.listen, address(&text, env)?);
                 self.own_hosts.extend(text.rsplit_once(':').map(|(name, _)| name.to_owned()));
             }
             "--allow-host" => self.allowed_hosts.push(host_name(value()?)?),
-            "--store" => self.store = Some(value()?),
-            "--mem" => self.memory = Some(memory(&value()?)?),
+            "--store" => is_replaced = replace(&mut self.store, value()?),
+            "--mem" => is_replaced = replace(&mut self.memory, memory(&value()?)?),
             "--check" => self.choose(Action::Check(value()?.into()))?,
             "--openapi" => self.choose(Action::OpenApi)?,
             "--force" => self.force = true,
@@ -217,17 +221,18 @@ impl Options {
             }
             "--token" => self.choose(Action::Admin(Task::Token))?,
             "--rotate" => self.choose(Action::Admin(Task::RotateToken(OVERLAP)))?,
-            "--overlap" => self.overlap = Some(duration(&value()?)?),
+            "--overlap" => is_replaced = replace(&mut self.overlap, duration(&value()?)?),
             "--waiting" => self.choose(waiting(None))?,
             "--retry" => self.choose(waiting(Some(Decision::Retry)))?,
             "--drop" => self.choose(waiting(Some(Decision::Drop)))?,
-            "--row" => self.row = Some(value()?),
+            "--row" => is_replaced = replace(&mut self.row, value()?),
             "--export" => self.choose(Action::Admin(Task::Export(value()?.parse()?)))?,
             "--delete" => self.choose(Action::Admin(Task::Delete(value()?.parse()?)))?,
             "--raise-level" => self.choose(Action::Admin(Task::RaiseLevel))?,
             "--help" | "-h" => (self.action, given) = (Some(Action::Help), None),
             _ => return Ok(false),
         }
+        self.replaced.extend(is_replaced.then(|| option.to_owned()));
         match given {
             Some(_) => Err(format!("{option} takes no value: see --help")),
             None => Ok(true),
@@ -296,6 +301,12 @@ impl Action {
                 | (Admin(Task::Token), Admin(Task::RotateToken(_)))
         )
     }
+}
+
+/// Sets an option. Returns true if it had a different value.
+fn replace<T: PartialEq>(option: &mut Option<T>, value: T) -> bool {
+    let earlier = option.replace(value);
+    earlier.is_some() && earlier != *option
 }
 
 fn address(text: &str, env: &Environment) -> Result<SocketAddr, String> {

@@ -88,6 +88,7 @@ fn assert_conflict(entry: Entry, line: &str, setting: &str) {
 fn ignored<T>(decision: &WithNotices<T>) -> Vec<&str> {
     let names = decision.notices.iter().filter_map(|notice| match notice {
         Notice::Ignored { setting, .. } => Some(setting.as_str()),
+        Notice::MasterIgnored(variable) => Some(*variable),
         Notice::MainSkipped => None,
     });
     names.collect()
@@ -240,6 +241,16 @@ fn settings_in_the_wrong_place_or_form_get_a_notice() {
         (Entry::Serve, "TEPUI_TOKEN=x --allow-host=a", &["--allow-host"]),
         (Entry::Serve, "--openapi --store=file:a", &["--store"]),
         (Entry::Serve, "MESOS_SANDBOX=s LIBPROCESS_IP=127.0.0.1 LIBPROCESS_PORT=0", &[]),
+        (Entry::Serve, "TEPUI_MASTER=a MESOS_MASTER=a", &["TEPUI_MASTER"]),
+        (Entry::Serve, "TEPUI_MASTER= MESOS_MASTER=a --status", &["MESOS_MASTER"]),
+        (RELEASED_WITH_MASTER, "TEPUI_MASTER=a TEPUI_STORE=postgres://db", &["TEPUI_MASTER"]),
+        (MAIN_WITH_MASTER, "TEPUI_MASTER=a", &[]),
+        (Entry::Serve, "--mem=64 --mem 65 --mem=66", &["an earlier --mem"]),
+        (Entry::Serve, "--drop --row=a --row=b", &["an earlier --row"]),
+        (Entry::Serve, "--rotate --overlap=1s --overlap=2s", &["an earlier --overlap"]),
+        (MAIN, "--listen=[::1]:1 --listen=[::1]:2", &["an earlier --listen"]),
+        (MAIN, "--store=file:a --tepui --store=file:b", &["an earlier --store"]),
+        (Entry::Serve, "--mem=64 --mem=64MB --allow-host=a --allow-host=b", &[]),
     ] {
         assert_eq!(ignored(&parse(entry, line).unwrap()), expected, "{line}");
     }
