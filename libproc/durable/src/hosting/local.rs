@@ -4,6 +4,7 @@ mod admin;
 mod beside_main;
 mod tasks;
 
+use std::io::{Write as _, stderr};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
@@ -133,7 +134,13 @@ async fn second_interrupt() -> Option<()> {
     let listen = || signal(SignalKind::interrupt()).ok();
     listen()?.recv().await?;
     tokio::time::sleep(FORWARDED).await;
-    listen()?.recv().await
+    let mut second = listen()?;
+    // Ctrl-C may have ended the reader of a pipe, and `eprintln!` would then panic.
+    let _ = writeln!(
+        stderr(),
+        "shutting down: press Ctrl-C again to exit at once, without waiting for running work"
+    );
+    second.recv().await
 }
 
 /// Returns the only host of a store, and for a file, the socket through which commands reach it.

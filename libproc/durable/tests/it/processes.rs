@@ -229,10 +229,10 @@ fn second_interrupt_ends_the_wait_for_tasks() {
     let retz = Retz::start(directory.path());
     retz.submit("a", "[ $TEPUI_TASK_ATTEMPT = 2 ] || { echo /proc/$$ > ~/task; exec sleep 1000; }");
     let task = retz.line_in("task");
-    eventually("the task ends", || {
-        signal(retz.program.pid(), Signal::INT);
-        !Path::new(&task).exists()
-    });
+    signal(retz.program.pid(), Signal::INT);
+    retz.program.error_line(|line| line.contains("press Ctrl-C again"));
+    signal(retz.program.pid(), Signal::INT);
+    eventually("the task ends", || !Path::new(&task).exists());
     retz.program.error_line(|line| line.contains("interrupted again"));
     assert!(!retz.program.end().0.success());
     assert!(Retz::start(directory.path()).exit_of("a").is_success());

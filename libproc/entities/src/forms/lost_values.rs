@@ -23,6 +23,8 @@ const PLACES_MAX: usize = 1000;
 const UNREADABLE_MAX: usize = 10_000;
 /// The source of findings in published events. It is stored as a part of [`Accepted`].
 pub(crate) const PUBLISHES: &str = "publishes";
+/// Prefix of the stored place of a finding in a value of a lower version.
+const EARLIER: &str = "earlier ";
 
 /// A stored value that a version loses or alters.
 pub(crate) struct Finding {
@@ -63,7 +65,7 @@ impl Finding {
     }
 
     fn place(&self) -> String {
-        let age = if self.is_earlier { "earlier " } else { "" };
+        let age = if self.is_earlier { EARLIER } else { "" };
         format!("{age}{} {}", self.source, self.difference.pattern)
     }
 }
@@ -170,9 +172,22 @@ impl Accepted {
     }
 
     /// Returns the places of the changes, for the log.
-    pub(crate) fn places(&self) -> Vec<&str> {
-        self.changes.keys().map(String::as_str).collect()
+    pub(crate) fn places(&self) -> Vec<String> {
+        self.changes.keys().map(|place| describe(place)).collect()
     }
+}
+
+/// Returns a readable form of a stored [place](Finding::place).
+fn describe(place: &str) -> String {
+    let place = place.strip_prefix(EARLIER).unwrap_or(place);
+    let (source, field) = place.split_once(' ').unwrap_or((place, ""));
+    let source = match source {
+        "state" => "the state".to_owned(),
+        "event" => "stored events".to_owned(),
+        PUBLISHES => "published events".to_owned(),
+        message => format!("the arguments of {message}"),
+    };
+    if field.is_empty() { source } else { format!("`{field}` in {source}") }
 }
 
 /// Judges the findings of one kind during a check.
@@ -228,5 +243,18 @@ impl Judge {
         [&self.earlier, &self.added]
             .iter()
             .any(|accepted| accepted.unreadable.contains(&fnv1a(name)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn places_are_described_by_field_and_source() {
+        assert_eq!(describe("earlier publishes a"), "`a` in published events");
+        assert_eq!(describe("state first name"), "`first name` in the state");
+        assert_eq!(describe("earlier Pay sum"), "`sum` in the arguments of Pay");
+        assert_eq!(describe("event "), "stored events");
     }
 }

@@ -308,12 +308,13 @@ impl<'a, C: Console> Terminal<'a, C> {
     pub async fn raise_level(&self) -> Result<(), C::Error> {
         let raised = ask!(self.program, Request::RaiseLevel => Raised)?;
         self.note_unguarded(&raised);
+        // This is not an error, because the same command has succeeded with the release of that host.
         if raised.after < Level::LATEST.number() {
             self.console.note(&format!(
-                "{} was built with an earlier release, which lacks level {}: run cargo update, build it, replace all \
-                 hosts, and run this command again",
-                self.name,
-                Level::LATEST
+                "the level was not raised to {}, because the running host of {} was built with an earlier release: \
+                 rebuild the program after `cargo update`, replace all hosts, and run this command again",
+                Level::LATEST,
+                self.name
             ));
         }
         self.console.line(&format!("the store of {} has level {}", self.name, raised.after))
