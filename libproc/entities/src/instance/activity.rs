@@ -22,23 +22,27 @@ pub(crate) struct Activity {
     changes: Arc<AtomicU64>,
     /// The running attempts, by the idempotency keys of their steps.
     steps: BTreeMap<String, Running>,
+    /// Number of attempts that this instance has begun.
+    attempts_begun: u64,
     /// True while the entity has subscribers.
     is_subscribed: bool,
     seat: Option<Seat>,
 }
 
 /// An attempt of a step.
-#[derive(Clone)]
 struct Running {
     number: u32,
+    /// Number of attempts of all steps that this instance had begun before this one.
+    sequence: u64,
     /// Ends the attempt, also when it is dropped. `None`: the step is not cancellable.
     cancel: Option<watch::Sender<()>>,
 }
 
 /// The waits and the running steps of an entity at one moment.
+#[derive(Clone, Copy)]
 pub(crate) struct Waits {
     count: u32,
-    steps: BTreeMap<String, Running>,
+    attempts_begun: u64,
 }
 
 impl Activity {
@@ -52,6 +56,7 @@ impl Activity {
             timers,
             changes,
             steps,
+            attempts_begun: 0,
             is_subscribed: false,
             seat,
         }
@@ -92,12 +97,13 @@ impl Activity {
     }
 
     pub(crate) fn waits(&self) -> Waits {
-        Waits { count: self.waits, steps: self.steps.clone() }
+        Waits { count: self.waits, attempts_begun: self.attempts_begun }
     }
 
     /// Forgets the waits that have begun since `earlier`. None may have ended meanwhile.
     pub(crate) fn restore_waits(&mut self, earlier: Waits) {
-        (self.waits, self.steps) = (earlier.count, earlier.steps);
+        self.waits = earlier.count;
+        self.steps.retain(|_, running| running.sequence < earlier.attempts_begun);
     }
 
     pub(crate) fn has_waits(&self) -> bool {
@@ -137,7 +143,11 @@ impl Activity {
         is_cancellable: bool,
     ) -> Option<watch::Receiver<()>> {
         let (cancel, cancelled) = is_cancellable.then(|| watch::channel(())).unzip();
-        self.steps.insert(idempotency_key.to_owned(), Running { number, cancel });
+        self.steps.insert(
+            idempotency_key.to_owned(),
+            Running { number, sequence: self.attempts_begun, cancel },
+        );
+        self.attempts_begun += 1;
         cancelled
     }
 
@@ -176,6 +186,16 @@ impl Activity {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn restoring_waits_forgets_only_later_attempts() {
+        let mut activity = Activity::new(None);
+        activity.begin_attempt("earlier", 3, true);
+        let waits = activity.waits();
+        activity.begin_attempt("later", 1, true);
+        activity.restore_waits(waits);
+        assert_eq!(["earlier", "later"].map(|key| activity.attempt_of(key)), [Some(3), None]);
+    }
 
     #[test]
     fn entity_is_idle_only_after_a_whole_interval_without_use() {

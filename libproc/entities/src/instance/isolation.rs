@@ -224,12 +224,8 @@ impl<A: Entity> Shell<A> {
             return None;
         }
         // A method has a trial without isolation too, so that a new constraint need not end the instance.
-        // With much stored work, that rare restart is cheaper than a copy for each method.
         let is_needless = match A::METHODS {
-            Some(methods) => {
-                methods.iter().any(|it| it.is_read && Some(it.message) == message)
-                    || inner.journal.is_costly_to_copy() && !inner.is_isolating()
-            }
+            Some(methods) => methods.iter().any(|it| it.is_read && Some(it.message) == message),
             None => !inner.is_isolating(),
         };
         if is_needless {
@@ -254,7 +250,10 @@ impl<A: Entity> Shell<A> {
         let Some(isolation) = &mut self.inner.isolation else { return false };
         isolation.unwritten = 0;
         let reason = outcome.as_ref().err().and_then(refusal);
-        let Some((trial, reason)) = isolation.trial.take().zip(reason) else { return false };
+        let Some((trial, reason)) = isolation.trial.take().zip(reason) else {
+            self.inner.journal.release_checkpoint();
+            return false;
+        };
         isolation.refused = Some(Instant::now());
         self.undo_trial(*trial, reason, ctx);
         true

@@ -97,8 +97,8 @@ pub(crate) struct Journal {
     pending: PendingWork,
     /// `None`: this instance has not needed it yet.
     promise_index: Option<Box<PromiseIndex>>,
-    /// Shared with checkpoints until it changes. `None`: the record has all work.
-    overflow: Option<Arc<Overflow>>,
+    /// `None`: the record has all work.
+    overflow: Option<Box<Overflow>>,
     has_had_tasks: bool,
     /// Size of the posts, events and pending work for the next write, in bytes.
     unwritten_bytes: usize,
@@ -349,18 +349,28 @@ impl Journal {
         replies.truncate(replies.len().saturating_sub(self.begun.replies));
     }
 
-    /// Returns true if a [checkpoint](Journal::checkpoint) would cost far more than a method.
-    pub(crate) fn is_costly_to_copy(&self) -> bool {
-        self.is_costly_to_open() || self.pending.count() >= overflow::COSTLY_ITEMS
+    /// Returns a copy for [`roll_back`](Journal::roll_back), and invalidates earlier copies. It lacks the parts that may
+    /// be large. The overflow and the pending work instead save each item before they change it.
+    pub(crate) fn checkpoint(&mut self) -> Journal {
+        let (replies, pending) = (self.replies.checkpoint(), self.pending.checkpoint());
+        let overflow = self.overflow.as_mut().map(|overflow| Box::new(overflow.checkpoint()));
+        let large = (
+            std::mem::replace(&mut self.replies, replies),
+            std::mem::replace(&mut self.pending, pending),
+            std::mem::replace(&mut self.overflow, overflow),
+            self.promise_index.take(),
+        );
+        let copy = self.clone();
+        (self.replies, self.pending, self.overflow, self.promise_index) = large;
+        copy
     }
 
-    /// Returns a copy for [`roll_back`](Journal::roll_back). It lacks the batches of replies, which may be large.
-    pub(crate) fn checkpoint(&mut self) -> Journal {
-        let empty = self.replies.checkpoint();
-        let replies = std::mem::replace(&mut self.replies, empty);
-        let copy = self.clone();
-        self.replies = replies;
-        copy
+    /// Invalidates the last checkpoint, and stops saving items for it.
+    pub(crate) fn release_checkpoint(&mut self) {
+        self.pending.release_checkpoint();
+        if let Some(overflow) = &mut self.overflow {
+            overflow.release_checkpoint();
+        }
     }
 
     /// Returns to a copy from before a write that was refused. The counters continue, because names and the order of
@@ -368,6 +378,10 @@ impl Journal {
     pub(crate) fn roll_back(&mut self, mut earlier: Journal) {
         self.replies.roll_back(&earlier.replies);
         std::mem::swap(&mut self.replies, &mut earlier.replies);
+        earlier.pending = std::mem::take(&mut self.pending).rolled_back(earlier.pending);
+        let overflows = self.overflow.take().zip(earlier.overflow);
+        earlier.overflow =
+            overflows.map(|(current, earlier)| Box::new(current.rolled_back(*earlier)));
         let (length, sequence) = (self.length, self.sequence);
         *self = Journal { length, sequence, stored_length: length - earlier.unstored(), ..earlier };
         self.begin();

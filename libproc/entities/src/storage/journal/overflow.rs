@@ -1,7 +1,6 @@
 //! The [overflow](crate::forms::overflow) in the journal. Finding, changing and writing an item visit no other items.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use state::{Change, Entry, Version};
 
@@ -13,8 +12,8 @@ use crate::forms::task::entry_name;
 use crate::forms::timing::{Timer, is_set_back};
 use crate::forms::work::{Amount, StoredWork, WorkKind};
 
-/// Number of items from which reading or copying all of them would cost far more than handling a message.
-pub(super) const COSTLY_ITEMS: usize = 256;
+/// Number of items from which reading all of them would cost far more than handling a message.
+const COSTLY_ITEMS: usize = 256;
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Overflow {
@@ -36,6 +35,16 @@ pub(crate) struct Overflow {
     queued: BTreeMap<String, (String, Version)>,
     /// Names of the items that have changed since the last write.
     unwritten: BTreeSet<String>,
+    /// The changed items as they were at the [checkpoint](Journal::checkpoint). `None`: there is no checkpoint.
+    saved: Option<BTreeMap<String, Saved>>,
+}
+
+/// The entries for one name in the maps of an [`Overflow`]. `None`: that map had no entry.
+#[derive(Debug, Clone)]
+struct Saved {
+    item: Option<StoredWork>,
+    version: Option<Version>,
+    queued: Option<(String, Version)>,
 }
 
 impl Overflow {
@@ -103,8 +112,49 @@ impl Overflow {
         self.moved_start_ms = timers.filter_map(Timer::moved_start_ms).max().unwrap_or(0);
     }
 
+    /// Returns a copy without the items, and begins to save those that change.
+    pub(super) fn checkpoint(&mut self) -> Overflow {
+        let Overflow { set_ms, moved_start_ms, .. } = *self;
+        let unwritten = self.unwritten.clone();
+        self.saved = Some(BTreeMap::new());
+        unwritten.iter().for_each(|name| self.save(name)); // the next write changes their versions
+        Overflow { set_ms, moved_start_ms, unwritten, ..Overflow::default() }
+    }
+
+    pub(super) fn release_checkpoint(&mut self) {
+        self.saved = None;
+    }
+
+    pub(super) fn rolled_back(mut self, checkpoint: Overflow) -> Overflow {
+        let saved = self.saved.take().unwrap_or_default();
+        for name in saved.keys() {
+            self.remove(name);
+            self.versions.remove(name);
+            self.queued.remove(name);
+        }
+        for (name, Saved { item, version, queued }) in saved {
+            if let Some(work) = item {
+                self.insert(&name, work);
+            }
+            self.versions.extend(version.map(|version| (name.clone(), version)));
+            self.queued.extend(queued.map(|entry| (name, entry)));
+        }
+        let Overflow { set_ms, moved_start_ms, unwritten, .. } = checkpoint;
+        Overflow { set_ms, moved_start_ms, unwritten, ..self }
+    }
+
+    fn save(&mut self, name: &str) {
+        let Some(saved) = &mut self.saved else { return };
+        saved.entry(name.to_owned()).or_insert_with(|| Saved {
+            item: self.items.get(name).cloned(),
+            version: self.versions.get(name).copied(),
+            queued: self.queued.get(name).cloned(),
+        });
+    }
+
     /// Sets or removes an item, and returns the previous one.
     pub(super) fn swap(&mut self, name: &str, work: Option<StoredWork>) -> Option<StoredWork> {
+        self.save(name);
         self.unwritten.insert(name.to_owned());
         let before = self.remove(name);
         if let Some(work) = work {
@@ -184,7 +234,7 @@ impl Journal {
         // An operator may have dropped the next timer.
         let stored_ms = self.record.overflow.as_ref().and_then(|summary| summary.due_ms);
         self.length += u64::from(stored_ms != overflow.next_due_ms());
-        self.overflow = Some(Arc::new(overflow));
+        self.overflow = Some(Box::new(overflow));
     }
 
     /// Returns true if the entity has so much work that it should not stop merely because it is idle.
@@ -193,7 +243,7 @@ impl Journal {
     }
 
     pub(super) fn overflow_mut(&mut self) -> &mut Overflow {
-        Arc::make_mut(self.overflow.get_or_insert_default())
+        self.overflow.get_or_insert_default()
     }
 
     /// Adds the changes of the overflow to a write, and updates its summary.
@@ -201,25 +251,29 @@ impl Journal {
         let Some(overflow) = &mut self.overflow else { return };
         if self.is_deleted {
             for name in Vec::from_iter(overflow.items.keys().cloned()) {
-                Arc::make_mut(overflow).swap(&name, None);
+                overflow.swap(&name, None);
             }
         }
         if !overflow.unwritten.is_empty() {
-            Arc::make_mut(overflow).write(&self.names, changes);
+            overflow.write(&self.names, changes);
         }
         self.record.overflow = overflow.summary();
-        self.overflow.take_if(|overflow| overflow.items.is_empty());
+        self.overflow.take_if(|overflow| overflow.items.is_empty() && overflow.saved.is_none());
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use super::*;
     use crate::forms::level::{Level, SharedLevel};
     use crate::forms::overflow::{OVERFLOW, RECORD_ITEMS_MAX};
+    use crate::forms::pending::INLINE_MAX;
     use crate::forms::timer_action::{Task, TimerAction};
     use crate::forms::timing::Delay;
     use crate::forms::work::StepState;
+    use crate::storage::erasing::Erase;
     use crate::storage::journal::tests::journal;
 
     fn task(id: &str) -> Task {
@@ -317,6 +371,59 @@ mod tests {
         }
         journal.undo(true);
         assert_eq!(contents(&journal), before);
+    }
+
+    /// Adds a task whose arguments are pending work.
+    fn add_large(journal: &mut Journal, name: &str) {
+        let id = journal.length().to_string();
+        let action = TimerAction::new(task(&id), "Run".to_owned(), vec![0; INLINE_MAX + 1], None);
+        journal.set_action(name, Some((action, Delay::new(950_000, 5000))));
+    }
+
+    #[test]
+    fn refused_write_restores_all_work_and_its_versions() {
+        let changes: [fn(&mut Journal); 7] = [
+            |journal| add_large(journal, "new"),
+            |journal| add_large(journal, "stored"),
+            |journal| journal.set_work("unwritten", None),
+            |journal| journal.set_work("00039", None),
+            |journal| _ = journal.follow_clock(100_000, None),
+            |journal| journal.delete(Erase::Reads),
+            |journal| journal.undo(true),
+        ];
+        let contents = |it: &Journal| format!("{:?}", (&it.record, &it.overflow, &it.pending));
+        let mut journal = filled(40, step);
+        add_large(&mut journal, "stored");
+        write(&mut journal);
+        add_large(&mut journal, "unwritten");
+        journal.set_work("00038", None);
+        journal.begin();
+        let before = contents(&journal);
+        for first in 0..changes.len() {
+            for second in 0..changes.len() {
+                let checkpoint = journal.checkpoint();
+                changes[first](&mut journal);
+                changes[second](&mut journal);
+                journal.write(|| None).unwrap();
+                journal.roll_back(checkpoint);
+                assert!(contents(&journal) == before, "changes {first} and {second}");
+            }
+        }
+    }
+
+    #[test]
+    fn checkpoint_copies_only_the_items_that_change() {
+        let mut journal = filled(100, task);
+        add_large(&mut journal, "large");
+        write(&mut journal);
+        let mut checkpoint = journal.checkpoint();
+        assert!(checkpoint.overflow_mut().items.is_empty() && checkpoint.pending.bytes() == 0);
+        journal.set_work("00099", None);
+        write(&mut journal);
+        assert_eq!(journal.overflow_mut().saved.as_ref().unwrap().len(), 1);
+        journal.release_checkpoint();
+        journal.set_work("00098", None);
+        assert!(journal.overflow_mut().saved.is_none());
     }
 
     #[test]

@@ -52,10 +52,41 @@ pub(super) struct PendingWork {
     /// Sequences of the timers that this instance has made from disconnect posts below level 4, where the store cannot
     /// record that. May include timers that have ended.
     released: BTreeSet<u64>,
+    /// The changed items as they were at the [checkpoint](Journal::checkpoint). `None`: there is no checkpoint.
+    saved: Option<BTreeMap<PendingId, Option<Item>>>,
 }
 
 impl PendingWork {
+    /// Returns a copy without the items, and begins to save those that change.
+    pub(super) fn checkpoint(&mut self) -> PendingWork {
+        let (changes, released) = (self.changes.clone(), self.released.clone());
+        self.saved = Some(BTreeMap::new());
+        changes.iter().for_each(|(id, _)| self.save(*id)); // the next write changes their versions
+        PendingWork { changes, released, ..PendingWork::default() }
+    }
+
+    pub(super) fn release_checkpoint(&mut self) {
+        self.saved = None;
+    }
+
+    pub(super) fn rolled_back(mut self, checkpoint: PendingWork) -> PendingWork {
+        for (id, item) in self.saved.take().unwrap_or_default() {
+            self.take(id);
+            if let Some(item) = item {
+                self.insert(id, item);
+            }
+        }
+        PendingWork { changes: checkpoint.changes, released: checkpoint.released, ..self }
+    }
+
+    fn save(&mut self, id: PendingId) {
+        if let Some(saved) = &mut self.saved {
+            saved.entry(id).or_insert_with(|| self.items.get(&id).cloned());
+        }
+    }
+
     fn insert(&mut self, id: PendingId, item: Item) {
+        self.save(id);
         self.bytes += item.work.action.size();
         self.disconnect_posts += item.disconnect_amount();
         self.named.extend(item.name().map(|name| (name, id)));
@@ -63,6 +94,7 @@ impl PendingWork {
     }
 
     fn take(&mut self, id: PendingId) -> Option<Item> {
+        self.save(id);
         let item = self.items.remove(&id)?;
         self.bytes -= item.work.action.size();
         self.disconnect_posts -= item.disconnect_amount();
@@ -74,10 +106,6 @@ impl PendingWork {
 
     pub(super) fn bytes(&self) -> usize {
         self.bytes
-    }
-
-    pub(super) fn count(&self) -> usize {
-        self.items.len()
     }
 
     pub(super) fn change_count(&self) -> usize {
