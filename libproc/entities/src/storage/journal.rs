@@ -349,8 +349,8 @@ impl Journal {
         replies.truncate(replies.len().saturating_sub(self.begun.replies));
     }
 
-    /// Returns a copy for [`roll_back`](Journal::roll_back), and invalidates earlier copies. It lacks the parts that may
-    /// be large. The overflow and the pending work instead save each item before they change it.
+    /// Returns a copy for [`roll_back`](Journal::roll_back), and invalidates earlier copies. It lacks the parts that
+    /// may be large. The overflow and the pending work instead save each item before they change it.
     pub(crate) fn checkpoint(&mut self) -> Journal {
         let (replies, pending) = (self.replies.checkpoint(), self.pending.checkpoint());
         let overflow = self.overflow.as_mut().map(|overflow| Box::new(overflow.checkpoint()));

@@ -58,7 +58,7 @@ impl fmt::Display for Notice {
             }
             Notice::MasterIgnored(variable) => write!(
                 f,
-                "note: {variable} is ignored, because this process uses no cluster: `tepui actors` deploys and manages programs there"
+                "note: {variable} is ignored, because this process uses no cluster: see `tepui actors --help`"
             ),
             Notice::MainSkipped => write!(
                 f,
