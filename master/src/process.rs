@@ -1,7 +1,7 @@
 //! The process of the master, and functions that all its message handlers use.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use allocator::Command;
@@ -14,13 +14,13 @@ use types::{AgentId, FrameworkId, MasterInfo, TaskStatus};
 
 use crate::Options;
 use crate::agents::awaited::AwaitedAgents;
-use crate::agents::backlog::Backlog;
 use crate::agents::leaving::Leaving;
 use crate::agents::recall::Recall;
 use crate::agents::reregistration::Reregistration;
+use crate::agents::transitions::Transitions;
 use crate::audit::{Done, History, MachineEvents};
 use crate::claims::VolumeReports;
-use crate::cluster::{ClusterState, Framework, SnapshotMap};
+use crate::cluster::{Agent, ClusterState, Framework, SnapshotMap};
 use crate::http;
 use crate::ids::Ids;
 use crate::monitoring::framework_metrics::EventCounts;
@@ -67,8 +67,8 @@ pub(crate) struct MasterProcess {
     pub(crate) allocator: Option<Upid>,
     /// Open offers and their age.
     pub(crate) held_offers: HeldOffers,
-    /// Addresses of agents whose registration is being stored.
-    pub(crate) admitting: BTreeSet<Upid>,
+    /// Agents that register, return, leave or are marked gone.
+    pub(crate) transitions: Transitions<Box<Reregistration>>,
     /// Responses and WebSockets that end when their clients lose their access.
     pub(crate) connections: crate::access::Connections,
     /// Event streams of schedulers.
@@ -85,8 +85,6 @@ pub(crate) struct MasterProcess {
     pub(crate) page_writer: http::PageWriter,
     /// Changes of reservations and volumes that agents have not confirmed.
     pub(crate) operations: Operations,
-    /// Agents that are being marked gone in the registry.
-    pub(crate) marking_gone: BTreeSet<AgentId>,
     /// Agents of an earlier master that have not reregistered yet.
     pub(crate) recovered: SnapshotMap<AgentId, AgentRecord>,
     /// Decides when these are given up.
@@ -95,14 +93,6 @@ pub(crate) struct MasterProcess {
     pub(crate) recall: Recall,
     /// Frameworks that are being sent the states of all their tasks. True: they have requested them again since.
     pub(crate) reconciling: BTreeMap<FrameworkId, bool>,
-    /// Agents whose reregistration is being stored, or waits in `unmerged`.
-    pub(crate) returning: HashSet<AgentId>,
-    /// Reregistrations that are stored, and wait to be merged into the state.
-    pub(crate) unmerged: Backlog<Box<Reregistration>>,
-    /// Answers to the reports of these agents.
-    pub(crate) unanswered_reports: BTreeMap<AgentId, Answer<()>>,
-    /// Addresses of agents whose ids are being verified.
-    pub(crate) verifying: BTreeSet<Upid>,
     /// Stored quotas of roles.
     pub(crate) quotas: Quotas,
     /// Usage of roles that is not stored yet.
@@ -184,17 +174,12 @@ impl MasterProcess {
             shared_survey: Default::default(),
             usage_history: http::UsageHistory::default(),
             page_writer: http::PageWriter::default(),
-            admitting: BTreeSet::new(),
+            transitions: Transitions::new(),
             operations: Operations::new(unix_ms()),
-            marking_gone: BTreeSet::new(),
             recovered: SnapshotMap::new(),
             awaited: AwaitedAgents::default(),
             recall: Recall::default(),
             reconciling: BTreeMap::new(),
-            returning: HashSet::new(),
-            unmerged: Backlog::default(),
-            unanswered_reports: BTreeMap::new(),
-            verifying: BTreeSet::new(),
             quotas: Quotas::new(),
             usage_meter: UsageMeter::new(unix_ms()),
             applies_role_rules: false,
@@ -319,6 +304,11 @@ impl MasterProcess {
         self.cluster.framework(id)
     }
 
+    /// Returns whether an agent is connected, and is not being removed.
+    pub(crate) fn is_present(&self, agent: &Agent) -> bool {
+        agent.connected && !self.transitions.is_leaving(&agent.id)
+    }
+
     /// Returns whether a message comes from this registered agent.
     ///
     /// Otherwise it tells an agent that believes to be registered to register again.
@@ -331,7 +321,7 @@ impl MasterProcess {
         self.metrics.received(message);
         let agent = self.cluster.agent(id);
         let known_here = agent.is_some_and(|agent| Some(agent.pid.upid()) == ctx.sender());
-        if known_here && agent.is_some_and(|agent| agent.connected && !agent.leaving) {
+        if known_here && agent.is_some_and(|agent| self.is_present(agent)) {
             self.agent_is_alive(id);
             return true;
         }

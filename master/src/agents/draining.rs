@@ -13,6 +13,7 @@ use libproc::prelude::*;
 use types::small_code::Collect;
 use types::{AgentId, FrameworkId};
 
+use crate::agents::transitions::Transition;
 use crate::audit::Action;
 use crate::cluster::Drain;
 use crate::process::MasterProcess;
@@ -115,14 +116,16 @@ impl MasterProcess {
         let Some(config) = self.cluster.is_emptied(id) else {
             return;
         };
-        if self.marking_gone.contains(id) {
+        if config.mark_gone {
+            // An agent that becomes unreachable instead is checked again when it returns.
+            if let Ok(begun) = self.transitions.begin(self.key_of(id), Transition::MarkingGone) {
+                let done = self.own_change(&Action::MarkAgentGone(id.clone()));
+                self.store_gone(id.clone(), begun.ticket, done, ctx);
+            }
             return;
         }
-        if config.mark_gone {
-            return {
-                let done = self.own_change(&Action::MarkAgentGone(id.clone()));
-                self.begin_to_mark_gone(id.clone(), done, ctx)
-            };
+        if self.transitions.of(id) == Some(Transition::MarkingGone) {
+            return;
         }
         let id = id.clone();
         let stored = self.registrar.apply(Operation::MarkDrained(id.clone()));

@@ -7,6 +7,7 @@ use libproc::env::unix_ms;
 use libproc::prelude::*;
 use types::{AgentId, AgentInfo, MAX_DATA_BYTES, TaskStatus};
 
+use crate::agents::transitions::{AgentKey, Begun, Transition};
 use crate::audit::MachineEvent;
 use crate::cluster::{Agent, Change};
 use crate::process::MasterProcess;
@@ -25,8 +26,10 @@ impl Handler<Register> for MasterProcess {
         if self.too_old.refuse(upid, &message.info) {
             return self.drop_message("Register", "the release is too old", ctx);
         }
-        if self.admitting.contains(upid) {
-            return self.drop_message("Register", "the registration is being stored", ctx);
+        if let Err(conflict) =
+            self.transitions.check(&AgentKey::New(upid.clone()), Transition::Admitting)
+        {
+            return self.drop_message("Register", conflict.reason(), ctx);
         }
         if let Err(error) = message.info.validate() {
             let reason = format!("the agent is invalid: {error}");
@@ -37,9 +40,6 @@ impl Handler<Register> for MasterProcess {
         }
         let here = self.cluster.agent_at(upid).cloned();
         match here {
-            Some(agent) if agent.leaving => {
-                self.drop_message("Register", "the agent is being removed", ctx);
-            }
             Some(agent) if agent.connected => {
                 // The agent has not received the answer.
                 let registered = self.registered(agent.id);
@@ -69,18 +69,22 @@ impl MasterProcess {
     /// Registers an agent after the registry has stored it.
     fn admit(&mut self, message: Register, ctx: &mut Context<Self>) {
         let Register { info, agent: pid, version } = message;
+        let key = AgentKey::New(pid.upid().clone());
+        let Begun { ticket, canceled } = match self.transitions.begin(key, Transition::Admitting) {
+            Ok(begun) => begun,
+            Err(conflict) => return self.drop_message("Register", conflict.reason(), ctx),
+        };
+        if let Some(reregistration) = canceled {
+            self.revert_return(*reregistration, ctx);
+        }
         let id = self.ids.agent();
         let info = AgentInfo { id: Some(id.clone()), ..info };
-        self.admitting.insert(pid.upid().clone());
         let operation = Operation::Admit { info: info.clone(), upid: pid.upid().clone() };
         let stored = self.registrar.apply(operation);
         ctx.defer(stored, move |this, outcome, ctx| {
-            this.admitting.remove(pid.upid());
+            this.transitions.end(ticket);
             if let Err(error) = outcome {
                 return tracing::warn!(agent = %id, %error, "agent could not register");
-            }
-            if this.cluster.agent_at(pid.upid()).is_some() {
-                return; // it reregistered with its old id
             }
             tracing::info!(agent = %id, %pid, resources = %info.resources, "agent registered");
             let mut agent = Agent::new(id.clone(), info, pid.clone(), version);
@@ -114,6 +118,7 @@ impl MasterProcess {
         why: &'static str,
         ctx: &mut Context<Self>,
     ) {
+        debug_assert_eq!(self.transitions.of(id), None, "an agent is removed once");
         let stored = self.registrar.apply(Operation::Remove(id.clone()));
         let agent = id.clone();
         ctx.defer(stored, move |_, outcome, _| {
@@ -132,15 +137,17 @@ impl Handler<Unregister> for MasterProcess {
         if !self.authorize_agent(&agent_id, "Unregister", ctx) {
             return;
         }
-        if let Some(agent) = self.cluster.agent_mut(&agent_id) {
-            agent.leaving = true;
-        }
+        let ticket = match self.begin_to_leave(&agent_id) {
+            Ok(ticket) => ticket,
+            Err(conflict) => return self.drop_message("Unregister", conflict.reason(), ctx),
+        };
         self.rescind_agent_offers(&agent_id, ctx);
         let stored = self.registrar.apply(Operation::Remove(agent_id.clone()));
         ctx.defer(stored, move |this, outcome, ctx| {
             if let Err(error) = outcome {
                 tracing::error!(agent = %agent_id, %error, "agent could not be removed");
             }
+            this.transitions.end(ticket);
             this.metrics.agents_unregistered += 1;
             this.remove_agent(&agent_id, "the agent unregistered", ctx);
         });

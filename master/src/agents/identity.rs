@@ -6,6 +6,7 @@ use api::master::{IdentityClaim, Reregister};
 use libproc::prelude::*;
 use types::AgentId;
 
+use crate::agents::transitions::{AgentKey, Transition};
 use crate::process::MasterProcess;
 
 /// What was found at the address at which an agent was registered before.
@@ -70,30 +71,33 @@ impl MasterProcess {
         known.or_else(claimed).filter(|known| known != here)
     }
 
-    /// Checks whether the agent may have this id. If that takes time, `message` is handled again later.
-    /// Returns true if it can be handled at once.
-    pub(crate) fn verify_identity(
+    /// Reregisters an agent if it may have this id.
+    pub(super) fn verify_and_reregister(
         &mut self,
-        id: &AgentId,
-        message: &Reregister,
+        id: AgentId,
+        message: Reregister,
         ctx: &mut Context<Self>,
-    ) -> bool {
-        let here = message.agent.upid().clone();
-        if self.verifying.contains(&here) {
-            self.drop_message("Reregister", "the id of the agent is being verified", ctx);
-            return false;
-        }
-        let Some(there) = self.former_address(id, message) else {
-            return true;
+    ) {
+        let Some(there) = self.former_address(&id, &message) else {
+            return self.reregister(id, message, ctx);
         };
-        self.verifying.insert(here.clone());
-        let (id, message) = (id.clone(), message.clone());
+        let here = message.agent.upid().clone();
+        let key = AgentKey::At(id.clone(), here.clone());
+        let ticket = match self.transitions.begin(key, Transition::Verifying) {
+            Ok(begun) => begun.ticket,
+            Err(conflict) => return self.drop_message("Reregister", conflict.reason(), ctx),
+        };
         let original: Pid<Agenting> = Pid::assume(there.clone());
         let asked = ctx.ask_within(&original, GetAgent {}, self.options.agent_silence());
         ctx.defer(asked, move |this, answer, ctx| {
-            this.verifying.remove(&here);
+            if this.transitions.end(ticket).is_none() {
+                return; // canceled: a repeated report is verified again
+            }
             let found = Found::of(&answer, &message);
             if keeps_id(found, message.claim.as_ref()) {
+                if this.refuse_return(&id, &message, ctx) {
+                    return;
+                }
                 tracing::info!(agent = %id, before = %there, now = %here, "agent has moved");
                 return this.reregister(id, message, ctx);
             }
@@ -109,7 +113,6 @@ impl MasterProcess {
             );
             ctx.tell(&message.agent, Refused { reason, anew: true });
         });
-        false
     }
 }
 

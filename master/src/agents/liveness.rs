@@ -5,6 +5,7 @@ use libproc::env::unix_ms;
 use libproc::prelude::*;
 use types::AgentId;
 
+use crate::agents::transitions::{AgentKey, Transition};
 use crate::process::MasterProcess;
 use crate::registry::Operation;
 
@@ -33,7 +34,7 @@ impl MasterProcess {
         let Some(agent) = self.cluster.agent_mut(&id) else {
             return;
         };
-        if agent.session != session || agent.leaving {
+        if agent.session != session || self.transitions.is_leaving(&id) {
             return;
         }
         agent.missed_pings += 1;
@@ -66,7 +67,7 @@ impl MasterProcess {
     /// that the master received during the ping.
     fn ping_is_over(&mut self, id: AgentId, session: u64, reports: u64, ctx: &mut Context<Self>) {
         let agent = self.cluster.agent_mut(&id);
-        let Some(agent) = agent.filter(|agent| agent.session == session && !agent.leaving) else {
+        let Some(agent) = agent.filter(|agent| agent.session == session) else {
             return;
         };
         if reports >= REPORTS_MANY {
@@ -75,8 +76,11 @@ impl MasterProcess {
         if agent.missed_pings < self.options.max_agent_ping_timeouts.max(1) {
             return self.ping(id, session, ctx);
         }
+        let key = AgentKey::At(id.clone(), agent.pid.upid().clone());
+        let Ok(begun) = self.transitions.begin(key, Transition::Leaving) else {
+            return self.ping(id, session, ctx); // in case the registry rejects the other transition
+        };
         tracing::warn!(agent = %id, missed = agent.missed_pings, "agent does not answer");
-        agent.leaving = true;
         let silence = self.options.agent_ping_timeout.saturating_mul(agent.missed_pings);
         agent.silent_since_ms = Some(unix_ms().saturating_sub(silence.as_millis() as u64));
         self.metrics.agents_silent += 1;
@@ -84,6 +88,7 @@ impl MasterProcess {
             .registrar
             .apply(Operation::MarkUnreachable { agent_id: id.clone(), since_ms: unix_ms() });
         ctx.defer(stored, move |this, outcome, ctx| {
+            this.transitions.end(begun.ticket);
             if let Err(error) = outcome {
                 tracing::error!(agent = %id, %error, "agent could not be marked unreachable");
             }

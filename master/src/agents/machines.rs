@@ -77,7 +77,9 @@ impl MasterProcess {
             let reason = TAKEN_DOWN.to_owned();
             ctx.tell(&agent.pid, Refused::because(reason));
         }
-        self.replace_agent(id, TAKEN_DOWN, ctx);
+        if self.may_leave(id) {
+            self.replace_agent(id, TAKEN_DOWN, ctx);
+        }
     }
 
     /// Removes an agent that registered while its machine was taken down.

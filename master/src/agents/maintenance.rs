@@ -7,6 +7,7 @@ use libproc::env::unix_ms;
 use libproc::prelude::*;
 use types::{AgentId, DrainConfig, OperationState, Reason, TaskState};
 
+use crate::agents::transitions::{Conflict, Ticket, Transition};
 use crate::audit::Done;
 use crate::cluster::{Deactivation, Drain};
 use crate::operators::change_error::ChangeError;
@@ -48,7 +49,7 @@ impl MasterProcess {
         if !self.knows_agent(&id) {
             return done.finish(Err(ChangeError::UnknownAgent));
         }
-        if self.marking_gone.contains(&id) {
+        if self.transitions.of(&id) == Some(Transition::MarkingGone) {
             return done.finish(Err(ChangeError::BecomesGone));
         }
         let since_ms = unix_ms();
@@ -98,25 +99,30 @@ impl MasterProcess {
         if self.cluster.is_gone(&id) {
             return done.finish(Ok(()));
         }
-        if self.marking_gone.contains(&id) {
-            return done.finish(Err(ChangeError::AlreadyBecomesGone(id)));
-        }
-        let leaving = self.cluster.agent(&id).is_some_and(|agent| agent.leaving);
-        if leaving || self.returning.contains(&id) {
-            return done.finish(Err(ChangeError::InTransition(id)));
-        }
-        if !self.knows_agent(&id) {
+        if !self.knows_agent(&id) && self.transitions.of(&id).is_none() {
             return done.finish(Err(ChangeError::AgentNotFound(id)));
         }
-        self.begin_to_mark_gone(id, done, ctx);
+        match self.transitions.begin(self.key_of(&id), Transition::MarkingGone) {
+            Ok(begun) => self.store_gone(id, begun.ticket, done, ctx),
+            Err(Conflict(Transition::MarkingGone)) => {
+                done.finish(Err(ChangeError::AlreadyBecomesGone(id)))
+            }
+            Err(_) => done.finish(Err(ChangeError::InTransition(id))),
+        }
     }
 
-    pub(crate) fn begin_to_mark_gone(&mut self, id: AgentId, done: Done, ctx: &mut Context<Self>) {
-        self.marking_gone.insert(id.clone());
+    /// Stores that an agent is gone, and then removes it.
+    pub(super) fn store_gone(
+        &mut self,
+        id: AgentId,
+        ticket: Ticket,
+        done: Done,
+        ctx: &mut Context<Self>,
+    ) {
         let operation = Operation::MarkGone { agent_id: id.clone(), since_ms: unix_ms() };
         let stored = self.registrar.apply(operation);
         ctx.defer(stored, move |this, outcome, ctx| {
-            this.marking_gone.remove(&id);
+            this.transitions.end(ticket);
             if let Err(error) = outcome {
                 return done.finish(Err(error.into()));
             }

@@ -1,7 +1,7 @@
 //! Agents: how they register, return and leave, and their maintenance.
 
 pub(crate) mod awaited;
-pub(crate) mod backlog;
+mod backlog;
 mod draining;
 mod from_agent;
 mod health;
@@ -15,3 +15,4 @@ pub(crate) mod recovered;
 mod removal;
 pub(crate) mod reregistration;
 pub(crate) mod too_old;
+pub(crate) mod transitions;

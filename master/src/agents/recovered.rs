@@ -152,7 +152,8 @@ impl MasterProcess {
     /// Gives up the agent that had the address of a new one.
     pub(crate) fn give_up_former_at(&mut self, upid: &Upid, ctx: &mut Context<Self>) {
         let former = self.awaited.former_at(upid);
-        let former = former.filter(|id| self.recovered.contains_key(*id)).cloned();
+        let former =
+            former.filter(|id| self.recovered.contains_key(*id) && self.may_leave(id)).cloned();
         if let Some(id) = former {
             self.awaited.returned(self.started.elapsed()); // the machine has returned
             self.give_up(vec![id], "another agent has registered at its address", ctx);
@@ -169,7 +170,7 @@ impl MasterProcess {
             })
         };
         let missing = self.recovered.keys().filter(is_admitted);
-        let missing = missing.filter(|id| !self.returning.contains(id));
+        let missing = missing.filter(|id| self.may_leave(id));
         let missing: Vec<AgentId> = missing.cloned().collect();
         let admitted = self.registrar.registry().agents();
         let admitted = admitted.filter(|(_, record)| record.presence == Presence::Admitted);
@@ -187,17 +188,18 @@ impl MasterProcess {
 
     fn give_up(&mut self, missing: Vec<AgentId>, why: &'static str, ctx: &mut Context<Self>) {
         for id in missing {
+            let Ok(ticket) = self.begin_to_leave(&id) else { continue };
             let hostname = self.recovered.get(&id).map(|record| &record.info.hostname);
             tracing::warn!(agent = %id, hostname, why, "agent is unreachable");
             self.metrics.agents_silent += 1;
             let since_ms = unix_ms();
             let operation = Operation::MarkUnreachable { agent_id: id.clone(), since_ms };
             let stored = self.registrar.apply(operation);
-            ctx.defer(stored, move |this, outcome, ctx| match outcome {
+            ctx.defer(stored, move |this, outcome, ctx| { this.transitions.end(ticket); match outcome {
                 Ok(()) => this.agent_missed(&id, since_ms, ctx),
                 Err(error) => {
                     tracing::error!(agent = %id, %error, "agent could not be marked unreachable")
-                }
+}}
             });
         }
     }
@@ -206,7 +208,7 @@ impl MasterProcess {
     /// is told about the agent, and reconciles.
     fn agent_missed(&mut self, id: &AgentId, since_ms: u64, ctx: &Context<Self>) {
         let Some(record) = self.recovered.remove(id) else {
-            return; // it has returned
+            return;
         };
         self.metrics.agents_unreachable += 1;
         self.metrics.agents_missing += 1;

@@ -13,6 +13,7 @@ use types::{
     AgentId, Filters, FrameworkId, Offer, OfferId, OperationState, Reason, Role, TaskState,
 };
 
+use crate::agents::transitions::{AgentKey, Conflict, Ticket, Transition};
 use crate::audit::MachineEvent;
 use crate::cluster::Freed;
 use crate::process::MasterProcess;
@@ -141,6 +142,23 @@ impl MasterProcess {
 }
 
 impl MasterProcess {
+    /// Returns the id of an agent, with its address if it is registered.
+    pub(super) fn key_of(&self, id: &AgentId) -> AgentKey {
+        match self.cluster.agent(id) {
+            Some(agent) => AgentKey::At(id.clone(), agent.pid.upid().clone()),
+            None => AgentKey::Absent(id.clone()),
+        }
+    }
+
+    /// Returns whether no other transition prevents the removal of an agent.
+    pub(super) fn may_leave(&self, id: &AgentId) -> bool {
+        self.transitions.check(&self.key_of(id), Transition::Leaving).is_ok()
+    }
+
+    pub(super) fn begin_to_leave(&mut self, id: &AgentId) -> Result<Ticket, Conflict> {
+        Ok(self.transitions.begin(self.key_of(id), Transition::Leaving)?.ticket)
+    }
+
     /// Handles a broken connection to an agent. The agent is no longer offered, and has limited
     /// time to return.
     pub(crate) fn agent_disconnected(

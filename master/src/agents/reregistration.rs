@@ -8,6 +8,7 @@ use libproc::env::unix_ms;
 use libproc::prelude::*;
 use types::{AgentId, AgentInfo, FrameworkId, TaskId, TaskState};
 
+use crate::agents::transitions::{AgentKey, Ticket, Transition};
 use crate::audit::MachineEvent;
 use crate::cluster::{Agent, Readmission, Report};
 use crate::process::MasterProcess;
@@ -32,6 +33,17 @@ pub(crate) struct Reregistration {
     version: String,
     report: Report,
     conversions: Vec<ConversionOutcome>,
+    /// Answer to the latest report. `None`: the agent does not wait for one.
+    processed: Option<Answer<()>>,
+}
+
+impl Reregistration {
+    /// Answers the report. If the agent is not registered afterwards, it repeats the report.
+    fn answer(&mut self) {
+        if let Some(processed) = self.processed.take() {
+            processed.send(());
+        }
+    }
 }
 
 impl Handler<Reregister> for MasterProcess {
@@ -42,8 +54,8 @@ impl Handler<Reregister> for MasterProcess {
         let id = message.info.id.clone();
         let (processed, later) = Later::new();
         self.check_report(message, ctx);
-        match id.filter(|id| self.returning.contains(id)) {
-            Some(id) => drop(self.unanswered_reports.insert(id, processed)),
+        match id.and_then(|id| self.transitions.report_mut(&id)) {
+            Some(reregistration) => reregistration.processed = Some(processed),
             None => processed.send(()),
         }
         later
@@ -72,44 +84,36 @@ impl MasterProcess {
         {
             return self.drop_message("Reregister", "the agent belongs to another user", ctx);
         }
-        if self.returning.contains(&id) || self.admitting.contains(message.agent.upid()) {
-            return self.drop_message("Reregister", "the reregistration is being stored", ctx);
+        let key = AgentKey::At(id.clone(), message.agent.upid().clone());
+        if let Err(conflict) = self.transitions.check(&key, Transition::Returning(())) {
+            return self.drop_message("Reregister", conflict.reason(), ctx);
         }
-        let is_leaving = known.is_some_and(|known| known.leaving);
-        if self.cluster.is_gone(&id) {
-            let reason = "Agent has been marked gone".to_owned();
-            return ctx.tell(&message.agent, Refused::because(reason));
-        }
-        if self.marking_gone.contains(&id) {
-            return self.drop_message("Reregister", "the agent is being marked gone", ctx);
-        }
-        let reported = message.tasks.len() + message.executors.len() + message.frameworks.len();
-        if message.info.validate().is_err() || reported > MAX_REPORTED {
-            let reason = "the agent or its report is invalid".to_owned();
-            return ctx.tell(&message.agent, Refused::because(reason));
-        }
-        if self.is_on_down_machine(&message.info, &message.agent, ctx) {
-            return;
-        }
-        if is_leaving {
-            return self.drop_message("Reregister", "the agent is being removed", ctx);
-        }
-        if self.verify_identity(&id, &message, ctx) {
-            self.reregister(id, message, ctx);
+        if !self.refuse_return(&id, &message, ctx) {
+            self.verify_and_reregister(id, message, ctx);
         }
     }
 
+    /// Refuses an agent that is gone, invalid, or on a machine that is down. Returns true if it is refused.
+    pub(super) fn refuse_return(
+        &self,
+        id: &AgentId,
+        message: &Reregister,
+        ctx: &Context<Self>,
+    ) -> bool {
+        let reported = message.tasks.len() + message.executors.len() + message.frameworks.len();
+        let reason = if self.cluster.is_gone(id) {
+            "Agent has been marked gone"
+        } else if message.info.validate().is_err() || reported > MAX_REPORTED {
+            "the agent or its report is invalid"
+        } else {
+            return self.is_on_down_machine(&message.info, &message.agent, ctx);
+        };
+        ctx.tell(&message.agent, Refused::because(reason.to_owned()));
+        true
+    }
+
     /// Reregisters an agent whose id is verified.
-    pub(crate) fn reregister(&mut self, id: AgentId, message: Reregister, ctx: &mut Context<Self>) {
-        let is_leaving = self.cluster.agent(&id).is_some_and(|agent| agent.leaving);
-        let is_changing = self.returning.contains(&id) || self.marking_gone.contains(&id);
-        if is_leaving || is_changing || self.cluster.is_gone(&id) {
-            return; // since the id was verified: the agent tries again
-        }
-        let other = self.cluster.agent_at(message.agent.upid());
-        if let Some(other) = other.map(|agent| agent.id.clone()).filter(|other| *other != id) {
-            self.replace_agent(&other, "another agent reregistered at its address", ctx);
-        }
+    pub(super) fn reregister(&mut self, id: AgentId, message: Reregister, ctx: &mut Context<Self>) {
         let Reregister {
             info,
             agent: pid,
@@ -129,71 +133,91 @@ impl MasterProcess {
             id.is_some_and(|id| self.cluster.framework(id).is_none())
         });
         frameworks.shrink_to_fit();
-        let reregistration = Reregistration {
-            id,
-            info,
+        let (upid, cost) = (pid.upid().clone(), AGENT_TASKS + tasks.len());
+        let reregistration = Box::new(Reregistration {
+            id: id.clone(),
+            info: info.clone(),
             pid,
             version,
             report: Report::new(frameworks, executors, tasks),
             conversions,
+            processed: None,
+        });
+        let key = AgentKey::At(id.clone(), upid.clone());
+        let ticket = match self.transitions.begin(key, Transition::Returning(reregistration)) {
+            Ok(begun) => begun.ticket,
+            Err(conflict) => return self.drop_message("Reregister", conflict.reason(), ctx),
         };
-        if self.cluster.agent(&reregistration.id).is_some() {
-            self.take_back(reregistration, ctx);
-        } else {
-            self.store_return(Box::new(reregistration), ctx);
+        let other = self.cluster.agent_at(&upid);
+        if let Some(other) = other.map(|agent| agent.id.clone()).filter(|other| *other != id) {
+            self.replace_agent(&other, "another agent reregistered at its address", ctx);
+        }
+        if self.cluster.agent(&id).is_none() {
+            self.store_return(Operation::MarkReachable { info, upid }, ticket, cost, ctx);
+        } else if let Some(reregistration) = self.transitions.end_return(ticket) {
+            self.take_back(*reregistration, ctx);
         }
     }
 
     /// Stores that an agent returns that was removed, or that only an earlier master knew. Its report is merged
-    /// afterwards.
-    fn store_return(&mut self, reregistration: Box<Reregistration>, ctx: &mut Context<Self>) {
-        self.returning.insert(reregistration.id.clone());
-        let stored = self.registrar.apply(Operation::MarkReachable {
-            info: reregistration.info.clone(),
-            upid: reregistration.pid.upid().clone(),
-        });
-        ctx.defer(stored, move |this, outcome, ctx| {
+    /// afterwards. `cost`: cost of the merge, as a number of tasks.
+    fn store_return(
+        &mut self,
+        operation: Operation,
+        ticket: Ticket,
+        cost: usize,
+        ctx: &mut Context<Self>,
+    ) {
+        ctx.defer(self.registrar.apply(operation), move |this, outcome, ctx| {
             if let Err(error) = outcome {
-                let id = &reregistration.id;
-                this.end_return(id);
-                return tracing::warn!(agent = %id, %error, "agent could not reregister");
-            }
-            let cost = AGENT_TASKS + reregistration.report.tasks().len();
-            if this.unmerged.push(reregistration, cost) {
+                if let Some(mut reregistration) = this.transitions.end_return(ticket) {
+                    tracing::warn!(agent = %reregistration.id, %error, "agent could not reregister");
+                    reregistration.answer();
+                    this.answer_asked(&reregistration.id, ctx);
+                }
+            } else if this.transitions.queue_merge(ticket, cost) {
                 this.merge_portion(ctx);
             }
         });
     }
 
+    /// Reverts a canceled return in the registry, so that the next master does not wait for the agent.
+    pub(super) fn revert_return(
+        &mut self,
+        mut reregistration: Reregistration,
+        ctx: &Context<Self>,
+    ) {
+        reregistration.answer();
+        let agent_id = reregistration.id;
+        self.answer_asked(&agent_id, ctx);
+        let operation = match self.cluster.unreachable_agent(&agent_id) {
+            Some(lost) => Operation::MarkUnreachable { agent_id, since_ms: lost.since_ms },
+            None if self.recovered.contains_key(&agent_id) => return, // it is still awaited
+            None => Operation::Remove(agent_id),
+        };
+        drop(self.registrar.apply(operation));
+    }
+
     /// Merges the oldest stored reports. The next portion runs after the messages that are in the mailbox by now, so
     /// requests do not wait for a whole cluster.
     fn merge_portion(&mut self, ctx: &mut Context<Self>) {
-        let portion = self.unmerged.take_portion(PORTION_TASKS);
+        let portion = self.transitions.take_portion(PORTION_TASKS);
         if portion.is_empty() {
             return;
         }
-        for reregistration in portion {
-            self.readmit(*reregistration, ctx);
+        for ticket in portion {
+            if let Some(reregistration) = self.transitions.end_return(ticket) {
+                self.readmit(*reregistration, ctx);
+            }
         }
         ctx.local().run(Self::merge_portion);
     }
 
-    /// Answers the report of a returning agent. If the agent is not registered afterwards, it repeats the report.
-    fn end_return(&mut self, id: &AgentId) {
-        self.returning.remove(id);
-        if let Some(processed) = self.unanswered_reports.remove(id) {
-            processed.send(());
-        }
-    }
-
     /// Adds an agent whose return is stored.
-    fn readmit(&mut self, reregistration: Reregistration, ctx: &mut Context<Self>) {
+    fn readmit(&mut self, mut reregistration: Reregistration, ctx: &mut Context<Self>) {
+        reregistration.answer();
         let Reregistration { id, info, pid, .. } = &reregistration;
         let (id, version) = (id.clone(), reregistration.version.clone());
-        self.end_return(&id);
-        if self.cluster.agent_at(pid.upid()).is_some() || self.cluster.agent(&id).is_some() {
-            return; // another agent has its address or id now; it will try again
-        }
         let mut agent = Agent::new(id.clone(), info.clone(), pid.clone(), version);
         agent.registered_ms = unix_ms();
         let recovered = self.recovered.remove(&id);
@@ -216,7 +240,7 @@ impl MasterProcess {
 
     /// Merges the report of an agent, answers it, and lets the allocator offer it.
     fn take_back(&mut self, reregistration: Reregistration, ctx: &mut Context<Self>) {
-        let Reregistration { id, info, pid, version, report, conversions } = reregistration;
+        let Reregistration { id, info, pid, version, report, conversions, .. } = reregistration;
         self.rescind_agent_offers(&id, ctx);
         let Some(old) = self.cluster.agent(&id).map(|agent| agent.pid.clone()) else {
             return;

@@ -131,8 +131,8 @@ impl MasterProcess {
     fn apply_effects(&mut self, effects: Effects, done: Done, ctx: &mut Context<Self>) {
         let Effects { volumes, is_deleted, operations } = effects;
         let agent_id = volumes[0].agent_id.clone();
-        let planned = (!operations.is_empty())
-            .then(|| self.whole_snapshot().plan_conversions(&agent_id, operations, None));
+        let planned =
+            (!operations.is_empty()).then(|| self.plan_conversions(&agent_id, operations, None));
         let planned = match planned.transpose() {
             Ok(planned) => planned,
             Err(error) => return done.finish(Err(error)),

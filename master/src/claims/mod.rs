@@ -143,7 +143,7 @@ impl MasterProcess {
         let admitted = admit::admit((wanted, client.name()), &facts, new_id)?;
         let mut conversions = Vec::new();
         for (agent_id, operations) in &admitted.operations {
-            let planned = snapshot.plan_conversions(agent_id, operations.clone(), None)?;
+            let planned = self.plan_conversions(agent_id, operations.clone(), None)?;
             conversions.push((agent_id.clone(), planned));
         }
         Ok(Granted { change, admitted, conversions })
@@ -218,7 +218,7 @@ impl MasterProcess {
     }
 
     fn machines_for_volumes(&self) -> Vec<Machine<'_>> {
-        let connected = self.cluster.agents().filter(|agent| agent.connected && !agent.leaving);
+        let connected = self.cluster.agents().filter(|agent| self.is_present(agent));
         let connected = connected.map(|agent| Machine {
             id: &agent.id,
             info: &agent.info,
@@ -244,7 +244,7 @@ impl MasterProcess {
     }
 
     fn presence_of(&self, id: &AgentId) -> Presence {
-        if self.cluster.connected_agent(id).is_some_and(|agent| !agent.leaving) {
+        if self.cluster.agent(id).is_some_and(|agent| self.is_present(agent)) {
             return Presence::Connected;
         }
         match self.registrar.registry().agent(id).map(|record| record.presence) {

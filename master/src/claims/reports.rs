@@ -205,7 +205,7 @@ impl MasterProcess {
             }
         }
         for operations in attempts {
-            match self.whole_snapshot().plan_conversions(id, operations, None) {
+            match self.plan_conversions(id, operations, None) {
                 Ok(planned) => self.apply_conversions(id, planned, None, ctx),
                 Err(error) => {
                     tracing::warn!(agent = %id, %error, "could not reserve space for a named volume");

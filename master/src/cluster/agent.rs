@@ -32,8 +32,6 @@ pub(crate) struct Agent {
     pub(crate) problems: Vec<AgentProblem>,
     /// Time by which its clock is ahead of ours. `None`: it has not reported its time.
     pub(crate) clock_ahead_ms: Option<i64>,
-    /// True while the registry removes the agent. It cannot reregister until then.
-    pub(crate) leaving: bool,
     pub(crate) registered_ms: u64,
     /// When it reregistered last.
     pub(crate) reregistered_ms: Option<u64>,
@@ -78,7 +76,6 @@ impl Agent {
             silent_since_ms: None,
             problems: Vec::new(),
             clock_ahead_ms: None,
-            leaving: false,
             registered_ms: 0,
             reregistered_ms: None,
             session: 0,

@@ -38,7 +38,7 @@ impl ClusterState {
         let agent = self.agents.get_mut(&offer.agent_id);
         let is_active = !self.deactivations.contains_key(&offer.agent_id);
         let agent = agent
-            .filter(|agent| agent.connected && !agent.leaving && !agent.is_blocked() && is_active)
+            .filter(|agent| agent.connected && !agent.is_blocked() && is_active)
             .ok_or(NoRoom::Agent)?;
         if !agent.free().contains(&offer.resources.non_shared()) {
             return Err(NoRoom::Resources);

@@ -113,7 +113,10 @@ impl MasterProcess {
             self.allocator_client.offer_declined(offer.into(), filters);
             return None;
         }
-        match self.cluster.add_offer(offer.clone()) {
+        let is_leaving = self.transitions.is_leaving(&offer.agent_id);
+        let added =
+            if is_leaving { Err(NoRoom::Agent) } else { self.cluster.add_offer(offer.clone()) };
+        match added {
             Ok(()) => Some(offer),
             Err(NoRoom::Framework | NoRoom::Agent) => {
                 self.metrics.allocations_void += 1;

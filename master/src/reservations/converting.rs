@@ -175,7 +175,7 @@ impl MasterProcess {
     /// agent reports them again.
     pub(crate) fn store_holdings(&mut self, agent_id: &AgentId) {
         let agent = self.cluster.agent(agent_id);
-        if let Some(agent) = agent.filter(|agent| agent.connected && !agent.leaving) {
+        if let Some(agent) = agent.filter(|agent| self.is_present(agent)) {
             drop(self.registrar.apply(registry::Operation::MarkReachable {
                 info: agent.info.clone(),
                 upid: agent.pid.upid().clone(),

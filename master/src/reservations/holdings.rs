@@ -46,7 +46,7 @@ impl MasterProcess {
             let name = name.to_owned();
             return done.finish(Err(ChangeError::Refused(Refusal::HasName { name })));
         }
-        match self.whole_snapshot().plan_conversions(agent_id, operations, principal) {
+        match self.plan_conversions(agent_id, operations, principal) {
             Ok(planned) => self.apply_conversions(agent_id, planned, Some(done), ctx),
             Err(error) => done.finish(Err(error)),
         }
@@ -86,9 +86,7 @@ impl MasterProcess {
         }
         self.debug_check_invariants();
     }
-}
 
-impl Snapshot {
     /// Checks the operations of an operator.
     pub(crate) fn plan_conversions(
         &self,
@@ -103,7 +101,7 @@ impl Snapshot {
         }
         let agent = self.cluster.agent(agent_id);
         let agent = agent.ok_or(ChangeError::NoAgent)?;
-        if !agent.connected || agent.leaving {
+        if !self.is_present(agent) {
             return Err(ChangeError::AgentAway(agent_id.clone()));
         }
         let requested = Requested::ByOperator { principal };
@@ -137,11 +135,14 @@ impl Snapshot {
             ChangeError::NotFree(error)
         })?;
         let conversions: Vec<&Conversion> = steps.iter().map(|(_, it)| it).collect();
-        let raised = limits::admit(&self.quotas, &conversions, |role| self.used_by(role));
+        let raised =
+            limits::admit(&self.quotas, &conversions, |role| self.whole_snapshot().used_by(role));
         let raised = raised.map_err(ChangeError::Refused)?;
         Ok(Planned { steps, offers, raised })
     }
+}
 
+impl Snapshot {
     /// Returns what counts for the quota of a role, including its reservations on agents that a new master still
     /// awaits.
     pub(crate) fn used_by(&self, role: &Role) -> ResourceQuantities {

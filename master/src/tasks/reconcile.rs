@@ -1,10 +1,9 @@
 //! Answers to reconciliation requests. Pure.
 
-use std::collections::HashSet;
-
 use api::master::ReconcileTask;
 use types::{AgentId, Reason, Task, TaskId, TaskState, TaskStatus};
 
+use crate::agents::transitions::{Transition, Transitions};
 use crate::cluster::{ClusterState, Framework};
 use crate::ids::Ids;
 use crate::tasks::status::Word;
@@ -32,21 +31,20 @@ impl Answer {
 
 /// Reasons to delay an answer, because the master may learn more.
 #[derive(Debug)]
-pub(crate) struct Doubts<'a> {
-    /// Agents whose reregistration is being stored, or waits to be merged.
-    pub(crate) returning: &'a HashSet<AgentId>,
+pub(crate) struct Doubts<'a, R> {
+    pub(crate) transitions: &'a Transitions<R>,
     /// Ids that this master has assigned.
     pub(crate) ids: &'a Ids,
     /// True while agents and frameworks of an earlier master may still return.
     pub(crate) learning: bool,
 }
 
-impl Doubts<'_> {
+impl<R> Doubts<'_, R> {
     /// Returns whether the state of an agent may change soon.
     fn cover_agent(&self, cluster: &ClusterState, id: &AgentId) -> bool {
         match cluster.agent(id) {
-            Some(agent) => agent.leaving,
-            None if self.returning.contains(id) => true,
+            Some(_) => self.transitions.is_leaving(id),
+            None if self.transitions.of(id) == Some(Transition::Returning(())) => true,
             None => {
                 let lost = cluster.unreachable_agent(id).is_some()
                     || cluster.is_gone(id)
@@ -63,19 +61,17 @@ impl Doubts<'_> {
 }
 
 /// Returns the answer for one task.
-pub(crate) fn one(
+pub(crate) fn one<R>(
     cluster: &ClusterState,
     framework: &Framework,
     asked: &ReconcileTask,
-    doubts: &Doubts<'_>,
+    doubts: &Doubts<'_, R>,
     at_ms: u64,
 ) -> Answer {
     let ReconcileTask { task_id, agent_id } = asked;
     if let Some(task) = framework.task(task_id) {
-        return match cluster.agent(&task.agent_id) {
-            Some(agent) if agent.leaving => Answer::Later,
-            Some(_) | None => latest(task, at_ms),
-        };
+        let is_leaving = doubts.transitions.is_leaving(&task.agent_id);
+        return if is_leaving { Answer::Later } else { latest(task, at_ms) };
     }
     let say = |state, message| Word { state, reason: Reason::Reconciliation, message, at_ms };
     if let Some(entry) = framework.unreachable_task(task_id) {

@@ -124,7 +124,7 @@ impl MasterProcess {
             return false;
         };
         let doubts =
-            Doubts { returning: &self.returning, ids: &self.ids, learning: self.is_learning() };
+            Doubts { transitions: &self.transitions, ids: &self.ids, learning: self.is_learning() };
         let answer = reconcile::one(&self.cluster, framework, asked, &doubts, unix_ms());
         let is_update = answer == Answer::Update;
         if let Answer::Known(status) = answer {

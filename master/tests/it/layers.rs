@@ -8,6 +8,7 @@ const STATE: &[&str] = &[
     "agents::awaited",
     "agents::backlog",
     "agents::leaving",
+    "agents::transitions",
     "cluster",
     "offers::accept",
     "offers::validation",

@@ -28,5 +28,6 @@ mod role_rules;
 mod secrets;
 mod services;
 mod tasks;
+mod transitions;
 mod uploads;
 mod world;

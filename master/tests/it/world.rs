@@ -136,6 +136,8 @@ pub(crate) enum Mute {
     FirstQuery(Option<Answer<Vec<types::Task>>>),
     /// Answers pings, and queries about the agent with this report.
     Reporting(Box<agent::AgentReport>),
+    /// Answers pings, but no queries about the agent.
+    Reports(Vec<Answer<agent::AgentReport>>),
 }
 
 macro_rules! stand_in {
@@ -206,7 +208,9 @@ impl Handler<agent::Ping> for AgentStand {
         let (answer, later) = Later::new();
         match &mut self.mute {
             Mute::Yes(unanswered) => unanswered.push(answer),
-            Mute::No | Mute::FirstQuery(_) | Mute::Reporting(_) => answer.send(()),
+            Mute::No | Mute::FirstQuery(_) | Mute::Reporting(_) | Mute::Reports(_) => {
+                answer.send(())
+            }
         }
         later
     }
@@ -226,7 +230,11 @@ impl Handler<agent::GetEnded> for AgentStand {
         let (answer, later) = Later::new();
         match &mut self.mute {
             Mute::FirstQuery(unanswered @ None) => *unanswered = Some(answer),
-            Mute::FirstQuery(Some(_)) | Mute::Yes(_) | Mute::No | Mute::Reporting(_) => {
+            Mute::FirstQuery(Some(_))
+            | Mute::Yes(_)
+            | Mute::No
+            | Mute::Reporting(_)
+            | Mute::Reports(_) => {
                 answer.send(self.ended.clone());
             }
         }
@@ -259,6 +267,8 @@ impl Handler<agent::GetAgent> for AgentStand {
         let (answer, later) = Later::new();
         if let Mute::Reporting(report) = &self.mute {
             answer.send(agent::AgentReport::clone(report));
+        } else if let Mute::Reports(unanswered) = &mut self.mute {
+            unanswered.push(answer);
         }
         later
     }

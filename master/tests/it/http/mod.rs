@@ -27,6 +27,7 @@ mod requests;
 mod shape;
 mod streams;
 mod terms;
+mod transitions;
 
 use std::net::SocketAddr;
 use std::time::Duration;
