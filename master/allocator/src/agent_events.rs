@@ -43,6 +43,7 @@ impl Allocator {
             self.uncharge(index, client, &resources);
         }
         self.filters.remove_agent(index);
+        self.kept.remove_agent(index);
         self.forget_requests_on(index);
         self.totals.subtract(&self.agents.get(index).total);
         self.agents.remove(index);

@@ -48,6 +48,7 @@ impl Allocator {
         framework.requests = None;
         self.named_tasks.is_outdated = true;
         self.release(|booking| booking.framework == index);
+        self.kept.remove_framework(index);
         let clients = self.clients_of(index);
         if clients.iter().any(|client| self.roles.has_allocations(*client)) {
             self.free_all(index);

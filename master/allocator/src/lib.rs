@@ -75,7 +75,7 @@ pub use constraints::whole_match;
 pub use constraints::{Constraint, Constraints, InvalidConstraints, Predicate, Selector, Traits};
 pub use frameworks::FrameworkEntry;
 pub use line::{AgentCheck, Effect, Forecast, Obstacle, Outlook, Plan, QuotaCheck, Remedy};
-pub use line::{Stop, TaskEntry, top_of};
+pub use line::{KeptRoom, Stop, TaskEntry, top_of};
 pub use metrics::Counters;
 pub use options::Options;
 pub use requests::RequestEntry;
@@ -86,7 +86,7 @@ pub use share::{InvalidWeight, Weight};
 use agents::{AgentIndex, Agents};
 use filters::OfferFilters;
 use frameworks::Frameworks;
-use line::Line;
+use line::{KeptRooms, Line};
 use neighbors::NamedTasks;
 use quotas::Quotas;
 use roles::Roles;
@@ -104,6 +104,7 @@ pub struct Allocator {
     /// Agents that are skipped for a request, by the time at which that ends.
     skips: BTreeSet<(u64, AgentIndex)>,
     line: Line,
+    kept: KeptRooms,
     /// Tasks that constraints of requests name.
     named_tasks: NamedTasks,
     totals: Totals,
@@ -129,6 +130,7 @@ impl Allocator {
             filters: OfferFilters::default(),
             skips: BTreeSet::new(),
             line: Line::default(),
+            kept: KeptRooms::default(),
             named_tasks: NamedTasks::default(),
             totals: Totals::new(options.excluded_from_shares.clone()),
             quotas: Quotas::default(),
@@ -147,10 +149,15 @@ impl Allocator {
         !self.paused && (self.agents.has_candidates() || self.line.is_due && self.agents.len() > 0)
     }
 
-    /// Returns when the next offer filter or booking ends, or tasks can be stopped, in milliseconds. Run a round then.
+    /// Returns when the next offer filter, booking or kept room ends, or tasks can be stopped, in milliseconds. Run a
+    /// round then.
     pub fn next_expiry_ms(&self) -> Option<u64> {
         let skipped = self.skips.first().map(|(until_ms, _)| *until_ms);
-        self.filters.next_expiry_ms().into_iter().chain(skipped).chain(self.line.wake_ms).min()
+        let kept = self.kept.next_expiry_ms().filter(|_| !self.paused);
+        [self.filters.next_expiry_ms(), skipped, kept, self.line.wake_ms]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Sets the weights of roles among their siblings, from the next round on.

@@ -271,6 +271,7 @@ impl Allocator {
         let Some(index) = self.registered(id) else {
             return;
         };
+        self.line.is_due |= self.kept.note_requests(index, &entries);
         let mut before = self.frameworks.get_mut(index).requests.take().unwrap_or_default();
         let old_order: Vec<u64> = before.iter().map(|it| it.serial).collect();
         before.reverse(); // most lists keep their order, and removing the last request is fast

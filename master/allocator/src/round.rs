@@ -83,6 +83,7 @@ impl Allocator {
         if self.paused {
             return Vec::new();
         }
+        let replacements = self.hand_over_kept_rooms();
         self.imply_requests();
         self.release_withheld();
         if !self.quotas.is_empty() {
@@ -126,6 +127,7 @@ impl Allocator {
             self.quotas.round_ended(kept_back);
         }
         self.end_walk(round.changes);
+        round.allocations.extend(replacements);
         self.counters.allocations += round.allocations.len() as u64;
         round.allocations
     }
@@ -455,7 +457,7 @@ impl Allocator {
     }
 
     /// Allocates the resources of an offer.
-    fn grant(&mut self, index: AgentIndex, record: Task) -> Allocation {
+    pub(crate) fn grant(&mut self, index: AgentIndex, record: Task) -> Allocation {
         let (client, resources) = (record.client, record.detail.resources.clone());
         self.likely_next = !self.likely_next;
         let agent = self.agents.get_mut(index);

@@ -36,6 +36,7 @@ pub mod error_code;
 pub mod executor;
 pub mod explain;
 pub mod images;
+pub mod kept_room;
 pub mod machine;
 pub mod master;
 pub mod plan;

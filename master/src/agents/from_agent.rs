@@ -195,7 +195,7 @@ impl MasterProcess {
             Change::Ended(freed) => {
                 self.count_usage_of(&framework_id, Some(&status.task_id));
                 self.metrics.ended(&framework_id, latest, status.source, status.reason);
-                self.allocator_client.task_ended(freed, &status.task_id);
+                self.vacate_task(freed, &status.task_id);
             }
             Change::Alive => self.note_start(&framework_id, &status.task_id),
             Change::Unknown if self.runs_elsewhere(&framework_id, &status) => {
@@ -206,6 +206,9 @@ impl MasterProcess {
         }
         if known && status.update_id.is_none() && status.state.is_terminal() {
             // The update needs no acknowledgement, so the task moves to the history now.
+            if self.keeps_room(&framework_id, &status.task_id) {
+                self.acknowledge_end(framework_id.clone(), status.task_id.clone());
+            }
             self.cluster.complete(&framework_id, &status.task_id);
         }
         if known {
@@ -250,7 +253,7 @@ impl Handler<ExecutorExited> for MasterProcess {
             // its own.
             return self.drop_message("ExecutorExited", "unknown executor", ctx);
         };
-        self.allocator_client.recover(freed);
+        self.vacate_executor(freed, &executor_id);
         if let Some(framework) = self.cluster.framework(&framework_id) {
             let failure =
                 scheduler::Failure { agent_id, executor_id: Some(executor_id), exit: Some(exit) };

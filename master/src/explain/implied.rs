@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use allocator::Outlook;
+use allocator::{KeptRoom, Outlook};
 use api::authority::Requester;
 use api::explain::{ExplainQuery, Explanation};
 use libproc::prelude::*;
@@ -16,8 +16,8 @@ use crate::process::MasterProcess;
 /// Maximum number of frameworks for which a query walks along the line.
 const FRAMEWORKS_MAX: usize = 10;
 
-/// Assumed tasks of frameworks, and their outlooks.
-pub(super) type Assumed = BTreeMap<FrameworkId, (TaskRequest, Outlook)>;
+/// Assumed tasks of frameworks, their outlooks, and all kept room at that time.
+pub(super) type Assumed = BTreeMap<FrameworkId, (TaskRequest, Outlook, Vec<KeptRoom>)>;
 
 impl MasterProcess {
     /// Calls `then` with the assumed tasks of the frameworks without requests that a query names.
@@ -41,13 +41,15 @@ impl MasterProcess {
         }
         self.allocator_client.visit(move |allocator, _| {
             let (now_ms, line) = allocator.read();
+            let kept = line.kept_rooms(now_ms);
             let all = named.into_iter().map(|id| (line.implied_outlooks(&id, now_ms), id));
             let all: Vec<_> = all.collect();
             allocator.master().run(move |master, ctx| {
                 let visible = all.into_iter().filter_map(|(mut outlooks, id)| {
                     let info = &master.cluster.framework(&id)?.info;
                     outlooks.retain(|(tasks, _)| viewer.sees_framework_in(info, &tasks.role));
-                    Some((id, outlooks.into_iter().next()?))
+                    let (tasks, outlook) = outlooks.into_iter().next()?;
+                    Some((id, (tasks, outlook, kept.clone())))
                 });
                 let assumed = visible.collect_map();
                 then(master, viewer, assumed, ctx);
@@ -62,10 +64,12 @@ impl Snapshot {
         let mut add = |before: Explanation| {
             // Explanations of tasks have a role.
             let id = before.framework_id.as_ref().filter(|_| before.role.is_none());
-            let Some((id, (tasks, outlook))) = id.and_then(|id| assumed.remove_entry(id)) else {
+            let Some((id, (tasks, outlook, kept))) = id.and_then(|id| assumed.remove_entry(id))
+            else {
                 return before;
             };
             let facts = self.request_facts(&id, TaskRequest { count: 1, ..tasks }, outlook, false);
+            let facts = facts.with_kept(&kept);
             let mut explained = request::explain(&facts);
             explained.reasons.extend(before.reasons);
             let place = request::place(&facts).unwrap_or_default();

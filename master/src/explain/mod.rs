@@ -84,6 +84,7 @@ impl MasterProcess {
         self.allocator_client.visit(move |allocator, _| {
             let is_detailed = query.name.is_some() || entries.len() <= DETAILED;
             let (now_ms, line) = allocator.read();
+            let kept = line.kept_rooms(now_ms);
             let outlooks =
                 line.outlooks(entries.clone(), DETAILED * usize::from(is_detailed), now_ms);
             allocator.master().run(move |master, ctx| {
@@ -94,7 +95,7 @@ impl MasterProcess {
                     let snapshot = snapshot.visible();
                     let all = entries.into_iter().zip(outlooks).map(|((id, entry), outlook)| {
                         let facts = snapshot.request_facts(&id, entry.tasks, outlook, is_starting);
-                        request::explain(&Facts { answer_ms, ..facts })
+                        request::explain(&Facts { answer_ms, ..facts.with_kept(&kept) })
                     });
                     let mut all: Vec<Explanation> = all.collect();
                     all.extend(snapshot.explain_namesakes(&query, &all));
@@ -242,6 +243,7 @@ impl Snapshot {
             unused: usable(&(total - agent.used()), role),
             offered_to: holders.map(|holder| holder.info.name.clone()).collect(),
             held_for,
+            kept: Vec::new(),
             check,
         }
     }
@@ -265,6 +267,7 @@ impl Snapshot {
             unused: ResourceQuantities::new(),
             offered_to: Vec::new(),
             held_for: None,
+            kept: Vec::new(),
         })
     }
 }

@@ -1,6 +1,6 @@
 //! Says where tasks would start, without starting them.
 
-use allocator::{Outlook, RequestEntry};
+use allocator::{KeptRoom, Outlook, RequestEntry};
 use api::authority::Requester;
 use api::master::PlanTasks;
 use api::plan::{PlannedRoom, PlannedStop, TaskPlan};
@@ -28,9 +28,10 @@ impl Handler<PlanTasks> for MasterProcess {
         let entry = RequestEntry { forbidden_users, ..request.clone().into() };
         self.allocator_client.visit(move |allocator, _| {
             let (now_ms, line) = allocator.read();
+            let kept = line.kept_rooms(now_ms);
             let outlook = line.plan(nobody(), entry, now_ms);
             allocator.master().run(move |master, _| {
-                answer.send(Ok(master.task_plan(viewer, request, outlook)));
+                answer.send(Ok(master.task_plan(viewer, request, outlook, &kept)));
             });
         });
         later
@@ -38,7 +39,13 @@ impl Handler<PlanTasks> for MasterProcess {
 }
 
 impl MasterProcess {
-    fn task_plan(&self, viewer: Requester, request: TaskRequest, outlook: Outlook) -> TaskPlan {
+    fn task_plan(
+        &self,
+        viewer: Requester,
+        request: TaskRequest,
+        outlook: Outlook,
+        kept: &[KeptRoom],
+    ) -> TaskPlan {
         let snapshot = self.snapshot_for(viewer.clone()).visible();
         let room = |(agent, tasks): &(AgentId, u32)| PlannedRoom {
             hostname: snapshot.host(agent),
@@ -70,7 +77,7 @@ impl MasterProcess {
         let outlook = Outlook { stopping: Vec::new(), ..outlook };
         let facts =
             snapshot.request_facts(&nobody(), request, outlook, self.offers_wait_for.is_some());
-        TaskPlan { now, later, waiting, reason: request::explain(&facts).summary }
+        TaskPlan { now, later, waiting, reason: request::explain(&facts.with_kept(kept)).summary }
     }
 }
 

@@ -44,7 +44,11 @@ pub(super) fn describe(facts: &Facts, constraints: &[Constraint]) -> Vec<Remedy>
     let remedy = |code: &str, text| Remedy { code: code.to_owned(), text };
     let tried = &facts.outlook.remedies;
     let has_tasks = tried.iter().any(|it| matches!(it, Change::Wait(_) | Change::StopServices(..)));
-    let waits = [wait_in_line(facts).filter(|_| !has_tasks), wait_for_answer(facts)];
+    let waits = [
+        wait_in_line(facts).filter(|_| !has_tasks),
+        wait_for_answer(facts),
+        wait_for_kept_room(facts),
+    ];
     let mut found: Vec<_> = waits.into_iter().flatten().map(|it| remedy("WAIT", it)).collect();
     let text = |it| Some(remedy(code(facts, it), text(facts, constraints, it)?));
     found.extend(tried.iter().filter_map(text));
@@ -253,6 +257,12 @@ fn wait_for_answer(facts: &Facts) -> Option<String> {
     let (name, time) = (offered.find_map(|it| it.offered_to.first())?, duration(facts.answer_ms));
     let text = format!("if {name} does not answer its offers, they are taken back after {time}");
     Some(format!("Waiting: {text}."))
+}
+
+fn wait_for_kept_room(facts: &Facts) -> Option<String> {
+    let need = facts.request.amounts();
+    let time = at_most(facts.agents.iter().filter_map(|it| it.only_kept_ms(&need)).min()?);
+    Some(format!("Waiting: kept room is freed within {time}, unless the replacement starts there."))
 }
 
 /// Returns the command that sets a quota.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use allocator::{AgentCheck, Obstacle, Outlook};
+use allocator::{AgentCheck, KeptRoom, Obstacle, Outlook, top_of};
 use api::explain::{Closest, Explanation, Reason};
 use types::small_code::{Collect, SortIndirect};
 use types::{Constraint, FrameworkId, Quota, ResourceQuantities, Role, Scalar};
@@ -69,6 +69,8 @@ pub(super) struct AgentFacts {
     pub(super) offered_to: Vec<String>,
     /// The request for which the agent, or a part of it, is kept.
     pub(super) held_for: Option<String>,
+    /// Room that is kept for replacements. It is a part of `unused`.
+    pub(super) kept: Vec<KeptRoom>,
 }
 
 /// Why an agent gets no tasks.
@@ -98,6 +100,7 @@ pub(super) enum Why {
     Full,
     Offered,
     Held,
+    Kept,
     Declined,
 }
 
@@ -116,7 +119,7 @@ impl Why {
             Why::Maintenance => "MAINTENANCE",
             Why::Full => "FULL",
             Why::Offered => "OFFERED",
-            Why::Held => "HELD",
+            Why::Held | Why::Kept => "HELD",
             Why::Declined => "DECLINED",
         }
     }
@@ -136,6 +139,7 @@ impl AgentFacts {
                 Obstacle::Constraint(index) => Why::Constraint(*index),
                 Obstacle::Reserved => Why::Reserved,
                 Obstacle::TooSmall => Why::TooSmall,
+                Obstacle::Full if self.needs_kept_room(need) => Why::Kept,
                 Obstacle::Full if self.unused.contains(need) => Why::Offered,
                 Obstacle::Full => Why::Full,
                 Obstacle::User => Why::User(self.only_user.clone().unwrap_or_default()),
@@ -147,6 +151,19 @@ impl AgentFacts {
             });
         }
         whys
+    }
+
+    /// Returns whether a task fits into the unused resources only together with the kept room.
+    fn needs_kept_room(&self, need: &ResourceQuantities) -> bool {
+        let mut rest = self.unused.clone();
+        self.kept.iter().for_each(|room| rest -= &super::usable(&room.resources, &room.role));
+        self.unused.contains(need) && !rest.contains(need)
+    }
+
+    /// Returns the maximum time for which room is still kept, in milliseconds. `None`: that is not the only obstacle.
+    pub(super) fn only_kept_ms(&self, need: &ResourceQuantities) -> Option<u64> {
+        let left_ms = self.kept.iter().map(|room| room.left_ms).max();
+        left_ms.filter(|_| self.whys(need).iter().eq([&Why::Kept]))
     }
 
     /// Returns whether only open offers keep a task from the agent.
@@ -169,6 +186,18 @@ pub(super) fn at_once(request: &TaskRequest) -> ResourceQuantities {
 }
 
 impl Facts {
+    /// Adds the room that is kept for replacements to its agents.
+    pub(super) fn with_kept(mut self, kept: &[KeptRoom]) -> Self {
+        let mut by_agent: BTreeMap<_, Vec<KeptRoom>> = BTreeMap::new();
+        for room in kept {
+            by_agent.entry(room.agent.clone()).or_default().push(room.clone());
+        }
+        for agent in &mut self.agents {
+            agent.kept = by_agent.remove(&agent.check.agent).unwrap_or_default();
+        }
+        self
+    }
+
     /// Returns the constraints as users know them: with the hostname of an agent instead of its id, if it is known.
     fn constraints(&self) -> Vec<Constraint> {
         let with_host = |constraint: &Constraint| {
@@ -430,7 +459,13 @@ fn limit_text(facts: &Facts, role: &Role, only: u64) -> String {
         return format!("the role {role} has reached its limit");
     };
     let (used, limit) = (number(name, quotas.consumed.get(name)), amount(name, most));
-    let reached = format!("the role {role} uses {used} of its limit of {limit}");
+    let mut reached = format!("the role {role} uses {used} of its limit of {limit}");
+    let kept = facts.agents.iter().flat_map(|it| &it.kept).filter(|it| top_of(&it.role) == *role);
+    let kept = kept.fold(Scalar::ZERO, |sum, room| sum + room.resources.scalar(name));
+    if !kept.is_zero() {
+        reached =
+            format!("{reached}, including {} for replacements of ended tasks", number(name, kept));
+    }
     let is_larger = needed.get(name) > most;
     let needed = number(name, needed.get(name));
     match only {
@@ -537,6 +572,9 @@ fn reason(
             }
         }
         Why::Held => format!("{are} kept for {}, which is ahead in line", holders(group)),
+        Why::Kept => {
+            format!("{} room for the replacement of an ended task", verb(agents, "keeps", "keep"))
+        }
         Why::Declined => {
             let obstacles = group.agents.iter().flat_map(|it| &it.check.obstacles);
             let further_ms = obstacles.filter_map(|obstacle| match obstacle {

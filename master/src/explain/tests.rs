@@ -28,6 +28,7 @@ fn agent(hostname: &str, unused: u64, obstacles: impl IntoIterator<Item = Obstac
         total: amounts("cpus:8;mem:1024"),
         unused: amounts(&format!("cpus:{unused};mem:1024")),
         offered_to: Vec::new(),
+        kept: Vec::new(),
     }
 }
 

@@ -148,9 +148,15 @@ impl AllocatorProcess {
         (self.now_ms(), &mut self.allocator)
     }
 
-    /// See [`Allocator::set_scavengers`]. The record of events does not contain this change.
-    pub(crate) fn set_scavengers(&mut self, roles: Vec<Role>, ctx: &mut Context<Self>) {
-        self.allocator.set_scavengers(roles);
+    /// Makes a change that has no command, and that the record of events therefore lacks. `change` also gets the time.
+    pub(crate) fn change(
+        &mut self,
+        change: impl FnOnce(&mut Allocator, u64),
+        ctx: &mut Context<Self>,
+    ) {
+        let now_ms = self.now_ms();
+        change(&mut self.allocator, now_ms);
+        self.await_expiry(ctx);
         self.plan_round(ctx);
     }
 

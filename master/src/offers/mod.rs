@@ -6,6 +6,7 @@ pub(crate) mod allocator_client;
 pub(crate) mod allocator_process;
 mod from_allocator;
 pub(crate) mod held_offers;
+mod kept_room;
 mod launch;
 mod named_tasks;
 mod requests;

@@ -95,7 +95,8 @@ impl MasterProcess {
     pub(crate) fn send_scavengers(&self) {
         let scavengers = self.role_rules().iter().filter(|(_, rules)| rules.scavenge);
         let roles = scavengers.map(|(role, _)| role.clone()).collect();
-        self.allocator_client.visit(|allocator, ctx| allocator.set_scavengers(roles, ctx));
+        self.allocator_client
+            .visit(|allocator, ctx| allocator.change(|it, _| it.set_scavengers(roles), ctx));
     }
 
     /// Schedules the periodic work for rules, if there are any.

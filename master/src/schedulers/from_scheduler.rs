@@ -228,9 +228,13 @@ impl MasterProcess {
             update_id,
         };
         ctx.tell(&agent.pid, acknowledge);
+        let keeps_room = self.keeps_room(&framework_id, &task_id);
         let ended = self.cluster.acknowledge(&agent_id, &framework_id, &task_id, update_id);
         if ended {
             self.drop_question(&framework_id, &task_id, &agent_id);
+            if keeps_room {
+                self.acknowledge_end(framework_id, task_id);
+            }
         }
         self.look_after_drain(&agent_id, ctx);
         self.debug_check_invariants();

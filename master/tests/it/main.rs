@@ -13,6 +13,7 @@ mod history;
 mod holdings;
 mod http;
 mod identity;
+mod kept_room;
 mod layers;
 mod making_room;
 mod network;

@@ -633,7 +633,7 @@ impl<'a> Walk<'a> {
         found
     }
 
-    fn offer(&mut self, claim: &Claim<'a>, (agent, count, resources, terms): Found) {
+    pub(super) fn offer(&mut self, claim: &Claim<'a>, (agent, count, resources, terms): Found) {
         *self.changes.asks[claim.ask].offered.entry(agent).or_default() += count;
         self.view_mut(agent);
         if self.request(claim.ask).implied.is_some() {

@@ -14,6 +14,7 @@ mod gangs;
 mod helpers;
 mod idle;
 mod implied;
+mod kept;
 mod model;
 mod neighbors;
 mod offers;

@@ -1,0 +1,283 @@
+//! Kept room: the resources of an ended task stay allocated to its framework, and are offered for its replacement before
+//! the line moves. Shares, quotas and bookings therefore treat them as used.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use types::{AgentId, FrameworkId, Resources, Role, TaskId, TaskRequest};
+
+use super::ledger::Ledger;
+use super::walk::{Found, Terms};
+use super::{Booking, Changes, Walk, top_of};
+use crate::agents::AgentIndex;
+use crate::frameworks::FrameworkIndex;
+use crate::quotas::open_amounts;
+use crate::roles::ClientIndex;
+use crate::schedule::milliseconds;
+use crate::{Allocation, Allocator, RequestEntry};
+
+/// Resources that are kept for the replacement of a task.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct KeptRoom {
+    /// Agent of the task.
+    pub agent: AgentId,
+    /// Role for which the resources count.
+    pub role: Role,
+    /// The resources.
+    pub resources: Resources,
+    /// Maximum time for which they are still kept, in milliseconds.
+    pub left_ms: u64,
+}
+
+/// Progress of a framework's reaction to the end of a task.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Reaction {
+    /// The framework has not acknowledged the end.
+    Pending,
+    /// The framework has acknowledged the end, but its requests are older than that.
+    Acknowledged,
+    /// Its requests have a replacement that cannot start yet.
+    Announced,
+    /// Its requests only have replacements that can start.
+    Requested,
+    /// Its requests have no replacement.
+    Unwanted,
+}
+
+#[derive(Debug, Clone)]
+struct Room {
+    agent: AgentIndex,
+    client: ClientIndex,
+    role: Role,
+    resources: Resources,
+    /// Name of the request for the replacement. `None`: any request in the role.
+    request: Option<String>,
+    until_ms: u64,
+    reaction: Reaction,
+}
+
+impl Room {
+    fn is_for(&self, tasks: &TaskRequest) -> bool {
+        tasks.role == self.role && self.request.as_deref().is_none_or(|it| it == tasks.name)
+    }
+}
+
+/// All kept room, by the tasks that have left it.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct KeptRooms(BTreeMap<(FrameworkIndex, TaskId), Room>);
+
+impl KeptRooms {
+    pub(crate) fn next_expiry_ms(&self) -> Option<u64> {
+        self.0.values().map(|room| room.until_ms).min()
+    }
+
+    /// Forgets the room on an agent. The caller frees all its resources.
+    pub(crate) fn remove_agent(&mut self, agent: AgentIndex) {
+        self.0.retain(|_, room| room.agent != agent);
+    }
+
+    /// Forgets the room of a framework. The caller frees all its resources.
+    pub(crate) fn remove_framework(&mut self, framework: FrameworkIndex) {
+        self.0.retain(|(owner, _), _| *owner != framework);
+    }
+
+    /// Reads the new requests of a framework. Returns true if they decide about any room.
+    pub(crate) fn note_requests(&mut self, of: FrameworkIndex, list: &[RequestEntry]) -> bool {
+        let own = self.0.values_mut().filter(|room| room.client.framework == of);
+        let mut has_any = false;
+        for room in own.filter(|room| room.reaction != Reaction::Pending) {
+            let named = || list.iter().map(|it| &it.tasks).filter(|it| room.is_for(it));
+            room.reaction = if named().any(|it| it.waits_for.is_some()) {
+                Reaction::Announced
+            } else if named().any(|it| it.count > 0) {
+                Reaction::Requested
+            } else {
+                Reaction::Unwanted
+            };
+            has_any = true;
+        }
+        has_any
+    }
+}
+
+impl Allocator {
+    /// Keeps allocated resources of an ended task, or of its executor, for at most the time `longest`. Call this instead
+    /// of freeing them. `request`: the name of the request for the replacement, or `None` for any request in the role.
+    ///
+    /// After [`acknowledge_end`](Self::acknowledge_end), a framework without requests is offered the room. For others,
+    /// each further list of requests decides: a replacement that can start is offered the room, one that
+    /// [waits for something](TaskRequest::waits_for) keeps it, and otherwise it is freed.
+    pub fn keep_room(
+        &mut self,
+        kept: Allocation,
+        task: TaskId,
+        request: Option<&str>,
+        longest: Duration,
+        now_ms: u64,
+    ) {
+        self.advance(now_ms);
+        let Allocation { framework, role, agent, mut resources, .. } = kept;
+        let found = self.find(&framework, &agent, &role).filter(|_| !resources.is_empty());
+        let Some((agent, client)) = found else { return };
+        let key = (client.framework, task);
+        match self.kept.0.remove(&key) {
+            Some(it)
+                if (it.agent, it.client, it.reaction) == (agent, client, Reaction::Pending) =>
+            {
+                resources += &it.resources;
+            }
+            Some(earlier) => self.free_room(&earlier), // the framework has reused the id
+            None => {}
+        }
+        let until_ms = now_ms.saturating_add(milliseconds(longest));
+        let (request, reaction) = (request.map(str::to_owned), Reaction::Pending);
+        self.kept
+            .0
+            .insert(key, Room { agent, client, role, resources, request, until_ms, reaction });
+    }
+
+    /// Records that a framework has handled the end of a task whose room is [kept](Self::keep_room).
+    pub fn acknowledge_end(&mut self, framework: &FrameworkId, task: TaskId) {
+        let key = self.frameworks.find(framework).map(|index| (index, task));
+        if let Some(room) = key.and_then(|key| self.kept.0.get_mut(&key)) {
+            room.reaction = Reaction::Acknowledged;
+            self.line.is_due = true;
+        }
+    }
+
+    /// Returns all room that is [kept](Self::keep_room).
+    pub fn kept_rooms(&self, now_ms: u64) -> Vec<KeptRoom> {
+        let rooms = self.kept.0.values().map(|room| KeptRoom {
+            agent: self.agents.get(room.agent).id.clone(),
+            role: room.role.clone(),
+            resources: room.resources.clone(),
+            left_ms: room.until_ms.saturating_sub(now_ms),
+        });
+        rooms.collect()
+    }
+
+    /// Offers kept room for replacements, and frees the room that none will use.
+    pub(crate) fn hand_over_kept_rooms(&mut self) -> Vec<Allocation> {
+        let (mut rooms, mut offers) = (std::mem::take(&mut self.kept), Vec::new());
+        let before = rooms.0.len();
+        rooms.0.retain(|_, room| self.hand_over(room, &mut offers));
+        self.kept = rooms;
+        if before > 0 {
+            self.prepare_line();
+        }
+        offers
+    }
+
+    /// Returns true if the room is still kept.
+    fn hand_over(&mut self, room: &Room, offers: &mut Vec<Allocation>) -> bool {
+        if room.reaction == Reaction::Unwanted || !self.agents.get(room.agent).active {
+            self.free_room(room);
+            return false;
+        }
+        let owner = self.frameworks.get(room.client.framework);
+        let is_expired = self.now_ms >= room.until_ms;
+        // An offer for an outdated request would be declined, for example during the delay after a crash.
+        let (has_reacted, is_waiting) = match &owner.requests {
+            Some(requests) => (
+                matches!(room.reaction, Reaction::Announced | Reaction::Requested),
+                requests.iter().any(|it| room.is_for(&it.tasks) && it.left() > 0),
+            ),
+            // A scheduler that has reconnected is about to send its requests again.
+            None => {
+                (room.reaction == Reaction::Acknowledged, !owner.runs_batch && !owner.runs_services)
+            }
+        };
+        let is_ready = is_waiting && owner.is_willing(&room.role) && (has_reacted || is_expired);
+        if !is_ready && !is_expired {
+            return true;
+        }
+        self.free_room(room);
+        let offer = is_ready.then(|| self.offer_room(room)).flatten();
+        let is_kept = offer.is_none() && room.reaction == Reaction::Announced && !is_expired;
+        if is_kept {
+            self.charge(room.agent, room.client, &room.resources);
+            self.agents.get_mut(room.agent).find_free();
+        }
+        offers.extend(offer);
+        is_kept
+    }
+
+    fn free_room(&mut self, room: &Room) {
+        self.uncharge(room.agent, room.client, &room.resources);
+        self.agents.add_candidate(room.agent);
+    }
+
+    /// Offers room that has just been freed to its framework. `None`: no replacement can use it.
+    fn offer_room(&mut self, room: &Room) -> Option<Allocation> {
+        self.prepare_line();
+        let (owner, agent) =
+            (self.frameworks.get(room.client.framework), self.agents.get(room.agent));
+        // The agent may have become smaller, and a task describes its volumes differently than an offer.
+        let former = &agent.free - &(&agent.free - &room.resources);
+        if owner.requests.is_none() {
+            let limit =
+                Ledger::new(&self.quotas, self.quotas.sums()).within_limit(&top_of(&room.role));
+            let is_allowed =
+                limit.allow(&open_amounts(&former)) && owner.wants(&room.role, &agent.traits);
+            if !is_allowed || former.is_empty() {
+                return None;
+            }
+            let mut record = self.silent_offer(room.client, former);
+            record.is_stoppable = false;
+            return Some(self.grant(room.agent, record));
+        }
+        let mut changes = Changes::new(self, &[]);
+        Walk { all: self, changes: &mut changes }.serve_replacement(room, &former);
+        let offer = changes.offers.pop()?;
+        let ask = changes.asks.swap_remove(offer.ask);
+        let request = self.frameworks.request_mut((room.client.framework, ask.place));
+        ask.store(request);
+        self.named_tasks.is_outdated |= self.named_tasks.is_used;
+        Some(Allocation { request: offer.tasks, ..self.grant(room.agent, offer.record) })
+    }
+}
+
+impl Walk<'_> {
+    /// Makes one offer for the first replacement that has room. `former`: the free resources that its predecessor had.
+    fn serve_replacement(&mut self, room: &Room, former: &Resources) {
+        let is_own = |it: &Booking| it.framework == room.client.framework && room.is_for(&it.tasks);
+        for mut booking in self.all.line.bookings.iter().filter(|it| !is_own(it)).cloned() {
+            booking.ask = None;
+            self.add_booking(booking, None);
+        }
+        for ask in 0..self.changes.asks.len() {
+            if self.changes.asks[ask].client == room.client
+                && room.is_for(&self.request(ask).tasks)
+                && let Some(found) = self.find_for_replacement(ask, room.agent, former)
+            {
+                return self.offer(&self.claim(ask, None), found);
+            }
+        }
+    }
+
+    /// Tasks that fit into the `former` resources only have to stay within the limit of their role. A larger task must
+    /// also respect bookings and guarantees.
+    fn find_for_replacement(
+        &self,
+        ask: usize,
+        on: AgentIndex,
+        former: &Resources,
+    ) -> Option<Found> {
+        let (request, claim) = (self.request(ask), self.claim(ask, None));
+        if request.tasks.gang || !self.suits(ask, on) {
+            return None;
+        }
+        let most = request.left().min(self.changes.asks[ask].most_per_agent);
+        let most = self.allowed(ask, on).fold(most, u32::min);
+        let limit = self.changes.ledger.within_limit(&request.top);
+        let (tasks, used) = match self.fit(ask, former, &limit, most) {
+            (0, _) => {
+                let most = most.min(1).min(self.room(&claim, on, &[]));
+                self.fit(ask, self.view(on).1, &self.allowance(&claim), most)
+            }
+            inherited => inherited,
+        };
+        (tasks > 0).then_some((on, tasks, used, Terms::Free))
+    }
+}

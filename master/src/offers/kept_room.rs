@@ -1,0 +1,72 @@
+//! Decides whether the resources of an ended task are freed, or [kept](allocator::Allocator::keep_room) for its
+//! replacement.
+
+use api::kept_room::{ANY_REQUEST, KEEP_ROOM_LABEL, KEPT_MAX};
+use types::{ExecutorId, FrameworkId, Priority, Resources, Task, TaskId};
+
+use crate::cluster::Freed;
+use crate::process::MasterProcess;
+
+/// Returns the name of the request that gets the room of a task. `None`: the room is not kept.
+///
+/// Others may have a right to the room of a preemptible task, and bookings rely on time limits.
+fn replacement_of(task: &Task) -> Option<&str> {
+    let name = task.labels.get(KEEP_ROOM_LABEL)?;
+    let is_lasting =
+        task.max_completion_time.is_none() && Priority::of(&task.labels) != Priority::Low;
+    is_lasting.then_some(name)
+}
+
+impl MasterProcess {
+    /// Frees or keeps the resources of a task whose agent has reported its end.
+    pub(crate) fn vacate_task(&mut self, mut freed: Freed, id: &TaskId) {
+        let task = self.cluster.framework(&freed.framework_id).and_then(|it| it.task(id));
+        if task.is_some_and(|task| self.keep_room(&freed, task)) {
+            freed.resources = Resources::new();
+        }
+        self.allocator_client.task_ended(freed, id);
+    }
+
+    /// Frees the resources of an executor, or keeps them with those of a task whose end is not acknowledged yet.
+    pub(crate) fn vacate_executor(&mut self, freed: Freed, id: &ExecutorId) {
+        let agent = self.cluster.agent(&freed.agent_id).into_iter();
+        let is_kept = agent
+            .flat_map(|agent| self.cluster.tasks_on(agent))
+            .filter(|it| {
+                it.framework_id == freed.framework_id && it.executor_id.as_ref() == Some(id)
+            })
+            .any(|task| self.keep_room(&freed, task));
+        if !is_kept {
+            self.allocator_client.recover(freed);
+        }
+    }
+
+    /// Returns true if the room of a task is kept after its end.
+    pub(crate) fn keeps_room(&self, framework_id: &FrameworkId, id: &TaskId) -> bool {
+        let task = self.cluster.framework(framework_id).and_then(|it| it.task(id));
+        task.and_then(replacement_of).is_some()
+    }
+
+    /// Tells the allocator that a framework has handled the end of a task whose room is kept.
+    pub(crate) fn acknowledge_end(&self, framework_id: FrameworkId, id: TaskId) {
+        self.allocator_client.visit(move |process, ctx| {
+            process.change(|allocator, _| allocator.acknowledge_end(&framework_id, id), ctx);
+        });
+    }
+
+    /// Keeps resources for the replacement of a task. Returns false if the caller has to free them instead.
+    fn keep_room(&self, freed: &Freed, task: &Task) -> bool {
+        let Some(name) = replacement_of(task).filter(|_| self.allocator_client.is_open()) else {
+            return false;
+        };
+        let request = (name != ANY_REQUEST).then(|| name.to_owned());
+        let (kept, id) = (freed.clone().into(), task.task_id.clone());
+        self.allocator_client.visit(move |process, ctx| {
+            process.change(
+                |it, now_ms| it.keep_room(kept, id, request.as_deref(), KEPT_MAX, now_ms),
+                ctx,
+            );
+        });
+        true
+    }
+}
