@@ -69,6 +69,7 @@ impl Launcher {
         };
         let config = serde_json::to_string(&config).expect("config can be serialized");
         let task = self.trust.grant(Task::new(need).id(task_of(number)));
+        let task = task.keep_room_for(api::kept_room::ANY_REQUEST);
         let name = format!("host {number}");
         let mut task = task.env("RUST_MIN_STACK", STACK.to_string());
         for variable in ["RUST_LOG", "RUST_BACKTRACE"] {

@@ -26,6 +26,8 @@ pub(crate) struct Scheduler {
     /// Received before the overseer was started.
     agents: Option<Vec<AgentSummary>>,
     requests: Vec<TaskRequest>,
+    /// Number of ended hosts for which the overseer has not updated the requests yet.
+    unhandled_ends: usize,
     /// Constraints for the agents that can run the executable. The overseer does not get other agents or their offers.
     constraints: Vec<Constraint>,
     /// The executable and the inputs. `None`: hosts need no upload.
@@ -84,6 +86,11 @@ impl Scheduler {
     }
 }
 
+/// Returns the entry of the requests with which the master keeps the room of ended hosts.
+pub(crate) fn delayed_hosts() -> TaskRequest {
+    sdk::delayed_replacement("replacements of hosts")
+}
+
 /// Returns the task id of a host.
 pub(crate) fn task_of(host: HostNumber) -> TaskId {
     TaskId::new(format!("{TASK}{host}")).expect("a valid id")
@@ -97,7 +104,11 @@ impl Framework for Scheduler {
     fn requests(&self, _: &Calls) -> Option<Vec<TaskRequest>> {
         // Without an overseer, no one would use the offers.
         let requests = self.overseer.as_ref().map(|_| self.requests.clone());
-        Some(requests.unwrap_or_default())
+        let mut requests = requests.unwrap_or_default();
+        if self.unhandled_ends > 0 && requests.iter().all(|it| it.count > 0) {
+            requests.push(delayed_hosts());
+        }
+        Some(requests)
     }
 
     fn uploads(&self) -> Option<Arc<[UploadDigest]>> {
@@ -109,7 +120,7 @@ impl Framework for Scheduler {
     }
 
     fn watches_agents(&self) -> Option<Duration> {
-        Some(LOOKS[usize::from(!self.requests.is_empty())])
+        Some(LOOKS[usize::from(self.requests.iter().any(|it| it.count > 0))])
     }
 
     fn on_agents(&mut self, agents: Vec<AgentSummary>, _: &mut Calls) {
@@ -131,7 +142,11 @@ impl Framework for Scheduler {
         };
         if update.state.is_terminal() {
             let why = sdk::reason(&update);
-            overseer.run(move |overseer, ctx| overseer.host_ended(host, &why, ctx));
+            self.unhandled_ends += 1;
+            overseer.run(move |overseer, ctx| {
+                overseer.host_ended(host, &why, ctx);
+                overseer.call(ctx, |scheduler, _| scheduler.unhandled_ends -= 1);
+            });
         }
     }
 

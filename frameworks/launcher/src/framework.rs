@@ -25,7 +25,6 @@ use jobs::job::{Run, RunState};
 use jobs::queue::{Limits, Queue};
 use sdk::{Calls, Framework, Kept, Subscribed, TaskUpdate};
 use tokio::sync::Notify;
-use tokio::sync::mpsc::UnboundedSender;
 use types::{Filters, Offer, OfferId, TaskId, TaskRequest};
 
 use crate::terms::Terms;
@@ -43,8 +42,6 @@ const BYTES_MAX: usize = 8 << 20;
 const NAMES_MAX: usize = 64 << 10;
 /// Interval at which the master is asked for its agents.
 const SURVEY: Duration = Duration::from_secs(15);
-/// Time for which an offer is declined in favour of a host. The master has the changed requests by then.
-const GIVING_WAY: Duration = Duration::from_millis(200);
 
 enum Stage {
     Open(JobId),
@@ -83,10 +80,8 @@ pub(crate) struct Launcher {
     held: Held,
     /// Notified when the next report has news.
     news: Arc<Notify>,
-    /// Receives the offers, and returns them through [`admit`](Launcher::admit). `None`: they are used at once.
-    pub(crate) admission: Option<UnboundedSender<Offer>>,
     /// True while a host or a replica needs the free room.
-    gives_way: bool,
+    pub(crate) gives_way: bool,
 }
 
 /// Returns true if an id has the form that hosts give it.
@@ -114,7 +109,6 @@ impl Launcher {
             has_scheduler,
             held,
             news,
-            admission: None,
             gives_way: false,
         }
     }
@@ -333,23 +327,6 @@ impl Launcher {
         }
     }
 
-    /// Launches tasks on offers. With `gives_way`, declines them instead, because a host or a replica needs the room.
-    pub(crate) fn admit(&mut self, offers: Vec<Offer>, gives_way: bool, calls: &mut Calls) {
-        self.gives_way = gives_way;
-        for offer in offers {
-            match self.has_scheduler.filter(|_| self.may_launch()) {
-                _ if gives_way => calls.decline_for(&offer, GIVING_WAY),
-                None => calls.decline(&offer),
-                Some(true) => self.hold(offer, calls),
-                Some(false) => {
-                    let launched = self.queue.fill(&offer, calls);
-                    let filters = if launched.is_full { Filters::NONE } else { Filters::default() };
-                    calls.accept_with_filters(&offer, launched.tasks, filters);
-                }
-            }
-        }
-    }
-
     fn may_launch(&self) -> bool {
         self.has_scheduler.is_some()
             && self.tasks.len() < BEGUN_MAX + self.queue.counts().0 as usize
@@ -379,9 +356,16 @@ impl Framework for Launcher {
     }
 
     fn on_offers(&mut self, offers: Vec<Offer>, calls: &mut Calls) {
-        match &self.admission {
-            Some(admission) => offers.into_iter().for_each(|offer| drop(admission.send(offer))),
-            None => self.admit(offers, self.gives_way, calls),
+        for offer in offers {
+            match self.has_scheduler.filter(|_| self.may_launch()) {
+                None => calls.decline(&offer),
+                Some(true) => self.hold(offer, calls),
+                Some(false) => {
+                    let launched = self.queue.fill(&offer, calls);
+                    let filters = if launched.is_full { Filters::NONE } else { Filters::default() };
+                    calls.accept_with_filters(&offer, launched.tasks, filters);
+                }
+            }
         }
     }
 

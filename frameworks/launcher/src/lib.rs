@@ -8,17 +8,17 @@
 //! | --- | --- |
 //! | `terms` | what the tasks of a program may use. Pure |
 //! | `framework` | the tasks of one program. Pure |
-//! | `admission` | leaves room to its hosts and replicas |
+//! | `precedence` | leaves room to its new hosts and replicas |
 //! | `hosts` | the requests to its hosts |
 //! | `supervisor` | starts and ends the launchers, and passes reports and orders |
 //! | `below` | their states, inside that of the scheduler |
 
 #![cfg_attr(test, allow(clippy::unwrap_used, reason = "a test may panic"))]
 
-mod admission;
 mod below;
 mod framework;
 mod hosts;
+mod precedence;
 mod supervisor;
 mod terms;
 

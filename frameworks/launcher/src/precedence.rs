@@ -1,7 +1,6 @@
-//! Passes offers to a launcher, unless a host or a replica of its program needs the room. In a full cluster, tasks
-//! would otherwise take the room of each crashed host, until the program is down.
-//!
-//! The scheduler of services is asked after each offer has arrived. It then knows of a crash that has freed this room.
+//! Withdraws the requests of a launcher while a host or a replica of its program waits for room that no predecessor has
+//! left, as in an upgrade or after the loss of a machine. In a full cluster, further tasks would otherwise take the
+//! room of each task that ends.
 
 use std::time::Duration;
 
@@ -11,16 +10,14 @@ use api::master::Explain;
 use sdk::Remote;
 use services::path::PathId;
 use services::scheduler::ServiceScheduler;
-use tokio::sync::mpsc::UnboundedReceiver;
-use tokio::time::{Instant, timeout};
-use types::Offer;
+use tokio::time::{Instant, sleep};
 
 use crate::framework::Launcher;
 
-/// Time for which a missing instance precedes tasks in any case. The master does not know of it during the delay after
-/// its crash.
+/// Time for which a missing instance precedes tasks in any case. The master only names the tasks in its way once no
+/// others would take their room.
 const UNCONDITIONAL: Duration = Duration::from_secs(5);
-/// Maximum time between two checks, and minimum time between two requests to the master.
+/// Pause between two checks.
 const INTERVAL: Duration = Duration::from_millis(500);
 
 /// Returns true if tasks of the program are in the way of an instance. `None`: the master does not answer.
@@ -38,17 +35,16 @@ async fn is_blocked(
 }
 
 /// Runs until the launcher or the scheduler ends.
-pub(crate) async fn admit(
+pub(crate) async fn give_way_to_hosts(
     program: &str,
     scheduler: &Remote<ServiceScheduler>,
     launcher: &Remote<Launcher>,
-    mut arrivals: UnboundedReceiver<Offer>,
 ) -> Option<()> {
     let group: PathId = group(program).ok()?.parse().ok()?;
-    let (mut missing_since, mut was_blocked, mut asked) = (None, false, Instant::now());
+    let (mut missing_since, mut was_blocked) = (None, false);
     loop {
-        let (mut offers, group) = (Vec::new(), group.clone());
-        let _ = timeout(INTERVAL, arrivals.recv_many(&mut offers, usize::MAX)).await;
+        sleep(INTERVAL).await;
+        let group = group.clone();
         let missing = scheduler.ask(move |scheduler, calls| {
             let apps = scheduler.services_in(&group).filter(|service| service.missing > 0);
             Vec::from_iter(apps.map(|service| ExplainQuery {
@@ -59,12 +55,9 @@ pub(crate) async fn admit(
         });
         let missing = missing.await?;
         missing_since = missing_since.or(Some(Instant::now())).filter(|_| !missing.is_empty());
-        if asked.elapsed() >= INTERVAL {
-            was_blocked = is_blocked(scheduler, missing).await.unwrap_or(was_blocked);
-            asked = Instant::now();
-        }
+        was_blocked = is_blocked(scheduler, missing).await.unwrap_or(was_blocked);
         let gives_way =
             missing_since.is_some_and(|since| was_blocked || since.elapsed() < UNCONDITIONAL);
-        launcher.ask(move |launcher, calls| launcher.admit(offers, gives_way, calls)).await?;
+        launcher.ask(move |launcher, _| launcher.gives_way = gives_way).await?;
     }
 }

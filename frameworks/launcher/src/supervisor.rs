@@ -18,15 +18,15 @@ use sdk::{Remote, Sandbox, Starting};
 use services::path::PathId;
 use services::scheduler::ServiceScheduler;
 use state::{MemoryStorage, State, Transaction};
-use tokio::sync::{Notify, mpsc, watch};
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 use types::{FrameworkId, FrameworkInfo};
 
-use crate::admission::admit;
 use crate::below::below;
 use crate::framework::{Launcher, Place, outlasts_launcher};
 use crate::hosts;
+use crate::precedence::give_way_to_hosts;
 use crate::terms::Terms;
 
 /// Beginning of the names of all variables of launchers, in the state of the scheduler.
@@ -156,12 +156,10 @@ impl Program {
 
     async fn launch(&mut self) -> Result<()> {
         let ((node, master), news) = (self.scheduler.master().parts(), Arc::new(Notify::new()));
-        let (mut launcher, starting) = (
+        let (launcher, starting) = (
             Launcher::new(&self.name, news.clone()),
             Starting { within: None, state: Some(self.state.clone()) },
         );
-        let (admission, arrivals) = mpsc::unbounded_channel();
-        launcher.admission = Some(admission);
         let mut handle =
             sdk::start_with(node, master.clone(), launcher, self.info.clone(), starting)?;
         let (launcher, name, scheduler) =
@@ -169,7 +167,7 @@ impl Program {
         tokio::select! {
             ended = handle.ended() => bail!("it has ended: {}", ended?.0),
             Some(()) = self.serve(&launcher, &news) => {}
-            Some(()) = admit(&name, &scheduler, &launcher, arrivals) => {}
+            Some(()) = give_way_to_hosts(&name, &scheduler, &launcher) => {}
         }
         launcher.ask(|_, calls| calls.stop()).await;
         handle.ended().await?;

@@ -189,7 +189,7 @@ pub use post_mortem::{FailedTask, last_line, reason, with_last_line};
 pub use process::SchedulerProcess;
 pub use published_port::{BRIDGE, BadPort, PublishedPort};
 pub use publishing::NotPublished;
-pub use requests::merge_requests;
+pub use requests::{delayed_replacement, merge_requests};
 pub use run::{Options, run, run_async, run_beside, run_with, submitter};
 pub use sandbox::{NoSandbox, Part, STDERR, STDOUT, Sandbox, SandboxError};
 pub use security::{SecurityFiles, SecurityFilesError};

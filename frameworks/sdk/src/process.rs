@@ -143,7 +143,14 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
 
     /// Passes an input to the session, and executes its outputs.
     pub(crate) fn run(&mut self, input: Input, ctx: &mut Context<Self>) {
+        let is_end = matches!(&input, Input::Updated(status) if status.state.is_terminal());
         self.step(input, ctx);
+        // The first list after the acknowledgement decides whether the master keeps the room of the task.
+        if let Some(requests) = self.requests.as_mut().filter(|_| is_end) {
+            requests.repeat();
+            let when = requests.turned(self.clock.now_ms());
+            self.read_requests(when, ctx);
+        }
         self.turn_over(ctx);
     }
 
@@ -295,7 +302,7 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
             if let Some(requests) = &mut self.requests
                 && call.tasks().next().is_some()
             {
-                requests.launched();
+                requests.repeat();
             }
             if let Some(call) = self.keep(call) {
                 self.step(Input::Called(call), ctx);

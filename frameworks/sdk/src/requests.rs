@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use types::{Constraint, MAX_REQUESTS, TaskRequest};
+use types::{Constraint, MAX_REQUESTS, Resources, TaskRequest};
 
 use crate::task_spec::TaskSpec;
 
@@ -29,8 +29,8 @@ struct Sent {
     due_ms: Option<u64>,
     /// Time of the next timer.
     timer_ms: Option<u64>,
-    /// True if tasks were launched since the list was sent. The master has counted them, perhaps for another request.
-    has_launched: bool,
+    /// True if the list has to be sent even if it has not changed.
+    must_repeat: bool,
 }
 
 /// When to read the list.
@@ -54,10 +54,11 @@ impl Requests {
         self.state.is_some()
     }
 
-    /// Records that tasks were launched.
-    pub(crate) fn launched(&mut self) {
+    /// Sends the next list even if it has not changed. The master may have counted a launched task for another request,
+    /// and keeps the room of an ended task until it receives a list.
+    pub(crate) fn repeat(&mut self) {
         if let Some(sent) = &mut self.state {
-            sent.has_launched = true;
+            sent.must_repeat = true;
         }
     }
 
@@ -90,18 +91,31 @@ impl Requests {
     /// Compares the list with the one that was sent. Returns it if it has to be sent.
     pub(crate) fn read(&mut self, now_ms: u64, list: Vec<TaskRequest>) -> Option<Vec<TaskRequest>> {
         let sent = self.state.as_mut()?;
-        let list = merge_requests(list);
+        let (without_tasks, list): (Vec<_>, _) = list.into_iter().partition(|it| it.count == 0);
+        let mut list = merge_requests(list);
+        let is_delayed = |it: &TaskRequest| it.waits_for.is_some() && it.validate().is_ok();
+        list.extend(without_tasks.into_iter().filter(is_delayed));
+        list.truncate(MAX_REQUESTS);
         sent.read_ms = Some(now_ms);
         let is_late = !list.is_empty() && now_ms >= sent.sent_ms + REPEAT_MS;
         let is_new = sent.list.as_ref() != Some(&list);
-        let send = is_new || is_late || sent.has_launched;
+        let send = is_new || is_late || sent.must_repeat;
         if send {
-            (sent.sent_ms, sent.has_launched) = (now_ms, false);
+            (sent.sent_ms, sent.must_repeat) = (now_ms, false);
             sent.list = Some(list.clone());
         }
         sent.due_ms = (!list.is_empty()).then_some(sent.sent_ms + REPEAT_MS);
         send.then_some(list)
     }
+}
+
+/// Returns an entry for the [requests](crate::Framework::requests) that announces the request with this name. It has no
+/// tasks. While it is listed, the master does not free the [kept room](crate::Task::keep_room_for) early. Set its role
+/// if the framework has several.
+pub fn delayed_replacement(name: impl Into<String>) -> TaskRequest {
+    // Masters reject requests without resources.
+    let request = TaskRequest::new(name, Resources::new().cpus(1.0), 0);
+    TaskRequest { waits_for: Some("the delay before a restart".to_owned()), ..request }
 }
 
 /// Returns the list as it is sent: requests for equal tasks are merged under the name of the first one, unless their
@@ -171,12 +185,19 @@ pub(crate) fn lines(list: &[TaskRequest]) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use types::Resources;
-
     use super::*;
 
     fn request(name: &str, cpus: f64, count: u32) -> TaskRequest {
         TaskRequest::new(name, Resources::new().cpus(cpus), count)
+    }
+
+    #[test]
+    fn delayed_replacements_are_sent_last_and_unmerged() {
+        let mut requests = Requests::default();
+        requests.subscribed(true);
+        let [web, api] = ["app /web", "app /api"].map(delayed_replacement);
+        let list = vec![web.clone(), request("done", 1.0, 0), api.clone(), request("job", 1.0, 1)];
+        assert_eq!(requests.read(0, list), Some(vec![request("job", 1.0, 1), web, api]));
     }
 
     #[test]
@@ -207,7 +228,7 @@ mod tests {
         assert_eq!(requests.read(50, list.clone()), Some(list.clone()));
         assert_eq!(requests.turned(200), When::Now);
         assert_eq!(requests.read(200, list.clone()), None);
-        requests.launched();
+        requests.repeat();
         assert_eq!(
             requests.read(250, list.clone()),
             Some(list.clone()),

@@ -42,6 +42,8 @@ pub struct Task {
     mounts: Vec<mesos_api::Volume>,
     uses_entrypoint: bool,
     request: Option<String>,
+    /// Name of the request that gets its room. `None`: the room is freed when it ends.
+    replacement: Option<String>,
     /// Hostnames of preferred agents, and the maximum time to wait for one.
     near: (Vec<String>, Duration),
     priority: Priority,
@@ -70,6 +72,7 @@ impl Task {
             mounts: Vec::new(),
             uses_entrypoint: false,
             request: None,
+            replacement: None,
             near: (Vec::new(), Duration::ZERO),
             priority: Priority::Normal,
         }
@@ -142,6 +145,21 @@ impl Task {
     #[must_use]
     pub fn request(mut self, name: impl Into<String>) -> Task {
         self.request = Some(name.into());
+        self
+    }
+
+    /// Keeps the resources of the task for up to 20 seconds after it ends, and offers them first to the
+    /// [request](crate::Framework::requests) with this name. Use `*` for any request of the framework, and for requests
+    /// that may be [merged](crate::merge_requests).
+    ///
+    /// The resources are freed at once unless the framework lists that request, or a
+    /// [delayed replacement](crate::delayed_replacement), after it has received the last update of the task. A
+    /// framework without requests is offered them once.
+    ///
+    /// Has no effect on preemptible tasks, on tasks with a time limit, or with a master of 0.1.7 or earlier.
+    #[must_use]
+    pub fn keep_room_for(mut self, request: impl Into<String>) -> Task {
+        self.replacement = Some(request.into());
         self
     }
 

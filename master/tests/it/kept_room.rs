@@ -54,7 +54,7 @@ fn framework_is_offered_the_room_of_its_task_and_executor() {
             agent_id: it.agent_id,
             framework_id: it.web_id.clone(),
             executor_id: "e".parse().unwrap(),
-            exit: types::ExitStatus::Exited(1),
+            exit: api::executor::Exit::Code(1),
         };
         it.agent.say(&world.master, exited);
         it.batch.expect_nothing(SECOND).await;

@@ -217,6 +217,16 @@ impl Fleet {
         requests
     }
 
+    /// Returns true if further or smaller hosts may be requested after a delay, which could use the room of a lost
+    /// host.
+    pub(crate) fn delays_requests(&self, now: Duration) -> bool {
+        let mut waiting =
+            self.classes.values().filter(|it| !it.waiting.is_empty() && it.team.is_none());
+        now < self.not_before
+            || !self.resting.is_empty()
+            || waiting.any(|class| self.waited(class, now) < SMALLER_AFTER)
+    }
+
     /// Changes the minimum number of hosts.
     pub fn scale(&mut self, least: u32, now: Duration) -> Vec<Output> {
         self.limits.least = least.min(self.limits.most);

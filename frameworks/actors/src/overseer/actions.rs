@@ -7,7 +7,7 @@ use types::{Filters, Offer, Resources};
 use super::{Overseer, ip_of};
 use crate::fleet::{HostNumber, Output};
 use crate::protocol::{FinishSending, Stop};
-use crate::scheduler::{Scheduler, task_of};
+use crate::scheduler::{Scheduler, delayed_hosts, task_of};
 
 /// How long the rest of an offer is declined while more hosts are needed.
 const REFUSE: std::time::Duration = std::time::Duration::from_secs(1);
@@ -44,7 +44,9 @@ impl Overseer {
                 }
             }
         }
-        let requests = self.fleet.requests(self.now());
+        let now = self.now();
+        let mut requests = self.fleet.requests(now);
+        requests.extend(self.fleet.delays_requests(now).then(delayed_hosts));
         if requests != self.requests {
             self.requests.clone_from(&requests);
             self.call(ctx, move |scheduler, _| scheduler.want(requests));
@@ -71,7 +73,7 @@ impl Overseer {
     }
 
     /// Runs a closure in the scheduler's next turn.
-    fn call(
+    pub(crate) fn call(
         &self,
         ctx: &mut Context<Self>,
         what: impl FnOnce(&mut Scheduler, &mut Calls) + Send + 'static,

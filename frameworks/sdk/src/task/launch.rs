@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use api::kept_room::KEEP_ROOM_LABEL;
 use mesos_api::convert::{self, FieldError};
 use mesos_api::{ContainerInfo, ContainerType, DockerInfo, NetworkInfo};
 use types::{AgentId, CommandInfo, ExecutorInfo, KillPolicy};
@@ -104,6 +105,10 @@ impl Task {
         let labels = match self.request.or(request) {
             Some(request) => self.labels.with(REQUEST_LABEL, request),
             None => self.labels,
+        };
+        let labels = match self.replacement {
+            Some(request) => labels.with(KEEP_ROOM_LABEL, request),
+            None => labels,
         };
         let labels = if self.priority.is_normal() {
             labels

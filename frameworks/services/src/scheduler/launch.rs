@@ -33,6 +33,10 @@ pub(super) struct Room {
 }
 
 impl Room {
+    fn request(&self) -> Option<&str> {
+        self.offer.request.as_ref().map(|tasks| tasks.request.as_str())
+    }
+
     pub(super) fn is_full(&self) -> bool {
         self.tasks.len() >= LAUNCHES_MAX || self.bytes >= MESSAGE_MAX
     }
@@ -65,6 +69,7 @@ impl ServiceScheduler {
         let mut rooms: Vec<Room> = offers.into_iter().map(room).collect();
         self.release_homes(&mut rooms);
         let before = self.counters;
+        self.launch_requested(&mut rooms, calls);
         let pending: Vec<PathId> = self.pending.iter().cloned().collect();
         for app in pending {
             self.launch_missing(&app, &mut rooms, calls);
@@ -85,6 +90,23 @@ impl ServiceScheduler {
             calls.accept_with_filters(&room.offer, room.tasks, filters);
             if !self.pending.is_empty() {
                 self.offered.remember(room.offer, calls.now_ms());
+            }
+        }
+    }
+
+    /// Launches instances on the offers that were made for their apps, so that no other app takes the room that was
+    /// kept for a replacement.
+    fn launch_requested(&mut self, rooms: &mut [Room], calls: &mut Calls) {
+        let names = self.pending.iter().map(|app| (request_name(app), app.clone()));
+        let apps: BTreeMap<String, PathId> = names.collect();
+        rooms.sort_by(|one, other| one.request().cmp(&other.request()));
+        for own in rooms.chunk_by_mut(|one, other| one.request() == other.request()) {
+            let app = own[0].request().and_then(|name| apps.get(name));
+            // Slots choose their machines among all offers.
+            let has_no_slots =
+                |app: &&PathId| self.aim(app).is_some_and(|(_, it)| !it.app.keeps_data());
+            if let Some(app) = app.filter(has_no_slots) {
+                self.launch_missing(app, own, calls);
             }
         }
     }
@@ -202,6 +224,10 @@ impl ServiceScheduler {
         batch.spec.urgency = app.urgency(batch.lasting);
         calls.store(variable::instance(id), &instance);
         let mut task = task::describe(app, id, &instance, &used).request(request_name(&app.id));
+        // The resources of a slot are reserved for it already.
+        if slot.is_none() {
+            task = task.keep_room_for(request_name(&app.id));
+        }
         for mount in slot.into_iter().flat_map(|slot| self.named.mounts(app, slot)) {
             task = task.mount(&mount);
         }

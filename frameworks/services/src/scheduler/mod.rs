@@ -272,8 +272,10 @@ impl Framework for ServiceScheduler {
         calls.reconcile([]);
     }
 
-    fn requests(&self, _: &Calls) -> Option<Vec<TaskRequest>> {
-        Some(ServiceScheduler::requests(self))
+    fn requests(&self, calls: &Calls) -> Option<Vec<TaskRequest>> {
+        let mut requests = ServiceScheduler::requests(self);
+        requests.extend(self.delayed_replacements(calls.steady_ms()));
+        Some(requests)
     }
 
     fn work_status(&self, calls: &Calls) -> Vec<api::work::WorkStatus> {

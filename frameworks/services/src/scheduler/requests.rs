@@ -2,6 +2,7 @@
 
 use std::num::NonZero;
 
+use api::kept_room::KEPT_MAX;
 use sdk::placement::{Constraint, Survey};
 use types::small_code::SortIndirect;
 use types::{MAX_REQUESTS, TaskRequest};
@@ -48,6 +49,19 @@ impl ServiceScheduler {
             })
         });
         requests.flatten().chain(self.release_requests()).collect()
+    }
+
+    /// Announces the instances whose delay ends while the master can still keep the room of their predecessors.
+    /// `now_ms`: time of the steady clock.
+    pub(super) fn delayed_replacements(&self, now_ms: u64) -> impl Iterator<Item = TaskRequest> {
+        let latest_ms = now_ms + KEPT_MAX.as_millis() as u64;
+        let delayed = self.services.values().filter(move |service| {
+            service.missing > service.due && service.delayed_until(latest_ms).is_none()
+        });
+        delayed.map(|service| TaskRequest {
+            role: self.role.clone(),
+            ..sdk::delayed_replacement(request_name(&service.path))
+        })
     }
 
     /// Returns the request for one instance of an app. `has_former`: there are instances of a former version, which the

@@ -1,5 +1,5 @@
-//! Kept room: the resources of an ended task stay allocated to its framework, and are offered for its replacement before
-//! the line moves. Shares, quotas and bookings therefore treat them as used.
+//! Kept room: the resources of an ended task stay allocated to its framework, and are offered for its replacement
+//! before the line moves. Shares, quotas and bookings therefore treat them as used.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -102,8 +102,9 @@ impl KeptRooms {
 }
 
 impl Allocator {
-    /// Keeps allocated resources of an ended task, or of its executor, for at most the time `longest`. Call this instead
-    /// of freeing them. `request`: the name of the request for the replacement, or `None` for any request in the role.
+    /// Keeps allocated resources of an ended task, or of its executor, for at most the time `longest`. Call this
+    /// instead of freeing them. `request`: the name of the request for the replacement, or `None` for any request in
+    /// the role.
     ///
     /// After [`acknowledge_end`](Self::acknowledge_end), a framework without requests is offered the room. For others,
     /// each further list of requests decides: a replacement that can start is offered the room, one that
