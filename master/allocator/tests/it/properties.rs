@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use allocator::{Effect, Obstacle, Remedy};
 use rand::rngs::StdRng;
@@ -40,10 +41,9 @@ pub(crate) fn for_seeds(count: u64, test: impl Fn(u64)) {
         }
         _ => 0..count,
     };
-    for seed in seeds {
-        println!("TEPUI_SEED={seed}");
-        test(seed);
-    }
+    let fails = |seed: &u64| catch_unwind(AssertUnwindSafe(|| test(*seed))).is_err();
+    let failed: Vec<u64> = seeds.filter(fails).take(20).collect();
+    assert!(failed.is_empty(), "failed with these values of TEPUI_SEED: {failed:?}");
 }
 
 impl Random {
