@@ -93,6 +93,9 @@ pub(crate) struct Takes {
 }
 
 impl Takes {
+    pub(crate) const ALL: Self =
+        Self { gpus: true, revocable: true, shared: true, refined: true, remote: true };
+
     pub(crate) fn allow(self, resource: &types::Resource) -> bool {
         (self.revocable || !resource.revocable)
             && (self.shared || !resource.shared)

@@ -110,6 +110,8 @@ pub struct Allocator {
     totals: Totals,
     quotas: Quotas,
     paused: bool,
+    /// True if rounds check their invariants.
+    is_checked: bool,
     /// Time of the last round or command.
     now_ms: u64,
     /// Frameworks that are likely to use offers in this round, by their number. `None`: all are, or none is.
@@ -135,6 +137,7 @@ impl Allocator {
             totals: Totals::new(options.excluded_from_shares.clone()),
             quotas: Quotas::default(),
             paused: false,
+            is_checked: cfg!(debug_assertions),
             now_ms: 0,
             likely: None,
             likely_next: true,
@@ -197,6 +200,13 @@ impl Allocator {
     /// Allocates again.
     pub fn resume(&mut self) {
         self.paused = false;
+    }
+
+    /// Makes each round check that no offer takes booked room or quota without the right to, that nothing is offered
+    /// twice, and that each booking can be kept. A round panics if a check fails. Debug builds always check.
+    #[must_use]
+    pub fn with_checked_rounds(self) -> Self {
+        Self { is_checked: true, ..self }
     }
 
     /// Checks that free and allocated resources add up to the total of each agent. For tests: it checks

@@ -11,7 +11,9 @@ use crate::agents::{Agent, AgentIndex, Locality};
 use crate::candidate::{Candidate, is_allocatable, is_special};
 use crate::filters::PassedOver;
 use crate::frameworks::{Framework, FrameworkIndex};
-use crate::line::{Amounts, BUDGET_MS, Booking, Changes, Offer, Task, Walk, stricter};
+use crate::line::{
+    Amounts, BUDGET_MS, Booking, Changes, Claimant, Offer, Task, Terms, Walk, stricter,
+};
 use crate::quotas::{Stage, cut};
 use crate::roles::{ClientIndex, Node, NodeIndex};
 
@@ -126,6 +128,7 @@ impl Allocator {
             }
             self.quotas.round_ended(kept_back);
         }
+        self.walk(&mut round).check_round();
         self.end_walk(round.changes);
         round.allocations.extend(replacements);
         self.counters.allocations += round.allocations.len() as u64;
@@ -287,6 +290,9 @@ impl Allocator {
                 let Some(Choice { client, part }) = choice else { break };
                 let part = part.unwrap_or_else(|| self.agents.get(*agent).free.clone());
                 let record = self.silent_offer(client, part);
+                let (top, offered) = (&record.detail.top, &record.detail.resources);
+                let claimant = Claimant::silent(top, top, stage == Some(Stage::Guarantees));
+                self.walk(round).check_offer(&claimant, *agent, offered, Terms::Free);
                 round.changes.note_offer(*agent, &record);
                 round.allocations.push(self.grant(*agent, record));
             }

@@ -126,7 +126,7 @@ fn prepare(records: &[Record], until: Option<Duration>) -> Result<Simulation> {
         );
     }
     let mut simulation = Simulation {
-        allocator: Allocator::new(Options::default()),
+        allocator: Allocator::new(Options::default()).with_checked_rounds(),
         now_ms: 0,
         steps: BTreeMap::new(),
         sequence: 0,

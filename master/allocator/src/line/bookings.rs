@@ -5,7 +5,7 @@ use std::sync::Arc;
 use types::{Priority, ResourceQuantities, Role, TaskRequest};
 
 use super::demand::Reach;
-use super::room::{Claim, Rank};
+use super::room::{Claim, Claimant, Rank};
 use super::seats::Seat;
 use super::walk::{Found, SEARCHED, Terms};
 use super::{Amounts, Implied, Task, UNKNOWN, Walk};
@@ -157,10 +157,10 @@ impl Walk<'_> {
     /// Most tasks end long before their time limits, so a booking usually starts early, unless new tasks fill its room
     /// until the promised time. That would keep an account with endless large tasks below its share, so the others only
     /// get half of the time.
-    pub(super) fn deadline_ms(&self, ask: usize, booking: &Booking) -> u64 {
-        let (tasks, theirs) = (&self.request(ask).tasks, &booking.tasks);
-        let is_rival = self.changes.asks[ask].client.framework != booking.framework
-            || (&tasks.role, &tasks.account) != (&theirs.role, &theirs.account);
+    pub(super) fn deadline_ms(&self, claimant: &Claimant<'_>, booking: &Booking) -> u64 {
+        let theirs = (booking.framework, &booking.tasks.role, &booking.tasks.account);
+        let is_rival =
+            claimant.request.is_none_or(|(of, it)| (of, &it.role, &it.account) != theirs);
         match booking.at_ms {
             UNKNOWN => 0,
             _ if booking.stopping_ms > 0 => 0,
@@ -256,6 +256,7 @@ impl Walk<'_> {
             moved.promised_ms = if is_same { at_ms.min(booking.promised_ms) } else { at_ms };
             (moved.checked_ms, moved.is_outdated, moved.stopping_ms) = (now_ms, false, 0);
             self.take_booking(own);
+            self.check_booking(&moved);
             self.displace(&moved);
             self.add_booking(moved, Some(own));
             if !is_same {
@@ -362,6 +363,7 @@ impl Walk<'_> {
                     has_backlog: self.has_backlog(&claim),
                     ..self.new_booking(&claim, seats, at_ms)
                 };
+                self.check_booking(&booking);
                 self.displace(&booking);
                 self.watch(&booking);
                 self.changes.asks[ask].memo.vain = None;
@@ -382,12 +384,12 @@ impl Walk<'_> {
     }
 
     /// Returns whether further tasks of the account wait behind those of a claim.
-    pub(super) fn has_backlog(&self, &Claim { ask, own, .. }: &Claim<'_>) -> bool {
+    pub(super) fn has_backlog(&self, &Claim { ask, by }: &Claim<'_>) -> bool {
         let waits = || {
             self.changes.asks[ask].left > self.at_once(ask)
                 || self.changes.order.account_of(ask).any(|other| other != ask)
         };
-        self.booking(own).map_or_else(waits, |it| it.has_backlog)
+        self.booking(by.own).map_or_else(waits, |it| it.has_backlog)
     }
 
     /// Keeps all agents that suit a gang, because those that it lacks may be about to return to a new master.

@@ -9,6 +9,7 @@
 mod affinity;
 mod amounts;
 mod bookings;
+mod check;
 mod demand;
 mod implied;
 mod kept;
@@ -40,12 +41,13 @@ pub(crate) use kept::KeptRooms;
 pub(crate) use ledger::stricter;
 pub use outlook::{AgentCheck, Forecast, Outlook, Plan, QuotaCheck};
 pub use remedies::{Effect, Remedy};
+pub(crate) use room::Claimant;
 pub use room::Obstacle;
 pub(crate) use task_list::TaskList;
 pub(crate) use tasks::Task;
 pub use tasks::TaskEntry;
 pub use victims::Stop;
-pub(crate) use walk::{Changes, Memo, Offer, Walk};
+pub(crate) use walk::{Changes, Memo, Offer, Terms, Walk};
 
 /// Time of an event that is not expected at any known time.
 pub(crate) const UNKNOWN: u64 = u64::MAX;

@@ -495,7 +495,7 @@ impl Walk<'_> {
         let (claim, now_ms) = (self.claim(ask, None), self.all.now_ms);
         let agents = with_only(self.all, outlook, &[Obstacle::Booked, Obstacle::Maintenance]);
         let needed_ms = |agent: AgentIndex| {
-            let times = self.binding(&claim, agent).map(|it| self.deadline_ms(ask, it));
+            let times = self.binding(&claim, agent).map(|it| self.deadline_ms(&claim, it));
             let down = self.agent(agent).maintenance.filter(|(_, ends_ms)| now_ms < *ends_ms);
             times.chain(down.map(|(begins_ms, _)| begins_ms)).min()
         };

@@ -1,14 +1,15 @@
 //! The test of an agent: how many tasks of a request it has room for, and what keeps them from it.
 
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Deref};
 
-use types::{Priority, ResourceLimits, Resources, Role, Siblings};
+use types::{Priority, ResourceLimits, Resources, Role, Siblings, TaskRequest};
 
 use super::bookings::Booking;
 use super::ledger::{Ledger, reduced, stricter};
 use super::{Amounts, Changes, Task, UNKNOWN, Walk};
 use crate::Allocator;
 use crate::agents::AgentIndex;
+use crate::frameworks::{FrameworkIndex, Takes};
 use crate::quotas::cut;
 
 /// Reason why a task cannot start on an agent.
@@ -42,16 +43,49 @@ pub enum Obstacle {
     Declined(u64),
 }
 
-/// The rights of a request against bookings and tasks.
+/// A request, or a framework that only waits for offers, with its rights against bookings and tasks.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Claim<'a> {
-    /// Position of the request in the walk.
-    pub(super) ask: usize,
+pub(crate) struct Claimant<'a> {
+    pub(super) role: &'a Role,
+    pub(crate) takes: Takes,
+    /// The request and its framework. `None`: the framework is offered the rest of an agent.
+    pub(super) request: Option<(FrameworkIndex, &'a TaskRequest)>,
     /// Position of the booking whose tasks are meant. `None`: tasks without a booking.
     pub(super) own: Option<usize>,
     pub(super) rank: Rank<'a>,
     /// When a task ends at the latest if it starts now, or [`UNKNOWN`].
     pub(super) ends_ms: u64,
+}
+
+impl<'a> Claimant<'a> {
+    /// Returns the claimant for the frameworks of a role that send no requests. `top`: the first-level role.
+    pub(crate) fn silent(role: &'a Role, top: &'a Role, is_guaranteed: bool) -> Self {
+        let implied = Some(super::Implied::Turn);
+        let rank = Rank { serial: 0, top, priority: Priority::Normal, is_guaranteed, implied };
+        Self { role, takes: Takes::ALL, request: None, own: None, rank, ends_ms: UNKNOWN }
+    }
+
+    /// Returns whether the claimant is a service, which cannot wait for a single job whose start is unknown.
+    pub(super) fn is_exempt_from(&self, booking: &Booking) -> bool {
+        let is_service = self.request.is_some_and(|(_, tasks)| tasks.spread);
+        is_service && booking.at_ms == UNKNOWN && !booking.tasks.gang
+    }
+}
+
+/// A claimant that has a request in the walk.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Claim<'a> {
+    /// Position of the request in the walk.
+    pub(super) ask: usize,
+    pub(super) by: Claimant<'a>,
+}
+
+impl<'a> Deref for Claim<'a> {
+    type Target = Claimant<'a>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.by
+    }
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -223,18 +257,27 @@ impl<'a> Walk<'a> {
     }
 
     /// Returns the bookings on an agent that a request must not delay.
-    pub(super) fn binding(&self, of: &Claim<'_>, on: AgentIndex) -> impl Iterator<Item = &Booking> {
+    pub(super) fn binding(
+        &self,
+        of: &Claimant<'_>,
+        on: AgentIndex,
+    ) -> impl Iterator<Item = &Booking> {
         let places = self.changes.booked.get(&on).into_iter().flatten();
         places.filter_map(move |place| self.binds(of, *place, Some(on)))
     }
 
     /// Returns the bookings to which a request must leave their part of the quotas.
-    pub(super) fn ahead(&self, claim: &Claim<'_>) -> impl Iterator<Item = &Booking> {
+    pub(super) fn ahead(&self, claim: &Claimant<'_>) -> impl Iterator<Item = &Booking> {
         (0..self.changes.bookings.len()).filter_map(move |place| self.binds(claim, place, None))
     }
 
     /// Returns the booking at a position if it binds a request: on an agent, or for quotas if that is `None`.
-    fn binds(&self, claim: &Claim<'_>, at: usize, agent: Option<AgentIndex>) -> Option<&Booking> {
+    fn binds(
+        &self,
+        claim: &Claimant<'_>,
+        at: usize,
+        agent: Option<AgentIndex>,
+    ) -> Option<&Booking> {
         let booking = self.booking(Some(at))?;
         // Where two bookings need the same, one does not wait, or both might wait for ever: that for which tasks are
         // being stopped, or else the older one.
@@ -243,9 +286,7 @@ impl<'a> Walk<'a> {
         let own = own.filter(|own| order(own, claim.own) <= order(booking, Some(at)));
         let is_own = own.is_some_and(|own| agent.is_none_or(|agent| own.on(agent) > 0));
         let is_ahead = !is_own && !claim.rank.outranks(&booking.rank());
-        // A service that has lost an instance cannot wait for a job whose start is unknown.
-        let is_exempt =
-            self.request(claim.ask).tasks.spread && booking.at_ms == UNKNOWN && !booking.tasks.gang;
+        let is_exempt = claim.is_exempt_from(booking);
         (booking.rank().outranks(&claim.rank) || is_ahead && !is_exempt).then_some(booking)
     }
 
@@ -255,7 +296,7 @@ impl<'a> Walk<'a> {
         let (mut free, tasks) = (self.free(claim.ask, index), self.tasks_on(index));
         gone.iter().for_each(|place| free.add(&tasks[*place]));
         let mut room = self.count(claim.ask, &free);
-        let is_delayed = |it: &&Booking| claim.ends_ms > self.deadline_ms(claim.ask, it);
+        let is_delayed = |it: &&Booking| claim.ends_ms > self.deadline_ms(claim, it);
         for booking in self.binding(claim, index).filter(is_delayed) {
             let mut then = free.clone();
             for (_, task) in tasks.iter().enumerate().filter(|(place, _)| !gone.contains(place)) {
@@ -287,7 +328,7 @@ impl<'a> Walk<'a> {
     }
 
     /// Returns the booking whose room on an agent preemptible tasks can borrow. It stops them when it needs the room.
-    pub(super) fn lender(&self, claim: &Claim<'_>, index: AgentIndex) -> Option<&Booking> {
+    pub(super) fn lender(&self, claim: &Claimant<'_>, index: AgentIndex) -> Option<&Booking> {
         let mut bookings = self.binding(claim, index);
         let only = bookings.next().filter(|_| bookings.next().is_none())?;
         let may_borrow = claim.rank.priority == Priority::Low && claim.own.is_none();
@@ -297,13 +338,13 @@ impl<'a> Walk<'a> {
 
     /// Returns the unreserved amounts that the limit of its role leaves to a request, and those that the guarantees of
     /// other roles leave to tasks that are not preemptible. Both are reduced by what bookings need.
-    pub(super) fn allowances(&self, claim: &Claim<'_>) -> [ResourceLimits; 2] {
+    pub(super) fn allowances(&self, claim: &Claimant<'_>) -> [ResourceLimits; 2] {
         let ahead = self.ahead(claim).filter(|it| !it.begins_after(claim.ends_ms));
         self.changes.allowances(claim.rank.top, claim.rank.is_guaranteed, ahead, self.all.now_ms)
     }
 
     /// Returns the unreserved amounts that quotas leave to a request.
-    pub(super) fn allowance(&self, claim: &Claim<'_>) -> ResourceLimits {
+    pub(super) fn allowance(&self, claim: &Claimant<'_>) -> ResourceLimits {
         let [limit, unguaranteed] = self.allowances(claim);
         if claim.rank.priority == Priority::Low { limit } else { stricter(limit, &unguaranteed) }
     }

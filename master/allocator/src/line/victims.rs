@@ -297,6 +297,7 @@ impl<'a> Walk<'a> {
         for seats in victims.seats.chunks(each) {
             let mut booking = self.new_booking(&claim, seats.to_vec(), ends_ms);
             booking.stopping_ms = ends_ms;
+            self.check_booking(&booking);
             self.displace(&booking);
             self.add_booking(booking, None);
         }

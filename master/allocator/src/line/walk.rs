@@ -10,7 +10,7 @@ use types::{
 use super::bookings::{Booking, Vain};
 use super::ledger::{Ledger, count, reduced};
 use super::order::Order;
-use super::room::{Claim, Rank};
+use super::room::{Claim, Claimant, Rank};
 use super::seats::{Chosen, Seat};
 use super::tasks::{self, Kind};
 use super::victims::Victims;
@@ -174,7 +174,7 @@ pub(super) type Found = (AgentIndex, u32, Resources, Terms);
 type Rights<'a> = (Claim<'a>, ResourceLimits);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Terms {
+pub(crate) enum Terms {
     /// The tasks delay no booking.
     Free,
     /// The request with this serial number has booked the room, and may stop the tasks.
@@ -633,7 +633,8 @@ impl<'a> Walk<'a> {
         found
     }
 
-    pub(super) fn offer(&mut self, claim: &Claim<'a>, (agent, count, resources, terms): Found) {
+    fn offer(&mut self, claim: &Claim<'a>, (agent, count, resources, terms): Found) {
+        self.check_offer(claim, agent, &resources, terms);
         *self.changes.asks[claim.ask].offered.entry(agent).or_default() += count;
         self.view_mut(agent);
         if self.request(claim.ask).implied.is_some() {
@@ -646,7 +647,7 @@ impl<'a> Walk<'a> {
         let tasks = &self.request(ask).tasks;
         let is_low = tasks.priority == Priority::Low;
         let is_owed = || !self.allowances(claim)[1].allow(&open_amounts(&resources));
-        let unlimited = Claim { ends_ms: UNKNOWN, ..*claim };
+        let unlimited = Claim { ask, by: Claimant { ends_ms: UNKNOWN, ..claim.by } };
         let is_needed_later = self.agent(agent).has_maintenance(now_ms)
             || lender.is_none() && self.room(&unlimited, agent, &[]) < count;
         let checked = tasks.constraints.iter().filter(|it| it.other_task().is_some());
@@ -779,6 +780,14 @@ impl<'a> Walk<'a> {
         let limit_ms = request.tasks.time_limit.map_or(UNKNOWN, milliseconds);
         let rank =
             Rank { serial, top: &request.top, priority, is_guaranteed, implied: request.implied };
-        Claim { ask, own, rank, ends_ms: self.all.now_ms.saturating_add(limit_ms) }
+        let by = Claimant {
+            role: &request.tasks.role,
+            takes: self.owner(ask).map(|owner| owner.takes).unwrap_or_default(),
+            request: Some((self.changes.asks[ask].client.framework, &request.tasks)),
+            own,
+            rank,
+            ends_ms: self.all.now_ms.saturating_add(limit_ms),
+        };
+        Claim { ask, by }
     }
 }
