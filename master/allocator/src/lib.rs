@@ -41,7 +41,6 @@
 mod agent_events;
 mod agents;
 mod allocation_events;
-mod candidate;
 mod command;
 mod constraints;
 mod converting;

@@ -1,7 +1,7 @@
 //! Quotas: guarantees and limits of first-level roles.
 //!
 //! A role consumes its reservations, used or not, and its other allocations. The *headroom* is what
-//! all guarantees still lack, and is kept free. Both are sums over agents, so only agents that have changed are
+//! all guarantees still lack, and is kept free or preemptible. Both are sums over agents, so only agents that have changed are
 //! summed up again. Without quotas nothing is summed up.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -12,15 +12,6 @@ use types::{Scalar, Value};
 use crate::agents::{Agent, AgentIndex, Agents};
 use crate::line::Task;
 use crate::roles::Roles;
-
-/// Stages of the offers to frameworks without requests.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Stage {
-    /// Allocate to roles below their guarantee.
-    Guarantees,
-    /// Allocate to all roles, but keep the headroom free.
-    FairShare,
-}
 
 /// Quotas and the sums that decide about them.
 #[derive(Debug, Default)]
@@ -60,6 +51,13 @@ pub(crate) struct Usage {
 pub(crate) type Change = fn(&mut ResourceQuantities, &ResourceQuantities);
 
 impl Usage {
+    /// Returns the amounts that the tasks lack for a guarantee, apart from preemptible ones.
+    pub(crate) fn lacks(&self, quota: &Quota) -> ResourceQuantities {
+        let mut lacks = quota.guarantees.clone();
+        self.consumed.iter().for_each(|(name, it)| lacks.subtract(name, it - self.low.get(name)));
+        lacks
+    }
+
     /// Counts a task for the parts of `consumed` that it belongs to.
     pub(crate) fn count(&mut self, task: &Task, by: Change) {
         let parts = [(task.is_low, &mut self.low), (task.is_stopping, &mut self.stopping)];
@@ -72,7 +70,7 @@ impl Usage {
 /// Amounts that decide how much can be offered.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Room {
-    /// Free amounts beyond the headroom.
+    /// Free or preemptible amounts beyond the headroom.
     surplus: ResourceQuantities,
     roles: BTreeMap<Role, Usage>,
 }
@@ -113,9 +111,7 @@ impl Quotas {
         }
         self.headroom = ResourceQuantities::new();
         for (role, quota) in &self.quotas {
-            let mut lacks = quota.guarantees.clone();
-            self.sums.roles.get(role).into_iter().for_each(|usage| lacks -= &usage.consumed);
-            self.headroom += &lacks;
+            self.headroom += &self.sums.roles.get(role).unwrap_or(&Usage::default()).lacks(quota);
         }
     }
 
@@ -150,10 +146,13 @@ impl Quotas {
     pub(crate) fn loosened(&mut self) -> BTreeSet<AgentIndex> {
         let now = self.room();
         let tighter = self.left.as_ref().is_some_and(|left| {
-            let mut before =
-                left.roles.iter().map(|(role, it)| (&it.consumed, now.roles.get(role)));
+            let mut before = left.roles.iter().map(|(role, it)| (it, now.roles.get(role)));
             left.surplus.contains(&now.surplus)
-                && before.all(|(then, now)| now.is_some_and(|now| now.consumed.contains(then)))
+                && before.all(|(then, now)| {
+                    now.is_some_and(|now| {
+                        now.consumed.contains(&then.consumed) && then.low.contains(&now.low)
+                    })
+                })
         });
         if tighter { BTreeSet::new() } else { std::mem::take(&mut self.kept_back) }
     }
@@ -164,54 +163,8 @@ impl Quotas {
         self.kept_back.extend(kept_back);
     }
 
-    /// Returns how much of the unreserved resources of an agent a first-level role can be offered.
-    /// Names without a limit are not restricted. `None` if the role gets nothing at this stage.
-    pub(crate) fn allowance(
-        &self,
-        role: &Role,
-        agent: AgentIndex,
-        stage: Stage,
-    ) -> Option<ResourceLimits> {
-        let nothing = ResourceQuantities::new();
-        let free = self.parts.get(&agent).map_or(&nothing, |part| &part.free);
-        let quota = self.quotas.get(role);
-        let consumed = self.sums.roles.get(role).map_or(&nothing, |usage| &usage.consumed);
-        let lacks = |name: &ResourceName| {
-            let guaranteed = quota.map_or(Scalar::ZERO, |quota| quota.guarantees.get(name));
-            guaranteed - consumed.get(name)
-        };
-        let helps = |name: &ResourceName| match stage {
-            Stage::Guarantees => lacks(name).min(free.get(name)),
-            Stage::FairShare => Scalar::ZERO,
-        };
-        if stage == Stage::Guarantees {
-            let mut guaranteed = quota?.guarantees.iter();
-            if guaranteed.all(|(name, _)| helps(name).is_zero()) {
-                return None;
-            }
-        }
-        let mut allowance = ResourceLimits::new();
-        let most = quota.into_iter().flat_map(|quota| quota.limits.iter());
-        let names = most.chain(self.headroom.iter()).map(|(name, _)| name);
-        for name in names.collect::<BTreeSet<_>>() {
-            let helps = helps(name);
-            let mut more = free.get(name) - helps;
-            if let Some(limit) = quota.and_then(|quota| quota.limits.get(name)) {
-                more = more.min(limit - consumed.get(name) - helps);
-            }
-            let kept = self.headroom.get(name);
-            if !kept.is_zero() {
-                // The part of the headroom for the role itself does not have to stay free.
-                let for_others = kept - (lacks(name) - helps);
-                more = more.min(self.sums.free.get(name) - for_others);
-            }
-            allowance = allowance.with(name.clone(), helps + more);
-        }
-        Some(allowance)
-    }
-
     fn room(&self) -> Room {
-        let mut surplus = self.sums.free.clone();
+        let mut surplus = self.sums.open();
         surplus -= &self.headroom;
         Room { surplus, roles: self.sums.roles.clone() }
     }
@@ -258,6 +211,13 @@ impl Quotas {
 }
 
 impl Sums {
+    /// Returns the unreserved amounts that are free, or used by preemptible tasks.
+    pub(crate) fn open(&self) -> ResourceQuantities {
+        let mut open = self.free.clone();
+        open += &self.low;
+        open
+    }
+
     fn combine(&mut self, other: &Sums, with: Change) {
         with(&mut self.free, &other.free);
         with(&mut self.low, &other.low);
@@ -287,7 +247,7 @@ pub(crate) fn open_amounts(resources: &Resources) -> ResourceQuantities {
 
 /// Cuts resources down to an allowance. Returns `None` if they are within it.
 pub(crate) fn cut(resources: &Resources, allowance: &ResourceLimits) -> Option<Resources> {
-    if allowance.allow(&open_amounts(resources)) {
+    if allowance.is_empty() || allowance.allow(&open_amounts(resources)) {
         return None;
     }
     let mut left: BTreeMap<ResourceName, Scalar> =

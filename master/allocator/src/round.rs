@@ -1,21 +1,13 @@
 //! The round: carries out a walk along the line, and offers what is left of candidate agents to frameworks without
 //! requests.
 
-use std::borrow::Cow;
 use std::collections::HashMap;
 
 use types::{AgentId, FrameworkId, OfferedTasks, ResourceQuantities, Resources, Role};
 
 use crate::Allocator;
-use crate::agents::{Agent, AgentIndex, Locality};
-use crate::candidate::{Candidate, is_allocatable, is_special};
-use crate::filters::PassedOver;
-use crate::frameworks::{Framework, FrameworkIndex};
-use crate::line::{
-    Amounts, BUDGET_MS, Booking, Changes, Claimant, Offer, Task, Terms, Walk, stricter,
-};
-use crate::quotas::{Stage, cut};
-use crate::roles::{ClientIndex, Node, NodeIndex};
+use crate::agents::AgentIndex;
+use crate::line::{Amounts, BUDGET_MS, Booking, Changes, Offer, Stage, Task, Walk};
 
 /// Time after which agents that were kept from a framework are considered again, in milliseconds.
 const WITHHELD_MS: u64 = 5_000;
@@ -33,13 +25,6 @@ pub struct Allocation {
     pub resources: Resources,
     /// Tasks that the framework has requested, and for which there is room. `None`: it has not requested any.
     pub request: Option<OfferedTasks>,
-}
-
-/// A framework without requests that is chosen for an agent, and its part of the free resources.
-struct Choice {
-    client: ClientIndex,
-    /// `None`: everything that is free.
-    part: Option<Resources>,
 }
 
 /// A round in progress.
@@ -108,13 +93,11 @@ impl Allocator {
         self.carry_out(&mut round);
         self.walk_on(&mut round, false);
         let has_silent = self.roles.root().children().next().is_some();
-        if has_silent && self.quotas.is_empty() {
-            self.give_away(&candidates, None, &mut round);
-        } else if has_silent {
+        if has_silent {
             if self.quotas.lack_something() {
-                self.give_away(&candidates, Some(Stage::Guarantees), &mut round);
+                self.give_away(&candidates, Stage::Guarantees, &mut round);
             }
-            self.give_away(&candidates, Some(Stage::FairShare), &mut round);
+            self.give_away(&candidates, Stage::FairShare, &mut round);
         }
         self.walk(&mut round).book_overtaken();
         if !self.quotas.is_empty() {
@@ -268,198 +251,30 @@ impl Allocator {
         (!likely.is_empty()).then_some(likely)
     }
 
-    /// Offers the rest of some agents to frameworks without requests. `stage` is `None` if there are no quotas.
-    fn give_away(&mut self, agents: &[AgentIndex], stage: Option<Stage>, round: &mut Round) {
+    /// Offers the rest of some agents to frameworks without requests.
+    fn give_away(&mut self, agents: &[AgentIndex], stage: Stage, round: &mut Round) {
         for agent in agents {
             loop {
-                self.refresh_quotas();
                 self.roles.refresh(&self.totals);
-                let Some(choice) = self.choose(*agent, stage, &round.changes, &[]) else { break };
+                let Some(choice) = self.walk(round).choose(*agent, stage, &[]) else { break };
                 // Requests first book what they can. A rest without cpus is hardly ever used, and so is no reason to.
                 let has_cpus = !self.agents.get(*agent).free.total_cpus().is_zero();
                 if has_cpus && self.walk_on(round, true) {
                     continue;
                 }
                 let barred = self.walk(round).barred_on(*agent);
-                let choice = if barred.contains(&choice.client) {
+                let choice = if barred.contains(&choice.0) {
                     self.line.withheld.0.insert(*agent);
-                    self.choose(*agent, stage, &round.changes, &barred)
+                    self.walk(round).choose(*agent, stage, &barred)
                 } else {
                     Some(choice)
                 };
-                let Some(Choice { client, part }) = choice else { break };
-                let part = part.unwrap_or_else(|| self.agents.get(*agent).free.clone());
-                let record = self.silent_offer(client, part);
-                let (top, offered) = (&record.detail.top, &record.detail.resources);
-                let claimant = Claimant::silent(top, top, stage == Some(Stage::Guarantees));
-                self.walk(round).check_offer(&claimant, *agent, offered, Terms::Free);
+                let Some((client, offer)) = choice else { break };
+                let record = self.silent_offer(client, offer);
                 round.changes.note_offer(*agent, &record);
                 round.allocations.push(self.grant(*agent, record));
             }
         }
-    }
-
-    /// Chooses the next framework without requests for free resources of an agent. `barred`: those that only get their
-    /// reservations.
-    fn choose(
-        &self,
-        index: AgentIndex,
-        stage: Option<Stage>,
-        changes: &Changes,
-        barred: &[ClientIndex],
-    ) -> Option<Choice> {
-        let agent = self.agents.get(index);
-        let booked: Vec<&Role> = changes.bookings_on(index).map(|it| &it.tasks.role).collect();
-        let free = &agent.free;
-        let reserved = free.iter().any(|resource| !resource.is_unreserved());
-        if !agent.active || free.is_empty() || !booked.is_empty() && !reserved {
-            return None;
-        }
-        let mut candidate = Candidate {
-            index,
-            agent,
-            unreserved: reserved.then(|| free.unreserved()),
-            special: free.iter().any(is_special),
-            allowance: None,
-            booked,
-            barred,
-            only_likely: self.likely_next && self.likely.is_some(),
-        };
-        let choice = self.choose_at(stage, changes, &mut candidate);
-        if choice.is_some() || !candidate.only_likely {
-            return choice;
-        }
-        candidate.only_likely = false;
-        self.choose_at(stage, changes, &mut candidate)
-    }
-
-    fn choose_at(
-        &self,
-        stage: Option<Stage>,
-        changes: &Changes,
-        candidate: &mut Candidate<'_>,
-    ) -> Option<Choice> {
-        let root = self.roles.root();
-        let Some(stage) = stage else {
-            return self.choose_below(self.roles.root_index(), root, candidate);
-        };
-        for child in root.children() {
-            let node = self.roles.node(child);
-            let top = node.role()?;
-            let Some(mut allowance) = self.quotas.allowance(top, candidate.index, stage) else {
-                continue;
-            };
-            if changes.has_bookings() {
-                let ahead = changes.bookings.iter().flatten();
-                let left = changes.allowances(top, stage == Stage::Guarantees, ahead, self.now_ms);
-                allowance = left.iter().fold(allowance, stricter);
-            }
-            candidate.allowance = Some(allowance);
-            let choice = self.choose_below(child, node, candidate);
-            if choice.is_some() {
-                return choice;
-            }
-        }
-        None
-    }
-
-    fn choose_below(
-        &self,
-        index: NodeIndex,
-        node: &Node,
-        candidate: &Candidate<'_>,
-    ) -> Option<Choice> {
-        node.children().find_map(|child| {
-            if child == index {
-                self.choose_in(index, node, candidate)
-            } else {
-                self.choose_below(child, self.roles.node(child), candidate)
-            }
-        })
-    }
-
-    fn choose_in(
-        &self,
-        index: NodeIndex,
-        node: &Node,
-        candidate: &Candidate<'_>,
-    ) -> Option<Choice> {
-        let role = node.role()?;
-        let mut offer = candidate.offer_to(role);
-        let cut = candidate.allowance.as_ref().and_then(|most| cut(&offer, most));
-        let is_cut = cut.is_some();
-        if let Some(cut) = cut {
-            offer = Cow::Owned(cut);
-        }
-        if offer.is_empty() {
-            return None;
-        }
-        let worthwhile = is_allocatable(&offer, &self.options.min_allocatable);
-        let refusals = self.filters.of(candidate.index, index);
-        let passed_over = PassedOver::new(refusals, &offer);
-        let amounts = candidate.only_likely.then(|| ResourceQuantities::from(&*offer));
-        node.clients().find_map(|framework_index| {
-            if candidate.only_likely && !self.is_likely(framework_index)
-                || passed_over.has(framework_index)
-            {
-                return None;
-            }
-            let framework = self.frameworks.get(framework_index);
-            if !self.may_have(framework, candidate.agent)
-                || !framework.wants(role, &candidate.agent.traits)
-            {
-                return None;
-            }
-            let client = ClientIndex { framework: framework_index, node: index };
-            let stripped = candidate.strip(&offer, framework, client);
-            let own_min = framework.min_allocatable.get(role);
-            let fits = match (own_min, &stripped) {
-                (None, Cow::Borrowed(_)) => worthwhile,
-                (None, Cow::Owned(part)) => {
-                    is_allocatable(part, &self.options.min_allocatable)
-                        && !passed_over.has_for(framework_index, part)
-                }
-                (Some(min), part) => {
-                    is_allocatable(part, min) && !passed_over.has_for(framework_index, part)
-                }
-            };
-            let likely = amounts.as_ref().is_none_or(|all| {
-                let may_use = match &stripped {
-                    Cow::Borrowed(_) => framework.may_use(role, all),
-                    Cow::Owned(part) => framework.may_use(role, &part.into()),
-                };
-                may_use || framework.uses(role, candidate.index)
-            });
-            if !fits || !likely {
-                return None;
-            }
-            let is_whole = !is_cut && stripped.len() == candidate.agent.free.len();
-            let part = (!is_whole).then(|| stripped.into_owned());
-            Some(Choice { client, part })
-        })
-    }
-
-    fn is_likely(&self, framework: FrameworkIndex) -> bool {
-        let likely = self.likely.as_ref();
-        likely.is_some_and(|likely| likely.get(framework.number()) == Some(&true))
-    }
-
-    /// Returns whether a framework can be offered an agent with GPUs, or in another region.
-    fn may_have(&self, framework: &Framework, agent: &Agent) -> bool {
-        !self.lacks_gpu_capability(framework, agent)
-            && !Self::lacks_region_capability(framework, agent)
-    }
-
-    /// Returns whether an agent with GPUs is kept for other frameworks, which use them.
-    pub(crate) fn lacks_gpu_capability(&self, framework: &Framework, agent: &Agent) -> bool {
-        let gpus =
-            agent.has_gpus && !agent.traits.shares_gpus && self.options.gpus_for_gpu_frameworks;
-        gpus && !framework.takes.gpus
-    }
-
-    /// Returns whether an agent is in another region, and the framework does not accept that.
-    pub(crate) fn lacks_region_capability(framework: &Framework, agent: &Agent) -> bool {
-        agent.locality == Locality::Remote && !framework.takes.remote
     }
 
     /// Allocates the resources of an offer.

@@ -5,8 +5,6 @@ use std::ops::{AddAssign, SubAssign};
 
 use types::{Resource, ResourceName, ResourceQuantities, Resources, Scalar, TaskRequest, Value};
 
-use crate::candidate::is_special;
-
 const NAMES: [ResourceName; 5] = [
     ResourceName::CPUS,
     ResourceName::MEM,
@@ -136,7 +134,9 @@ impl SubAssign for Amounts {
 
 /// Returns whether any task can use any part of some resources.
 pub(crate) fn is_plain(resources: &Resources) -> bool {
-    resources.iter().all(|it| it.is_unreserved() && !is_special(it) && it.disk.is_none())
+    resources
+        .iter()
+        .all(|it| it.is_unreserved() && !it.revocable && !it.shared && it.disk.is_none())
 }
 
 #[cfg(test)]

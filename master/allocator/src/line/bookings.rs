@@ -297,7 +297,9 @@ impl Walk<'_> {
         let mut seats = seats.filter(|(_, on)| self.binding(&claim, *on).count() == 1);
         seats.find_map(|(place, agent)| {
             let most = self.allowed(ask, agent).fold(1, u32::min);
-            let (tasks, used) = self.fit(ask, self.view(agent).1, &self.allowance(&claim), most);
+            let available =
+                self.available(&claim, agent, &self.allowance(&claim), Terms::Passing(place));
+            let (tasks, used) = self.request(ask).tasks.fit(&available, most);
             (tasks > 0).then_some((agent, tasks, used, Terms::Passing(place)))
         })
     }

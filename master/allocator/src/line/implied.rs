@@ -4,14 +4,16 @@
 //! [estimated demand](super::demand), which books like any request, and one that only takes its turn for room that is
 //! free. Both are offered all of an agent that delays no booking, because the estimate may be too small.
 
-use types::{Priority, ResourceName, ResourceQuantities, Role, Scalar, TaskRequest};
+use types::{
+    Priority, ResourceLimits, ResourceName, ResourceQuantities, Resources, Role, TaskRequest,
+};
 
 use super::bookings::Vain;
 use super::demand::{Demand, Estimate, Reach, Refusal};
-use super::ledger::{limits, stricter};
+use super::ledger::limits;
 use super::room::Claim;
 use super::seats::Seat;
-use super::{Amounts, Changes, Task, Walk};
+use super::{Amounts, Changes, Task, Terms, Walk};
 use crate::agents::AgentIndex;
 use crate::frameworks::{Framework, FrameworkIndex};
 use crate::quotas::cut;
@@ -81,7 +83,7 @@ impl Allocator {
     }
 
     /// Creates the record of an offer to a framework without requests.
-    pub(crate) fn silent_offer(&self, client: ClientIndex, resources: types::Resources) -> Task {
+    pub(crate) fn silent_offer(&self, client: ClientIndex, resources: Resources) -> Task {
         let role = self.roles.node(client.node).role().cloned().unwrap_or_default();
         let size = self.roles.demand(client).and_then(Demand::size);
         let size = size.unwrap_or_else(|| self.default_size());
@@ -352,37 +354,25 @@ impl Walk<'_> {
         }
     }
 
-    /// Returns the offer for an implied request that has room for some tasks: all free resources of the agent that
-    /// quotas allow and that no booking needs.
+    /// Returns the offer for an implied request that has room for some tasks. Beyond these tasks, it includes what is
+    /// available without the rank of a guarantee, up to the framework's share.
     pub(super) fn widened(
         &self,
         claim: &Claim<'_>,
-        on: AgentIndex,
-        tasks: u32,
-    ) -> types::Resources {
-        let (ask, request) = (&self.changes.asks[claim.ask], self.request(claim.ask));
-        let (mut most, free, running) = self.view(on);
-        let places = self.changes.booked.get(&on).into_iter().flatten();
-        let others = places.filter(|it| Some(**it) != claim.own);
-        let others = || others.clone().filter_map(|it| self.booking(Some(*it)));
-        for booking in others() {
-            let mut then = self.view(on).0;
-            let ending = running
-                .iter()
-                .filter(|it| self.counts_on(booking, it, booking.begins_after(it.ends_ms)));
-            ending.for_each(|task| then += task.amounts);
-            others().for_each(|it| then -= it.need.times(it.on(on)));
-            most = most.least(&then);
-        }
+        (on, tasks): Seat,
+        available: Resources,
+    ) -> Resources {
+        let ask = &self.changes.asks[claim.ask];
+        let mut unranked = claim.by;
+        unranked.rank.is_guaranteed &= claim.own.is_some();
+        let mut most =
+            Amounts::of(&self.available(&unranked, on, &ResourceLimits::new(), Terms::Free));
         if let Some(share) = ask.most_share {
             most = most.least(&Amounts::of_quantities(self.all.totals.quantities()).part(share));
         }
         let most = most.most(&ask.need.times(tasks)).quantities();
         let names = [ResourceName::CPUS, ResourceName::MEM, ResourceName::DISK, ResourceName::GPUS];
-        let most: Vec<(_, Scalar)> = names.iter().map(|name| (name, most.get(name))).collect();
-        let allowance = stricter(self.allowance(claim), &limits(most.into_iter()));
-        let takes = self.owner(claim.ask).map(|owner| owner.takes).unwrap_or_default();
-        let usable = free.filter(|it| takes.allow(it) && it.is_allocatable_to(&request.tasks.role));
-        cut(&usable, &allowance).unwrap_or(usable)
+        cut(&available, &limits(names.iter().map(|name| (name, most.get(name)))))
+            .unwrap_or(available)
     }
 }

@@ -16,15 +16,18 @@ pub(crate) struct Ledger {
     pub(super) roles: BTreeMap<Role, (Quota, Usage)>,
     /// Unreserved amounts that are free, or used by preemptible tasks.
     pub(super) open: ResourceQuantities,
+    /// Sum of what all roles [lack](Ledger::lacking).
+    pub(super) headroom: ResourceQuantities,
 }
 
 impl Ledger {
     pub(super) fn new(quotas: &Quotas, sums: &Sums) -> Self {
         let usage = |role| sums.roles.get(role).cloned().unwrap_or_default();
         let roles = quotas.iter().map(|(role, quota)| (role.clone(), (quota.clone(), usage(role))));
-        let mut open = sums.free.clone();
-        open += &sums.low;
-        Self { roles: roles.collect(), open }
+        let (roles, mut headroom): (BTreeMap<_, _>, _) =
+            (roles.collect(), ResourceQuantities::new());
+        roles.values().for_each(|(quota, usage)| headroom += &usage.lacks(quota));
+        Self { roles, open: sums.open(), headroom }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -58,22 +61,15 @@ impl Ledger {
 
     /// Returns the amounts that the tasks of each role lack for its guarantee, apart from preemptible ones.
     pub(super) fn lacking(&self) -> impl Iterator<Item = (&Role, ResourceQuantities)> {
-        self.roles.iter().map(|(role, (quota, usage))| {
-            let mut lacks = quota.guarantees.clone();
-            for (name, consumed) in usage.consumed.iter() {
-                lacks.subtract(name, consumed - usage.low.get(name));
-            }
-            (role, lacks)
-        })
+        self.roles.iter().map(|(role, (quota, usage))| (role, usage.lacks(quota)))
     }
 
     /// Returns the unreserved amounts that the guarantees of other roles leave to tasks that are not preemptible. They
     /// include what the role lacks for its own guarantee, even if the guarantees exceed the cluster.
     pub(super) fn unguaranteed(&self, top: &Role) -> ResourceLimits {
-        let (mut own, mut others) = (ResourceQuantities::new(), ResourceQuantities::new());
-        for (role, lacks) in self.lacking() {
-            *(if role == top { &mut own } else { &mut others }) += &lacks;
-        }
+        let own = self.roles.get(top).map(|(quota, usage)| usage.lacks(quota)).unwrap_or_default();
+        let mut others = self.headroom.clone();
+        others -= &own;
         let left =
             |name, kept| own.get(name).min(self.open.get(name)).max(self.open.get(name) - kept);
         limits(others.iter().map(|(name, kept)| (name, left(name, kept))))
@@ -108,9 +104,11 @@ impl Ledger {
         if !self.is_empty() && !task.is_low {
             open(&mut self.open, &open_amounts(&task.detail.resources));
         }
-        if let Some((_, usage)) = self.roles.get_mut(&task.detail.top) {
+        if let Some((quota, usage)) = self.roles.get_mut(&task.detail.top) {
+            self.headroom -= &usage.lacks(quota);
             used(&mut usage.consumed, &open_amounts(&task.detail.resources));
             usage.count(task, used);
+            self.headroom += &usage.lacks(quota);
         }
     }
 

@@ -227,6 +227,9 @@ impl Trial<'_> {
         let set = |walk: &mut Walk<'_>| {
             let roles = &mut walk.changes.ledger.roles;
             quota.iter().for_each(|it| roles.entry(it.0.clone()).or_default().0 = it.1.clone());
+            let mut headroom = ResourceQuantities::new();
+            walk.changes.ledger.lacking().for_each(|(_, lacks)| headroom += &lacks);
+            walk.changes.ledger.headroom = headroom;
         };
         if self.starts(set).is_some() {
             return Some(Effect::Starts);

@@ -1,15 +1,17 @@
-//! The test of an agent: how many tasks of a request it has room for, and what keeps them from it.
+//! What a claimant may have of an agent, and what keeps it from there.
+//!
+//! Every offer is a part of what [`Walk::available`] returns, whether its framework sends requests or not.
 
 use std::ops::{ControlFlow, Deref};
 
-use types::{Priority, ResourceLimits, Resources, Role, Siblings, TaskRequest};
+use types::{Priority, Resource, ResourceLimits, Resources, Role, Siblings, TaskRequest, Value};
 
 use super::bookings::Booking;
 use super::ledger::{Ledger, reduced, stricter};
-use super::{Amounts, Changes, Task, UNKNOWN, Walk};
+use super::{Amounts, Task, Terms, UNKNOWN, Walk};
 use crate::Allocator;
-use crate::agents::AgentIndex;
-use crate::frameworks::{FrameworkIndex, Takes};
+use crate::agents::{Agent, AgentIndex, Locality};
+use crate::frameworks::{Framework, FrameworkIndex, Takes};
 use crate::quotas::cut;
 
 /// Reason why a task cannot start on an agent.
@@ -133,40 +135,74 @@ impl Space {
         let count = booking.on(agent);
         self.amounts -= booking.need.times(count);
         if let Some(exact) = &mut self.exact {
-            let (fits, used) = booking.tasks.fit(exact, count);
-            *exact -= &if fits == count { used } else { booking.tasks.need_of(count) };
+            *exact -= &needed_of(exact, &booking.tasks, count);
+        }
+    }
+
+    /// Keeps only the resources that another space has too.
+    fn intersect(&mut self, other: &Self) {
+        self.amounts = self.amounts.least(&other.amounts);
+        if let (Some(exact), Some(other)) = (&mut self.exact, &other.exact) {
+            *exact -= &(&*exact - other);
         }
     }
 }
 
-impl Changes {
-    /// Returns the [allowances](Walk::allowances) of a first-level role after some bookings have got their parts.
-    pub(crate) fn allowances<'a>(
+/// Returns the part of some resources that the reservations, a framework's capabilities and an allowance permit.
+fn usable(
+    resources: &Resources,
+    role: &Role,
+    takes: Takes,
+    allowance: &ResourceLimits,
+) -> Resources {
+    let is_usable = |it: &Resource| takes.allow(it) && it.is_allocatable_to(role);
+    let usable = if resources.iter().all(is_usable) {
+        resources.clone()
+    } else {
+        resources.filter(is_usable)
+    };
+    cut(&usable, allowance).unwrap_or(usable)
+}
+
+/// Returns the part of some resources that tasks need. They need all of an amount that is too small for them.
+fn needed_of(resources: &Resources, tasks: &TaskRequest, count: u32) -> Resources {
+    let usable = resources.allocatable_to(&tasks.role);
+    let (need, mut left) = (tasks.need_of(count), usable.clone());
+    for wanted in &need {
+        let part = need.filter(|it| it == wanted);
+        left -= &left.find(&part, &tasks.role).unwrap_or_else(|| match wanted.value {
+            Value::Scalar(_) => left.filter(|it| it.name == wanted.name),
+            Value::Ranges(_) | Value::Set(_) => part,
+        });
+    }
+    let ports = (u64::from(tasks.ports) * u64::from(count)).min(left.total_ports().len());
+    left.take_ports(ports);
+    usable - &left
+}
+
+impl Allocator {
+    /// Reports why a framework is not offered an agent for a role, until `report` breaks.
+    pub(crate) fn exclusions(
         &self,
-        top: &Role,
-        is_guaranteed: bool,
-        ahead: impl Iterator<Item = &'a Booking>,
-        now_ms: u64,
-    ) -> [ResourceLimits; 2] {
-        let ledger = &self.ledger;
-        if ledger.is_empty() {
-            return Default::default();
+        (owner, role): (&Framework, &Role),
+        agent: &Agent,
+        mut report: impl FnMut(Obstacle) -> ControlFlow<()>,
+    ) -> ControlFlow<()> {
+        let is_kept =
+            agent.has_gpus && !agent.traits.shares_gpus && self.options.gpus_for_gpu_frameworks;
+        if !agent.active {
+            report(Obstacle::Inactive)?;
         }
-        let (mut limit, mut unguaranteed) = (ledger.within_limit(top), ledger.unguaranteed(top));
-        for booking in ahead {
-            if booking.top == *top {
-                limit = reduced(&limit, &booking.claims[0]);
-            }
-            if !is_guaranteed || booking.top == *top {
-                unguaranteed = reduced(&unguaranteed, &booking.claims[1]);
-            }
-            // A guarantee only protects against other roles. If its own role used it up, the stops would be in vain.
-            let is_reclaiming = booking.is_guaranteed && booking.is_stopping(now_ms);
-            if is_reclaiming && booking.top == *top && !is_guaranteed {
-                unguaranteed = reduced(&unguaranteed, &booking.amounts());
-            }
+        if is_kept && !owner.takes.gpus {
+            report(Obstacle::Gpus)?;
         }
-        [limit, unguaranteed]
+        if agent.locality == Locality::Remote && !owner.takes.remote {
+            report(Obstacle::Region)?;
+        }
+        if !owner.wants(role, &agent.traits) {
+            report(Obstacle::Constraint(None))?;
+        }
+        ControlFlow::Continue(())
     }
 }
 
@@ -180,17 +216,16 @@ impl<'a> Walk<'a> {
         mut report: impl FnMut(Obstacle) -> ControlFlow<()>,
     ) -> ControlFlow<()> {
         let (request, agent, now_ms) = (self.request(ask), self.agent(index), self.all.now_ms);
-        let mut test =
-            |is_met: bool, it| if is_met { ControlFlow::Continue(()) } else { report(it) };
         if self.changes.added.contains(&index) && self.is_subject(ask) {
             return ControlFlow::Continue(());
         }
-        test(agent.active, Obstacle::Inactive)?;
-        if let Some(owner) = self.owner(ask) {
-            test(!self.all.lacks_gpu_capability(owner, agent), Obstacle::Gpus)?;
-            test(!Allocator::lacks_region_capability(owner, agent), Obstacle::Region)?;
-            test(owner.wants(&request.tasks.role, &agent.traits), Obstacle::Constraint(None))?;
+        match self.owner(ask) {
+            Some(owner) => self.all.exclusions((owner, &request.tasks.role), agent, &mut report)?,
+            None if !agent.active => report(Obstacle::Inactive)?,
+            None => {}
         }
+        let mut test =
+            |is_met: bool, it| if is_met { ControlFlow::Continue(()) } else { report(it) };
         let user = agent.traits.only_user.as_ref();
         test(user.is_none_or(|it| !request.forbidden_users.contains(it)), Obstacle::User)?;
         for (place, constraint) in request.tasks.constraints.iter().enumerate() {
@@ -252,8 +287,24 @@ impl<'a> Walk<'a> {
     ) -> (u32, Resources) {
         let tasks = &self.request(ask).tasks;
         let takes = self.owner(ask).map(|owner| owner.takes).unwrap_or_default();
-        let usable = free.filter(|it| takes.allow(it) && it.is_allocatable_to(&tasks.role));
-        tasks.fit(&cut(&usable, allowance).unwrap_or(usable), most)
+        tasks.fit(&usable(free, &tasks.role, takes, allowance), most)
+    }
+
+    /// Returns what a claimant may have of an agent now: the free resources that it can use, without those that
+    /// bookings need unless these lend them, and within its [allowance](Walk::allowance).
+    pub(crate) fn available(
+        &self,
+        to: &Claimant<'_>,
+        on: AgentIndex,
+        allowance: &ResourceLimits,
+        terms: Terms,
+    ) -> Resources {
+        let (amounts, free, _) = self.view(on);
+        let mut space = Space { amounts, exact: Some(free.clone()) };
+        if terms == Terms::Free {
+            space = self.unbooked(to, on, space, &[]);
+        }
+        usable(&space.exact.unwrap_or_default(), to.role, to.takes, allowance)
     }
 
     /// Returns the bookings on an agent that a request must not delay.
@@ -295,7 +346,19 @@ impl<'a> Walk<'a> {
     pub(super) fn room(&self, claim: &Claim<'_>, index: AgentIndex, gone: &[usize]) -> u32 {
         let (mut free, tasks) = (self.free(claim.ask, index), self.tasks_on(index));
         gone.iter().for_each(|place| free.add(&tasks[*place]));
-        let mut room = self.count(claim.ask, &free);
+        self.count(claim.ask, &self.unbooked(claim, index, free, gone))
+    }
+
+    /// Returns the part of the free resources of an agent that a claimant can use without delaying a booking. `gone`:
+    /// the positions of tasks whose resources count as free already.
+    fn unbooked(
+        &self,
+        claim: &Claimant<'_>,
+        index: AgentIndex,
+        free: Space,
+        gone: &[usize],
+    ) -> Space {
+        let (mut left, tasks) = (free.clone(), self.tasks_on(index));
         let is_delayed = |it: &&Booking| claim.ends_ms > self.deadline_ms(claim, it);
         for booking in self.binding(claim, index).filter(is_delayed) {
             let mut then = free.clone();
@@ -308,9 +371,9 @@ impl<'a> Walk<'a> {
             let is_stopping = booking.is_stopping(self.all.now_ms);
             let is_due = |it: &&Booking| !is_stopping || it.stopping_ms <= booking.stopping_ms;
             self.binding(claim, index).filter(is_due).for_each(|it| then.subtract_seats(it, index));
-            room = room.min(self.count(claim.ask, &then));
+            left.intersect(&then);
         }
-        room
+        left
     }
 
     /// Returns whether a booking gets the room of a task. `ends_in_time`: the task ends by itself before the booking
@@ -339,12 +402,27 @@ impl<'a> Walk<'a> {
     /// Returns the unreserved amounts that the limit of its role leaves to a request, and those that the guarantees of
     /// other roles leave to tasks that are not preemptible. Both are reduced by what bookings need.
     pub(super) fn allowances(&self, claim: &Claimant<'_>) -> [ResourceLimits; 2] {
-        let ahead = self.ahead(claim).filter(|it| !it.begins_after(claim.ends_ms));
-        self.changes.allowances(claim.rank.top, claim.rank.is_guaranteed, ahead, self.all.now_ms)
+        let (ledger, Rank { top, is_guaranteed, .. }) = (&self.changes.ledger, claim.rank);
+        if ledger.is_empty() {
+            return Default::default();
+        }
+        let (mut limit, mut unguaranteed) = (ledger.within_limit(top), ledger.unguaranteed(top));
+        for booking in self.ahead(claim).filter(|it| !it.begins_after(claim.ends_ms)) {
+            if booking.top == *top {
+                limit = reduced(&limit, &booking.claims[0]);
+            }
+            unguaranteed = reduced(&unguaranteed, &booking.claims[1]);
+            // A guarantee only protects against other roles. If its own role used it up, the stops would be in vain.
+            let is_reclaiming = booking.is_guaranteed && booking.is_stopping(self.all.now_ms);
+            if is_reclaiming && booking.top == *top && !is_guaranteed {
+                unguaranteed = reduced(&unguaranteed, &booking.amounts());
+            }
+        }
+        [limit, unguaranteed]
     }
 
     /// Returns the unreserved amounts that quotas leave to a request.
-    pub(super) fn allowance(&self, claim: &Claimant<'_>) -> ResourceLimits {
+    pub(crate) fn allowance(&self, claim: &Claimant<'_>) -> ResourceLimits {
         let [limit, unguaranteed] = self.allowances(claim);
         if claim.rank.priority == Priority::Low { limit } else { stricter(limit, &unguaranteed) }
     }

@@ -75,7 +75,7 @@ impl<'a> Walk<'a> {
         for (place, &(agent, room)) in openings.iter().enumerate() {
             let mut before = ResourceQuantities::new();
             for tasks in 1..=room {
-                let Some(used) = self.take_seat(of.ask, (agent, tasks), allowance) else { break };
+                let Some(used) = self.take_seat(of, (agent, tasks), allowance) else { break };
                 let used = open_amounts(&used);
                 let cost = allowance.iter().map(|(name, _)| used.get(name) - before.get(name));
                 // Without reservations, all tasks on an agent cost the same.
@@ -127,13 +127,14 @@ impl<'a> Walk<'a> {
     /// allowance. `None`: the tasks do not fit.
     pub(super) fn take_seat(
         &self,
-        ask: usize,
+        of: &Claim<'_>,
         (agent, count): Seat,
         allowance: &ResourceLimits,
     ) -> Option<Resources> {
-        let (tasks, free) = (&self.request(ask).tasks, self.view(agent).1);
+        let (tasks, free) = (&self.request(of.ask).tasks, self.view(agent).1);
+        let (_, terms) = self.room_or_lent(of, agent);
         let within = |allowance: &ResourceLimits| {
-            let (fits, used) = self.fit(ask, free, allowance, count);
+            let (fits, used) = tasks.fit(&self.available(of, agent, allowance, terms), count);
             (fits == count).then_some(used)
         };
         let used = within(allowance)?;

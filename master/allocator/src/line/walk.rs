@@ -540,9 +540,13 @@ impl<'a> Walk<'a> {
         if claim.rank.is_guaranteed && claim.own.is_none() {
             most = most.min(self.guaranteed(claim.ask)); // further tasks have a lower rank
         }
-        let (tasks, used) =
-            (most > 0).then(|| self.fit(claim.ask, self.view(on).1, allowance, most))?;
-        let used = if is_implied && tasks > 0 { self.widened(claim, on, tasks) } else { used };
+        let available = (most > 0).then(|| self.available(claim, on, allowance, terms))?;
+        let (tasks, used) = self.request(claim.ask).tasks.fit(&available, most);
+        let used = if is_implied && tasks > 0 {
+            self.widened(claim, (on, tasks), available)
+        } else {
+            used
+        };
         (tasks > 0).then_some((on, tasks, used, terms))
     }
 
@@ -596,8 +600,9 @@ impl<'a> Walk<'a> {
         // Quotas may only allow the agents that have reservations.
         let needs_reservations = !self.all.agents.are_plain() && !allowance.is_empty();
         if needs_reservations {
-            for ((room, _), agent) in &mut rooms {
-                *room = self.fit(ask, self.view(*agent).1, &allowance, wanted.min(*room)).0;
+            for ((room, terms), agent) in &mut rooms {
+                let available = self.available(claim, *agent, &allowance, *terms);
+                *room = self.request(ask).tasks.fit(&available, wanted.min(*room)).0;
             }
             rooms.retain(|((room, _), _)| *room > 0);
         }
@@ -610,7 +615,7 @@ impl<'a> Walk<'a> {
             let mut left = allowance.clone();
             let found = seats.into_iter().map(|(place, tasks)| {
                 let ((_, terms), agent) = rooms[place];
-                let resources = self.take_seat(ask, (agent, tasks), &left)?;
+                let resources = self.take_seat(claim, (agent, tasks), &left)?;
                 left = reduced(&left, &open_amounts(&resources));
                 Some((agent, tasks, resources, terms))
             });
