@@ -1,6 +1,7 @@
 //! State of the agents: total, allocated and free resources.
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 
 use types::{AgentId, AgentProperties, FrameworkId, Resource, ResourceName, Resources, Role};
 
@@ -11,7 +12,7 @@ use crate::schedule::Maintenance;
 use crate::slab::{Index, Slab};
 
 /// Index of an agent in the slab.
-pub(crate) type AgentIndex = Index<Agent>;
+pub(crate) type AgentIndex = Index<Arc<Agent>>;
 
 /// An agent to add.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,7 +60,7 @@ impl AgentEntry {
 }
 
 /// State of an agent.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Agent {
     pub(crate) id: AgentId,
     pub(crate) total: Resources,
@@ -196,10 +197,10 @@ fn has_gpus(resources: &Resources) -> bool {
 }
 
 /// All agents, and the candidates for the next round.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Agents {
-    slab: Slab<Agent>,
-    by_id: HashMap<AgentId, AgentIndex>,
+    slab: Slab<Arc<Agent>>,
+    by_id: Arc<HashMap<AgentId, AgentIndex>>,
     /// Can contain removed agents, and reused indices. Only agents with `candidate` set count.
     candidates: Vec<AgentIndex>,
     all_candidates: bool,
@@ -226,12 +227,12 @@ impl Agents {
 
     pub(crate) fn get_mut(&mut self, index: AgentIndex) -> &mut Agent {
         self.note_change(index);
-        &mut self.slab[index]
+        Arc::make_mut(&mut self.slab[index])
     }
 
     /// Returns the agent with an index, unless it was removed.
     pub(crate) fn find_by_index(&self, index: AgentIndex) -> Option<&Agent> {
-        self.slab.get(index)
+        self.slab.get(index).map(Arc::as_ref)
     }
 
     /// Starts or stops recording changed agents. At the start, all agents count as changed.
@@ -272,20 +273,20 @@ impl Agents {
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (AgentIndex, &Agent)> {
-        self.slab.iter()
+        self.slab.iter().map(|(index, agent)| (index, &**agent))
     }
 
     pub(crate) fn insert(&mut self, agent: Agent) -> AgentIndex {
         let id = agent.id.clone();
-        let index = self.slab.insert(agent);
-        self.by_id.insert(id, index);
+        let index = self.slab.insert(Arc::new(agent));
+        Arc::make_mut(&mut self.by_id).insert(id, index);
         self.note_change(index);
         index
     }
 
     pub(crate) fn remove(&mut self, index: AgentIndex) {
         let agent = self.slab.remove(index);
-        self.by_id.remove(&agent.id);
+        Arc::make_mut(&mut self.by_id).remove(&agent.id);
         self.note_change(index);
     }
 
@@ -298,7 +299,7 @@ impl Agents {
         let Some(agent) = self.slab.get_mut(index) else {
             return;
         };
-        if !std::mem::replace(&mut agent.candidate, true) {
+        if !std::mem::replace(&mut Arc::make_mut(agent).candidate, true) {
             self.candidates.push(index);
         }
     }
@@ -312,22 +313,17 @@ impl Agents {
         self.slab.len() > 0 && (self.all_candidates || !self.candidates.is_empty())
     }
 
-    /// Returns the candidates, in any order.
-    pub(crate) fn candidates(&self) -> Vec<AgentIndex> {
-        self.slab.indices().filter(|it| self.all_candidates || self.get(*it).candidate).collect()
-    }
-
     /// Takes the candidates, in the order in which they were marked.
     pub(crate) fn take_candidates(&mut self) -> Vec<AgentIndex> {
         let mut candidates = std::mem::take(&mut self.candidates);
-        if std::mem::take(&mut self.all_candidates) {
-            self.slab.iter_mut().for_each(|(_, agent)| agent.candidate = false);
-            return self.slab.indices().collect();
-        }
         candidates.retain(|index| {
             let agent = self.slab.get_mut(*index);
-            agent.is_some_and(|agent| std::mem::take(&mut agent.candidate))
+            agent.is_some_and(|agent| std::mem::take(&mut Arc::make_mut(agent).candidate))
         });
-        candidates
+        if std::mem::take(&mut self.all_candidates) {
+            self.slab.indices().collect()
+        } else {
+            candidates
+        }
     }
 }

@@ -17,7 +17,7 @@ use crate::roles::{ClientIndex, NodeIndex};
 const MAX_REFUSALS: usize = 16;
 
 /// All active filters.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct OfferFilters {
     by_agent: HashMap<AgentIndex, BTreeMap<NodeIndex, Vec<OfferFilter>>>,
     by_client: HashMap<ClientIndex, BTreeSet<AgentIndex>>,
@@ -25,7 +25,7 @@ pub(crate) struct OfferFilters {
 }
 
 /// Resources of an agent that were declined for one role.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct OfferFilter {
     refused: Resources,
     /// When the filter of each framework ends, in milliseconds.

@@ -51,7 +51,7 @@ impl FrameworkEntry {
 }
 
 /// State of a framework.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Framework {
     pub(crate) id: FrameworkId,
     /// False if the framework is only known from allocations on agents.
@@ -189,7 +189,7 @@ impl Framework {
 }
 
 /// All frameworks that are registered or have allocations.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Frameworks {
     slab: Slab<Framework>,
     by_id: HashMap<FrameworkId, FrameworkIndex>,

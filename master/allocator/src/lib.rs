@@ -92,7 +92,10 @@ use roles::Roles;
 use share::Totals;
 
 /// Assigns free resources to frameworks.
-#[derive(Debug)]
+///
+/// A clone shares each agent with the original until one of them changes it. So it is cheap to explain requests on
+/// another thread while rounds continue.
+#[derive(Debug, Clone)]
 pub struct Allocator {
     options: Options,
     random: StdRng,

@@ -9,7 +9,7 @@ use crate::Allocator;
 use crate::agents::AgentIndex;
 
 /// Number of running tasks on each agent, for each name that a constraint contains.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct NamedTasks {
     running: BTreeMap<String, BTreeMap<AgentIndex, u32>>,
     /// True if requests have to count these tasks again.
@@ -83,13 +83,6 @@ impl Allocator {
             request.others.retain(|(place, _)| request.tasks.constraints[*place].is_of_siblings());
             request.others.extend(neighbors);
         }
-    }
-
-    /// Returns where the tasks are that some constraints name, with the positions of these constraints.
-    pub(crate) fn neighbors_of(&self, constraints: &[Constraint]) -> Vec<(usize, Siblings)> {
-        let constraints = constraints.iter().enumerate();
-        let naming = constraints.filter(|(_, constraint)| constraint.other_task().is_some());
-        naming.map(|(index, constraint)| (index, self.count_named(constraint))).collect()
     }
 
     /// Returns where the tasks are that a constraint names. For WITHOUT, tasks count as soon as room is offered for

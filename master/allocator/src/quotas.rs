@@ -5,6 +5,7 @@
 //! summed up again. Without quotas nothing is summed up.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
 
 use types::{Quota, Resource, ResourceLimits, ResourceName, ResourceQuantities, Resources, Role};
 use types::{Scalar, Value};
@@ -14,11 +15,11 @@ use crate::line::Task;
 use crate::roles::Roles;
 
 /// Quotas and the sums that decide about them.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Quotas {
     /// Quotas by first-level role.
     quotas: BTreeMap<Role, Quota>,
-    parts: HashMap<AgentIndex, Sums>,
+    parts: HashMap<AgentIndex, Arc<Sums>>,
     sums: Sums,
     /// Sum of what all guarantees lack.
     headroom: ResourceQuantities,
@@ -106,7 +107,7 @@ impl Quotas {
             if let Some(agent) = agents.find_by_index(index) {
                 let part = self.part_of(agent, roles);
                 self.sums.combine(&part, |sum, part| *sum += part);
-                self.parts.insert(index, part);
+                self.parts.insert(index, Arc::new(part));
             }
         }
         self.headroom = ResourceQuantities::new();

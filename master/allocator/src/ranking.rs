@@ -9,7 +9,7 @@ use crate::share::{Share, Totals, Weight};
 
 /// Competitors ordered by share, then by number of allocations, then by name. Only those that can
 /// be offered resources are listed.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Ranking<T>(BTreeSet<(Rank, Numbered<T>)>);
 
 /// A competitor with its position by name. Ties are frequent, and comparing names would take most of a round.
@@ -27,7 +27,7 @@ pub(crate) struct Rank {
 }
 
 /// Allocations of a competitor, and its position in the ranking.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Standing {
     /// Resources on all agents.
     pub(crate) allocated: ResourceQuantities,

@@ -111,11 +111,15 @@ impl Request {
     }
 
     /// Returns an entry for the same request.
-    pub(crate) fn entry(&self, agents: &Agents) -> RequestEntry {
+    pub(crate) fn entry(&self, all: &Allocator) -> RequestEntry {
         let running =
-            self.running.iter().map(|(agent, count)| (agents.get(*agent).id.clone(), *count));
-        let forbidden_users = self.forbidden_users.clone();
-        RequestEntry { running: running.collect(), forbidden_users, ..self.tasks.clone().into() }
+            self.running.iter().map(|(agent, count)| (all.agents.get(*agent).id.clone(), *count));
+        RequestEntry {
+            tasks: self.tasks.clone(),
+            running: running.collect(),
+            waited_ms: (all.now_ms as i64).saturating_sub(self.memo.since_ms).max(0) as u64,
+            forbidden_users: self.forbidden_users.clone(),
+        }
     }
 
     /// Takes over open offers and the place in line from the same request in the list before.
@@ -174,21 +178,6 @@ impl Request {
         self.others.extend(siblings);
     }
 
-    /// Returns [`Request::others`] without one running task for each entry of `ended`.
-    pub(crate) fn others_without(
-        &self,
-        ended: &[AgentIndex],
-        agents: &Agents,
-    ) -> Vec<(usize, Siblings)> {
-        let mut request = self.clone();
-        for agent in ended {
-            request.running.entry(*agent).and_modify(|count| *count = count.saturating_sub(1));
-        }
-        request.running.retain(|_, count| *count > 0);
-        request.count_siblings(agents);
-        request.others
-    }
-
     /// Returns the number of tasks on an agent, and of those that it was offered for.
     pub(crate) fn here(&self, agent: AgentIndex) -> u32 {
         self.running.get(&agent).copied().unwrap_or(0) + self.offered.on(agent)
@@ -225,7 +214,13 @@ impl Request {
     }
 
     /// Skips an agent for some time.
-    fn skip(&mut self, agent: AgentIndex, filters: Filters, used: bool, now_ms: u64) -> u64 {
+    pub(crate) fn skip(
+        &mut self,
+        agent: AgentIndex,
+        filters: Filters,
+        used: bool,
+        now_ms: u64,
+    ) -> u64 {
         let before = self.declined.get(&agent).map_or(0, |declined| declined.times);
         let times = if used { 0 } else { before.saturating_add(1) };
         let refuse_ms = filters.refuse_ms();

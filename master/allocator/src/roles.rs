@@ -28,7 +28,7 @@ pub(crate) struct ClientIndex {
 }
 
 /// A role, or the root of the tree.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Node {
     /// The full role. `None` for the root.
     role: Option<Role>,
@@ -56,7 +56,7 @@ pub(crate) struct Node {
 }
 
 /// A framework in a role.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Client {
     framework: FrameworkId,
     /// Position by name among the clients of the role.
@@ -75,7 +75,7 @@ pub(crate) struct Client {
 }
 
 /// Resources of the tasks and offers of an account.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Account {
     pub(crate) used: Amounts,
     /// Average of its dominant share over the last hours.
@@ -88,7 +88,7 @@ const FORGOTTEN: f64 = 1e-9;
 const DURATIONS_MAX: usize = 10_000;
 
 /// All roles with frameworks or allocations, and their parents.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Roles {
     nodes: Slab<Node>,
     root: NodeIndex,
@@ -122,10 +122,6 @@ impl Roles {
 
     pub(crate) fn root(&self) -> &Node {
         &self.nodes[self.root]
-    }
-
-    pub(crate) fn root_index(&self) -> NodeIndex {
-        self.root
     }
 
     pub(crate) fn node(&self, node: NodeIndex) -> &Node {

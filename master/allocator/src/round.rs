@@ -29,8 +29,10 @@ pub struct Allocation {
 
 /// A round in progress.
 #[derive(Default)]
-struct Round {
-    changes: Changes,
+pub(crate) struct Round {
+    pub(crate) changes: Changes,
+    /// Agents that have changed since the last round, in random order.
+    candidates: Vec<AgentIndex>,
     allocations: Vec<Allocation>,
     /// Number of offers of the walk that are carried out.
     carried_out: usize,
@@ -60,6 +62,13 @@ impl Allocator {
     /// With quotas, roles below their guarantee come first. Then all roles follow, but what guarantees
     /// still lack is kept free. No role is allocated more than its limit.
     pub fn allocate(&mut self, now_ms: u64) -> Vec<Allocation> {
+        let Some(mut round) = self.begin_round(now_ms) else { return Vec::new() };
+        self.serve_line(&mut round);
+        self.end_round(round)
+    }
+
+    /// Collects the agents and the requests for a round. `None`: the allocator is paused.
+    pub(crate) fn begin_round(&mut self, now_ms: u64) -> Option<Round> {
         for agent in self.filters.expire(now_ms) {
             self.agents.add_candidate(agent);
         }
@@ -68,7 +77,7 @@ impl Allocator {
         self.line.wake_ms = None;
         self.prepare_line();
         if self.paused {
-            return Vec::new();
+            return None;
         }
         let replacements = self.hand_over_kept_rooms();
         self.imply_requests();
@@ -88,10 +97,18 @@ impl Allocator {
             self.line.budget = (changes.budget, now_ms + BUDGET_MS);
         }
         changes.budget = self.line.budget.0;
-        let mut round = Round { changes, ..Round::default() };
-        self.walk(&mut round).begin();
-        self.carry_out(&mut round);
-        self.walk_on(&mut round, false);
+        Some(Round { changes, candidates, ..Round::default() })
+    }
+
+    /// Gives the bookings and the requests their turns, until none can start or stop tasks.
+    pub(crate) fn serve_line(&mut self, round: &mut Round) {
+        self.walk(round).begin();
+        self.walk_on(round, false);
+    }
+
+    /// Offers the rest of the agents, and stores the results of a round.
+    fn end_round(&mut self, mut round: Round) -> Vec<Allocation> {
+        let candidates = std::mem::take(&mut round.candidates);
         let has_silent = self.roles.root().children().next().is_some();
         if has_silent {
             if self.quotas.lack_something() {
@@ -132,13 +149,14 @@ impl Allocator {
         }
     }
 
-    fn walk<'a>(&'a self, round: &'a mut Round) -> Walk<'a> {
+    pub(crate) fn walk<'a>(&'a self, round: &'a mut Round) -> Walk<'a> {
         Walk { all: self, changes: &mut round.changes }
     }
 
     /// Continues the walk to its end. `is_contested`: others take the room that is not booked. Returns false if it had
     /// ended already.
-    fn walk_on(&mut self, round: &mut Round, is_contested: bool) -> bool {
+    pub(crate) fn walk_on(&mut self, round: &mut Round, is_contested: bool) -> bool {
+        self.carry_out(round);
         let mut has_moved = false;
         while let Some(ask) = self.walk(round).next(is_contested) {
             self.walk(round).serve(ask, is_contested);

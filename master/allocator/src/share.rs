@@ -65,7 +65,7 @@ impl Share {
 }
 
 /// Total resources of the cluster.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Totals {
     quantities: ResourceQuantities,
     excluded: Vec<ResourceName>,

@@ -7,7 +7,7 @@ use std::ops::{Index as At, IndexMut as AtMut};
 pub(crate) struct Index<T>(u32, PhantomData<fn() -> T>);
 
 /// Values by index. The same calls return the same indices.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Slab<T> {
     entries: Vec<Option<T>>,
     vacant: Vec<u32>,

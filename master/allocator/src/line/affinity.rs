@@ -16,7 +16,7 @@ const AVOIDED_MS: u64 = 30_000;
 const DOUBLINGS: u32 = 4;
 
 /// The agents on which room is booked for the tasks of a framework. Times are in milliseconds.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Affinity {
     /// Agents on which the framework has launched tasks.
     used: BTreeSet<AgentIndex>,

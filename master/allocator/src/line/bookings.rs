@@ -240,9 +240,7 @@ impl Walk<'_> {
         };
         let has_offer = |agent| self.tasks_on(agent).iter().any(is_unrequested);
         let is_due = is_due && !booking.agents().any(has_offer);
-        // A forecast needs a new search, but a trial of ended tasks has to search only when a round would.
-        let is_explained = self.is_subject(ask) && self.changes.ended.is_empty();
-        let is_forced = !suits || booking.is_outdated || is_explained;
+        let is_forced = !suits || booking.is_outdated;
         // A search would take the room that stops free on its agents for its own.
         let beside = booking.agents().filter_map(|agent| self.changes.booked.get(&agent)).flatten();
         let is_paused = suits
@@ -346,7 +344,7 @@ impl Walk<'_> {
         if !is_due || is_closed || self.ahead(&claim).any(has_quota) {
             return false;
         }
-        let known = memo.vain.filter(|(_, until_ms)| now_ms < *until_ms && !self.is_subject(ask));
+        let known = memo.vain.filter(|(_, until_ms)| now_ms < *until_ms);
         let found = match known {
             Some((vain, _)) => Err(vain),
             None if self.changes.budget == 0 => Err(Vain::Closed(true)),

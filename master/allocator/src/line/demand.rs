@@ -60,7 +60,7 @@ pub(super) struct Refusal {
 }
 
 /// Demand of a framework in one role. Amounts only include cpus, memory and GPUs.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Demand {
     /// Size of the tasks in each recent launch, the newest last.
     sizes: VecDeque<Amounts>,
@@ -92,7 +92,7 @@ pub(crate) struct Demand {
     pub(super) ended_ms: Option<u64>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 struct Launch {
     tasks: u32,
     largest: Amounts,
@@ -131,7 +131,7 @@ impl Probe {
 
 /// Measures for how long probes keep agents booked. All frameworks share it, because one drained agent is offered to
 /// all of them.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct ProbeClock {
     /// Booked time of the present probe, in milliseconds.
     running_ms: u64,

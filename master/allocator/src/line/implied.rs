@@ -49,7 +49,7 @@ impl Implied {
 }
 
 /// Frameworks that have declined an agent since its tasks last changed.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Decliners {
     /// Time of the first refusal, in milliseconds.
     since_ms: u64,

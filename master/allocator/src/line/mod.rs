@@ -4,7 +4,7 @@
 //! that becomes free later is booked.**
 //!
 //! A [`Walk`] applies the rule, and changes nothing but its own [`Changes`]. A round carries out its steps.
-//! Explanations and plans read them, and a remedy is a change with which another walk starts the tasks.
+//! Explanations, plans and remedies come from the same rounds, on a [copy](trial) of the allocator.
 
 mod affinity;
 mod amounts;
@@ -24,6 +24,7 @@ mod search;
 mod seats;
 mod task_list;
 mod tasks;
+mod trial;
 mod victims;
 mod walk;
 
@@ -53,7 +54,7 @@ pub(crate) use walk::{Changes, Memo, Offer, Walk};
 pub(crate) const UNKNOWN: u64 = u64::MAX;
 
 /// State that lasts from one round to the next.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Line {
     /// Bookings, the oldest first.
     pub(crate) bookings: Vec<Booking>,

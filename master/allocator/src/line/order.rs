@@ -116,11 +116,6 @@ impl Walk<'_> {
             groups[account].asks.push(number);
             accounts.push(account);
         }
-        for task in &self.changes.ended {
-            let who = Who::Account(task.client, task.detail.account.as_deref());
-            let account = self.all.group_of(who, &mut groups, &mut known);
-            raise(&mut groups, account, -task.amounts.share_of(&self.changes.total));
-        }
         let asks = &self.changes.asks;
         for group in &mut groups {
             group.asks.retain(|ask| asks[*ask].left > 0);
@@ -173,31 +168,11 @@ impl Walk<'_> {
     }
 
     /// Returns whether the owner of a task has a higher standing than a request, at the level where they compete.
-    /// Bookings do not count, nor do tasks that a remedy has ended.
+    /// Bookings do not count.
     pub(super) fn stands_higher(&self, task: &super::Task, ask: usize) -> bool {
-        let (client, all) = (self.changes.asks[ask].client, self.all);
-        let gained = |is_counted: &dyn Fn(ClientIndex, &Option<String>) -> bool| -> f64 {
-            let accounts = self.changes.gained.iter();
-            accounts.filter(|((of, name), _)| is_counted(*of, name)).map(|(_, share)| share).sum()
-        };
-        let (theirs, own) = match all.roles.rivals(task.client, client) {
-            Some([theirs, own]) => {
-                let of = |side: &Standing, rival| {
-                    let is_side = |[it, _]: [&Standing; 2]| std::ptr::eq(it, side);
-                    let share = gained(&|it, _| all.roles.rivals(it, rival).is_some_and(is_side));
-                    all.standing(side) + share * 1_000.0 / side.weight.thousandths() as f64
-                };
-                (of(theirs, client), of(own, task.client))
-            }
-            None => {
-                let of = |name: &Option<String>| {
-                    all.standing_of_account(client, name.as_deref())
-                        + gained(&|it, account| it == client && account == name)
-                };
-                (of(&task.detail.account), of(&self.request(ask).tasks.account))
-            }
-        };
-        theirs > own
+        let of = |name: &Option<String>| self.all.standing_of_account(task.client, name.as_deref());
+        let by_account = || of(&task.detail.account) - of(&self.request(ask).tasks.account);
+        self.lead(task.client, 0.0, ask).unwrap_or_else(by_account) > 0.0
     }
 
     /// Returns whether a framework without requests that is assumed to have more tasks has a higher standing than a

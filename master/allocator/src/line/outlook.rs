@@ -1,6 +1,6 @@
 //! Reads a walk: where a request stands in line, what it gets, and what keeps it from each agent.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use types::{AgentId, FrameworkId, Priority, ResourceLimits, ResourceQuantities, Resources};
@@ -9,12 +9,15 @@ use types::{Role, TaskRequest};
 use super::ledger::{Ledger, count, limits, stricter};
 use super::room::Claim;
 use super::seats::Seat;
+use super::trial::Trial;
 use super::walk::Ask;
-use super::{Changes, Implied, Obstacle, Remedy, Stop, UNKNOWN, Walk};
+use super::{Implied, Obstacle, Remedy, Stop, UNKNOWN, Walk};
 use crate::Allocator;
 use crate::agents::{Agent, AgentIndex};
-use crate::requests::{Request, RequestEntry};
+use crate::frameworks::FrameworkIndex;
+use crate::requests::{Request, RequestEntry, RequestIndex};
 use crate::roles::ClientIndex;
+use crate::round::Round;
 
 /// Maximum number of requests that are named as being ahead.
 const NAMED: usize = 3;
@@ -46,7 +49,7 @@ pub struct Outlook {
     pub is_in_vain: bool,
     /// Result of checking the request against quotas.
     pub quotas: QuotaCheck,
-    /// Changes with which a walk has started the tasks, each on its own.
+    /// Changes with which the tasks have started in a trial, each on its own.
     pub remedies: Vec<Remedy>,
 }
 
@@ -96,31 +99,36 @@ pub struct QuotaCheck {
     pub owed: ResourceQuantities,
 }
 
-/// A request that is explained: its client, and its position in the list of its framework.
-pub(super) type Subject = (ClientIndex, usize);
+/// A request that is explained: its framework and its name.
+pub(super) type Subject = (FrameworkIndex, String);
 
 impl Allocator {
-    /// Returns the outlook of requests, from one walk. A request that is not in the list of its framework is added for
-    /// this walk, and so is an unknown framework. Nothing is changed.
+    /// Returns the outlook of requests, from the next round on a copy. A request that is not in the list of its
+    /// framework is added to the copy, and so is an unknown framework. Nothing is changed.
     ///
-    /// The first `detailed` outlooks also have remedies, and bookings that are not made yet. That takes 10 to 90 walks
-    /// for each.
+    /// The first `detailed` outlooks also have remedies, and the stops and bookings that are not decided yet. That takes
+    /// dozens of rounds for each.
     pub fn outlooks(
         &mut self,
         requests: Vec<(FrameworkId, RequestEntry)>,
         detailed: usize,
         now_ms: u64,
     ) -> Vec<Outlook> {
-        self.with_listed(requests, now_ms, |this, subjects| {
-            let mut outlooks = this.read_line(subjects, detailed > 0, false);
-            for (outlook, subject) in outlooks.iter_mut().zip(subjects).take(detailed) {
-                if outlook.place.is_some() && outlook.plan.is_empty() && outlook.stopping.is_empty()
-                {
-                    super::remedies::add(this, *subject, outlook);
+        let mut copy = self.copy_at(now_ms);
+        let subjects: Vec<Subject> =
+            requests.into_iter().map(|(id, it)| copy.list(&id, it)).collect();
+        let trials: Vec<Trial> =
+            subjects.iter().take(detailed).map(|it| Trial::new(&copy, it)).collect();
+        let mut outlooks = copy.read_line(&subjects, false);
+        for (outlook, trial) in outlooks.iter_mut().zip(trials) {
+            if outlook.place.is_some() && outlook.plan.is_empty() && outlook.stopping.is_empty() {
+                trial.clone().add_plan(outlook);
+                if outlook.plan.is_empty() {
+                    super::remedies::add(&trial, outlook);
                 }
             }
-            outlooks
-        })
+        }
+        outlooks
     }
 
     /// Returns the tasks that the line assumes for a framework without requests, and their outlook, for each role in
@@ -130,101 +138,98 @@ impl Allocator {
         id: &FrameworkId,
         now_ms: u64,
     ) -> Vec<(TaskRequest, Outlook)> {
-        let clock_ms = std::mem::replace(&mut self.now_ms, now_ms);
-        self.prepare_line();
-        let framework = self.frameworks.find(id).filter(|_| self.line.has_implied);
-        let outlooks = framework.into_iter().flat_map(|framework| {
-            let all = self.frameworks.get(framework).in_line().iter().enumerate();
-            let estimated = all.filter(|(_, it)| it.implied.is_some_and(|it| it != Implied::Turn));
-            estimated.map(move |(place, request)| (framework, place, &request.tasks))
-        });
-        let outlooks = outlooks.filter_map(|(framework, place, tasks)| {
-            let subject = (ClientIndex { framework, node: self.roles.find(&tasks.role)? }, place);
-            let outlook = self.read_line(&[subject], false, false).pop()?;
-            (!outlook.is_too_large).then(|| (tasks.clone(), outlook)) // probes end beyond the largest agent
-        });
-        let outlooks = outlooks.collect();
-        self.now_ms = clock_ms;
-        outlooks
+        let mut copy = self.copy_at(now_ms);
+        let Some(mut round) = copy.begin_round(now_ms) else { return Vec::new() };
+        let walk = copy.walk(&mut round);
+        let is_estimate =
+            |ask: usize| walk.request(ask).implied.is_some_and(|it| it != Implied::Turn);
+        let asks =
+            (0..walk.changes.asks.len()).filter(|it| walk.owner(*it).id == *id && is_estimate(*it));
+        let (asks, tasks): (Vec<_>, Vec<_>) =
+            asks.map(|it| (it, walk.request(it).tasks.clone())).unzip();
+        let outlooks = tasks.into_iter().zip(copy.read_round(round, &asks, false));
+        outlooks.filter(|(_, it)| !it.is_too_large).collect() // probes end beyond the largest agent
     }
 
-    /// Returns what the next round would do for a further request. Its checks are for the tasks that would still wait
-    /// then.
+    /// Returns what the next rounds would do for a further request. Its checks are for the tasks that would still wait
+    /// after the first one. Nothing is changed.
     pub fn plan(&mut self, id: FrameworkId, request: RequestEntry, now_ms: u64) -> Outlook {
-        let read = |this: &mut Self, subjects: &[Subject]| this.read_line(subjects, true, true);
-        self.with_listed(vec![(id, request)], now_ms, read).pop().unwrap_or_default()
+        let mut copy = self.copy_at(now_ms);
+        let subject = copy.list(&id, request);
+        let trial = Trial::new(&copy, &subject);
+        let mut outlook = copy.read_line(&[subject], true).pop().unwrap_or_default();
+        trial.add_plan(&mut outlook);
+        outlook
     }
 
-    /// Calls `read` while some requests are in the lists of their frameworks. Rounds must not depend on whether they
-    /// were explained, so everything is restored afterwards.
-    fn with_listed(
-        &mut self,
-        requests: Vec<(FrameworkId, RequestEntry)>,
-        now_ms: u64,
-        read: impl FnOnce(&mut Self, &[Subject]) -> Vec<Outlook>,
-    ) -> Vec<Outlook> {
-        let clock_ms = std::mem::replace(&mut self.now_ms, now_ms);
-        self.prepare_line();
-        let (mut subjects, mut lengths) = (Vec::new(), BTreeMap::new());
-        for (id, mut entry) in requests {
-            let framework = self.frameworks.ensure(&id);
-            let client = self.ensure_client(framework, &entry.tasks.role);
-            let list = self.frameworks.get(framework).requests.as_ref();
-            lengths.entry(framework).or_insert(list.map(Vec::len));
-            let (tasks, length) = (&entry.tasks, list.map_or(0, Vec::len));
-            let is_same = |it: &Request| it.tasks.name == tasks.name && it.tasks.is_like(tasks);
-            let place = list.and_then(|list| list.iter().position(is_same));
-            if place.is_none() {
-                entry.tasks.count *= u32::from(entry.tasks.waits_for.is_none());
-                let request = self.unlisted(entry, subjects.len());
-                self.frameworks.get_mut(framework).requests.get_or_insert_default().push(request);
-            }
-            subjects.push((client, place.unwrap_or(length)));
+    /// Returns a copy that allocates, even if this allocator is paused.
+    fn copy_at(&self, now_ms: u64) -> Self {
+        let mut copy = self.clone();
+        copy.resume();
+        copy.take_stops();
+        copy.advance(now_ms);
+        copy
+    }
+
+    /// Makes a request wait in the line of a copy, unless it does already. An unknown framework accepts all agents.
+    fn list(&mut self, id: &FrameworkId, mut entry: RequestEntry) -> Subject {
+        let (index, name) = (self.frameworks.ensure(id), entry.tasks.name.clone());
+        let (owner, role) = (self.frameworks.get_mut(index), entry.tasks.role.clone());
+        if !owner.registered {
+            (owner.takes.gpus, owner.takes.remote) = (true, true);
         }
-        let outlooks = read(self, &subjects);
-        for (framework, length) in lengths {
-            let list = &mut self.frameworks.get_mut(framework).requests;
-            list.iter_mut().for_each(|list| list.truncate(length.unwrap_or(0)));
-            list.take_if(|_| length.is_none());
-            self.settle_all(framework);
-            self.drop_if_forgotten(framework);
+        (owner.registered, owner.active) = (true, true);
+        owner.suppressed.remove(&role);
+        owner.roles.insert(role.clone());
+        let list = owner.requests.get_or_insert_default();
+        list.retain(|it| it.tasks.name != name || it.tasks.is_like(&entry.tasks));
+        if list.iter().all(|it| it.tasks.name != name) {
+            entry.tasks.count *= u32::from(entry.tasks.waits_for.is_none());
+            self.line.serial += 1;
+            let request = Request::new(entry, self.line.serial, self);
+            self.frameworks.get_mut(index).requests.get_or_insert_default().push(request);
+            self.named_tasks.is_outdated = true;
         }
-        self.now_ms = clock_ms;
-        outlooks
+        self.ensure_client(index, &role);
+        self.settle_all(index);
+        (index, name)
     }
 
-    /// Creates a request that only exists for a walk.
-    pub(super) fn unlisted(&self, entry: RequestEntry, number: usize) -> Request {
-        let mut request = Request::new(entry, UNKNOWN - number as u64, self);
-        request.others.extend(self.neighbors_of(&request.tasks.constraints));
-        request
+    /// Returns the position of a request in the list of its framework.
+    pub(super) fn find_request(&self, (framework, name): &Subject) -> Option<RequestIndex> {
+        let list = self.frameworks.get(*framework).in_line();
+        Some((*framework, list.iter().rposition(|it| it.tasks.name == *name)?))
     }
 
-    /// Returns the changes for a new walk, and the positions of some requests in it. The first one is its subject.
-    pub(super) fn begin_with(&self, subjects: &[Subject]) -> (Changes, Vec<usize>) {
-        let mut changes = Changes::new(self, &self.agents.candidates());
-        let asks = subjects.iter().map(|&(client, place)| {
-            let known = changes.asks.iter().position(|it| (it.client, it.place) == (client, place));
-            known.unwrap_or_else(|| {
-                changes.asks.push(Ask::new(client, place, self.request((client.framework, place))));
-                changes.asks.len() - 1
-            })
-        });
-        let asks: Vec<usize> = asks.collect();
-        changes.subject = asks.first().copied();
-        (changes, asks)
+    /// Returns the position of a request in a round. It is added if none of its tasks waits.
+    pub(super) fn find_ask(&self, round: &mut Round, subject: &Subject) -> Option<usize> {
+        let ((framework, place), asks) = (self.find_request(subject)?, &mut round.changes.asks);
+        asks.iter().position(|it| (it.client.framework, it.place) == (framework, place)).or_else(
+            || {
+                let request = self.request((framework, place));
+                let client = ClientIndex { framework, node: self.roles.find(&request.tasks.role)? };
+                asks.push(Ask::new(client, place, request));
+                Some(asks.len() - 1)
+            },
+        )
     }
 
-    fn read_line(&self, subjects: &[Subject], has_subject: bool, is_plan: bool) -> Vec<Outlook> {
+    fn read_line(mut self, subjects: &[Subject], is_plan: bool) -> Vec<Outlook> {
+        let Some(mut round) = self.begin_round(self.now_ms) else { return Vec::new() };
+        let asks: Vec<usize> =
+            subjects.iter().filter_map(|it| self.find_ask(&mut round, it)).collect();
+        self.read_round(round, &asks, is_plan)
+    }
+
+    /// Serves the line of a round that has begun, and returns the outlooks of some of its requests.
+    fn read_round(mut self, mut round: Round, asks: &[usize], is_plan: bool) -> Vec<Outlook> {
         let idle = Ledger::new(&self.quotas, &self.quotas.idle(&self.agents));
-        let (mut changes, asks) = self.begin_with(subjects);
-        changes.subject.take_if(|_| !has_subject);
-        let mut walk = Walk { all: self, changes: &mut changes };
-        let line = walk.whole_line();
-        walk.run(false);
+        let line = self.walk(&mut round).whole_line();
+        self.serve_line(&mut round);
+        let walk = self.walk(&mut round);
         let outlook =
             |ask| Outlook { quotas: walk.quotas(ask, &idle), ..walk.outlook(ask, &line, is_plan) };
-        asks.into_iter().map(outlook).collect()
+        asks.iter().copied().map(outlook).collect()
     }
 }
 
@@ -277,7 +282,7 @@ impl Walk<'_> {
         (framework.id.clone(), self.request(ask).tasks.name.clone())
     }
 
-    pub(super) fn plan(&self, ask: usize) -> Plan {
+    fn plan(&self, ask: usize) -> Plan {
         let at = (self.changes.asks[ask].client.framework, self.changes.asks[ask].place);
         let victims = || self.changes.stops.iter().filter(|it| it.ask == ask);
         Plan {

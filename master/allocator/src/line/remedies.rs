@@ -1,17 +1,17 @@
-//! Remedies: changes of a request or of the cluster. Each is tried by a walk, and only named if that walk starts the
-//! tasks.
+//! Remedies: changes of a request or of the cluster. Each is made in a [trial](super::trial), and only named if the
+//! tasks start there.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use types::{AgentId, FrameworkId, MAX_REQUESTS, Priority, Quota, ResourceQuantities, Resources};
+use types::{AgentId, FrameworkId, Priority, Quota, ResourceQuantities, Resources};
 use types::{ResourceName, Role, Scalar, TaskId, TaskRequest};
 
-use super::ledger::{Ledger, limits};
-use super::outlook::Subject;
+use super::ledger::limits;
+use super::trial::{PREFIX, Trial};
 use super::victims::Takes;
-use super::{Obstacle, Offer, Outlook, Plan, Task, Walk, top_of};
-use crate::agents::{Agent, AgentIndex};
+use super::walk::SEARCHED;
+use super::{Obstacle, Outlook, Task, Walk, top_of};
+use crate::agents::AgentIndex;
 use crate::requests::Request;
 use crate::{AgentEntry, Allocator};
 
@@ -25,8 +25,9 @@ const SMALLEST_PERCENT: u64 = 10;
 const ADDED_MAX: u32 = 1_000;
 /// Maximum number of constraints that are left out on trial.
 const CONSTRAINTS_MAX: usize = 4;
-/// Maximum number of steps in which tasks end on trial. If there are more tasks, several end together.
-const STEPS_MAX: usize = 8;
+/// Maximum number of steps in which tasks end on trial, in a small cluster. If there are more tasks, several end
+/// together.
+const STEPS_MAX: usize = 64;
 
 /// A change that gives a waiting task room, or all tasks of a gang.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -68,152 +69,69 @@ pub enum Effect {
     Books,
 }
 
-/// The search for the remedies of one request. Each change is undone after its walk.
-struct Trial<'a> {
-    all: &'a mut Allocator,
-    subject: Subject,
-    tasks: TaskRequest,
+/// The search for the remedies of one request.
+struct Search<'a> {
+    /// The trial of which each change gets a copy.
+    unchanged: &'a Trial,
+    tasks: &'a TaskRequest,
     outlook: &'a Outlook,
     found: Vec<Remedy>,
 }
 
 /// Adds remedies to the outlook of a request that gets no room, and the booking that it would get if others could
 /// start.
-pub(super) fn add(all: &mut Allocator, subject: Subject, outlook: &mut Outlook) {
-    let tasks = all.request((subject.0.framework, subject.1)).tasks.clone();
-    let mut trial = Trial { all, subject, tasks, outlook, found: Vec::new() };
+pub(super) fn add(unchanged: &Trial, outlook: &mut Outlook) {
+    let Some(Request { tasks, .. }) = unchanged.request() else { return };
+    let mut search = Search { unchanged, tasks, outlook, found: Vec::new() };
+    search.try_quotas();
+    search.try_requests();
+    search.try_agents();
+    outlook.remedies = search.found;
     let read = |walk: &Walk<'_>, ask| (walk.forecast(ask), walk.is_stuck(ask));
-    let (forecast, is_stuck) = trial.walk(true, |_| {}, read);
-    trial.try_quotas();
-    trial.try_requests();
-    trial.try_agents();
-    outlook.remedies = trial.found;
+    let (forecast, is_stuck) = unchanged.read(true, read).unwrap_or_default();
     outlook.is_stuck = is_stuck;
     outlook.booking = outlook.booking.take().or(forecast);
 }
 
-impl Trial<'_> {
-    /// Reads a walk after `prepare` has changed it.
-    fn walk<T>(
-        &self,
-        is_contested: bool,
-        prepare: impl FnOnce(&mut Walk<'_>),
-        read: impl FnOnce(&Walk<'_>, usize) -> T,
-    ) -> T {
-        let (mut changes, asks) = self.all.begin_with(&[self.subject]);
-        let mut walk = Walk { all: self.all, changes: &mut changes };
-        prepare(&mut walk);
-        walk.run(is_contested);
-        read(&walk, asks[0])
+impl Search<'_> {
+    /// Returns an agent on which a task starts after a change, and the number of tasks that are stopped for it. `None`:
+    /// none starts.
+    fn starts(&self, change: impl FnOnce(&mut Trial)) -> Option<(AgentId, usize)> {
+        let mut trial = self.unchanged.clone();
+        change(&mut trial);
+        trial.react();
+        Some((trial.started_on.take()?, trial.stopped()))
     }
 
-    /// Tries one of several rounds. Returns the plan and the booked agents of the request, and whether any tasks are
-    /// stopped. Adds its offers to `taken`, and stores its bookings, which the caller has to restore. `is_due`: the
-    /// pauses between searches have passed.
-    fn round(
-        &mut self,
-        taken: &mut Vec<Offer>,
-        is_due: bool,
-        prepare: impl FnOnce(&mut Walk<'_>),
-    ) -> (Plan, Vec<AgentId>, bool) {
-        let (mut changes, asks) = self.all.begin_with(&[self.subject]);
-        changes.delays_stops = !is_due;
-        if is_due {
-            self.all.line.bookings.iter_mut().for_each(|it| it.checked_ms = 0);
-            for memo in changes.asks.iter_mut().map(|it| &mut it.memo) {
-                (memo.seen_ms, memo.stops_ms) = (0, 0);
-                memo.vain = memo.vain.map(|(vain, _)| (vain, 0));
-            }
-        }
-        let mut walk = Walk { all: self.all, changes: &mut changes };
-        prepare(&mut walk);
-        taken.iter().for_each(|offer| walk.repeat(offer));
-        walk.run(false);
-        let mut plan = walk.plan(asks[0]);
-        if !walk.has_room_after_stops(asks[0]) {
-            plan.later.clear();
-        }
-        let booked = walk.forecast(asks[0]).unwrap_or_default().agents;
-        taken.append(&mut changes.offers);
-        self.all.line.bookings = changes.bookings.into_iter().flatten().collect();
-        (plan, booked, !changes.stops.is_empty())
+    fn starts_with(&self, edit: impl FnOnce(&mut TaskRequest)) -> Option<(AgentId, usize)> {
+        self.starts(|trial| trial.edit(edit))
     }
 
-    /// Returns an agent on which a task starts, and the number of tasks that are stopped. `None`: none starts.
+    /// Returns whether a task starts if some others end one by one. `is_busy`: other events cause rounds in between.
     ///
-    /// A changed request waits before it stops tasks. Meanwhile, other requests can take or book the room.
-    fn starts(&mut self, prepare: impl Fn(&mut Walk<'_>)) -> Option<(AgentId, usize)> {
-        let (bookings, mut taken) = (self.all.line.bookings.clone(), Vec::new());
-        let (mut plan, ..) = self.round(&mut taken, false, &prepare);
-        if plan.is_empty() && self.all.line.stoppable > 0 {
-            (plan, ..) = self.round(&mut taken, true, prepare);
+    /// Meanwhile, other requests may only get room if the task has a booking, and may stop nothing. Otherwise the result
+    /// would depend on the moments of the ends.
+    fn starts_after(&self, tasks: &[(AgentIndex, Task)], is_busy: bool) -> bool {
+        let mut trial = self.unchanged.clone();
+        let steps = (2 * SEARCHED / trial.all.agents.len().max(1)).clamp(1, STEPS_MAX);
+        let (first, last) = tasks.split_at(tasks.len().saturating_sub(1));
+        for ending in first.chunks(tasks.len().div_ceil(steps).max(1)).chain([last]) {
+            let used_before = trial.used_offers;
+            ending.iter().for_each(|(on, task)| trial.end(*on, task));
+            trial.react();
+            if trial.started_on.is_some() {
+                return ending.len() == 1; // others could take the room between the ends of one step
+            }
+            if is_busy {
+                trial.run_until(0, |_| true);
+            }
+            let is_lost =
+                trial.used_offers > used_before && trial.bookings().all(|it| it.seats.is_empty());
+            if is_lost || trial.has_other_stops {
+                return false;
+            }
         }
-        self.all.line.bookings = bookings;
-        let (agent, _) = plan.now.first().or(plan.later.first())?;
-        Some((agent.clone(), plan.stops.iter().map(|stop| stop.tasks.len()).sum()))
-    }
-
-    /// Returns whether a task starts if some others end one by one. In between, other requests may only get room if the
-    /// task has a booking, where it then starts without stopping them. Otherwise the result would depend on the moments
-    /// of the ends.
-    fn starts_after(&mut self, tasks: &[(AgentIndex, Task)]) -> bool {
-        // Searches can be due in the round that an end causes, or only in the next one.
-        self.starts_in(tasks, &[true]) && self.starts_in(tasks, &[false, true])
-    }
-
-    /// Tries one timing of the ends. `timing`: for each round that follows an end, whether the searches for earlier
-    /// room and for victims are due.
-    fn starts_in(&mut self, tasks: &[(AgentIndex, Task)], timing: &[bool]) -> bool {
-        let step = tasks.len().div_ceil(STEPS_MAX).max(1);
-        let counts = (1..tasks.len()).rev().step_by(step).rev().chain([tasks.len()]);
-        let mut rounds = counts.flat_map(|ended| (0..timing.len()).map(move |it| (ended, it)));
-        let (bookings, mut taken) = (self.all.line.bookings.clone(), Vec::new());
-        let mut booked = BTreeSet::new();
-        let starts = rounds.find_map(|(ended, round)| {
-            let (taken_before, is_due) = (taken.len(), timing[round]);
-            let (Plan { now, later, .. }, agents, has_stops) =
-                self.round(&mut taken, is_due, |walk| {
-                    tasks[..ended].iter().for_each(|(on, task)| walk.end(*on, task));
-                    walk.forget_siblings(&tasks[..ended]);
-                    if let Some(ask) = walk.changes.subject.filter(|_| !is_due) {
-                        walk.changes.asks[ask].memo.stops_ms = walk.all.now_ms + 1;
-                    }
-                });
-            // After the last end, only delayed stops cause a further round.
-            if ended == tasks.len() && round > 0 && later.is_empty() {
-                return Some(false);
-            }
-            let stops_others = !later.is_empty() && taken_before > 0;
-            let starts_on: BTreeSet<_> = now.into_iter().chain(later).map(|it| it.0).collect();
-            if !starts_on.is_empty() {
-                // Others could take the room between the ends of one step. The last step has a single end.
-                let is_single = step == 1 || ended == tasks.len();
-                return Some(is_single && booked.is_subset(&starts_on) && !stops_others);
-            }
-            let is_lost = agents.is_empty() && taken.len() > taken_before;
-            booked.extend(agents);
-            // Stopped tasks end at unknown moments, and then compete for room again.
-            (is_lost || has_stops).then_some(false)
-        });
-        self.all.line.bookings = bookings;
-        starts == Some(true)
-    }
-
-    /// Calls `read` while the request is replaced by a changed one.
-    fn edited<T>(&mut self, edit: impl FnOnce(&mut TaskRequest), read: fn(&mut Self) -> T) -> T {
-        let at = (self.subject.0.framework, self.subject.1);
-        let mut entry = self.all.request(at).entry(&self.all.agents);
-        edit(&mut entry.tasks);
-        let mut request = self.all.unlisted(entry, MAX_REQUESTS);
-        request.memo.since_ms = self.all.request(at).memo.since_ms;
-        let before = std::mem::replace(self.all.frameworks.request_mut(at), request);
-        let result = read(self);
-        *self.all.frameworks.request_mut(at) = before;
-        result
-    }
-
-    fn starts_with(&mut self, edit: impl FnOnce(&mut TaskRequest)) -> Option<(AgentId, usize)> {
-        self.edited(edit, |this| this.starts(|_| {}))
+        false
     }
 
     /// Returns the amounts that the tasks need at once.
@@ -222,36 +140,26 @@ impl Trial<'_> {
         ResourceQuantities::from(&self.tasks.need).times(count.into())
     }
 
-    /// Returns the effect of a quota, or of the present ones if it is `None`.
-    fn effect(&mut self, quota: Option<(&Role, &Quota)>) -> Option<Effect> {
-        let set = |walk: &mut Walk<'_>| {
-            let roles = &mut walk.changes.ledger.roles;
-            quota.iter().for_each(|it| roles.entry(it.0.clone()).or_default().0 = it.1.clone());
-            let mut headroom = ResourceQuantities::new();
-            walk.changes.ledger.lacking().for_each(|(_, lacks)| headroom += &lacks);
-            walk.changes.ledger.headroom = headroom;
-        };
-        if self.starts(set).is_some() {
+    /// Returns the effect of a change that concerns quotas.
+    fn effect(&self, change: impl Fn(&mut Trial)) -> Option<Effect> {
+        if self.starts(&change).is_some() {
             return Some(Effect::Starts);
         }
         let is_excluded = !self.outlook.quotas.most.allow(&self.needed());
-        let books = is_excluded && self.walk(true, set, |walk, ask| walk.forecast(ask)).is_some();
-        books.then_some(Effect::Books)
+        let mut trial = is_excluded.then(|| self.unchanged.clone())?;
+        change(&mut trial);
+        trial.read(true, |walk, ask| walk.forecast(ask))?.map(|_| Effect::Books)
     }
 
-    /// Returns the effect of setting a quota, which also makes all bookings search again.
-    fn effect_of_quota(&mut self, role: &Role, quota: &Quota) -> Option<Effect> {
-        let bookings = self.all.line.bookings.clone();
-        self.all.review_bookings();
-        let effect = self.effect(Some((role, quota)));
-        self.all.line.bookings = bookings;
-        effect
+    fn effect_of_quota(&self, role: &Role, quota: &Quota) -> Option<Effect> {
+        self.effect(|trial| trial.all.set_quotas([(role.clone(), quota.clone())]))
     }
 
     fn try_quotas(&mut self) {
         let (top, needed, checked) =
             (top_of(&self.tasks.role), self.needed(), &self.outlook.quotas);
-        let ledger = Ledger::new(&self.all.quotas, self.all.quotas.sums());
+        let ledger =
+            self.unchanged.read(false, |walk, _| walk.changes.ledger.clone()).unwrap_or_default();
         if let Some((quota, _)) =
             ledger.roles.get(&top).filter(|_| !checked.within_limit.allow(&needed))
         {
@@ -264,7 +172,7 @@ impl Trial<'_> {
         if self.tasks.priority == Priority::Low {
             return;
         }
-        let effect = self.edited(|it| it.priority = Priority::Low, |this| this.effect(None));
+        let effect = self.effect(|trial| trial.edit(|it| it.priority = Priority::Low));
         self.found.extend(effect.map(Remedy::Preemptible));
         let (mut missing, now) = (checked.owed.clone(), ledger.unguaranteed(&top));
         let left = if checked.most.allow(&needed) { &now } else { &checked.most };
@@ -282,14 +190,15 @@ impl Trial<'_> {
         let outlook = self.outlook;
         let read =
             |walk: &Walk<'_>, ask| (walk.time_limit(ask, outlook), walk.smaller(ask, outlook));
-        let (limit, smaller) = self.walk(false, |_| {}, read);
+        let (limit, smaller) = self.unchanged.read(false, read).unwrap_or_default();
         // If the fewest tasks do not help, those may that are on the agents that it would book, or beside its role's
         // own.
         for (is_contested, is_beside_own) in [(false, false), (true, false), (false, true)] {
             let read = |walk: &Walk<'_>, ask| walk.in_the_way(ask, is_beside_own);
-            let in_the_way = self.walk(is_contested, |_| {}, read);
+            let in_the_way = self.unchanged.read(is_contested, read).flatten();
             if let Some((ended, remedy)) = in_the_way
-                && self.starts_after(&ended)
+                && self.starts_after(&ended, false)
+                && self.starts_after(&ended, true)
             {
                 self.found.push(remedy);
                 break;
@@ -329,51 +238,36 @@ impl Trial<'_> {
     }
 
     fn try_agents(&mut self) {
-        let gpus = with_only(self.all, self.outlook, &[Obstacle::Gpus]);
-        if !gpus.is_empty() {
-            self.all.options.gpus_for_gpu_frameworks = false;
-            let starts = self.starts(|walk| walk.reopen(&gpus));
+        let all = &self.unchanged.all;
+        if !with_only(all, self.outlook, &[Obstacle::Gpus]).is_empty() {
+            let starts = self.starts(|trial| {
+                trial.all.frameworks.get_mut(trial.framework()).takes.gpus = true;
+                trial.all.agents.add_all_candidates();
+            });
             self.found.extend(starts.map(|_| Remedy::UseGpus));
-            self.all.options.gpus_for_gpu_frameworks = true;
         }
-        let inactive = with_only(self.all, self.outlook, &[Obstacle::Inactive]).into_iter();
-        if let Some(agent) = inactive.max_by_key(|it| self.all.agents.get(*it).amounts) {
-            self.all.agents.get_mut(agent).active = true;
-            self.all.prepare_line();
-            let starts = self.starts(|walk| walk.reopen(&[agent]));
-            self.all.agents.get_mut(agent).active = false;
-            self.found
-                .extend(starts.map(|_| Remedy::Activate(self.all.agents.get(agent).id.clone())));
+        let inactive = with_only(all, self.outlook, &[Obstacle::Inactive]).into_iter();
+        if let Some(agent) = inactive.map(|it| all.agents.get(it)).max_by_key(|it| it.amounts) {
+            let starts = self.starts(|trial| trial.all.activate_agent(&agent.id));
+            self.found.extend(starts.map(|_| Remedy::Activate(agent.id.clone())));
         }
-        let (tasks, owed) = (&self.tasks, &self.outlook.quotas.owed);
+        let (tasks, owed) = (self.tasks, &self.outlook.quotas.owed);
         let count = if tasks.gang { tasks.count - self.outlook.room_together } else { 1 };
         if self.found.is_empty() && count <= ADDED_MAX {
             let (mut amounts, mut total) = (tasks.amounts(), &tasks.need + &resources(owed));
             amounts += owed;
             total += &"ports:[1-65535]".parse::<Resources>().unwrap_or_default();
-            let added = (0..count).filter_map(|number| {
-                let id = AgentId::new(format!("trial-{number}")).ok()?;
-                let mut entry = AgentEntry::new(id.clone(), total.clone());
-                entry.traits.hostname = id.to_string();
-                self.all
-                    .agents
-                    .find(&id)
-                    .is_none()
-                    .then(|| self.all.agents.insert(Agent::new(&entry)))
+            let starts = self.starts(|trial| {
+                trial.accept_new_agents();
+                for id in (0..count).flat_map(|number| AgentId::new(format!("{PREFIX}{number}"))) {
+                    let mut entry = AgentEntry::new(id, total.clone());
+                    (entry.traits.hostname, entry.traits.shares_gpus) =
+                        (entry.id.to_string(), true);
+                    trial.all.add_agent(entry);
+                }
             });
-            let added: Vec<AgentIndex> = added.collect();
-            added.iter().for_each(|_| self.all.totals.add(&total));
-            self.all.prepare_line();
-            let starts = self.starts(|walk| {
-                walk.changes.added.clone_from(&added);
-                walk.reopen(&added);
-            });
-            added.iter().for_each(|_| self.all.totals.subtract(&total));
-            // In this order, the next agents get the same indices as without the trial.
-            added.into_iter().rev().for_each(|agent| self.all.agents.remove(agent));
             self.found.extend(starts.map(|_| Remedy::AddAgents(count, amounts)));
         }
-        self.all.prepare_line();
     }
 }
 
@@ -396,59 +290,6 @@ fn with_only(all: &Allocator, outlook: &Outlook, obstacles: &[Obstacle]) -> Vec<
 }
 
 impl Walk<'_> {
-    /// Frees the room of a task.
-    fn end(&mut self, agent: AgentIndex, task: &Task) {
-        self.changes.ledger.end(task);
-        self.changes.ended.push(task.clone());
-        self.changes.gain(task, -1.0);
-        let (amounts, free, tasks) = self.view_mut(agent);
-        *amounts += task.amounts;
-        *free += &task.detail.resources;
-        tasks.retain(|it| !it.is(task));
-        self.reopen(&[agent]);
-    }
-
-    /// Removes ended tasks from those that constraints compare. Tasks do not name their requests, so they are matched
-    /// by owner, size and agent.
-    fn forget_siblings(&mut self, ended: &[(AgentIndex, Task)]) {
-        for ask in 0..self.changes.asks.len() {
-            let (request, asked) = (self.request(ask), &mut self.changes.asks[ask]);
-            if request.others.is_empty() {
-                continue;
-            }
-            let key = (asked.client, &request.tasks.account, request.amounts);
-            let own =
-                ended.iter().filter(|(_, it)| (it.client, &it.detail.account, it.amounts) == key);
-            let agents: Vec<AgentIndex> = own.map(|(agent, _)| *agent).collect();
-            if !agents.is_empty() {
-                asked.others = Some(request.others_without(&agents, &self.all.agents));
-                asked.memo.is_settled = false;
-            }
-        }
-    }
-
-    /// Takes the room that an earlier walk has offered.
-    fn repeat(&mut self, Offer { ask, agent, tasks, record }: &Offer) {
-        self.view_mut(*agent);
-        self.changes.note_offer(*agent, record);
-        self.changes.gain(record, 1.0);
-        let (asked, count) =
-            (&mut self.changes.asks[*ask], tasks.as_ref().map_or(1, |it| it.count));
-        asked.left = asked.left.saturating_sub(count);
-        *asked.offered.entry(*agent).or_default() += count;
-    }
-
-    /// Returns whether a booking of a request has room when the stopped tasks have ended. A request with a higher rank
-    /// can take that room later in the same walk.
-    fn has_room_after_stops(&self, ask: usize) -> bool {
-        let has_room = |&(agent, seats): &(AgentIndex, u32)| {
-            let mut space = self.free(ask, agent);
-            self.tasks_on(agent).iter().filter(|it| it.is_stopping).for_each(|it| space.add(it));
-            self.count(ask, &space) >= seats
-        };
-        self.bookings().any(|(_, it)| it.ask == Some(ask) && it.seats.iter().all(has_room))
-    }
-
     /// Returns whether the suitable agents have no room for a request even when only services run.
     fn is_stuck(&self, ask: usize) -> bool {
         let agents = self.all.agents.iter().filter(|(agent, _)| self.could_run(ask, *agent));

@@ -216,14 +216,7 @@ impl<'a> Walk<'a> {
         mut report: impl FnMut(Obstacle) -> ControlFlow<()>,
     ) -> ControlFlow<()> {
         let (request, agent, now_ms) = (self.request(ask), self.agent(index), self.all.now_ms);
-        if self.changes.added.contains(&index) && self.is_subject(ask) {
-            return ControlFlow::Continue(());
-        }
-        match self.owner(ask) {
-            Some(owner) => self.all.exclusions((owner, &request.tasks.role), agent, &mut report)?,
-            None if !agent.active => report(Obstacle::Inactive)?,
-            None => {}
-        }
+        self.all.exclusions((self.owner(ask), &request.tasks.role), agent, &mut report)?;
         let mut test =
             |is_met: bool, it| if is_met { ControlFlow::Continue(()) } else { report(it) };
         let user = agent.traits.only_user.as_ref();
@@ -286,7 +279,7 @@ impl<'a> Walk<'a> {
         most: u32,
     ) -> (u32, Resources) {
         let tasks = &self.request(ask).tasks;
-        let takes = self.owner(ask).map(|owner| owner.takes).unwrap_or_default();
+        let takes = self.owner(ask).takes;
         tasks.fit(&usable(free, &tasks.role, takes, allowance), most)
     }
 

@@ -13,7 +13,7 @@ use crate::roles::ClientIndex;
 const CHUNK: usize = 64;
 
 /// Tasks and open offers, sorted by their ends.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct TaskList {
     records: Vec<Task>,
     /// The [key](key_of) of each record. Scanning these is much faster than reading the ids of the records.

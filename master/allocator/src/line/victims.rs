@@ -16,7 +16,7 @@ use crate::requests::RequestIndex;
 
 /// Time that a request waits before tasks are stopped for it, in milliseconds. Room that is about to become free is
 /// offered first.
-const PATIENCE_MS: u64 = 1_000;
+pub(super) const PATIENCE_MS: u64 = 1_000;
 /// Work that the start of a task counts for, in milliseconds.
 const START_MS: f64 = 60_000.0;
 /// Time after the grace period within which a stopped task is expected to end, in milliseconds. Then others are
@@ -267,11 +267,11 @@ impl<'a> Walk<'a> {
         }
         let seats = booking.filter(|_| !has_rank).map(|it| it.agents().collect());
         let due_ms = if is_ready { 0 } else { memo.stops_ms }.max(memo.seen_ms + PATIENCE_MS);
-        if now_ms < due_ms && (self.changes.delays_stops || !self.is_subject(ask)) {
+        if now_ms < due_ms {
             self.wake(due_ms);
             return false;
         }
-        if has_rank && !self.spend() && !self.is_subject(ask) {
+        if has_rank && !self.spend() {
             return false;
         }
         if claim.rank.is_guaranteed && own.is_none() {

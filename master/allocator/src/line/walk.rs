@@ -67,16 +67,6 @@ pub(crate) struct Changes {
     pub(super) closed: Vec<usize>,
     /// True if one of them closes all agents.
     pub(super) is_closed: bool,
-    /// The request that is explained. It does not wait before it books agents or stops tasks.
-    pub(super) subject: Option<usize>,
-    /// True if the subject waits before it stops tasks after all, as in a round.
-    pub(super) delays_stops: bool,
-    /// Agents that a remedy has added. They suit the subject.
-    pub(super) added: Vec<AgentIndex>,
-    /// Tasks that a remedy has ended.
-    pub(super) ended: Vec<Task>,
-    /// Shares that accounts have gained or lost in a walk that is not carried out. A round updates the roles.
-    pub(super) gained: BTreeMap<(ClientIndex, Option<String>), f64>,
     /// Agents that the walk has changed: free amounts, free resources, and tasks.
     views: BTreeMap<AgentIndex, (Amounts, Resources, Vec<Task>)>,
     /// Agents with free room, the fullest first: those that have changed since the last round, and all. `None`: not
@@ -261,13 +251,7 @@ impl Changes {
         places.filter_map(|it| self.bookings[*it].as_ref())
     }
 
-    /// Adds the share of a task to [`Changes::gained`], multiplied by a sign.
-    pub(super) fn gain(&mut self, task: &Task, sign: f64) {
-        let gained = self.gained.entry((task.client, task.detail.account.clone())).or_default();
-        *gained += sign * task.amounts.share_of(&self.total);
-    }
-
-    /// Records an offer that is in the allocator already, or will not be added to it.
+    /// Subtracts an offer from the quotas and the agents of the walk.
     pub(crate) fn note_offer(&mut self, agent: AgentIndex, record: &Task) {
         self.ledger.add(record);
         self.can_start = false;
@@ -341,24 +325,6 @@ impl<'a> Walk<'a> {
         let mut overtaken: Vec<usize> = waiting.into_iter().filter(is_overtaken).collect();
         overtaken.sort_by_key(|it| asks[*it].memo.since_ms);
         overtaken.into_iter().any(|ask| self.book(ask));
-    }
-
-    /// Walks to the end. If `is_contested`, the walk ends when the subject has a booking or has had its last turn.
-    pub(super) fn run(&mut self, is_contested: bool) {
-        self.begin();
-        let mut counted = 0;
-        while let Some(ask) = self.next(is_contested) {
-            while let Some(offer) = self.changes.offers.get(counted) {
-                let record = offer.record.clone();
-                self.changes.gain(&record, 1.0);
-                counted += 1;
-            }
-            self.serve(ask, is_contested);
-            let is_done = !self.has_turns(ask) || self.changes.asks[ask].booked > 0;
-            if is_contested && self.is_subject(ask) && is_done {
-                break;
-            }
-        }
     }
 
     fn can_any_start(&mut self) -> bool {
@@ -488,8 +454,7 @@ impl<'a> Walk<'a> {
             }
             let from_end = open.len() - 1 - search.cursor;
             let (free, agent) = &open[if request.tasks.spread { from_end } else { search.cursor }];
-            if free.contains(&need) && (self.is_subject(ask) || request.allows(self.agent(*agent)))
-            {
+            if free.contains(&need) && request.allows(self.agent(*agent)) {
                 search.was_close = true;
                 let rights = &*rights.get_or_insert_with(|| self.rights(ask, own));
                 search.depends_on_quotas |= !self.changes.ledger.is_empty();
@@ -710,18 +675,13 @@ impl<'a> Walk<'a> {
         self.all.request((client.framework, place))
     }
 
-    /// Returns the framework of a request. `None`: the request is only planned.
-    pub(super) fn owner(&self, ask: usize) -> Option<&'a Framework> {
-        let owner = self.all.frameworks.get(self.changes.asks[ask].client.framework);
-        owner.registered.then_some(owner)
+    /// Returns the framework of a request.
+    pub(super) fn owner(&self, ask: usize) -> &'a Framework {
+        self.all.frameworks.get(self.changes.asks[ask].client.framework)
     }
 
     pub(super) fn agent(&self, index: AgentIndex) -> &'a Agent {
         self.all.agents.get(index)
-    }
-
-    pub(super) fn is_subject(&self, ask: usize) -> bool {
-        self.changes.subject == Some(ask)
     }
 
     /// Returns the places of the tasks that the constraints of a request compare.
@@ -787,7 +747,7 @@ impl<'a> Walk<'a> {
             Rank { serial, top: &request.top, priority, is_guaranteed, implied: request.implied };
         let by = Claimant {
             role: &request.tasks.role,
-            takes: self.owner(ask).map(|owner| owner.takes).unwrap_or_default(),
+            takes: self.owner(ask).takes,
             request: Some((self.changes.asks[ask].client.framework, &request.tasks)),
             own,
             rank,
