@@ -79,7 +79,7 @@ impl Allocator {
         if self.paused {
             return None;
         }
-        let replacements = self.hand_over_kept_rooms();
+        let allocations = self.hand_over_kept_rooms();
         self.imply_requests();
         self.release_withheld();
         if !self.quotas.is_empty() {
@@ -97,7 +97,7 @@ impl Allocator {
             self.line.budget = (changes.budget, now_ms + BUDGET_MS);
         }
         changes.budget = self.line.budget.0;
-        Some(Round { changes, candidates, ..Round::default() })
+        Some(Round { changes, candidates, allocations, ..Round::default() })
     }
 
     /// Gives the bookings and the requests their turns, until none can start or stop tasks.
@@ -130,7 +130,6 @@ impl Allocator {
         }
         self.walk(&mut round).check_round();
         self.end_walk(round.changes);
-        round.allocations.extend(replacements);
         self.counters.allocations += round.allocations.len() as u64;
         round.allocations
     }

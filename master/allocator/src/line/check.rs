@@ -25,13 +25,13 @@ impl Walk<'_> {
         assert!(self.view(on).1.contains(offer), "{offer} of {agent} is offered twice");
         let (top, is_low) = (to.rank.top, to.rank.priority == Priority::Low);
         let (mut limit, mut unguaranteed) = (ledger.within_limit(top), ledger.unguaranteed(top));
-        for (place, booking) in self.bookings() {
+        for (place, booking) in self.bookings().filter(|_| terms != Terms::Kept) {
             let may_pass = to.rank.outranks(&booking.rank()) || to.is_exempt_from(booking);
             if may_pass || booking.begins_after(to.ends_ms) {
                 continue;
             }
             let is_lent = match terms {
-                Terms::Free => false,
+                Terms::Free | Terms::Kept => false,
                 Terms::Lent(lender) => is_low && lender == booking.serial,
                 Terms::Passing(passed) => passed == place,
             };
@@ -55,7 +55,7 @@ impl Walk<'_> {
         let amounts = open_amounts(offer);
         assert!(limit.allow(&amounts), "{offer} exceeds what its limit leaves to {to:?}");
         assert!(
-            is_low || unguaranteed.allow(&amounts),
+            is_low || terms == Terms::Kept || unguaranteed.allow(&amounts),
             "{offer} exceeds what guarantees leave to {to:?}"
         );
     }

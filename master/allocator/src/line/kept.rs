@@ -2,16 +2,15 @@
 //! before the line moves. Shares, quotas and bookings therefore treat them as used.
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 use std::time::Duration;
 
 use types::{AgentId, FrameworkId, Resources, Role, TaskId, TaskRequest};
 
-use super::ledger::Ledger;
 use super::walk::{Found, Terms};
-use super::{Booking, Changes, Walk, top_of};
+use super::{Booking, Changes, Claimant, Walk, top_of};
 use crate::agents::AgentIndex;
 use crate::frameworks::FrameworkIndex;
-use crate::quotas::open_amounts;
 use crate::roles::ClientIndex;
 use crate::schedule::milliseconds;
 use crate::{Allocation, Allocator, RequestEntry};
@@ -212,24 +211,22 @@ impl Allocator {
     /// Offers room that has just been freed to its framework. `None`: no replacement can use it.
     fn offer_room(&mut self, room: &Room) -> Option<Allocation> {
         self.prepare_line();
-        let (owner, agent) =
-            (self.frameworks.get(room.client.framework), self.agents.get(room.agent));
-        // The agent may have become smaller, and a task describes its volumes differently than an offer.
-        let former = &agent.free - &(&agent.free - &room.resources);
+        let mut changes = Changes::new(self, &[]);
+        let mut walk = Walk { all: self, changes: &mut changes };
+        let former = walk.inherited(room);
+        let owner = self.frameworks.get(room.client.framework);
         if owner.requests.is_none() {
-            let limit =
-                Ledger::new(&self.quotas, self.quotas.sums()).within_limit(&top_of(&room.role));
-            let is_allowed =
-                limit.allow(&open_amounts(&former)) && owner.wants(&room.role, &agent.traits);
-            if !is_allowed || former.is_empty() {
+            let agent = self.agents.get(room.agent);
+            let is_excluded =
+                self.exclusions((owner, &room.role), agent, |_| ControlFlow::Break(()));
+            if is_excluded.is_break() || former.is_empty() {
                 return None;
             }
             let mut record = self.silent_offer(room.client, former);
             record.is_stoppable = false;
             return Some(self.grant(room.agent, record));
         }
-        let mut changes = Changes::new(self, &[]);
-        Walk { all: self, changes: &mut changes }.serve_replacement(room, &former);
+        walk.serve_replacement(room, &former);
         let offer = changes.offers.pop()?;
         let ask = changes.asks.swap_remove(offer.ask);
         let request = self.frameworks.request_mut((room.client.framework, ask.place));
@@ -240,6 +237,17 @@ impl Allocator {
 }
 
 impl Walk<'_> {
+    /// Returns the part of freed room that its framework may have again.
+    fn inherited(&self, room: &Room) -> Resources {
+        let (top, takes) =
+            (top_of(&room.role), self.all.frameworks.get(room.client.framework).takes);
+        let claimant = Claimant { takes, ..Claimant::silent(&room.role, &top, false) };
+        let limit = self.changes.ledger.within_limit(&top);
+        let available = self.available(&claimant, room.agent, &limit, Terms::Kept);
+        // The agent may have become smaller, and a task describes its volumes differently than an offer.
+        &available - &(&available - &room.resources)
+    }
+
     /// Makes one offer for the first replacement that has room. `former`: the free resources that its predecessor had.
     fn serve_replacement(&mut self, room: &Room, former: &Resources) {
         let is_own = |it: &Booking| it.framework == room.client.framework && room.is_for(&it.tasks);
@@ -271,14 +279,13 @@ impl Walk<'_> {
         }
         let most = request.left().min(self.changes.asks[ask].most_per_agent);
         let most = self.allowed(ask, on).fold(most, u32::min);
-        let limit = self.changes.ledger.within_limit(&request.top);
-        let (tasks, used) = match self.fit(ask, former, &limit, most) {
-            (0, _) => {
-                let most = most.min(1).min(self.room(&claim, on, &[]));
-                self.fit(ask, self.view(on).1, &self.allowance(&claim), most)
-            }
-            inherited => inherited,
+        let within = |resources: &Resources, most, terms| {
+            let (tasks, used) = request.tasks.fit(resources, most);
+            (tasks > 0).then_some((on, tasks, used, terms))
         };
-        (tasks > 0).then_some((on, tasks, used, Terms::Free))
+        within(former, most, Terms::Kept).or_else(|| {
+            let available = self.available(&claim, on, &self.allowance(&claim), Terms::Free);
+            within(&available, most.min(1), Terms::Free)
+        })
     }
 }

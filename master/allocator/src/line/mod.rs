@@ -38,6 +38,8 @@ pub(crate) use amounts::{Amounts, is_plain};
 pub(crate) use bookings::{BUDGET_MS, Booking};
 pub(crate) use demand::{Demand, ProbeClock};
 pub(crate) use implied::{Decliners, Implied};
+pub use kept::KeptRoom;
+pub(crate) use kept::KeptRooms;
 pub use outlook::{AgentCheck, Forecast, Outlook, Plan, QuotaCheck};
 pub use remedies::{Effect, Remedy};
 pub(crate) use rest::Stage;

@@ -86,7 +86,10 @@ impl Trial {
         let Some(list) = &owner.requests else { return };
         let mut list: Vec<RequestEntry> = list.iter().map(|it| it.entry(&self.all)).collect();
         edit(&mut list);
+        // The list lacks the replacements that cannot start yet, and must not give up their room.
+        let kept = std::mem::take(&mut self.all.kept);
         self.all.set_requests(&owner.id.clone(), list);
+        self.all.kept = kept;
     }
 
     /// Makes the request accept agents that are added later. It still avoids the present ones that do not suit it.

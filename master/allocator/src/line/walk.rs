@@ -171,6 +171,8 @@ pub(crate) enum Terms {
     Lent(u64),
     /// The tasks delay the booking at this position.
     Passing(usize),
+    /// The room was kept for the tasks, so bookings and guarantees have counted it as used.
+    Kept,
 }
 
 impl Memo {
@@ -603,7 +605,7 @@ impl<'a> Walk<'a> {
         found
     }
 
-    fn offer(&mut self, claim: &Claim<'a>, (agent, count, resources, terms): Found) {
+    pub(super) fn offer(&mut self, claim: &Claim<'a>, (agent, count, resources, terms): Found) {
         self.check_offer(claim, agent, &resources, terms);
         *self.changes.asks[claim.ask].offered.entry(agent).or_default() += count;
         self.view_mut(agent);
