@@ -217,7 +217,16 @@ impl Walk<'_> {
         let now_ms = self.all.now_ms;
         let Some(booking) = self.booking(Some(own)).cloned() else { return };
         let Some(ask) = booking.ask else { return };
-        let suits = booking.agents().all(|agent| self.agent(agent).active);
+        if booking.is_outdated
+            && !booking.seats.is_empty()
+            && !self.quotas_ever_allow(&self.claim(ask, Some(own)), &booking)
+        {
+            return self.use_booking(own, booking.count);
+        }
+        let suits = booking.seats.iter().all(|&(on, seats)| {
+            self.agent(on).active
+                && self.agent(on).total_amounts.contains(&booking.need.times(seats))
+        });
         if booking.is_stopping(now_ms) && suits {
             return self.wake(booking.stopping_ms);
         }

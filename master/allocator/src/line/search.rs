@@ -206,7 +206,7 @@ impl Walk<'_> {
     /// Returns whether quotas allow the tasks of a booking when all others have ended that are expected to. Not every
     /// end helps: the room of a task within a guarantee stays guaranteed, and a role above its limit first has to fall
     /// below it.
-    fn quotas_ever_allow(&self, claim: &Claim<'_>, booking: &Booking) -> bool {
+    pub(super) fn quotas_ever_allow(&self, claim: &Claim<'_>, booking: &Booking) -> bool {
         if self.changes.ledger.is_empty() {
             return true;
         }
