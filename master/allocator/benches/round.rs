@@ -17,7 +17,7 @@ const AGENTS: u64 = 10_000;
 const TASKS_PER_AGENT: u64 = 10;
 const QUEUES: u64 = 10;
 const REQUESTS_PER_QUEUE: u64 = 100;
-/// Each figure is the median of this number of rounds.
+/// The time of a round is the median of this number of rounds.
 const ROUNDS: u64 = 21;
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
@@ -126,18 +126,33 @@ impl Cluster {
 
     /// Runs a round, and uses its offers. Returns its time in milliseconds.
     fn round(&mut self) -> Result<f64> {
-        let now = || clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID).map(Duration::from);
-        let began = now()?;
-        let offers = self.allocator.allocate(self.now_ms);
-        let took = now()? - began;
+        let (offers, took) = timed(|| self.allocator.allocate(self.now_ms))?;
         for offer in offers {
             let launched = offer.request.as_ref().map_or(0, |tasks| tasks.count);
             let rest = Allocation { resources: Resources::new(), ..offer };
             self.allocator
                 .apply(Command::UseOffer { rest, launched, filters: Filters::NONE }, self.now_ms);
         }
-        Ok(took.as_secs_f64() * 1e3)
+        Ok(took)
     }
+
+    /// Explains a new job with all remedies. Returns the time for the copy, which delays the master's rounds, and the
+    /// time for the advice, which does not. Both are in milliseconds.
+    fn explain(&self) -> Result<[f64; 2]> {
+        let (mut copy, copying) = timed(|| self.allocator.clone())?;
+        let (id, role) = queue(0)?;
+        let job = TaskRequest { role, ..TaskRequest::new("explained", need(10), 1) };
+        let (outlooks, advising) = timed(|| copy.outlooks(vec![(id, job.into())], 1, self.now_ms))?;
+        assert!(outlooks[0].plan.is_empty(), "the job needs no advice");
+        Ok([copying, advising])
+    }
+}
+
+/// Returns the result of some work, and its time in milliseconds.
+fn timed<T>(work: impl FnOnce() -> T) -> Result<(T, f64)> {
+    let now = || clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID).map(Duration::from);
+    let began = now()?;
+    Ok((work(), (now()? - began).as_secs_f64() * 1e3))
 }
 
 fn main() -> Result<ExitCode> {
@@ -146,7 +161,7 @@ fn main() -> Result<ExitCode> {
         [("time limits", true, false), ("no limits", false, false), ("quotas", true, true)]
     {
         let mut cluster = Cluster::new(has_limits, has_quotas)?;
-        let mut times = [Vec::new(), Vec::new(), Vec::new()];
+        let mut times: [Vec<f64>; 5] = Default::default();
         for generation in 0..ROUNDS {
             cluster.now_ms += 2_000;
             cluster.request(generation)?;
@@ -158,10 +173,15 @@ fn main() -> Result<ExitCode> {
             cluster.end_ten()?;
             times[2].push(cluster.round()?);
         }
+        for _ in 0..3 {
+            times[3..].iter_mut().zip(cluster.explain()?).for_each(|(all, took)| all.push(took));
+        }
         let steps = [
             ("all requests are new", 20.0),
             ("ten tasks have ended", if has_quotas { 2.0 } else { 1.0 }),
             ("ten more, and bookings move", 20.0),
+            ("a copy for advice", 5.0),
+            ("advice on the copy", 2_000.0),
         ];
         for (times, (step, target)) in times.iter_mut().zip(steps) {
             times.sort_by(f64::total_cmp);

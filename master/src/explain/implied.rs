@@ -39,12 +39,11 @@ impl MasterProcess {
         if named.is_empty() || query.task_id.is_some() || !self.allocator_client.is_open() {
             return then(self, viewer, Assumed::new(), ctx);
         }
-        self.allocator_client.visit(move |allocator, _| {
-            let (now_ms, line) = allocator.read();
+        self.allocator_client.ask(Box::new(move |line, now_ms, master| {
             let kept = line.kept_rooms(now_ms);
             let all = named.into_iter().map(|id| (line.implied_outlooks(&id, now_ms), id));
             let all: Vec<_> = all.collect();
-            allocator.master().run(move |master, ctx| {
+            master.run(move |master, ctx| {
                 let visible = all.into_iter().filter_map(|(mut outlooks, id)| {
                     let info = &master.cluster.framework(&id)?.info;
                     outlooks.retain(|(tasks, _)| viewer.sees_framework_in(info, &tasks.role));
@@ -54,7 +53,7 @@ impl MasterProcess {
                 let assumed = visible.collect_map();
                 then(master, viewer, assumed, ctx);
             });
-        });
+        }));
     }
 }
 

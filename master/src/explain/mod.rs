@@ -1,6 +1,6 @@
 //! Explains why tasks wait: `tepui explain`, `GET /explain`, and the reasons that schedulers show.
 //!
-//! Nothing is recorded. The allocator walks along its line as in a round, and tries remedies. The master adds what only
+//! Nothing is recorded. A copy of the allocator runs the next round, and tries remedies. The master adds what only
 //! it knows: names, offers, and why agents are closed.
 
 mod implied;
@@ -31,10 +31,10 @@ use crate::offers::held_offers::HELD_MAX_MS;
 use crate::operators::snapshot::{ClientSnapshot, Snapshot};
 use crate::process::MasterProcess;
 
-/// Maximum number of requests for which a query tries remedies. Each takes about ten walks.
+/// Maximum number of requests for which a query tries remedies. Each takes dozens of rounds.
 const DETAILED: usize = 3;
 
-/// Maximum number of checks for a query: one for each request and agent. The allocator does nothing else meanwhile.
+/// Maximum number of checks for a query: one for each request and agent. Other queries wait meanwhile.
 const CHECKS: usize = 200_000;
 
 /// The result of a query.
@@ -81,13 +81,12 @@ impl MasterProcess {
         if !self.allocator_client.is_open() {
             return then(Err("the master is starting: try again".to_owned()));
         }
-        self.allocator_client.visit(move |allocator, _| {
+        self.allocator_client.ask(Box::new(move |line, now_ms, master| {
             let is_detailed = query.name.is_some() || entries.len() <= DETAILED;
-            let (now_ms, line) = allocator.read();
             let kept = line.kept_rooms(now_ms);
             let outlooks =
                 line.outlooks(entries.clone(), DETAILED * usize::from(is_detailed), now_ms);
-            allocator.master().run(move |master, ctx| {
+            master.run(move |master, ctx| {
                 let is_starting = master.offers_wait_for.is_some();
                 let answer = master.options.offer_timeout;
                 let answer_ms = answer.map_or(HELD_MAX_MS, |answer| answer.as_millis() as u64);
@@ -103,7 +102,7 @@ impl MasterProcess {
                 };
                 master.read(viewer, explain, then, ctx);
             });
-        });
+        }));
     }
 
     /// Returns the requests that a query selects, and the client may see: all that wait, or those with a name.

@@ -26,14 +26,13 @@ impl Handler<PlanTasks> for MasterProcess {
         }
         let forbidden_users = self.forbidden_users(&viewer);
         let entry = RequestEntry { forbidden_users, ..request.clone().into() };
-        self.allocator_client.visit(move |allocator, _| {
-            let (now_ms, line) = allocator.read();
+        self.allocator_client.ask(Box::new(move |line, now_ms, master| {
             let kept = line.kept_rooms(now_ms);
             let outlook = line.plan(nobody(), entry, now_ms);
-            allocator.master().run(move |master, _| {
+            master.run(move |master, _| {
                 answer.send(Ok(master.task_plan(viewer, request, outlook, &kept)));
             });
-        });
+        }));
         later
     }
 }

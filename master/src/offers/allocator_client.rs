@@ -9,7 +9,7 @@ use libproc::prelude::{Context, Message};
 use types::{AgentId, Filters, TaskId};
 
 use crate::cluster::{Freed, UsedBy};
-use crate::offers::allocator_process::AllocatorProcess;
+use crate::offers::allocator_process::{AllocatorProcess, Question};
 
 /// Message with a command for the allocator.
 #[derive(Debug)]
@@ -75,6 +75,11 @@ impl AllocatorClient {
         if let Some(to) = &self.to {
             to.run(work);
         }
+    }
+
+    /// Runs `question` on a copy of the allocator that has all commands so far, if the allocator has started.
+    pub(crate) fn ask(&self, question: Question) {
+        self.visit(|process, ctx| process.ask(question, ctx));
     }
 
     /// Frees an offer from which a framework has launched nothing.

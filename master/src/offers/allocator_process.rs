@@ -74,6 +74,9 @@ impl Message for Stopping {
     type Result = ();
 }
 
+/// Work that reads a copy of the allocator. It also gets the time of the copy, and the master that awaits the result.
+pub(crate) type Question = Box<dyn FnOnce(&mut Allocator, u64, &Local<MasterProcess>) + Send>;
+
 /// The process that runs the allocator.
 pub(crate) struct AllocatorProcess {
     allocator: Allocator,
@@ -91,6 +94,8 @@ pub(crate) struct AllocatorProcess {
     /// When the next round was scheduled.
     planned: Option<Instant>,
     timers: Timers,
+    /// Questions that wait while others are being answered. `None`: no question is being answered.
+    questions: Option<Vec<Question>>,
     /// Receives a record of all events. `None`: they are not recorded.
     record: Option<mpsc::Sender<Event>>,
 }
@@ -129,6 +134,7 @@ impl AllocatorProcess {
             round_is_due: false,
             expiry: None,
             planned: None,
+            questions: None,
             timers: Timers::default(),
             record: options.allocator_events.clone(),
         };
@@ -138,14 +144,25 @@ impl AllocatorProcess {
         process
     }
 
-    /// Returns the master.
-    pub(crate) fn master(&self) -> &Local<MasterProcess> {
-        &self.master
+    /// Answers a question from a copy of the allocator. Questions are answered one at a time on another thread, so that
+    /// they delay no round, and take only one core.
+    pub(crate) fn ask(&mut self, question: Question, ctx: &mut Context<Self>) {
+        if let Some(waiting) = &mut self.questions {
+            return waiting.push(question);
+        }
+        self.answer(vec![question], ctx);
     }
 
-    /// Returns the allocator and its time, for calls that leave it unchanged.
-    pub(crate) fn read(&mut self) -> (u64, &mut Allocator) {
-        (self.now_ms(), &mut self.allocator)
+    fn answer(&mut self, questions: Vec<Question>, ctx: &mut Context<Self>) {
+        self.questions = Some(Vec::new());
+        let (mut copy, now_ms, master) =
+            (self.allocator.clone(), self.now_ms(), self.master.clone());
+        let work = move || questions.into_iter().for_each(|it| it(&mut copy, now_ms, &master));
+        ctx.defer(libproc::blocking(work), |this, (), ctx| {
+            if let Some(waiting) = this.questions.take().filter(|it| !it.is_empty()) {
+                this.answer(waiting, ctx);
+            }
+        });
     }
 
     /// Makes a change that has no command, and that the record of events therefore lacks. `change` also gets the time.
