@@ -37,6 +37,7 @@ pub(crate) struct Run {
     pub(crate) exits_ms: Option<u64>,
 }
 
+#[derive(Clone)]
 pub(crate) struct Cluster {
     pub(crate) allocator: Allocator,
     pub(crate) now_ms: u64,
@@ -80,6 +81,18 @@ impl Job {
 
     pub(crate) fn only(self, agents: &[&str]) -> Self {
         Self { only: agents.iter().copied().map(agent).collect(), ..self }
+    }
+
+    pub(crate) fn of(self, account: &str) -> Self {
+        self.with(|it| it.account = Some(account.to_owned()))
+    }
+
+    pub(crate) fn rule(self, constraint: &str) -> Self {
+        self.with(|it| it.constraints.push(constraint.parse().unwrap()))
+    }
+
+    pub(crate) fn grace(self, seconds: u64) -> Self {
+        Self { grace: Some(seconds), ..self }
     }
 
     pub(crate) fn low(self) -> Self {

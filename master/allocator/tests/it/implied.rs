@@ -344,5 +344,4 @@ fn all_work_that_fits_starts() {
         assert!(never.is_empty(), "{never:?} in {:?}", cluster.waiting);
     };
     for_seeds(40, check);
-    check(7_337_383); // an idle framework with a guarantee is offered each agent that is half drained
 }

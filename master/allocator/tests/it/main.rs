@@ -21,6 +21,7 @@ mod offers;
 mod priorities;
 mod properties;
 mod quotas;
+mod regressions;
 mod requests;
 mod sequences;
 mod victims;

@@ -271,62 +271,61 @@ fn plan_is_what_happens_and_stops_only_what_is_necessary() {
         let mut random = Random::new(seed);
         random.run(3 + seed as usize % 12, |_| {});
         let (job, cluster) = (random.job(), &mut random.cluster);
-        let job = if seed % 4 == 1 { job.urgent() } else { job };
-        let id = framework(job.tasks.role.as_str());
-        let plan = cluster.allocator.plan(id, job.tasks.clone().into(), cluster.now_ms).plan;
-        let (before, stopped) = (cluster.running.clone(), cluster.stopped.len());
-        let seats = |cluster: &Cluster| {
-            let mut seats: BTreeMap<AgentId, u32> = BTreeMap::new();
-            let own = cluster.started.iter().filter(|run| run.job.tasks.name == job.tasks.name);
-            own.for_each(|run| *seats.entry(run.agent.clone()).or_default() += 1);
-            seats
-        };
-        assert_eq!(
-            seats(cluster.submit(job.clone())),
-            plan.now.iter().cloned().collect(),
-            "{job:?}"
-        );
-        // A booking for which a victim makes room can start within the next second.
-        let had_bookings = cluster.allocator.has_bookings();
-        cluster.run(1);
-        let has_bookings = had_bookings || cluster.allocator.has_bookings();
-        let victims = &cluster.stopped[stopped..];
-        let planned: BTreeSet<_> =
-            plan.stops.iter().flat_map(|it| &it.tasks).map(|it| &it.1).collect();
-        assert!(
-            planned.iter().all(|id| victims.iter().any(|it| it.id == **id)),
-            "{plan:?} {victims:?}"
-        );
-        let all: u32 = plan.now.iter().chain(&plan.later).map(|(_, tasks)| tasks).sum();
-        assert!(seats(cluster).values().sum::<u32>() >= all, "{job:?} {plan:?}");
-        for victim in victims.iter().filter(|it| planned.contains(&it.id)) {
-            let role = &victim.job.tasks.role;
-            assert_eq!(victim.job.tasks.priority, Priority::Low);
-            let of_role = before.iter().filter(|it| it.job.tasks.role == *role);
-            let is_above = of_role.map(|it| it.job.cpus()).sum::<u64>() > guarantee(cluster, role);
-            assert!(if *role == job.tasks.role {
-                job.tasks.priority == Priority::High
-            } else {
-                is_above
-            });
-            let is_limited = cluster.quotas.get(role).is_some_and(|it| !it.limits.is_empty());
-            let stays = |run: &&Run| {
-                run.agent == victim.agent && (run.id == victim.id || !planned.contains(&run.id))
-            };
-            let used: u64 = before.iter().filter(stays).map(|run| run.job.cpus()).sum();
-            let own = plan.now.iter().chain(&plan.later).filter(|it| it.0 == victim.agent);
-            let needed = own.map(|it| u64::from(it.1) * job.cpus()).sum::<u64>();
-            let is_excused = victim.job.tasks.gang || is_limited || has_bookings;
-            assert!(
-                is_excused || used + needed > cluster.agents[&victim.agent],
-                "{victim:?} for {job:?}"
-            );
-        }
+        check_plan(cluster, &if seed % 4 == 1 { job.urgent() } else { job });
     });
 }
 
-/// Checks that a job starts when its victims have ended. Returns false if it waits for none.
-fn check_room_of_stops(seed: u64) -> bool {
+/// Submits a job, and compares what happens with its plan.
+pub(crate) fn check_plan(cluster: &mut Cluster, job: &Job) {
+    let id = framework(job.tasks.role.as_str());
+    let plan = cluster.allocator.plan(id, job.tasks.clone().into(), cluster.now_ms).plan;
+    let (before, stopped) = (cluster.running.clone(), cluster.stopped.len());
+    let seats = |cluster: &Cluster| {
+        let mut seats: BTreeMap<AgentId, u32> = BTreeMap::new();
+        let own = cluster.started.iter().filter(|run| run.job.tasks.name == job.tasks.name);
+        own.for_each(|run| *seats.entry(run.agent.clone()).or_default() += 1);
+        seats
+    };
+    assert_eq!(seats(cluster.submit(job.clone())), plan.now.iter().cloned().collect(), "{job:?}");
+    // A booking for which a victim makes room can start within the next second.
+    let had_bookings = cluster.allocator.has_bookings();
+    cluster.run(1);
+    let has_bookings = had_bookings || cluster.allocator.has_bookings();
+    let victims = &cluster.stopped[stopped..];
+    let planned: BTreeSet<_> = plan.stops.iter().flat_map(|it| &it.tasks).map(|it| &it.1).collect();
+    assert!(
+        planned.iter().all(|id| victims.iter().any(|it| it.id == **id)),
+        "{plan:?} {victims:?}"
+    );
+    let all: u32 = plan.now.iter().chain(&plan.later).map(|(_, tasks)| tasks).sum();
+    assert!(seats(cluster).values().sum::<u32>() >= all, "{job:?} {plan:?}");
+    for victim in victims.iter().filter(|it| planned.contains(&it.id)) {
+        let role = &victim.job.tasks.role;
+        assert_eq!(victim.job.tasks.priority, Priority::Low);
+        let of_role = before.iter().filter(|it| it.job.tasks.role == *role);
+        let is_above = of_role.map(|it| it.job.cpus()).sum::<u64>() > guarantee(cluster, role);
+        assert!(if *role == job.tasks.role {
+            job.tasks.priority == Priority::High
+        } else {
+            is_above
+        });
+        let is_limited = cluster.quotas.get(role).is_some_and(|it| !it.limits.is_empty());
+        let stays = |run: &&Run| {
+            run.agent == victim.agent && (run.id == victim.id || !planned.contains(&run.id))
+        };
+        let used: u64 = before.iter().filter(stays).map(|run| run.job.cpus()).sum();
+        let own = plan.now.iter().chain(&plan.later).filter(|it| it.0 == victim.agent);
+        let needed = own.map(|it| u64::from(it.1) * job.cpus()).sum::<u64>();
+        let is_excused = victim.job.tasks.gang || is_limited || has_bookings;
+        assert!(
+            is_excused || used + needed > cluster.agents[&victim.agent],
+            "{victim:?} for {job:?}"
+        );
+    }
+}
+
+/// Calls [`check_room_of_stops`] for a random cluster.
+fn check_random_stops(seed: u64) -> bool {
     // No other request has a rank with which it could take the room.
     let mut random = Random { graces: &[4, 4, 120, 3_600], ..Random::new(2 * seed) };
     let (guarantee, limit) = [(0, None), (8, None), (0, Some(8))][seed as usize / 3 % 3];
@@ -340,7 +339,11 @@ fn check_room_of_stops(seed: u64) -> bool {
     let (cpus, tasks) = *[(2, 3), (2, 4), (4, 1), (4, 2)].choose(&mut random.random).unwrap();
     let (job, cluster) = (job("first", "a", cpus, 600), &mut random.cluster);
     let job = if random.random.random_bool(0.7) { job.gang(tasks) } else { job.array(tasks) };
-    let job = if guarantee == 0 { job.urgent() } else { job };
+    check_room_of_stops(cluster, if guarantee == 0 { job.urgent() } else { job })
+}
+
+/// Submits the job `first`, and checks that it starts when its victims have ended. Returns false if it waits for none.
+pub(crate) fn check_room_of_stops(cluster: &mut Cluster, job: Job) -> bool {
     cluster.submit(job).run(1);
     let Some(place) = cluster.waiting.iter().position(|it| it.tasks.name == "first") else {
         return false;
@@ -359,14 +362,9 @@ fn check_room_of_stops(seed: u64) -> bool {
 }
 
 #[test]
-fn job_does_not_wait_for_a_later_victim_of_another_job() {
-    assert!(check_room_of_stops(900_010_792));
-}
-
-#[test]
 fn room_that_stops_free_is_kept_until_the_last_victim_has_ended() {
     let checked = Cell::new(0);
-    for_seeds(150, |seed| checked.set(checked.get() + u32::from(check_room_of_stops(seed))));
+    for_seeds(150, |seed| checked.set(checked.get() + u32::from(check_random_stops(seed))));
     assert!(checked.get() >= 30 || std::env::var("TEPUI_SEED").is_ok(), "{checked:?}");
 }
 
@@ -405,22 +403,13 @@ fn apply(cluster: &mut Cluster, place: usize, remedy: &Remedy) -> bool {
     true
 }
 
-/// Applies each remedy for a waiting job of a random cluster, and returns the remedies.
-fn check_remedies(seed: u64) -> Vec<Remedy> {
-    let busy = || {
-        let mut random = Random::new(seed);
-        random.run(3 + seed as usize % 12, |_| {});
-        random.cluster
-    };
-    let mut cluster = busy();
-    let Some(place) = (seed as usize / 12).checked_rem(cluster.waiting.len()) else {
-        return Vec::new();
-    };
+/// Applies each remedy for the waiting job at a position, and returns the remedies.
+pub(crate) fn check_remedies(cluster: &mut Cluster, place: usize) -> Vec<Remedy> {
     let job = cluster.waiting[place].clone();
     let remedies = cluster.explain(&job.tasks.name).remedies;
     // Returns whether the job starts, and the jobs for which tasks are stopped.
     let outcome = |remedy: &Remedy| {
-        let mut cluster = busy();
+        let mut cluster = cluster.clone();
         let (starts, stops) = (cluster.started.len(), cluster.preemptors.len());
         apply(&mut cluster, place, remedy).then(|| {
             let started = &cluster.settle().run(2).started[starts..];
@@ -443,83 +432,21 @@ fn check_remedies(seed: u64) -> Vec<Remedy> {
     remedies
 }
 
-#[test]
-fn waiting_helps_before_other_bookings_search_again() {
-    check_remedies(900_000_237);
-}
-
-#[test]
-fn waiting_helps_before_the_own_booking_searches_again() {
-    check_remedies(900_002_333);
-}
-
-#[test]
-fn waiting_helps_although_an_end_lifts_a_constraint() {
-    check_remedies(900_001_706);
-}
-
-#[test]
-fn waiting_helps_although_an_end_lowers_a_share() {
-    check_remedies(900_002_206);
-}
-
-#[test]
-fn higher_limit_helps_although_it_moves_a_booking() {
-    check_remedies(900_000_285);
-}
-
-#[test]
-fn urgency_helps_although_bookings_move_before_the_stops() {
-    check_remedies(900_002_754);
-}
-
-#[test]
-fn waiting_helps_although_another_job_may_stop_tasks() {
-    check_remedies(900_003_749);
-}
-
-#[test]
-fn waiting_helps_although_an_offer_raises_a_share() {
-    check_remedies(900_004_003);
-}
-
-#[test]
-fn waiting_helps_although_a_booking_moves_between_two_ends() {
-    check_named_tasks(900_001_891);
-}
-
-#[test]
-fn waiting_helps_although_an_urgent_job_takes_the_room_of_stops() {
-    check_remedies(900_007_639);
-}
-
-#[test]
-fn waiting_helps_before_the_job_searches_for_victims_again() {
-    check_remedies(900_011_093);
-}
-
-#[test]
-fn waiting_helps_although_victims_of_another_job_wait_again() {
-    check_remedies(700_004_675);
-    check_remedies(700_008_593);
-}
-
-#[test]
-fn own_role_leaves_its_guarantee_to_a_job_that_has_stopped_tasks() {
-    assert!(check_remedies(900_001_797).iter().any(|it| matches!(it, Remedy::Smaller(..))));
-}
-
-#[test]
-fn gang_with_uneven_groups_starts_where_it_has_stopped_tasks() {
-    assert!(check_remedies(900_004_888).contains(&Remedy::Urgent(1)));
+/// Returns the name of the variant of a remedy.
+pub(crate) fn kind_of(remedy: &Remedy) -> String {
+    format!("{remedy:?}").split('(').next().unwrap().to_owned()
 }
 
 #[test]
 fn each_remedy_starts_a_task() {
     let kinds = std::cell::RefCell::new(BTreeSet::new());
     for_seeds(200, |seed| {
-        for remedy in check_remedies(seed) {
-            kinds.borrow_mut().insert(format!("{remedy:?}").split('(').next().unwrap().to_owned());
+        let mut random = Random::new(seed);
+        random.run(3 + seed as usize % 12, |_| {});
+        if let Some(place) = (seed as usize / 12).checked_rem(random.cluster.waiting.len()) {
+            kinds
+                .borrow_mut()
+                .extend(check_remedies(&mut random.cluster, place).iter().map(kind_of));
         }
     });
     assert!(kinds.borrow().len() >= 8 || std::env::var("TEPUI_SEED").is_ok(), "{kinds:?}");
