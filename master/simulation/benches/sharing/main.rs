@@ -1,13 +1,15 @@
 //! Measures how the allocator shares a cluster among jobs of mixed sizes, and prints the figures beside their targets.
 //!
 //! `cargo bench -p simulation -- [WORKLOAD]... [LOG.swf]`. Without arguments, all generated workloads run. The exit
-//! code is 1 if a target is missed.
+//! code is 1 if a target is missed. `TEPUI_SEEDS=FROM..TO` generates other workloads, in which all tasks have to start
+//! and all rounds are checked too.
 
 mod offers;
 mod random;
 mod workloads;
 
 use std::io::{self, Write as _};
+use std::ops::Range;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
@@ -18,8 +20,8 @@ use types::Priority;
 use self::Target::{AtLeast, AtMost, Near};
 use self::workloads::{Generator, WEIGHTS, Workload, hpc2n, role};
 
-/// Figures are means over these seeds.
-const SEEDS: std::ops::RangeInclusive<u32> = 11..=15;
+/// By default, figures are means over these seeds.
+const SEEDS: Range<u32> = 11..16;
 /// Maximum distance of a share from that of its weight, in percentage points.
 const SHARE_POINTS: f64 = 6.0;
 
@@ -193,6 +195,13 @@ fn report(name: &str, workloads: &[Workload], targets: Targets) -> Result<bool> 
     Ok(met == targets.len())
 }
 
+fn seeds() -> Result<Range<u32>> {
+    let Ok(text) = std::env::var("TEPUI_SEEDS") else { return Ok(SEEDS) };
+    let range =
+        text.split_once("..").and_then(|(from, to)| Some(from.parse().ok()?..to.parse().ok()?));
+    range.filter(|it| !it.is_empty()).context("TEPUI_SEEDS has to be a range such as 100..300")
+}
+
 fn main() -> Result<ExitCode> {
     let mut names: Vec<String> = std::env::args().skip(1).filter(|it| it != "--bench").collect();
     if names.is_empty() {
@@ -203,7 +212,7 @@ fn main() -> Result<ExitCode> {
     let mut are_met = true;
     for name in &names {
         are_met &= match BENCHMARKS.iter().find(|it| it.name == name) {
-            Some(it) => report(name, &SEEDS.map(it.generate).collect::<Vec<_>>(), it.targets)?,
+            Some(it) => report(name, &seeds()?.map(it.generate).collect::<Vec<_>>(), it.targets)?,
             None if name == offers::NAME => offers::report()?,
             None if name.ends_with(".swf") => {
                 let text = std::fs::read_to_string(name);
