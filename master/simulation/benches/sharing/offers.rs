@@ -7,7 +7,7 @@ use anyhow::Result;
 use simulation::{Frameworks, simulate_period};
 
 use crate::workloads::{Beside, FEW_AGENTS, Generator, SERVICES, WAITING, WEIGHTS, Waiting, role};
-use crate::{SEEDS, SHARE_POINTS, minutes};
+use crate::{SHARE_POINTS, minutes, seeds};
 
 pub(crate) const NAME: &str = "offers";
 /// Minimum use of the cluster, in percent.
@@ -46,7 +46,7 @@ pub(crate) fn report() -> Result<bool> {
                 continue;
             }
             let runs: Vec<_> =
-                SEEDS.map(|it| measure(it, waiting, beside)).collect::<Result<_>>()?;
+                seeds()?.map(|it| measure(it, waiting, beside)).collect::<Result<_>>()?;
             let mean = |at: usize| runs.iter().map(|it| it[at]).sum::<f64>() / runs.len() as f64;
             let (used, share, wait) = (mean(0), mean(1), mean(2));
             let due = match waiting {
