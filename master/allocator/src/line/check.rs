@@ -68,9 +68,12 @@ impl Walk<'_> {
         }
         let then =
             self.free_after(on, |it| self.counts_on(booking, it, booking.begins_after(it.ends_ms)));
-        let mut spare = Amounts::of(&then.allocatable_to(&tasks.role));
+        // No other port can replace a fixed one that is still in use.
+        let fixed = tasks.need.filter(|it| it.value.as_scalar().is_none());
+        let mut spare = Amounts::of(&(then.allocatable_to(&tasks.role) + &fixed));
         spare -= booking.need.times(seats);
         spare.contains(&Amounts::of(&offer.allocatable_to(&tasks.role).non_revocable()))
+            && offer - &fixed == *offer
             && tasks.fit(&(&then - offer), seats).0 == tasks.fit(&then, seats).0
     }
 

@@ -131,11 +131,12 @@ impl Space {
         self.exact.iter_mut().for_each(|exact| *exact -= &task.detail.resources);
     }
 
-    fn subtract_seats(&mut self, booking: &Booking, agent: AgentIndex) {
+    /// Subtracts the seats of a booking. `now`: the resources that are free already.
+    fn subtract_seats(&mut self, booking: &Booking, agent: AgentIndex, now: &Self) {
         let count = booking.on(agent);
         self.amounts -= booking.need.times(count);
-        if let Some(exact) = &mut self.exact {
-            *exact -= &needed_of(exact, &booking.tasks, count);
+        if let (Some(exact), Some(now)) = (&mut self.exact, &now.exact) {
+            *exact -= &needed_of(exact, now, &booking.tasks, count);
         }
     }
 
@@ -164,8 +165,9 @@ fn usable(
     cut(&usable, allowance).unwrap_or(usable)
 }
 
-/// Returns the part of some resources that tasks need. They need all of an amount that is too small for them.
-fn needed_of(resources: &Resources, tasks: &TaskRequest, count: u32) -> Resources {
+/// Returns the part of some resources that tasks need. They need all of an amount that is too small for them. If
+/// they take any ports, they prefer those that are not free `now`.
+fn needed_of(resources: &Resources, now: &Resources, tasks: &TaskRequest, count: u32) -> Resources {
     let usable = resources.allocatable_to(&tasks.role);
     let (need, mut left) = (tasks.need_of(count), usable.clone());
     for wanted in &need {
@@ -175,8 +177,10 @@ fn needed_of(resources: &Resources, tasks: &TaskRequest, count: u32) -> Resource
             Value::Ranges(_) | Value::Set(_) => part,
         });
     }
-    let ports = (u64::from(tasks.ports) * u64::from(count)).min(left.total_ports().len());
-    left.take_ports(ports);
+    let (ports, mut later) = (u64::from(tasks.ports) * u64::from(count), &left - now);
+    let late_ports = ports.min(later.total_ports().len());
+    left -= &later.take_ports(late_ports).unwrap_or_default();
+    left.take_ports((ports - late_ports).min(left.total_ports().len()));
     usable - &left
 }
 
@@ -363,7 +367,9 @@ impl<'a> Walk<'a> {
             // Later victims were not added, so the seats that they free are not subtracted.
             let is_stopping = booking.is_stopping(self.all.now_ms);
             let is_due = |it: &&Booking| !is_stopping || it.stopping_ms <= booking.stopping_ms;
-            self.binding(claim, index).filter(is_due).for_each(|it| then.subtract_seats(it, index));
+            self.binding(claim, index)
+                .filter(is_due)
+                .for_each(|it| then.subtract_seats(it, index, &free));
             left.intersect(&then);
         }
         left
