@@ -83,9 +83,12 @@ struct Search<'a> {
 pub(super) fn add(unchanged: &Trial, outlook: &mut Outlook) {
     let Some(Request { tasks, .. }) = unchanged.request() else { return };
     let mut search = Search { unchanged, tasks, outlook, found: Vec::new() };
-    search.try_quotas();
-    search.try_requests();
-    search.try_agents();
+    // Every change would seem to help tasks that are about to start anyway.
+    if search.starts(|_| {}).is_none() {
+        search.try_quotas();
+        search.try_requests();
+        search.try_agents();
+    }
     outlook.remedies = search.found;
     let read = |walk: &Walk<'_>, ask| (walk.forecast(ask), walk.is_stuck(ask));
     let (forecast, is_stuck) = unchanged.read(true, read).unwrap_or_default();

@@ -348,3 +348,11 @@ fn idle_framework_with_a_guarantee_lets_booked_agents_drain() {
     cluster.submit(job("queue", "queue", 7, 43)).run(3_600);
     assert!(["silent", "quiet", "queue"].iter().all(|it| cluster.start_of(it).is_some()));
 }
+
+#[test]
+fn job_that_is_about_to_start_gets_no_advice() {
+    let mut cluster = Cluster::new(&[8]);
+    let planned = allocator::Maintenance { begins_ms: 0, ends_ms: Some(1_500) };
+    cluster.allocator.set_maintenance(&agent("n0"), Some(planned), 0);
+    assert_eq!(cluster.submit(job("soon", "a", 1, 60)).explain("soon").remedies, []);
+}
