@@ -11,6 +11,8 @@ impl Allocator {
     /// The resources in `entry.used` are charged to their frameworks, even to those that have not been added yet.
     /// Planned maintenance has to be [set](Allocator::set_maintenance) separately, because it needs the time.
     pub fn add_agent(&mut self, entry: AgentEntry) {
+        let kept =
+            self.agents.find(&entry.id).map(|it| self.kept.remove_agent(it)).unwrap_or_default();
         self.remove_agent(&entry.id);
         let index = self.agents.insert(Agent::new(&entry));
         self.totals.add(&entry.total);
@@ -24,6 +26,7 @@ impl Allocator {
         if !entry.used.is_empty() {
             self.agents.get_mut(index).find_free();
         }
+        self.restore_kept(index, kept);
         for task in entry.tasks {
             self.add_task(&entry.id, task, self.now_ms);
         }

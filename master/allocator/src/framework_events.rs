@@ -192,6 +192,7 @@ impl Allocator {
             return;
         };
         let client = self.ensure_client(index, role);
+        let resources = &(self.kept.of(client, agent_index) + resources);
         let known = self.agents.get(agent_index).allocated.get(&client).cloned();
         let known = known.unwrap_or_default();
         if known == *resources {

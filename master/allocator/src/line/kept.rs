@@ -71,9 +71,18 @@ impl KeptRooms {
         self.0.values().map(|room| room.until_ms).min()
     }
 
-    /// Forgets the room on an agent. The caller frees all its resources.
-    pub(crate) fn remove_agent(&mut self, agent: AgentIndex) {
+    /// Takes the room on an agent. The caller frees all its resources.
+    pub(crate) fn remove_agent(&mut self, agent: AgentIndex) -> Self {
+        let on_agent = self.0.iter().filter(|(_, room)| room.agent == agent);
+        let taken = on_agent.map(|(key, room)| (key.clone(), room.clone())).collect();
         self.0.retain(|_, room| room.agent != agent);
+        Self(taken)
+    }
+
+    /// Returns the resources that a client keeps on an agent.
+    pub(crate) fn of(&self, client: ClientIndex, agent: AgentIndex) -> Resources {
+        let own = self.0.values().filter(|room| (room.client, room.agent) == (client, agent));
+        own.fold(Resources::new(), |all, room| all + &room.resources)
     }
 
     /// Forgets the room of a framework. The caller frees all its resources.
@@ -155,6 +164,22 @@ impl Allocator {
             left_ms: room.until_ms.saturating_sub(now_ms),
         });
         rooms.collect()
+    }
+
+    /// Keeps room again after the entry of its agent was replaced, if it is still free.
+    pub(crate) fn restore_kept(&mut self, agent: AgentIndex, rooms: KeptRooms) {
+        for (key, room) in rooms.0 {
+            // Other clients may have been removed with the agent.
+            let is_subscribed = self
+                .frameworks
+                .indexed()
+                .any(|(index, it)| index == key.0 && it.is_subscribed(&room.role));
+            if is_subscribed && self.agents.get(agent).free.contains(&room.resources) {
+                self.charge(agent, room.client, &room.resources);
+                self.agents.get_mut(agent).find_free();
+                self.kept.0.insert(key, Room { agent, ..room });
+            }
+        }
     }
 
     /// Offers kept room for replacements, and frees the room that none will use.

@@ -198,3 +198,17 @@ fn framework_without_requests_gets_one_offer_with_the_room_of_task_and_executor(
     all.apply(Command::DeclineOffer(offers.remove(0), Filters::default()), 0);
     assert_eq!(round(&mut all, 0), FREED);
 }
+
+#[test]
+fn room_outlasts_new_entries_of_its_agent_and_its_framework() {
+    let mut all = after_crash("cpus:4");
+    let used = used("web", "shop", "cpus:2");
+    all.add_agent(AgentEntry { used, ..AgentEntry::new(agent("a"), resources("cpus:4")) });
+    assert_eq!(round(&mut all, 0), NOTHING);
+    let used = [(agent("a"), [(role("shop"), resources("cpus:2"))].into())].into();
+    all.add_framework(FrameworkEntry {
+        used,
+        ..FrameworkEntry::new(framework("web"), [role("shop")])
+    });
+    assert_eq!(react(&mut all, [replacement("cpus:2")]), REPLACED);
+}
