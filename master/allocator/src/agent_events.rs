@@ -84,7 +84,7 @@ impl Allocator {
             self.totals.subtract(&agent.total);
             self.totals.add(&total);
             agent.set_total(total);
-            self.review_bookings();
+            self.review_bookings_on(index);
             self.roles.totals_changed();
         }
         self.agents.add_candidate(index);

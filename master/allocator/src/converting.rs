@@ -30,6 +30,6 @@ impl Allocator {
         let agent = self.agents.get_mut(index);
         agent.allocated.insert(client, after);
         agent.set_total(total);
-        self.review_bookings();
+        self.review_bookings_on(index);
     }
 }

@@ -135,6 +135,14 @@ impl Allocator {
         self.line.bookings.iter_mut().for_each(|booking| booking.is_outdated = true);
     }
 
+    /// Makes the next round search again for the bookings on an agent.
+    pub(crate) fn review_bookings_on(&mut self, agent: AgentIndex) {
+        self.line
+            .bookings
+            .iter_mut()
+            .for_each(|booking| booking.is_outdated |= booking.on(agent) > 0);
+    }
+
     /// Returns whether room is kept for any request.
     pub fn has_bookings(&self) -> bool {
         !self.line.bookings.is_empty()

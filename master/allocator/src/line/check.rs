@@ -122,7 +122,9 @@ impl Walk<'_> {
             };
             assert!(booking.seats.iter().all(fits), "the agents can never run {booking:?}");
             // Quotas do not keep a role from its reservations.
-            let quota = ledger.roles.get(&booking.top).filter(|_| self.all.agents.are_plain());
+            let is_plain =
+                !booking.seats.is_empty() && booking.agents().all(|it| self.agent(it).is_plain);
+            let quota = ledger.roles.get(&booking.top).filter(|_| is_plain);
             assert!(
                 quota.is_none_or(|(it, _)| it.limits.allow(&booking.amounts())),
                 "the limit never allows {booking:?}"
