@@ -2,7 +2,7 @@
 //! replacement.
 
 use api::kept_room::{ANY_REQUEST, KEEP_ROOM_LABEL, KEPT_MAX};
-use types::{ExecutorId, FrameworkId, Priority, Resources, Task, TaskId};
+use types::{ExecutorId, FrameworkId, Priority, Resources, Task, TaskId, TaskState};
 
 use crate::cluster::Freed;
 use crate::process::MasterProcess;
@@ -59,6 +59,12 @@ impl MasterProcess {
         let Some(name) = replacement_of(task).filter(|_| self.allocator_client.is_open()) else {
             return false;
         };
+        // A framework would otherwise pass the room along its whole backlog.
+        let runs_services =
+            self.cluster.framework(&task.framework_id).is_some_and(|it| it.has_spread);
+        if task.state == TaskState::Finished && !runs_services {
+            return false;
+        }
         let request = (name != ANY_REQUEST).then(|| name.to_owned());
         let (kept, id) = (freed.clone().into(), task.task_id.clone());
         self.allocator_client.visit(move |process, ctx| {

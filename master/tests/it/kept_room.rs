@@ -22,6 +22,10 @@ struct Crashed {
 
 /// Fills an agent with a task that has the label, and lets it fail while a job waits.
 async fn crash(world: &World, edit: fn(&mut TaskInfo)) -> Crashed {
+    end_with(world, TaskState::Failed, edit).await
+}
+
+async fn end_with(world: &World, state: TaskState, edit: fn(&mut TaskInfo)) -> Crashed {
     let (mut web, web_id) = world.scheduler("web").await;
     let (mut agent, agent_id) = world.agent("agent").await;
     let offer = web.expect::<Offers>().await.offers.remove(0);
@@ -34,7 +38,7 @@ async fn crash(world: &World, edit: fn(&mut TaskInfo)) -> Crashed {
     let requests = vec![TaskRequest::new("job 1", Resources::new().cpus(1.0), 4)];
     batch.say(&world.master, SetRequests { framework_id, requests });
     batch.expect_nothing(SECOND * 5).await;
-    world.update(&agent, &agent_id, (&web_id, "t"), TaskState::Failed);
+    world.update(&agent, &agent_id, (&web_id, "t"), state);
     let end = web.expect::<Update>().await.status;
     Crashed { agent, agent_id, web, web_id, batch, end }
 }
@@ -87,14 +91,16 @@ fn kept_room_is_explained_and_expires() {
 
 #[test]
 fn batch_work_keeps_no_room() {
-    let edits: [fn(&mut TaskInfo); 3] = [
+    let edits: [fn(&mut TaskInfo); 4] = [
+        |_| {},
         |task| task.labels = Labels::new(),
         |task| task.labels = task.labels.clone().with(PRIORITY_LABEL, "low"),
         |task| task.max_completion_time = Some(SECOND * 60),
     ];
-    for edit in edits {
+    let states = [TaskState::Finished].into_iter().chain([TaskState::Failed; 3]);
+    for (edit, state) in edits.into_iter().zip(states) {
         world(|world| async move {
-            let mut it = crash(&world, edit).await;
+            let mut it = end_with(&world, state, edit).await;
             let since = tokio::time::Instant::now();
             it.batch.expect::<Offers>().await;
             assert!(since.elapsed() < SECOND);
