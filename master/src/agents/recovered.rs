@@ -195,11 +195,12 @@ impl MasterProcess {
             let since_ms = unix_ms();
             let operation = Operation::MarkUnreachable { agent_id: id.clone(), since_ms };
             let stored = self.registrar.apply(operation);
-            ctx.defer(stored, move |this, outcome, ctx| { this.transitions.end(ticket); match outcome {
-                Ok(()) => this.agent_missed(&id, since_ms, ctx),
-                Err(error) => {
-                    tracing::error!(agent = %id, %error, "agent could not be marked unreachable")
-}}
+            ctx.defer(stored, move |this, outcome, ctx| {
+                this.transitions.end(ticket);
+                if let Err(error) = outcome {
+                    return tracing::error!(agent = %id, %error, "agent could not be marked unreachable");
+                }
+                this.agent_missed(&id, since_ms, ctx);
             });
         }
     }
