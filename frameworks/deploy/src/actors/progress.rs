@@ -16,7 +16,7 @@ use services::scheduler::{Deployed, Failure};
 use services::view::AppView;
 
 use super::program::Program;
-use super::rollout::{BEHIND_TASKS, FAILURES, Rollout, Setback};
+use super::rollout::{BEHIND_TASKS, FAILURES, Rollout, Setback, waits_for_turn};
 use super::room::{self, Part};
 use super::site::Site;
 
@@ -66,15 +66,19 @@ impl Site<'_> {
         loop {
             let view = self.services.ask_patiently(Show { app: app.clone() }).await?;
             let waiting = self.waiting(app).await;
-            if waiting.iter().any(Explanation::waits_for_own_tasks)
+            if waiting.iter().any(waits_for_turn)
                 && since.elapsed() > CHECKED.0
                 && !std::mem::replace(&mut has_named_tasks, true)
             {
                 let minutes = BEHIND_TASKS.as_secs() / 60;
-                self.here.note(&format!(
-                    "{app}: waits up to {minutes} minutes for the room of a task of the program. `tepui explain \
-                     {app}` names the tasks, and `tepui kill` ends their attempts"
-                ));
+                let what = match waiting.iter().any(Explanation::waits_for_own_tasks) {
+                    true => format!(
+                        "the room of a task of the program. `tepui explain {app}` names the tasks, and `tepui kill` \
+                         ends their attempts"
+                    ),
+                    false => format!("other tasks to end: see `tepui explain {app}`"),
+                };
+                self.here.note(&format!("{app}: waits up to {minutes} minutes for {what}"));
             }
             if let Some(program) = program
                 && part == Part::Host

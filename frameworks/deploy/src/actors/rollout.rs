@@ -14,7 +14,7 @@ use super::excluded::excluded_build;
 pub(super) const FAILURES: usize = 3;
 /// Time for which an instance may find no room. The master may not have freed the resources of an ended task yet.
 const NO_ROOM: Duration = Duration::from_secs(3);
-/// Time for which an instance may wait for the end of its program's tasks. Workers accept steps for ten minutes.
+/// Time for which an instance may wait for the end of other tasks. Workers accept steps for ten minutes.
 pub(super) const BEHIND_TASKS: Duration = Duration::from_secs(15 * 60);
 /// Maximum time without progress while no instance starts or ends.
 const IDLE: Duration = Duration::from_secs(30);
@@ -55,6 +55,8 @@ pub(super) struct Rollout {
     moved: Duration,
     /// Time since which an instance has found no room. `None`: none waits for that.
     no_room: Option<Duration>,
+    /// Time since which the next instance has waited for its turn. `None`: it has not waited.
+    queued: Option<Duration>,
 }
 
 impl Rollout {
@@ -67,6 +69,7 @@ impl Rollout {
             ready: Default::default(),
             moved: Duration::ZERO,
             no_room: None,
+            queued: None,
         }
     }
 
@@ -114,7 +117,7 @@ impl Rollout {
         }
         for id in ready {
             if self.ready.0.insert(id.clone()) {
-                self.ready.1 = now;
+                (self.ready.1, self.queued) = (now, None);
             }
         }
         let failure = view.failure.as_ref();
@@ -129,13 +132,16 @@ impl Rollout {
                 return Some(Err(Setback::Fails(failure.clone())));
             }
         }
+        if waiting.iter().any(waits_for_turn)
+            && now - *self.queued.get_or_insert(now) < BEHIND_TASKS
+        {
+            self.advanced(now);
+        }
         let frees_room = view.tasks.iter().any(|it| it.state == "TASK_KILLING");
         match waiting.iter().find(|it| lacks_room(it) && !frees_room) {
             Some(explanation) => {
                 let waited = now - *self.no_room.get_or_insert(now);
-                if explanation.waits_for_own_tasks() && waited < BEHIND_TASKS {
-                    self.advanced(now);
-                } else if waited.min(now - self.ready.1) >= NO_ROOM {
+                if waited.min(now - self.ready.1) >= NO_ROOM {
                     return Some(Err(Setback::NoRoom(Box::new(explanation.clone()))));
                 }
             }
@@ -154,6 +160,15 @@ impl Rollout {
 pub(super) fn has_new_host(before: Option<&AppView>, after: &AppView) -> bool {
     let earlier = || before.iter().flat_map(|view| &view.tasks).filter(|task| task.ready);
     after.tasks.iter().any(|task| task.ready && earlier().all(|old| old.id != task.id))
+}
+
+/// Returns true if an instance can get room without a change to the cluster, when other tasks have ended.
+pub(super) fn waits_for_turn(explanation: &Explanation) -> bool {
+    let helps = |code: &str| explanation.remedies.iter().any(|it| it.code == code);
+    // The master names no task to wait for if requests further ahead would get its room.
+    let is_busy = explanation.reasons.iter().any(|it| matches!(it.code.as_str(), "FULL" | "HELD"));
+    let is_queued = is_busy && explanation.place.is_some() && !helps("STOP_OTHERS");
+    !explanation.impossible && (is_queued || helps("WAIT") || explanation.waits_for_own_tasks())
 }
 
 fn lacks_room(explanation: &Explanation) -> bool {
@@ -345,17 +360,28 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn instance_waits_for_the_end_of_its_programs_tasks() {
-        let gives_up_at = |code: &str| {
-            let remedies = vec![Remedy { code: code.to_owned(), text: String::new() }];
-            let waiting = [Explanation { waiting: 1, remedies, ..Explanation::default() }];
+    fn instance_waits_for_its_turn_unless_it_can_never_have_room() {
+        for (reason, remedy, impossible, gives_up_at) in [
+            ("QUOTA_LIMIT", Explanation::WAIT_FOR_OWN_TASKS, false, 902),
+            ("GUARANTEED", "WAIT", false, 902),
+            ("FULL", "SMALLER_TASKS", false, 902),
+            ("HELD", "SMALLER_TASKS", false, 929),
+            ("FULL", "STOP_OTHERS", false, 3),
+            ("FULL", "RAISE_LIMIT", true, 3),
+            ("CONSTRAINT", "ADD_AGENT", false, 3),
+        ] {
+            let waiting = [Explanation {
+                waiting: 1,
+                place: Some(2),
+                impossible,
+                reasons: vec![Reason { code: reason.to_owned(), ..Reason::default() }],
+                remedies: vec![Remedy { code: remedy.to_owned(), text: String::new() }],
+                ..Explanation::default()
+            }];
             let (mut rollout, view) = (rollout(), deploying(&[(OLD, true)]));
-            (0..2_000).find(|second| rollout.look(&view, &waiting, at(*second)).is_some())
-        };
-        assert_eq!(
-            [Explanation::WAIT_FOR_OWN_TASKS, "WAIT"].map(gives_up_at),
-            [Some(902), Some(3)]
-        );
+            let end = (0..2_000).find(|it| rollout.look(&view, &waiting, at(*it)).is_some());
+            assert_eq!(end, Some(gives_up_at), "{reason}, {remedy}");
+        }
     }
 
     #[test]

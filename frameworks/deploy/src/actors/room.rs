@@ -95,7 +95,7 @@ pub(super) fn advice(
     };
     let of = if name == ResourceName::DISK { " of disk space" } else { "" };
     let (needs, has, host) = (amount(needs), amount(has), &agent.hostname);
-    Some(format!("{who} needs {needs}{of}, and {host} has {has}: {way_out}"))
+    Some(format!("{who} needs {needs}{of}, and {host} has {has} free: {way_out}"))
 }
 
 fn size(mib: u64) -> String {
@@ -157,7 +157,7 @@ mod tests {
             |part, fields, taken| advice(part, &app(fields), &Role::any(), &agents(), taken);
         assert_eq!(
             advice(Part::Host, json!({"mem": 1_024}), &[]).unwrap(),
-            "the new host needs 1 GiB, and n1 has 600 MiB: use --mem"
+            "the new host needs 1 GiB, and n1 has 600 MiB free: use --mem"
         );
         let cpus = advice(Part::Host, json!({"mem": 64, "cpus": 2}), &[]).unwrap();
         assert!(
@@ -172,7 +172,7 @@ mod tests {
                 &["n1-600"]
             )
             .unwrap(),
-            "a replica needs 768 MiB, and n2 has 200 MiB: use --store-size"
+            "a replica needs 768 MiB, and n2 has 200 MiB free: use --store-size"
         );
         let volumes = json!([{"containerPath": "data", "persistent": {"size": 1_280}}]);
         let large = json!({"mem": 64, "container": {"type": "MESOS", "volumes": volumes}});
@@ -185,7 +185,7 @@ mod tests {
         let (once, twice) = (["n1-600", "n2-100"], ["n1-600", "n1-600", "n2-100", "n2-200"]);
         for (constraint, taken, expected) in [
             (json!(["hostname", "UNIQUE"]), &once[..], "hostname:UNIQUE leaves no machine"),
-            (json!(["hostname", "UNIQUE"]), &once[..1], "n2 has 1 CPUs: use --cpus"),
+            (json!(["hostname", "UNIQUE"]), &once[..1], "n2 has 1 CPUs free: use --cpus"),
             (
                 json!(["hostname", "MAX_PER", "2"]),
                 &twice[..],

@@ -334,7 +334,7 @@ fn member_learns_what_goes_wrong_while_the_previous_version_serves() {
     );
     let unreadable = "account/ada cannot be read: missing field `limit`: add #[serde(default)]";
     shell.refused(&format!("{VARIANT} -e BANK=limit"), &[failed, unreadable, STILL_SERVES]);
-    let no_room = "the new host needs 1 GiB, and n1 has 1016 MiB: use --mem";
+    let no_room = "the new host needs 1 GiB, and n1 has 1016 MiB free: use --mem";
     shell.refused(&format!("{DEPLOY} --mem=1GB"), &["What would help", no_room, STILL_SERVES]);
     shell.refused(&format!("{DEPLOY} --mem=2GB"), &["use --mem", "Nothing was changed"]);
     shell.refused(&format!("{DEPLOY} --replicas=3"), &["cannot change", "--restore=FILE"]);
