@@ -1,11 +1,13 @@
 //! Reconciliation of an app: ends instances that are too many, and has missing ones started.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use sdk::Calls;
 use sdk::rolling::{Limits, Member, Target};
 
 use super::conditions::EarlyStart;
+use super::launch::as_offer;
 use super::service::variable;
 use super::{ServiceScheduler, slots};
 use crate::app::{App, Completes, KillSelection, UnreachableStrategy};
@@ -49,7 +51,14 @@ impl ServiceScheduler {
                 (moves.stop, moves.start.len() as u32)
             }
             Some((aim, definition)) => {
-                let moves = aim.moves(&self.members(app, definition, calls));
+                let mut members = self.members(app, definition, calls);
+                let mut moves = aim.moves(&members);
+                if aim.replace && !moves.stop.is_empty() {
+                    let first =
+                        self.with_reusable_room(app, aim, &members, moves.stop.len(), calls);
+                    members.sort_by_key(|it| first.contains(&it.id) != aim.oldest_first);
+                    moves = aim.moves(&members);
+                }
                 (moves.stop, moves.start)
             }
             None => (service.members.iter().copied().collect(), 0),
@@ -79,6 +88,39 @@ impl ServiceScheduler {
             self.timers.set(until_ms, app.clone(), calls);
         }
         self.set_due(app, launch, calls.now_ms());
+    }
+
+    /// Returns up to `most` outdated instances whose agents the constraints allow for the next new instances. They are
+    /// stopped first, because in a full cluster an update can only continue in the room that it frees.
+    fn with_reusable_room(
+        &self,
+        app: &PathId,
+        aim: Target,
+        members: &[Member<InstanceId>],
+        most: usize,
+        calls: &Calls,
+    ) -> BTreeSet<InstanceId> {
+        let Some(mut batch) = self.batch(app, calls.steady_ms()) else {
+            return BTreeSet::new();
+        };
+        let started = members.iter().filter(|it| !it.outdated && !it.ending).count();
+        let mut old: Vec<_> =
+            members.iter().filter(|it| it.outdated && !it.leaving && !it.missing).collect();
+        if !aim.oldest_first {
+            old.reverse();
+        }
+        old.sort_by_key(|it| (!it.ending, it.ready)); // the order in which their room becomes free
+        let allowed = old.into_iter().filter(|member| {
+            let Some(instance) = self.instances.get(&member.id) else { return false };
+            let place = as_offer(&instance.place);
+            let is_allowed = batch.fleet.check(&place, batch.spec.constraints()).is_ok();
+            if is_allowed {
+                batch.fleet.add(member.id.0.to_string(), &place);
+            }
+            is_allowed
+        });
+        let needed = allowed.take((aim.instances as usize).saturating_sub(started));
+        needed.filter(|it| !it.ending).take(most).map(|it| it.id).collect()
     }
 
     /// Returns the current target of an app and the definition to run. `None`: all instances should

@@ -262,3 +262,28 @@ fn apps_that_only_one_agent_can_run_are_stranded_by_its_drain() {
     stage.visit(|scheduler, calls| scheduler.on_agents(others.into(), calls));
     assert_eq!(stage.framework().stranded(&agent), [(path("/big"), 1)]);
 }
+
+#[test]
+fn upgrade_first_stops_an_instance_whose_agent_the_next_one_may_use() {
+    let agents = ["agent-1", "agent-2", "agent-3"];
+    for (constraint, selection) in [
+        (json!(["hostname", "GROUP_BY", "3"]), "YOUNGEST_FIRST"),
+        (json!(["hostname", "UNIQUE"]), "OLDEST_FIRST"),
+    ] {
+        for large in agents {
+            let mut stage = agents.into_iter().fold(stage(1, 0, 0.0), |stage, name| {
+                let cpus = if name == large { 2.0 } else { 1.0 };
+                stage.agent(name, Resources::new().cpus(cpus).mem_mib(512).ports(31_000..=31_009))
+            });
+            let fields = json!({
+                "cpus": 1, "constraints": [constraint], "killSelection": selection,
+                "upgradeStrategy": {"minimumHealthCapacity": 1, "maximumOverCapacity": 0},
+            });
+            let web = with(app("/web", 3), fields);
+            apply(&mut stage, web.clone()).unwrap();
+            assert!(stage.until(MINUTE, is_calm));
+            apply(&mut stage, with(web, json!({"env": {"V": "2"}}))).unwrap();
+            assert!(stage.until(5 * MINUTE, is_calm), "{constraint} with room on {large}");
+        }
+    }
+}
