@@ -69,7 +69,7 @@ impl Allocator {
             return;
         };
         self.agents.get_mut(index).active = false;
-        self.line.is_due |= self.has_bookings();
+        self.line.is_due |= self.has_bookings() || self.kept.is_on(index);
     }
 
     /// Sets the total resources of an agent. It becomes a candidate.

@@ -271,6 +271,7 @@ impl MasterProcess {
         tracing::info!(agent = %id, %pid, tasks = report.tasks().len(), "agent reregistered");
         self.metrics.agent_reregistrations += 1;
         let added = self.unknown_to_watchers(&report);
+        let ended = self.newly_ended(&report);
         let mut readmission = self.cluster.readmit(&id, report, unix_ms());
         for framework_id in &readmission.recovered {
             self.framework_added(framework_id);
@@ -278,7 +279,7 @@ impl MasterProcess {
         for (framework_id, task_id) in &added {
             self.task_added(framework_id, task_id);
         }
-        self.announce_use(&id, std::mem::take(&mut readmission.used));
+        self.announce_return(&id, std::mem::take(&mut readmission.used), &ended);
         self.watch_agent(&id, ctx);
         self.follow_up(id.clone(), pid, readmission, ctx);
         self.settle_conversions(&id, conversions, ctx);

@@ -60,7 +60,7 @@ pub(crate) struct Freed {
 
 impl Freed {
     /// Returns the resources of a task that ends.
-    fn of(task: &Task) -> Freed {
+    pub(crate) fn of(task: &Task) -> Freed {
         Freed {
             framework_id: task.framework_id.clone(),
             agent_id: task.agent_id.clone(),

@@ -2,9 +2,9 @@
 //! replacement.
 
 use api::kept_room::{ANY_REQUEST, KEEP_ROOM_LABEL, KEPT_MAX};
-use types::{ExecutorId, FrameworkId, Priority, Resources, Task, TaskId, TaskState};
+use types::{AgentId, ExecutorId, FrameworkId, Priority, Resources, Task, TaskId, TaskState};
 
-use crate::cluster::Freed;
+use crate::cluster::{Freed, Report, UsedBy};
 use crate::process::MasterProcess;
 
 /// Returns the name of the request that gets the room of a task. `None`: the room is not kept.
@@ -41,6 +41,49 @@ impl MasterProcess {
         }
     }
 
+    /// Returns the tasks with the label whose end a reregistering agent reports for the first time.
+    pub(crate) fn newly_ended(&self, report: &Report) -> Vec<(FrameworkId, TaskId)> {
+        let ended =
+            report.tasks().filter(|it| it.state.is_terminal() && replacement_of(it).is_some());
+        let new = ended.filter(|task| {
+            let framework = self.cluster.framework(&task.framework_id);
+            framework.and_then(|it| it.task(&task.task_id)).is_none_or(|it| !it.state.is_terminal())
+        });
+        new.map(|task| (task.framework_id.clone(), task.task_id.clone())).collect()
+    }
+
+    /// Announces an agent whose report is merged, and keeps the room of its [newly ended](Self::newly_ended) tasks.
+    pub(crate) fn announce_return(
+        &mut self,
+        id: &AgentId,
+        mut used: UsedBy,
+        ended: &[(FrameworkId, TaskId)],
+    ) {
+        let Some(agent) = self.cluster.agent(id).filter(|_| !ended.is_empty()) else {
+            return self.announce_use(id, used);
+        };
+        let mut free = agent.info.resources.clone();
+        used.values().flat_map(|roles| roles.values()).for_each(|it| free -= it);
+        let mut kept = Vec::new();
+        for task in ended.iter().filter_map(|(of, task)| self.cluster.framework(of)?.task(task)) {
+            // An earlier master may have given the room to another task.
+            if task.agent_id == *id
+                && self.kept_for(task).is_some()
+                && free.contains(&task.resources)
+            {
+                free -= &task.resources;
+                // The room is announced as used, because a round can run before the next message.
+                let roles = used.entry(task.framework_id.clone()).or_default();
+                *roles.entry(task.role.clone()).or_default() += &task.resources;
+                kept.push(task.clone());
+            }
+        }
+        self.announce_use(id, used);
+        for task in &kept {
+            self.keep_room(&Freed::of(task), task);
+        }
+    }
+
     /// Returns true if the room of a task is kept after its end.
     pub(crate) fn keeps_room(&self, framework_id: &FrameworkId, id: &TaskId) -> bool {
         let task = self.cluster.framework(framework_id).and_then(|it| it.task(id));
@@ -54,17 +97,17 @@ impl MasterProcess {
         });
     }
 
+    /// Returns the name of the request for which the room of an ended task is kept. `None`: the room is freed.
+    fn kept_for<'a>(&self, task: &'a Task) -> Option<&'a str> {
+        let name = replacement_of(task).filter(|_| self.allocator_client.is_open())?;
+        // A framework would otherwise pass the room along its whole backlog.
+        let runs_services = self.cluster.framework(&task.framework_id)?.runs_services();
+        (task.state != TaskState::Finished || runs_services).then_some(name)
+    }
+
     /// Keeps resources for the replacement of a task. Returns false if the caller has to free them instead.
     fn keep_room(&self, freed: &Freed, task: &Task) -> bool {
-        let Some(name) = replacement_of(task).filter(|_| self.allocator_client.is_open()) else {
-            return false;
-        };
-        // A framework would otherwise pass the room along its whole backlog.
-        let runs_services =
-            self.cluster.framework(&task.framework_id).is_some_and(|it| it.has_spread);
-        if task.state == TaskState::Finished && !runs_services {
-            return false;
-        }
+        let Some(name) = self.kept_for(task) else { return false };
         let request = (name != ANY_REQUEST).then(|| name.to_owned());
         let (kept, id) = (freed.clone().into(), task.task_id.clone());
         self.allocator_client.visit(move |process, ctx| {

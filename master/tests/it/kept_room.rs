@@ -107,3 +107,23 @@ fn batch_work_keeps_no_room() {
         });
     }
 }
+
+#[test]
+fn task_that_ended_while_its_agent_was_away_keeps_its_room() {
+    world(|world| async move {
+        let mut web = Running::new(&world).await;
+        let framework_id = web.framework_id.clone();
+        web.scheduler.say(&world.master, SetRequests { framework_id, requests: Vec::new() });
+        web.task.labels = Labels::new().with(KEEP_ROOM_LABEL, ANY_REQUEST);
+        web.task.resources = agent_info().resources;
+        let report = web.report(framework_info("framework"), TaskState::Failed);
+        // Agents repeat their request if the answer is late.
+        for _ in 0..2 {
+            world.reregister(&web.agent, &web.agent_id, report.clone());
+            web.agent.skip_to::<api::agent::Reregistered>().await;
+        }
+        let (mut batch, _) = world.scheduler("batch").await;
+        batch.expect_nothing(KEPT_MAX - SECOND).await;
+        batch.expect::<Offers>().await;
+    });
+}

@@ -114,10 +114,25 @@ fn long_delay_of_a_crash_loop_keeps_no_room() {
     for seed in seeds(1) {
         simulate(seed, one_agent(), async |cluster| {
             let mut web = app("/web", CRASHES, 3);
-            web["backoffSeconds"] = json!(60);
+            web["backoffSeconds"] = json!(20);
             let services = fill(&cluster, web).await;
             started(&cluster, 7, 15 * SECOND).await;
             assert_eq!(instances_of_web(&services).await, 0);
+        });
+    }
+}
+
+#[test]
+fn instances_that_crash_while_the_master_is_down_keep_their_room() {
+    for seed in seeds(1) {
+        simulate(seed, one_agent(), async |cluster| {
+            let services = fill(&cluster, app("/web", CRASHES, 3)).await;
+            cluster.sleep(4 * SECOND).await;
+            cluster.crash("master").await;
+            cluster.eventually("the instances crash", 15 * SECOND, || cluster.running() == 1).await;
+            cluster.restart("master").await;
+            started(&cluster, 7, 60 * SECOND).await;
+            assert_eq!(instances_of_web(&services).await, 3);
         });
     }
 }

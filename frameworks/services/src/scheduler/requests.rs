@@ -12,6 +12,9 @@ use super::launch::is_former;
 use crate::app::App;
 use crate::path::PathId;
 
+/// Time allowed for the end of a task to reach the scheduler, and for a request to reach the master, in milliseconds.
+const TRANSIT_MS: u64 = 1_000;
+
 /// Returns the name of the request for the instances of an app.
 pub(crate) fn request_name(app: &PathId) -> String {
     format!("app {app}")
@@ -54,7 +57,7 @@ impl ServiceScheduler {
     /// Announces the instances whose delay ends while the master can still keep the room of their predecessors.
     /// `now_ms`: time of the steady clock.
     pub(super) fn delayed_replacements(&self, now_ms: u64) -> impl Iterator<Item = TaskRequest> {
-        let latest_ms = now_ms + KEPT_MAX.as_millis() as u64;
+        let latest_ms = now_ms + KEPT_MAX.as_millis() as u64 - TRANSIT_MS;
         let delayed = self.services.values().filter(move |service| {
             service.missing > service.due && service.delayed_until(latest_ms).is_none()
         });

@@ -46,6 +46,7 @@ enum Reaction {
 
 #[derive(Debug, Clone)]
 struct Room {
+    framework: FrameworkId,
     agent: AgentIndex,
     client: ClientIndex,
     role: Role,
@@ -53,6 +54,8 @@ struct Room {
     /// Name of the request for the replacement. `None`: any request in the role.
     request: Option<String>,
     until_ms: u64,
+    /// Maximum time for which room is kept, in milliseconds.
+    longest_ms: u64,
     reaction: Reaction,
 }
 
@@ -62,37 +65,60 @@ impl Room {
     }
 }
 
-/// All kept room, by the tasks that have left it.
+/// A recent offer of kept room. A replacement inherits the time that was left, and regains the rest while it runs.
+/// A crash loop could otherwise keep room idle forever.
+#[derive(Debug, Clone)]
+struct Handover {
+    agent: AgentIndex,
+    client: ClientIndex,
+    request: Option<String>,
+    at_ms: u64,
+    /// When the replacement has regained the full time.
+    regained_ms: u64,
+}
+
+/// All kept room.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct KeptRooms(BTreeMap<(FrameworkIndex, TaskId), Room>);
+pub(crate) struct KeptRooms {
+    /// The room, by the tasks that have left it.
+    rooms: BTreeMap<(FrameworkIndex, TaskId), Room>,
+    /// Handovers whose replacements have not regained the full time, the oldest first.
+    handovers: Vec<Handover>,
+}
 
 impl KeptRooms {
+    pub(crate) fn is_on(&self, agent: AgentIndex) -> bool {
+        self.rooms.values().any(|room| room.agent == agent)
+    }
+
     pub(crate) fn next_expiry_ms(&self) -> Option<u64> {
-        self.0.values().map(|room| room.until_ms).min()
+        self.rooms.values().map(|room| room.until_ms).min()
     }
 
     /// Takes the room on an agent. The caller frees all its resources.
     pub(crate) fn remove_agent(&mut self, agent: AgentIndex) -> Self {
-        let on_agent = self.0.iter().filter(|(_, room)| room.agent == agent);
+        let on_agent = self.rooms.iter().filter(|(_, room)| room.agent == agent);
         let taken = on_agent.map(|(key, room)| (key.clone(), room.clone())).collect();
-        self.0.retain(|_, room| room.agent != agent);
-        Self(taken)
+        self.rooms.retain(|_, room| room.agent != agent);
+        self.handovers.retain(|it| it.agent != agent);
+        Self { rooms: taken, handovers: Vec::new() }
     }
 
     /// Returns the resources that a client keeps on an agent.
     pub(crate) fn of(&self, client: ClientIndex, agent: AgentIndex) -> Resources {
-        let own = self.0.values().filter(|room| (room.client, room.agent) == (client, agent));
+        let own = self.rooms.values().filter(|room| (room.client, room.agent) == (client, agent));
         own.fold(Resources::new(), |all, room| all + &room.resources)
     }
 
     /// Forgets the room of a framework. The caller frees all its resources.
     pub(crate) fn remove_framework(&mut self, framework: FrameworkIndex) {
-        self.0.retain(|(owner, _), _| *owner != framework);
+        self.rooms.retain(|(owner, _), _| *owner != framework);
+        self.handovers.retain(|it| it.client.framework != framework);
     }
 
     /// Reads the new requests of a framework. Returns true if they decide about any room.
     pub(crate) fn note_requests(&mut self, of: FrameworkIndex, list: &[RequestEntry]) -> bool {
-        let own = self.0.values_mut().filter(|room| room.client.framework == of);
+        let own = self.rooms.values_mut().filter(|room| room.client.framework == of);
         let mut has_any = false;
         for room in own.filter(|room| room.reaction != Reaction::Pending) {
             let named = || list.iter().map(|it| &it.tasks).filter(|it| room.is_for(it));
@@ -112,7 +138,8 @@ impl KeptRooms {
 impl Allocator {
     /// Keeps allocated resources of an ended task, or of its executor, for at most the time `longest`. Call this
     /// instead of freeing them. `request`: the name of the request for the replacement, or `None` for any request in
-    /// the role.
+    /// the role. A task that is itself a replacement only gets the time that its predecessor left, plus the time since
+    /// then. Call this before [`end_task`](Self::end_task), which forgets when the task started.
     ///
     /// After [`acknowledge_end`](Self::acknowledge_end), a framework without requests is offered the room. For others,
     /// each further list of requests decides: a replacement that can start is offered the room, one that
@@ -129,27 +156,55 @@ impl Allocator {
         let Allocation { framework, role, agent, mut resources, .. } = kept;
         let found = self.find(&framework, &agent, &role).filter(|_| !resources.is_empty());
         let Some((agent, client)) = found else { return };
+        let longest_ms = milliseconds(longest);
+        let inherited = self.handover_before((agent, client), &task, request);
+        let spent_ms = inherited.map_or(0, |it| it.regained_ms.saturating_sub(now_ms));
+        let mut until_ms = now_ms.saturating_add(longest_ms.saturating_sub(spent_ms));
         let key = (client.framework, task);
-        match self.kept.0.remove(&key) {
+        match self.kept.rooms.remove(&key) {
             Some(it)
                 if (it.agent, it.client, it.reaction) == (agent, client, Reaction::Pending) =>
             {
                 resources += &it.resources;
+                until_ms = it.until_ms;
             }
             Some(earlier) => self.free_room(&earlier), // the framework has reused the id
             None => {}
         }
-        let until_ms = now_ms.saturating_add(milliseconds(longest));
         let (request, reaction) = (request.map(str::to_owned), Reaction::Pending);
-        self.kept
-            .0
-            .insert(key, Room { agent, client, role, resources, request, until_ms, reaction });
+        let room = Room {
+            framework,
+            agent,
+            client,
+            role,
+            resources,
+            request,
+            until_ms,
+            longest_ms,
+            reaction,
+        };
+        self.kept.rooms.insert(key, room);
+    }
+
+    /// Returns the last handover whose room a task may have started in.
+    fn handover_before(
+        &self,
+        (agent, client): (AgentIndex, ClientIndex),
+        task: &TaskId,
+        request: Option<&str>,
+    ) -> Option<&Handover> {
+        let (_, task) = self.agents.get(agent).tasks.task(client, task)?;
+        let started_ms = u64::try_from(task.detail.started_ms).ok()?;
+        self.kept.handovers.iter().rfind(|it| {
+            (it.agent, it.client, it.request.as_deref()) == (agent, client, request)
+                && it.at_ms <= started_ms
+        })
     }
 
     /// Records that a framework has handled the end of a task whose room is [kept](Self::keep_room).
     pub fn acknowledge_end(&mut self, framework: &FrameworkId, task: TaskId) {
         let key = self.frameworks.find(framework).map(|index| (index, task));
-        if let Some(room) = key.and_then(|key| self.kept.0.get_mut(&key)) {
+        if let Some(room) = key.and_then(|key| self.kept.rooms.get_mut(&key)) {
             room.reaction = Reaction::Acknowledged;
             self.line.is_due = true;
         }
@@ -157,7 +212,7 @@ impl Allocator {
 
     /// Returns all room that is [kept](Self::keep_room).
     pub fn kept_rooms(&self, now_ms: u64) -> Vec<KeptRoom> {
-        let rooms = self.kept.0.values().map(|room| KeptRoom {
+        let rooms = self.kept.rooms.values().map(|room| KeptRoom {
             agent: self.agents.get(room.agent).id.clone(),
             role: room.role.clone(),
             resources: room.resources.clone(),
@@ -167,27 +222,26 @@ impl Allocator {
     }
 
     /// Keeps room again after the entry of its agent was replaced, if it is still free.
-    pub(crate) fn restore_kept(&mut self, agent: AgentIndex, rooms: KeptRooms) {
-        for (key, room) in rooms.0 {
-            // Other clients may have been removed with the agent.
-            let is_subscribed = self
-                .frameworks
-                .indexed()
-                .any(|(index, it)| index == key.0 && it.is_subscribed(&room.role));
-            if is_subscribed && self.agents.get(agent).free.contains(&room.resources) {
-                self.charge(agent, room.client, &room.resources);
+    pub(crate) fn restore_kept(&mut self, agent: AgentIndex, kept: KeptRooms) {
+        for ((_, task), room) in kept.rooms {
+            if self.agents.get(agent).free.contains(&room.resources) {
+                // A framework that has not subscribed yet may have been removed with the agent.
+                let framework = self.frameworks.ensure(&room.framework);
+                let client = self.ensure_client(framework, &room.role);
+                self.charge(agent, client, &room.resources);
                 self.agents.get_mut(agent).find_free();
-                self.kept.0.insert(key, Room { agent, ..room });
+                self.kept.rooms.insert((framework, task), Room { agent, client, ..room });
             }
         }
     }
 
     /// Offers kept room for replacements, and frees the room that none will use.
     pub(crate) fn hand_over_kept_rooms(&mut self) -> Vec<Allocation> {
-        let (mut rooms, mut offers) = (std::mem::take(&mut self.kept), Vec::new());
-        let before = rooms.0.len();
-        rooms.0.retain(|_, room| self.hand_over(room, &mut offers));
-        self.kept = rooms;
+        self.kept.handovers.retain(|it| it.regained_ms > self.now_ms);
+        let (mut rooms, mut offers) = (std::mem::take(&mut self.kept.rooms), Vec::new());
+        let before = rooms.len();
+        rooms.retain(|_, room| self.hand_over(room, &mut offers));
+        self.kept.rooms = rooms;
         if before > 0 {
             self.prepare_line();
         }
@@ -224,7 +278,17 @@ impl Allocator {
             self.charge(room.agent, room.client, &room.resources);
             self.agents.get_mut(room.agent).find_free();
         }
-        offers.extend(offer);
+        if let Some(offer) = offer {
+            let left_ms = room.until_ms.saturating_sub(self.now_ms);
+            self.kept.handovers.push(Handover {
+                agent: room.agent,
+                client: room.client,
+                request: room.request.clone(),
+                at_ms: self.now_ms,
+                regained_ms: self.now_ms.saturating_add(room.longest_ms.saturating_sub(left_ms)),
+            });
+            offers.push(offer);
+        }
         is_kept
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use allocator::{AgentEntry, Allocation, Allocator, Command, FrameworkEntry};
+use allocator::{AgentEntry, Allocation, Allocator, Command, FrameworkEntry, TaskEntry};
 use types::{Filters, Quota, ResourceLimits, ResourceName, Scalar, TaskRequest};
 
 use crate::helpers::*;
@@ -210,5 +210,54 @@ fn room_outlasts_new_entries_of_its_agent_and_its_framework() {
         used,
         ..FrameworkEntry::new(framework("web"), [role("shop")])
     });
+    assert_eq!(react(&mut all, [replacement("cpus:2")]), REPLACED);
+}
+
+#[test]
+fn replacement_inherits_the_time_that_was_left_and_regains_the_rest_while_it_runs() {
+    // A task with an age started before the handover, so it is not the replacement.
+    for (age_ms, ran_ms, left_ms) in
+        [(0, 0, 5_000), (0, 4_000, 9_000), (0, 16_000, KEPT_MS), (1, 0, KEPT_MS)]
+    {
+        let mut all = after_crash("cpus:4");
+        acknowledge(&mut all);
+        list(&mut all, "web", [replacement("cpus:2")]);
+        let offer = all.allocate(15_000).remove(0);
+        let task = TaskEntry::new(
+            framework("web"),
+            "u".parse().unwrap(),
+            role("shop"),
+            resources("cpus:2"),
+        );
+        all.add_task(&agent("a"), TaskEntry { age_ms, ..task.clone() }, 15_000);
+        let end_ms = 15_000 + ran_ms;
+        all.keep_room(offer, task.id, Some("app"), Duration::from_millis(KEPT_MS), end_ms);
+        assert_eq!(all.kept_rooms(end_ms)[0].left_ms, left_ms);
+    }
+}
+
+#[test]
+fn deactivation_of_an_agent_causes_a_round_that_frees_its_room() {
+    let mut all = after_crash("cpus:4");
+    list(&mut all, "batch", []);
+    assert_eq!(react(&mut all, [announcement()]), NOTHING);
+    assert!(!all.has_candidates());
+    all.deactivate_agent(&agent("a"));
+    assert!(all.has_candidates());
+    assert_eq!(round(&mut all, 0), NOTHING);
+    assert_eq!(all.kept_rooms(0), []);
+}
+
+#[test]
+fn room_is_kept_for_a_framework_that_has_not_subscribed_after_a_failover() {
+    let mut all = allocator([("batch", "lab")]);
+    list(&mut all, "batch", [request("job", "lab", "cpus:2")]);
+    let entry = || AgentEntry::new(agent("a"), resources("cpus:2"));
+    all.add_agent(AgentEntry { used: used("web", "shop", "cpus:2"), ..entry() });
+    keep(&mut all, "cpus:2");
+    all.add_agent(entry());
+    assert_eq!(round(&mut all, 0), NOTHING);
+    assert_eq!(round(&mut all.clone(), KEPT_MS), FREED);
+    all.add_framework(FrameworkEntry::new(framework("web"), [role("shop")]));
     assert_eq!(react(&mut all, [replacement("cpus:2")]), REPLACED);
 }
