@@ -34,7 +34,7 @@ const STEPS_MAX: usize = 64;
 pub enum Remedy {
     /// A quota with a higher limit for the first-level role of the request.
     RaiseLimit(Role, Quota, Effect),
-    /// The end of these tasks, one after the other.
+    /// The end of these tasks, in this order or the opposite one.
     Wait(Vec<(AgentId, FrameworkId, TaskId)>),
     /// Stopping the first tasks, which are services, and the end of the second ones.
     StopServices(Vec<(AgentId, FrameworkId, TaskId)>, Vec<(AgentId, FrameworkId, TaskId)>),
@@ -108,6 +108,14 @@ impl Search<'_> {
 
     fn starts_with(&self, edit: impl FnOnce(&mut TaskRequest)) -> Option<(AgentId, usize)> {
         self.starts(|trial| trial.edit(edit))
+    }
+
+    /// Returns whether a task starts after some others have ended, in two orders and with two timings.
+    fn waiting_helps(&self, mut tasks: Vec<(AgentIndex, Task)>) -> bool {
+        (0..tasks.len().min(2)).all(|_| {
+            tasks.reverse();
+            self.starts_after(&tasks, false) && self.starts_after(&tasks, true)
+        })
     }
 
     /// Returns whether a task starts if some others end one by one. `is_busy`: other events cause rounds in between.
@@ -200,8 +208,7 @@ impl Search<'_> {
             let read = |walk: &Walk<'_>, ask| walk.in_the_way(ask, is_beside_own);
             let in_the_way = self.unchanged.read(is_contested, read).flatten();
             if let Some((ended, remedy)) = in_the_way
-                && self.starts_after(&ended, false)
-                && self.starts_after(&ended, true)
+                && self.waiting_helps(ended)
             {
                 self.found.push(remedy);
                 break;

@@ -489,8 +489,11 @@ fn end_named_tasks(cluster: &mut Cluster) -> usize {
     for remedy in cluster.explain("mine").remedies {
         let Remedy::Wait(tasks) = &remedy else { continue };
         named = tasks.len();
-        apply(cluster, place, &remedy);
-        assert!(cluster.run(2).start_of("mine").is_some(), "{remedy:?}\n{}", cluster.history());
+        for remedy in [Remedy::Wait(tasks.iter().rev().cloned().collect()), remedy.clone()] {
+            let cluster = &mut cluster.clone();
+            apply(cluster, place, &remedy);
+            assert!(cluster.run(2).start_of("mine").is_some(), "{remedy:?}\n{}", cluster.history());
+        }
     }
     named
 }
