@@ -9,10 +9,10 @@ use crate::constraints::Traits;
 use crate::line::{Amounts, TaskEntry, TaskList, is_plain};
 use crate::roles::ClientIndex;
 use crate::schedule::Maintenance;
-use crate::slab::{Index, Slab};
+use crate::slab::{Index, SharedSlab};
 
 /// Index of an agent in the slab.
-pub(crate) type AgentIndex = Index<Arc<Agent>>;
+pub(crate) type AgentIndex = Index<Agent>;
 
 /// An agent to add.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -199,7 +199,7 @@ fn has_gpus(resources: &Resources) -> bool {
 /// All agents, and the candidates for the next round.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Agents {
-    slab: Slab<Arc<Agent>>,
+    slab: SharedSlab<Agent>,
     by_id: Arc<HashMap<AgentId, AgentIndex>>,
     /// Can contain removed agents, and reused indices. Only agents with `candidate` set count.
     candidates: Vec<AgentIndex>,
@@ -222,17 +222,17 @@ impl Agents {
     }
 
     pub(crate) fn get(&self, index: AgentIndex) -> &Agent {
-        &self.slab[index]
+        self.slab.get(index).expect("the agent of an index exists")
     }
 
     pub(crate) fn get_mut(&mut self, index: AgentIndex) -> &mut Agent {
         self.note_change(index);
-        Arc::make_mut(&mut self.slab[index])
+        self.slab.get_mut(index).expect("the agent of an index exists")
     }
 
     /// Returns the agent with an index, unless it was removed.
     pub(crate) fn find_by_index(&self, index: AgentIndex) -> Option<&Agent> {
-        self.slab.get(index).map(Arc::as_ref)
+        self.slab.get(index)
     }
 
     /// Starts or stops recording changed agents. At the start, all agents count as changed.
@@ -273,12 +273,12 @@ impl Agents {
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (AgentIndex, &Agent)> {
-        self.slab.iter().map(|(index, agent)| (index, &**agent))
+        self.slab.iter()
     }
 
     pub(crate) fn insert(&mut self, agent: Agent) -> AgentIndex {
         let id = agent.id.clone();
-        let index = self.slab.insert(Arc::new(agent));
+        let index = self.slab.insert(agent);
         Arc::make_mut(&mut self.by_id).insert(id, index);
         self.note_change(index);
         index
@@ -299,7 +299,7 @@ impl Agents {
         let Some(agent) = self.slab.get_mut(index) else {
             return;
         };
-        if !std::mem::replace(&mut Arc::make_mut(agent).candidate, true) {
+        if !std::mem::replace(&mut agent.candidate, true) {
             self.candidates.push(index);
         }
     }
@@ -318,7 +318,7 @@ impl Agents {
         let mut candidates = std::mem::take(&mut self.candidates);
         candidates.retain(|index| {
             let agent = self.slab.get_mut(*index);
-            agent.is_some_and(|agent| std::mem::take(&mut Arc::make_mut(agent).candidate))
+            agent.is_some_and(|agent| std::mem::take(&mut agent.candidate))
         });
         if std::mem::take(&mut self.all_candidates) {
             self.slab.indices().collect()

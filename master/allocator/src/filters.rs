@@ -247,7 +247,7 @@ mod tests {
         let id = types::AgentId::new("a").unwrap();
         let agent = Slab::default().insert(Agent::new(&AgentEntry::new(id, Resources::new())));
         let framework = Frameworks::default().ensure(&types::FrameworkId::new("f").unwrap());
-        let client = ClientIndex { framework, node: Roles::new().root_index() };
+        let client = ClientIndex { framework, node: Roles::new().ensure(&types::Role::any()) };
         let mut filters = OfferFilters::default();
         for (text, until_ms) in list {
             filters.add(agent, client, resources(text), until_ms);

@@ -93,8 +93,8 @@ use share::Totals;
 
 /// Assigns free resources to frameworks.
 ///
-/// A clone shares each agent with the original until one of them changes it. So it is cheap to explain requests on
-/// another thread while rounds continue.
+/// A clone shares the agents with the original until one of the two changes them. So it is cheap to explain
+/// requests on another thread while rounds continue.
 #[derive(Debug, Clone)]
 pub struct Allocator {
     options: Options,

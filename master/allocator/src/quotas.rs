@@ -1,8 +1,8 @@
 //! Quotas: guarantees and limits of first-level roles.
 //!
 //! A role consumes its reservations, used or not, and its other allocations. The *headroom* is what
-//! all guarantees still lack, and is kept free or preemptible. Both are sums over agents, so only agents that have changed are
-//! summed up again. Without quotas nothing is summed up.
+//! all guarantees still lack, and is kept free or preemptible. Both are sums over agents, so only agents that
+//! have changed are summed up again. Without quotas nothing is summed up.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;

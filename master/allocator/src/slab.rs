@@ -2,6 +2,10 @@
 
 use std::marker::PhantomData;
 use std::ops::{Index as At, IndexMut as AtMut};
+use std::sync::Arc;
+
+/// Number of values in a page of a [`SharedSlab`]. Searches read values faster if they are adjacent in memory.
+const PAGE: usize = 64;
 
 /// Index of a value. Each type of value has its own.
 pub(crate) struct Index<T>(u32, PhantomData<fn() -> T>);
@@ -32,14 +36,6 @@ impl<T> Slab<T> {
         let entry = self.entries[index.0 as usize].take().expect("the entry exists");
         self.vacant.push(index.0);
         entry
-    }
-
-    pub(crate) fn get(&self, index: Index<T>) -> Option<&T> {
-        self.entries.get(index.0 as usize)?.as_ref()
-    }
-
-    pub(crate) fn get_mut(&mut self, index: Index<T>) -> Option<&mut T> {
-        self.entries.get_mut(index.0 as usize)?.as_mut()
     }
 
     pub(crate) fn indices(&self) -> impl Iterator<Item = Index<T>> {
@@ -79,6 +75,60 @@ impl<T> At<Index<T>> for Slab<T> {
 impl<T> AtMut<Index<T>> for Slab<T> {
     fn index_mut(&mut self, index: Index<T>) -> &mut T {
         self.entries[index.0 as usize].as_mut().expect("the entry of an index exists")
+    }
+}
+
+/// A slab whose clones share each page of values until one of them changes it.
+#[derive(Debug, Clone)]
+pub(crate) struct SharedSlab<T> {
+    pages: Vec<Arc<Vec<Option<T>>>>,
+    numbers: Slab<()>,
+}
+
+impl<T: Clone> SharedSlab<T> {
+    pub(crate) fn insert(&mut self, entry: T) -> Index<T> {
+        let index = Index::new(self.numbers.insert(()).0);
+        let (page, place) = (index.number() / PAGE, index.number() % PAGE);
+        self.pages.resize_with(self.pages.len().max(page + 1), Arc::default);
+        let page = Arc::make_mut(&mut self.pages[page]);
+        page.resize(page.len().max(place + 1), None);
+        page[place] = Some(entry);
+        index
+    }
+
+    pub(crate) fn remove(&mut self, index: Index<T>) -> T {
+        self.numbers.remove(Index::new(index.0));
+        self.slot(index).take().expect("the entry exists")
+    }
+
+    pub(crate) fn get(&self, index: Index<T>) -> Option<&T> {
+        self.pages[index.number() / PAGE][index.number() % PAGE].as_ref()
+    }
+
+    pub(crate) fn get_mut(&mut self, index: Index<T>) -> Option<&mut T> {
+        self.slot(index).as_mut()
+    }
+
+    fn slot(&mut self, index: Index<T>) -> &mut Option<T> {
+        &mut Arc::make_mut(&mut self.pages[index.number() / PAGE])[index.number() % PAGE]
+    }
+
+    pub(crate) fn indices(&self) -> impl Iterator<Item = Index<T>> {
+        self.numbers.indices().map(|it| Index::new(it.0))
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (Index<T>, &T)> {
+        self.indices().filter_map(|index| Some((index, self.get(index)?)))
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.numbers.len()
+    }
+}
+
+impl<T> Default for SharedSlab<T> {
+    fn default() -> Self {
+        Self { pages: Vec::new(), numbers: Slab::default() }
     }
 }
 
@@ -146,5 +196,18 @@ mod tests {
         assert_eq!(c, a);
         assert_eq!(slab.iter().map(|(_, entry)| *entry).collect::<Vec<_>>(), ["c", "b"]);
         assert_eq!(slab.indices().collect::<Vec<_>>(), [c, b]);
+    }
+
+    #[test]
+    fn clones_of_a_shared_slab_change_independently() {
+        let mut slab = SharedSlab::default();
+        let indices: Vec<_> = (0..3 * PAGE).map(|it| slab.insert(it)).collect();
+        let copy = slab.clone();
+        assert_eq!(slab.remove(indices[PAGE]), PAGE);
+        assert_eq!((slab.get(indices[PAGE]), slab.len()), (None, 3 * PAGE - 1));
+        assert_eq!(slab.insert(7), indices[PAGE]);
+        *slab.get_mut(indices[0]).unwrap() = 9;
+        assert!(copy.iter().map(|(_, it)| *it).eq(0..3 * PAGE));
+        assert!(Arc::ptr_eq(&slab.pages[2], &copy.pages[2]));
     }
 }

@@ -106,8 +106,8 @@ impl Allocator {
     /// Returns the outlook of requests, from the next round on a copy. A request that is not in the list of its
     /// framework is added to the copy, and so is an unknown framework. Nothing is changed.
     ///
-    /// The first `detailed` outlooks also have remedies, and the stops and bookings that are not decided yet. That takes
-    /// dozens of rounds for each.
+    /// The first `detailed` outlooks also have remedies, and the stops and bookings that are not decided yet. That
+    /// takes dozens of rounds for each.
     pub fn outlooks(
         &mut self,
         requests: Vec<(FrameworkId, RequestEntry)>,

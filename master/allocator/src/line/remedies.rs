@@ -120,8 +120,8 @@ impl Search<'_> {
 
     /// Returns whether a task starts if some others end one by one. `is_busy`: other events cause rounds in between.
     ///
-    /// Meanwhile, other requests may only get room if the task has a booking, and may stop nothing. Otherwise the result
-    /// would depend on the moments of the ends.
+    /// Meanwhile, other requests may only get room if the task has a booking, and may stop nothing. Otherwise the
+    /// result would depend on the moments of the ends.
     fn starts_after(&self, tasks: &[(AgentIndex, Task)], is_busy: bool) -> bool {
         let mut trial = self.unchanged.clone();
         let steps = (2 * SEARCHED / trial.all.agents.len().max(1)).clamp(1, STEPS_MAX);
