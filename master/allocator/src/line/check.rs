@@ -49,7 +49,7 @@ impl Walk<'_> {
                 limit = reduced(&limit, &booking.claims[0]);
             }
             if own.is_none() {
-                unguaranteed = reduced(&unguaranteed, &booking.claims[1]);
+                unguaranteed = ledger.left_beside(unguaranteed, booking);
             }
         }
         let amounts = open_amounts(offer);

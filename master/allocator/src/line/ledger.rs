@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use types::{Quota, ResourceLimits, ResourceName, ResourceQuantities, Role, Scalar};
 
-use super::Task;
+use super::{Booking, Task};
 use crate::quotas::{Change, Quotas, Sums, Usage, open_amounts};
 
 /// Copy of the quotas and their sums. Empty if there are no quotas.
@@ -73,6 +73,25 @@ impl Ledger {
         let left =
             |name, kept| own.get(name).min(self.open.get(name)).max(self.open.get(name) - kept);
         limits(others.iter().map(|(name, kept)| (name, left(name, kept))))
+    }
+
+    /// Returns what remains of [`unguaranteed`](Self::unguaranteed) amounts after a booking has got its part.
+    ///
+    /// A booking that waits for the guarantees of others has no seats, so only these amounts keep its room. It also
+    /// keeps them while the guarantees are met, because that may be due to an offer that is about to be declined.
+    pub(super) fn left_beside(
+        &self,
+        mut left: ResourceLimits,
+        booking: &Booking,
+    ) -> ResourceLimits {
+        let [of_limit, of_cluster] = &booking.claims;
+        if booking.seats.is_empty() && self.within_limit(&booking.top).allow(of_limit) {
+            left = stricter(
+                left,
+                &limits(of_cluster.iter().map(|(name, _)| (name, self.open.get(name)))),
+            );
+        }
+        reduced(&left, of_cluster)
     }
 
     /// Returns whether the limit of a first-level role and the guarantees of the others allow it further unreserved

@@ -410,7 +410,7 @@ impl<'a> Walk<'a> {
             if booking.top == *top {
                 limit = reduced(&limit, &booking.claims[0]);
             }
-            unguaranteed = reduced(&unguaranteed, &booking.claims[1]);
+            unguaranteed = ledger.left_beside(unguaranteed, booking);
             // A guarantee only protects against other roles. If its own role used it up, the stops would be in vain.
             let is_reclaiming = booking.is_guaranteed && booking.is_stopping(self.all.now_ms);
             if is_reclaiming && booking.top == *top && !is_guaranteed {

@@ -356,3 +356,14 @@ fn job_that_is_about_to_start_gets_no_advice() {
     cluster.allocator.set_maintenance(&agent("n0"), Some(planned), 0);
     assert_eq!(cluster.submit(job("soon", "a", 1, 60)).explain("soon").remedies, []);
 }
+
+#[test]
+fn gang_keeps_its_quota_while_an_offer_meets_a_guarantee() {
+    let mut cluster = Cluster::new(&[8, 8, 8]);
+    cluster.connect_silent("silent").connect_silent("quiet").quota("silent", 4, None);
+    cluster.submit(job("quiet", "quiet", 1, 156).array(100_000)).run(237);
+    cluster.submit(job("queue", "queue", 8, 34)).run(263);
+    cluster.submit(job("gang", "other", 7, 70).gang(2)).run(45);
+    cluster.submit(job("silent", "silent", 2, 95)).run(600);
+    assert!(cluster.start_of("gang").is_some(), "{}", cluster.history());
+}
