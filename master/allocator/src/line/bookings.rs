@@ -239,10 +239,7 @@ impl Walk<'_> {
             return self.wake(booking.stopping_ms);
         }
         if now_ms >= self.lapse_ms(&booking) {
-            let pause_ms = self.hold_ms(ask).max(LATE_MS);
-            let memo = &mut self.changes.asks[ask].memo;
-            (memo.paused_ms, memo.lapses) = (now_ms.saturating_add(pause_ms), memo.lapses + 1);
-            return self.use_booking(own, booking.count);
+            return self.lapse(ask, own);
         }
         if booking.count > 1 && !booking.tasks.gang {
             return self.use_booking(own, booking.count); // the tasks that were stopped for them have not ended
@@ -279,9 +276,20 @@ impl Walk<'_> {
             }
         }
         self.stop_for(ask, Some(own));
-        if let Some(booking) = self.booking(Some(own)).cloned() {
-            self.watch(&booking);
+        match self.booking(Some(own)).cloned() {
+            // A booking whose time has just become unknown may be too old already.
+            Some(booking) if now_ms >= self.lapse_ms(&booking) => self.lapse(ask, own),
+            Some(booking) => self.watch(&booking),
+            None => {}
         }
+    }
+
+    /// Ends a booking that has waited too long. Its request books nothing for some time.
+    fn lapse(&mut self, ask: usize, own: usize) {
+        let until_ms = self.all.now_ms.saturating_add(self.hold_ms(ask).max(LATE_MS));
+        let memo = &mut self.changes.asks[ask].memo;
+        (memo.paused_ms, memo.lapses) = (until_ms, memo.lapses + 1);
+        self.use_booking(own, u32::MAX);
     }
 
     /// Plans the round that ends a booking if its tasks have not started.

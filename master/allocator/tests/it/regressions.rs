@@ -367,3 +367,16 @@ fn gang_keeps_its_quota_while_an_offer_meets_a_guarantee() {
     cluster.submit(job("silent", "silent", 2, 95)).run(600);
     assert!(cluster.start_of("gang").is_some(), "{}", cluster.history());
 }
+
+#[test]
+fn old_booking_lapses_in_the_round_that_makes_its_time_unknown() {
+    let jobs = [
+        (job("first", "c", 4, 5_000).limit(5_000), 10),
+        (job("large", "b", 8, 60), 10),
+        (job("small", "c", 2, 60), 2_000),
+        (job("endless", "b", 1, FOR_EVER).urgent(), 0),
+    ];
+    let mut cluster = busy(&[8], &[], &jobs);
+    assert_eq!(cluster.start_of("small"), None);
+    assert_eq!(cluster.run(1).start_of("small"), Some(2_021));
+}
