@@ -2,7 +2,7 @@
 //!
 //! `cargo bench -p simulation -- [WORKLOAD]... [LOG.swf]`. Without arguments, all generated workloads run. The exit
 //! code is 1 if a target is missed. `TEPUI_SEEDS=FROM..TO` generates other workloads, in which all tasks have to start
-//! and all rounds are checked too.
+//! and all rounds are checked too. The targets are those of the default seeds, so other seeds can miss them.
 
 mod offers;
 mod random;
