@@ -96,12 +96,13 @@ impl Walk<'_> {
         if !self.quotas_ever_allow(claim, &booking) {
             return Err(Vain::Never);
         }
-        if !is_open {
+        // A booking without seats cannot keep later ones from booking the agents, so it must not lose its turn to them.
+        if !is_open && own.is_none_or(|it| !it.seats.is_empty()) {
             return Err(closed);
         }
         let [limit, unguaranteed] = self.allowances(claim);
         let claims = self.claims(&booking);
-        if !limit.allow(&claims[0]) || !unguaranteed.allow(&claims[1]) {
+        if !is_open || !limit.allow(&claims[0]) || !unguaranteed.allow(&claims[1]) {
             return Ok((Vec::new(), self.quota_ms(claim, wanted).ok_or(Vain::Never)?.max(at_ms)));
         }
         let percent = if at_ms == UNKNOWN { UNKNOWN_PERCENT } else { BOOKED_PERCENT };

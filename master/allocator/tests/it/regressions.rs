@@ -380,3 +380,14 @@ fn old_booking_lapses_in_the_round_that_makes_its_time_unknown() {
     assert_eq!(cluster.start_of("small"), None);
     assert_eq!(cluster.run(1).start_of("small"), Some(2_021));
 }
+
+#[test]
+fn gang_that_waits_for_quota_keeps_its_turn_when_others_book_the_agents() {
+    let mut cluster = Cluster::new(&[8, 8, 8]);
+    cluster.connect_silent("silent").connect_silent("quiet").quota("silent", 4, None);
+    cluster.submit(job("other", "other", 5, 183).array(100_000).limit(366)).run(124);
+    cluster.submit(job("silent", "silent", 6, 190)).run(74);
+    cluster.submit(job("quiet", "quiet", 5, 167)).run(86);
+    cluster.submit(job("gang", "queue", 8, 182).gang(2).limit(364)).run(900);
+    assert!(cluster.start_of("gang").is_some(), "{}", cluster.history());
+}
