@@ -157,7 +157,7 @@ impl Launcher {
         };
         let started = started.filter(|started| started.attempt > known.confirmed);
         (started.is_some() || exit.is_some())
-            .then(|| (Event { id: known.added.id.clone(), started, exit }, place))
+            .then(|| (Event { id: known.added.id.clone(), started, status: None, exit }, place))
     }
 
     /// Returns the next report, and for each of its events the sandbox whose output it still lacks.
@@ -189,7 +189,7 @@ impl Launcher {
     /// Carries out the answer to a report with these events. Nothing in it is trusted.
     pub(crate) fn obey(&mut self, events: &[Event], orders: Orders, calls: &mut Calls) {
         let confirmed = BTreeSet::from_iter(orders.confirmed);
-        for Event { id, started, exit } in events {
+        for Event { id, started, exit, .. } in events {
             let Some(known) = self.tasks.get_mut(key(id)) else { continue };
             match started.as_ref().filter(|_| exit.is_none() && confirmed.contains(id)) {
                 Some(started) => known.confirmed = started.attempt,

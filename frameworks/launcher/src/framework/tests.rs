@@ -25,6 +25,7 @@ fn added(number: u32, name: Option<&str>, task: Task) -> Added {
         name: name.map(Into::into),
         task,
         attempts: 0,
+        is_watched: false,
     }
 }
 
@@ -45,7 +46,7 @@ impl Program {
     }
 
     fn answer(&mut self, report: &Report) -> Orders {
-        for Event { id, started, exit } in &report.events {
+        for Event { id, started, exit, .. } in &report.events {
             if let Some((task, started)) = self.tasks.get_mut(id).zip(started.as_ref()) {
                 task.attempts = started.attempt;
             }
@@ -75,6 +76,7 @@ impl Program {
             added: self.tasks.values().filter(|task| !is_known(&task.id)).cloned().collect(),
             has_scheduler: self.only_on.is_some(),
             accepted,
+            ..Orders::default()
         }
     }
 
@@ -229,7 +231,14 @@ fn any_added() -> impl Strategy<Value = Added> {
             let mut task =
                 Task::shell("sleep 2").cpus(numbers.0).mem_mib(numbers.1).retries(numbers.2);
             (task.timeout, task.constraints) = (numbers.3, texts.2.into_iter().collect());
-            Added { id, entity, name, task: task.secret(texts.0, texts.1), attempts: numbers.2 }
+            Added {
+                id,
+                entity,
+                name,
+                task: task.secret(texts.0, texts.1),
+                attempts: numbers.2,
+                is_watched: false,
+            }
         },
     )
 }
@@ -248,6 +257,7 @@ fn any_orders() -> impl Strategy<Value = Orders> {
             added,
             has_scheduler,
             accepted,
+            ..Orders::default()
         },
     )
 }

@@ -54,8 +54,14 @@ impl Launcher {
     pub(super) fn end_unreported(&mut self) {
         let ended = self.unreported.iter().filter(|id| !self.tasks.contains_key(key(id)));
         for id in Vec::from_iter(ended.cloned()) {
-            let added =
-                Added { id, entity: String::new(), name: None, task: Task::shell(""), attempts: 0 };
+            let added = Added {
+                id,
+                entity: String::new(),
+                name: None,
+                task: Task::shell(""),
+                attempts: 0,
+                is_watched: false,
+            };
             self.insert(Arc::new(added), Stage::Ended(Box::new((None, Exit::lost())), None));
         }
     }

@@ -97,8 +97,17 @@ impl App {
     }
 
     /// Adds a kind of entities, and lets the one with this key place all tasks of the program.
+    ///
+    /// # Panics
+    /// If the program already has a scheduler.
     #[must_use]
+    #[track_caller]
     pub fn scheduler<A: Entity + Scheduler>(self, key: impl Into<String>) -> App {
+        assert!(
+            !self.values.contains_key(&TypeId::of::<Choose>()),
+            "the program already has a scheduler, which places all its tasks: tell them apart by `Waiting::entity` in \
+             one `#[offers]` method"
+        );
         let is_added = self.kinds.iter().any(|kind| kind.name == A::KIND);
         if is_added { self } else { self.entity::<A>() }.with(Choose::new::<A>(key.into()))
     }

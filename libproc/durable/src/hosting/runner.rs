@@ -195,7 +195,7 @@ impl Runner {
         {
             return Ok(Duration::ZERO);
         }
-        let has_news = !orders.is_empty();
+        let has_news = !orders.is_empty_for(&report);
         for action in self.machines.apply(&report.events, orders, self.now_ms()) {
             match action {
                 Action::Start(added) => {

@@ -22,7 +22,7 @@ use values::Purpose;
 use crate::methods::promise::Promise;
 use crate::methods::shared::{self, Shared};
 use crate::methods::subscription::Publishes;
-use crate::methods::tasks::{Exit, Started, Task};
+use crate::methods::tasks::{Exit, Started, Status, Task};
 use crate::methods::{Methods, log};
 
 /// The context of a method: its key, the time, and posts to other entities.
@@ -139,9 +139,17 @@ impl<A> Cx<A> {
             false => Err(AskError::LimitExceeded(Box::new(text.to_owned()))),
         };
         let (class, rank) = task.place_in_queue();
-        let kind = OutgoingKind::Task(Box::new(Queueing { class, rank, on_start: None }));
+        let has_options = !task.options.is_empty();
+        let queueing = Queueing { class, rank, on_start: None, on_change: None, has_options };
+        let kind = OutgoingKind::Task(Box::new(queueing));
         let handle = self.inner.recipient(A::KIND_NAME, self.key()).add("task", body, kind);
         Run(Post { handle, of: PhantomData })
+    }
+
+    /// Ends the task with this [name](Run::named) within its [stop timeout](Task::stop_timeout), without a retry.
+    /// Unlike after [`cancel`](Cx::cancel), its [`Exit`] still arrives. No effect if no task has this name.
+    pub fn stop(&self, name: impl Into<String>) {
+        self.inner.effects.borrow_mut().push(Effect::Stop(name.into()));
     }
 
     /// Removes the timer, step or task with this [name](Post::named). No effect if there is none, or if its
@@ -494,8 +502,8 @@ impl<'a, R> Post<'a, R> {
 pub struct Run<'a>(Post<'a, Exit>);
 
 impl Run<'_> {
-    /// Names the task, for [`Cx::cancel`]. It replaces the entity's task, step or timer with the same name, and starts
-    /// when a replaced task has ended.
+    /// Names the task, for [`Cx::stop`] and [`Cx::cancel`]. It replaces the entity's task, step or timer with the same
+    /// name, and starts when a replaced task has ended.
     pub fn named(self, name: impl Into<String>) -> Self {
         Run(self.0.named(name))
     }
@@ -506,6 +514,18 @@ impl Run<'_> {
         self.0.handle.change(|outgoing| {
             if let OutgoingKind::Task(task) = &mut outgoing.kind {
                 task.on_start = Some((message, field));
+            }
+        });
+        self
+    }
+
+    /// Passes the [status](crate::guide::tasks#status) of the task to a method with a `#[reply]` argument, whenever it
+    /// changes. Quick changes may be skipped, but the latest status arrives unless the task has ended.
+    pub fn on_change(self, receiver: impl ReceivesReply<Status>) -> Self {
+        let Then { message, field, .. } = receiver.into_then();
+        self.0.handle.change(|outgoing| {
+            if let OutgoingKind::Task(task) = &mut outgoing.kind {
+                task.on_change = Some((message, field));
             }
         });
         self

@@ -2,14 +2,15 @@
 
 use std::any::{Any, TypeId, type_name};
 use std::collections::HashMap;
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
 
 use libproc::Node;
 use libproc::metrics::{Counter, Metrics};
 use parking_lot::Mutex;
 
 use crate::methods::client::WeakClient;
+use crate::methods::tasks::files::Source;
 
 /// Values by their types, such as those of [`App::with`](crate::App::with).
 pub(crate) type Values = HashMap<TypeId, Box<dyn Any + Send + Sync>>;
@@ -21,6 +22,8 @@ pub(crate) struct Shared {
     pub(crate) client: WeakClient,
     /// True if something runs the tasks of the program.
     pub(crate) runs_tasks: AtomicBool,
+    /// Reads the files that tasks have kept. Unset if this process cannot.
+    pub(crate) files: OnceLock<Source>,
     metrics: Metrics,
     counters: Mutex<HashMap<&'static str, Counter>>,
 }
@@ -37,6 +40,7 @@ impl Shared {
             kinds,
             client,
             runs_tasks: AtomicBool::new(false),
+            files: OnceLock::new(),
             metrics: node.metrics(),
             counters: Mutex::default(),
         })

@@ -2,7 +2,11 @@
 
 #[doc(hidden)]
 pub mod exchange;
+#[doc(hidden)]
+pub mod files;
 mod offers;
+mod options;
+mod replies;
 mod task;
 pub(crate) mod window;
 
@@ -18,8 +22,11 @@ use crate::methods::client::Client;
 use crate::methods::failure::Result;
 
 pub use crate::methods::cx::Run;
+pub use files::File;
 pub use offers::{Offer, Offers, Placed, Waiting};
-pub use task::{Exit, Started, Task, Verdict};
+pub use options::{Health, Options};
+pub use replies::{Exit, Phase, Place, Started, Status, Verdict};
+pub use task::Task;
 
 /// An entity with a method that [chooses offers](crate::guide::tasks#choosing-machines). Implemented by `#[offers]`.
 #[diagnostic::on_unimplemented(

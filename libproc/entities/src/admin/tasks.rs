@@ -12,11 +12,11 @@ use tokio::time::Instant;
 use crate::forms::key::unescape;
 use crate::forms::overflow;
 use crate::forms::record::{self, Names, RECORDS, decode, set};
-use crate::forms::task::{QUEUE, RUNNER, Starter, TASKS, entry_name};
+use crate::forms::task::{QUEUE, RUNNER, STOPPED, Starter, TASKS, entry_name, stopped_id};
 use crate::forms::work::{StoredWork, name};
 use crate::host::store::Store;
 use crate::routing::followers::{Following, Stored, followers};
-use crate::routing::protocol::{BegunAttempt, ReportTask};
+use crate::routing::protocol::{BegunAttempt, ReportStatus, ReportTask};
 use crate::storage::lease::is_over;
 
 /// Timeout for reaching the entity of a task.
@@ -36,6 +36,8 @@ pub struct StoredTask {
     pub attempts: u32,
     /// Machine of that attempt.
     pub hostname: Option<String>,
+    /// True if a method receives its statuses.
+    pub is_watched: bool,
 }
 
 /// The right of a host without a cluster to run the tasks of its program.
@@ -108,12 +110,27 @@ impl Store {
 
     /// `None`: the task has ended or was cancelled.
     async fn starter_of(&self, id: &str) -> Result<Option<Starter>, StorageError> {
-        let entry = self.entity_store().storage.get(&entry_name(id)).await?;
+        let storage = &self.entity_store().storage;
+        let entry = match storage.get(&entry_name(id)).await? {
+            None => storage.get(&entry_name(&stopped_id(id))).await?,
+            found => found,
+        };
         entry
             .map(|entry| decode(&entry.value).map_err(|_| StorageError::Damaged(entry.name)))
             .transpose()
     }
 
+    /// Returns the original ids of the first stopped tasks.
+    pub async fn stopped_task_ids(&self, most: usize) -> Result<Vec<String>, StorageError> {
+        let ids = self.task_ids(STOPPED, most).await?;
+        Ok(ids.iter().filter_map(|id| id.strip_prefix(STOPPED)).map(str::to_owned).collect())
+    }
+
+    pub async fn has_stopped_task(&self, id: &str) -> Result<bool, StorageError> {
+        self.has_task(&stopped_id(id)).await
+    }
+
+    /// Returns false for a task that has ended, or was cancelled or stopped.
     pub async fn has_task(&self, id: &str) -> Result<bool, StorageError> {
         Ok(self.entity_store().storage.get(&entry_name(id)).await?.is_some())
     }
@@ -144,7 +161,7 @@ impl Store {
         let mut tasks = Vec::new();
         for (id, starter) in ids.iter().zip(&starters) {
             let Some(Starter(kind, key, _)) = starter else { continue };
-            let Some((name, task @ StoredWork::Task { attempt, .. })) = found.get(id) else {
+            let Some((name, task @ StoredWork::Task { attempt, watch, .. })) = found.get(id) else {
                 continue;
             };
             let Some(action) = &task.action() else { continue };
@@ -156,6 +173,7 @@ impl Store {
                 body: store.whole_action(&Names::new(kind, key), action).await?.0.body.into_vec(),
                 hostname,
                 attempts: attempts.unwrap_or(0),
+                is_watched: watch.is_some(),
             });
         }
         Ok(tasks)
@@ -177,6 +195,18 @@ impl Store {
             ReportTask { key: key.clone(), id: id.to_owned(), begun, exit: exit.map(Into::into) };
         let router = self.entity_store().router(self.node(), kind);
         router.ask_host_of(&key, report, Instant::now() + REPORT).await.is_ok()
+    }
+
+    /// Like [`report_task`](Store::report_task), for an encoded status. Returns false if a later one is stored.
+    pub async fn report_status(&self, id: &str, status: Vec<u8>, time_ms: u64) -> bool {
+        let Starter(kind, key, _) = match self.starter_of(id).await {
+            Ok(Some(starter)) => starter,
+            other => return other.is_ok(),
+        };
+        let report =
+            ReportStatus { key: key.clone(), id: id.to_owned(), status: status.into(), time_ms };
+        let router = self.entity_store().router(self.node(), kind);
+        matches!(router.ask_host_of(&key, report, Instant::now() + REPORT).await, Ok((_, true)))
     }
 
     /// Returns true if no other host has run tasks since this one has [claimed](Store::claim_tasks) them. If this host

@@ -8,6 +8,7 @@ use crate::forms::fingerprint::Fingerprint;
 use crate::forms::key::{Kind, decode_kind};
 use crate::forms::pending::PendingId;
 use crate::forms::post::Continuation;
+use crate::forms::task::Watch;
 
 /// Approximate size of a timer or a step without its texts and arguments, in bytes.
 pub(crate) const FIXED_BYTES: usize = 100;
@@ -55,6 +56,9 @@ pub(crate) enum Task {
         on_start: Option<Box<Continuation>>,
         /// Machine of the last attempt. `None`: none has begun.
         hostname: Option<String>,
+        /// `None`: no method receives its statuses.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        watch: Option<Box<Watch>>,
     },
 }
 
@@ -82,6 +86,9 @@ impl TimerAction {
         if let Task::Command { on_start: Some(on_start), .. } = &mut stub.task {
             on_start.body = ByteBuf::new();
         }
+        if let Task::Command { watch: Some(watch), .. } = &mut stub.task {
+            watch.receiver.body = ByteBuf::new();
+        }
         TimerAction { pending: Some(id), follows_disconnect: self.follows_disconnect, ..stub }
     }
 
@@ -92,12 +99,12 @@ impl TimerAction {
 
     /// Returns the methods that receive its replies.
     pub(crate) fn continuations(&self) -> impl Iterator<Item = &Continuation> {
-        let on_start = if let Task::Command { on_start, .. } = &self.task {
-            on_start.as_deref()
+        let (on_start, watch) = if let Task::Command { on_start, watch, .. } = &self.task {
+            (on_start.as_deref(), watch.as_deref())
         } else {
-            None
+            (None, None)
         };
-        self.then.iter().chain(on_start)
+        self.then.iter().chain(on_start).chain(watch.map(|watch| &watch.receiver))
     }
 
     /// Returns its approximate size in the record, in bytes.

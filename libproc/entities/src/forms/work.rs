@@ -12,6 +12,7 @@ use crate::forms::fingerprint::Fingerprint;
 use crate::forms::key::Kind;
 use crate::forms::pending::PendingId;
 use crate::forms::post::Continuation;
+use crate::forms::task::Watch;
 use crate::forms::timer_action::FIXED_BYTES;
 use crate::forms::timing::Timer;
 
@@ -41,6 +42,8 @@ pub(crate) enum StoredWork {
         attempt: Option<(u32, String)>,
         /// Receives the start of each attempt.
         on_start: Option<Box<Continuation>>,
+        /// `None`: no method receives its statuses.
+        watch: Option<Box<Watch>>,
         call: Call,
     },
 }
@@ -217,8 +220,9 @@ impl StoredWork {
             StoredWork::Promise { caller, call, .. } => {
                 (caller.as_ref().map_or(0, |(_, message)| message.as_bytes().len()), call)
             }
-            StoredWork::Task { id, on_start, call, .. } => {
-                (id.len() + on_start.as_deref().map_or(0, Continuation::size), call)
+            StoredWork::Task { id, on_start, watch, call, .. } => {
+                let watch = watch.as_ref().map_or(0, |watch| watch.receiver.size());
+                (id.len() + watch + on_start.as_deref().map_or(0, Continuation::size), call)
             }
         };
         FIXED_BYTES + own + message.len() + body.len() + then.as_ref().map_or(0, Continuation::size)

@@ -11,7 +11,7 @@ use crate::forms::record::Names;
 use crate::instance::direct::HostRequest;
 use crate::routing::protocol::{
     Admission, Admit, CountSubscribers, Find, IsRunning, Join, Joined, KeepRunning, Leave,
-    ListKeys, NotStarted, OpenOutbox, Progress, Reindex, ReportTask, ToWorker, Work,
+    ListKeys, NotStarted, OpenOutbox, Progress, Reindex, ReportStatus, ReportTask, ToWorker, Work,
 };
 
 /// Maximum number of keys in one reply.
@@ -102,3 +102,4 @@ macro_rules! pass_on {
 
 pass_on!(OpenOutbox -> Upid, Join -> Joined, Leave -> (), CountSubscribers -> u64);
 pass_on!(Progress -> Option<ByteBuf>, Admit -> Admission, Reindex -> (), ReportTask -> (), Work -> ToWorker);
+pass_on!(ReportStatus -> bool);

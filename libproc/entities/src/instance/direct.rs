@@ -13,7 +13,7 @@ use crate::instance::writing::HELD_MAX;
 use crate::node::history::Cause;
 use crate::routing::protocol::{
     Admission, Admit, CountSubscribers, Join, Joined, Leave, OpenOutbox, Progress, Reindex,
-    ReportTask, ToWorker, Work,
+    ReportStatus, ReportTask, ToWorker, Work,
 };
 
 /// A request of the host, with the place for its answer.
@@ -25,6 +25,7 @@ pub(crate) enum HostRequest {
     Admit(Admit, Answer<Admission>),
     Reindex(Reindex, Answer<()>),
     ReportTask(ReportTask, Answer<()>),
+    ReportStatus(ReportStatus, Answer<bool>),
     Work(Work, Answer<ToWorker>),
     CountSubscribers(CountSubscribers, Answer<u64>),
 }
@@ -93,6 +94,9 @@ impl<A: Entity> Shell<A> {
             }
             HostRequest::ReportTask(report, answer) => {
                 self.in_turn(ctx, |shell, ctx| shell.report_task(report, answer, ctx))
+            }
+            HostRequest::ReportStatus(report, answer) => {
+                self.in_turn(ctx, |shell, ctx| shell.report_status(report, answer, ctx))
             }
             HostRequest::Work(work, answer) => {
                 self.in_turn(ctx, |shell, ctx| shell.answer_worker(work, answer, ctx))

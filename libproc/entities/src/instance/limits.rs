@@ -130,11 +130,11 @@ impl Growth {
 }
 
 fn messages(outgoing: &Outgoing) -> impl Iterator<Item = &Message> {
-    let on_start = match &outgoing.kind {
-        OutgoingKind::Task(task) => task.on_start.as_ref(),
-        OutgoingKind::Post(_) | OutgoingKind::Step(_) => None,
+    let (on_start, on_change) = match &outgoing.kind {
+        OutgoingKind::Task(task) => (task.on_start.as_ref(), task.on_change.as_ref()),
+        OutgoingKind::Post(_) | OutgoingKind::Step(_) => (None, None),
     };
-    let receivers = outgoing.then.iter().chain(on_start);
+    let receivers = outgoing.then.iter().chain(on_start).chain(on_change);
     std::iter::once(&outgoing.message).chain(receivers.map(|(message, _)| message))
 }
 
@@ -146,7 +146,15 @@ pub(crate) fn check_values(level: Level, effects: &[Effect]) -> Result<(), AskEr
         Effect::Send(outgoing) => {
             let subject = format_args!("the post or step `{}`", outgoing.message.name);
             let is_large = messages(outgoing).any(|it| check_limits(it.body.len(), 0).is_err());
-            if matches!(outgoing.kind, OutgoingKind::Task(_)) {
+            if let OutgoingKind::Task(task) = &outgoing.kind {
+                if task.has_options {
+                    level.require(
+                        Level::Four,
+                        &"a task with ports, volumes or another of the `tasks::Options`",
+                    )?;
+                } else if task.on_change.is_some() {
+                    level.require(Level::Four, &"`on_change`")?;
+                }
                 level.require(Level::Three, &"a task")?;
             } else if outgoing.awaits_disconnect() || is_large && outgoing.needs_timer() {
                 level.require(Level::Three, &subject)?;
@@ -159,6 +167,7 @@ pub(crate) fn check_values(level: Level, effects: &[Effect]) -> Result<(), AskEr
             level.require(Level::Three, &"a published event")
         }
         Effect::Promise { .. } => level.require(Level::Three, &"a promise"),
+        Effect::Stop(_) => level.require(Level::Four, &"`cx.stop`"),
         Effect::Publish { .. } | Effect::Resolve { .. } | Effect::Cancel(_) | Effect::Delete => {
             Ok(())
         }
@@ -251,7 +260,7 @@ pub(crate) fn check_effects(level: Level, effects: &[Effect]) -> Result<Growth, 
             Effect::Promise { reply, .. } => {
                 growth.add(WorkKind::Promise, FIXED_BYTES + reply.len(), level)
             }
-            Effect::Keep(_) | Effect::Delete | Effect::Refuse(_) => {}
+            Effect::Keep(_) | Effect::Stop(_) | Effect::Delete | Effect::Refuse(_) => {}
         }
     }
     if !has_few_small_posts && (posts > POSTS_MAX || post_bytes > POST_BYTES_MAX) {

@@ -170,6 +170,10 @@ pub struct Queueing {
     pub rank: u8,
     /// Receives the start of each attempt, in the field with this name.
     pub on_start: Option<(Message, &'static str)>,
+    /// Receives each status, in the field with this name.
+    pub on_change: Option<(Message, &'static str)>,
+    /// True if the task has options that hosts of 0.1.7 would ignore.
+    pub has_options: bool,
 }
 
 /// When a post or a step begins.
@@ -244,6 +248,8 @@ pub enum Effect {
     Send(Outgoing),
     /// Removes the timer or the step with this name.
     Cancel(String),
+    /// Ends the task with this name, whose exit is still delivered.
+    Stop(String),
     /// An encoded event that changes the state.
     Keep(Vec<u8>),
     /// An encoded event for subscribers.

@@ -175,6 +175,7 @@ impl<A: Entity> Scope<'_, A> {
                     self.inner.journal.set_action(&name, None);
                     self.inner.journal.cancel_disconnect_posts(&name);
                 }
+                Effect::Stop(name) => self.inner.stop_task(&name::of_given(&name)),
                 Effect::Keep(event) => {
                     has_changed = true;
                     self.inner.keep_encoded(
@@ -312,6 +313,10 @@ fn timer_action(outgoing: &Outgoing, now_ms: u64, sequence: u64) -> TimerAction 
             id: task::new_id(queueing.class, queueing.rank, now_ms, sequence),
             on_start: queueing.on_start.as_ref().map(|receiver| Box::new(continuation(receiver))),
             hostname: None,
+            watch: queueing
+                .on_change
+                .as_ref()
+                .map(|receiver| Box::new(task::Watch::new(continuation(receiver)))),
         },
         OutgoingKind::Step(_) => {
             let idempotency_key = format!("{:032x}", RequestId::new().to_bits());

@@ -67,6 +67,9 @@ protocol! {
         message Work { key: String, step: String, worker: String, request: FromWorker } -> ToWorker;
         /// Returns the number of the entity's subscribers.
         message CountSubscribers { key: String } -> u64;
+        /// Passes on the encoded status of a task, and replies when it is stored. Returns false if the entity has one
+        /// with a later `time_ms`. Only sent at level 4.
+        message ReportStatus { key: String, id: String, status: ByteBuf, time_ms: u64 } -> bool;
     }
 }
 

@@ -81,7 +81,7 @@ impl Known {
             State::Ended(exit) => (None, Some((**exit).clone())),
             State::Waiting(_) | State::Running(_) | State::Stopping(_) => return None,
         };
-        Some(Event { id: self.added.id.clone(), started, exit })
+        Some(Event { id: self.added.id.clone(), started, status: None, exit })
     }
 }
 
@@ -220,6 +220,7 @@ impl Machines {
             events,
             room_bytes: ADDED_BYTES_MAX,
             offers,
+            ..Report::default()
         }
     }
 

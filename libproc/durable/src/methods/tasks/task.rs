@@ -1,10 +1,12 @@
-//! The description of a task, and the replies about it.
+//! The description of a task.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+
+use super::Options;
 
 /// Maximum size of the texts of a task, in bytes.
 const BYTES_MAX: usize = 64 << 10;
@@ -36,6 +38,9 @@ pub struct Task {
     pub timeout: Option<Duration>,
     pub retries: u32,
     pub at_most_once: bool,
+    /// Ports, volumes and the other options that need a store of level 4.
+    #[serde(default, skip_serializing_if = "Options::is_empty")]
+    pub options: Box<Options>,
     /// For a worker, the version of the hosts whose executable it runs. `argv` is then its step and its number.
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -60,6 +65,7 @@ impl Task {
             priority: 0,
             retries: 0,
             at_most_once: false,
+            options: Box::default(),
             worker: None,
             image,
             env,
@@ -107,13 +113,14 @@ impl Task {
         self
     }
 
-    /// Downloads a file into its directory first. An archive is extracted.
+    /// Downloads a URL or a [kept file](Task::keep) into its directory first. An archive is extracted.
     pub fn file(mut self, url: impl Into<String>) -> Task {
         self.files.push(url.into());
         self
     }
 
-    /// Adds a rule for its agent, such as `rack:IS:a`. Rules that compare several tasks, such as `UNIQUE`, are invalid.
+    /// Adds a rule for its agent, such as `rack:IS:a`. Rules that compare several tasks, such as
+    /// `hostname:UNIQUE`, count the tasks of the same entity.
     pub fn constraint(mut self, constraint: impl Into<String>) -> Task {
         self.constraints.push(constraint.into());
         self
@@ -154,6 +161,7 @@ impl Task {
             .chain(&self.constraints)
             .chain(&self.worker)
             .chain(pairs)
+            .chain(self.options.texts())
     }
 
     /// Returns why it cannot run anywhere. `None`: it is valid.
@@ -181,7 +189,8 @@ impl Task {
                 "the command and its variables exceed 64 KiB: pass a file",
             ),
         ];
-        rules.into_iter().find(|(holds, _)| !holds).map(|(_, text)| text)
+        let mut rules = rules.into_iter().chain(self.options.rules(self.image.is_some()));
+        rules.find(|(holds, _)| !holds).map(|(_, text)| text)
     }
 
     /// Returns a hash of everything that decides where it fits, and its rank among equal tasks.
@@ -190,98 +199,7 @@ impl Task {
         let step = self.worker.as_ref().and(self.argv.first());
         let needs =
             (amounts, &self.constraints, self.image.is_some(), self.secrets.is_empty(), step);
-        (libproc::__private::fnv1a(&format!("{needs:?}")) as u32, self.priority.abs_diff(i8::MIN))
-    }
-}
-
-/// The start of an attempt of a task.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Started {
-    /// Name of its machine.
-    pub hostname: String,
-    /// Number of the attempt, from 1.
-    pub attempt: u32,
-}
-
-/// How a task has ended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-#[non_exhaustive]
-pub enum Verdict {
-    /// The command has exited with 0.
-    Succeeded,
-    /// The command has failed or could not start, and no retries are left.
-    Failed,
-    /// Its last attempt has exceeded the time limit.
-    TimedOut,
-    /// An operator has ended it.
-    Killed,
-    /// It was lost with its machine, and is not repeated.
-    Lost,
-    /// It cannot run as it is described.
-    Invalid,
-}
-
-/// The end of a task, with the details of its last attempt.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Exit {
-    /// How it has ended.
-    pub verdict: Verdict,
-    /// The exit code, or 128 plus the number of the signal that has ended it. `None`: there is none, or it is unknown.
-    pub code: Option<i32>,
-    /// The reason of a failure, for people. Empty after a success.
-    pub reason: String,
-    /// Name of its machine. Empty if it has none.
-    pub hostname: String,
-    /// The last 4 KiB of its standard output, with invalid UTF-8 replaced. Empty if the machine did not answer.
-    pub stdout: String,
-    /// The same for its standard error.
-    pub stderr: String,
-}
-
-impl Started {
-    #[doc(hidden)]
-    pub fn new(hostname: String, attempt: u32) -> Started {
-        Started { hostname, attempt }
-    }
-}
-
-impl Exit {
-    /// Size of each output, in bytes.
-    #[doc(hidden)]
-    pub const TAIL_BYTES: usize = 4 << 10;
-
-    /// Returns the end of a command with this exit code, for [`App::fake_tasks`](crate::App::fake_tasks).
-    pub fn code(code: i32) -> Exit {
-        let exit = match code {
-            0 => Exit::new(Verdict::Succeeded, ""),
-            _ => Exit::new(Verdict::Failed, format!("exited with {code}")),
-        };
-        Exit { code: Some(code), ..exit }
-    }
-
-    /// Sets the standard output, for [`App::fake_tasks`](crate::App::fake_tasks).
-    #[must_use]
-    pub fn stdout(self, stdout: impl Into<String>) -> Exit {
-        Exit { stdout: stdout.into(), ..self }
-    }
-
-    /// Returns true if the command has exited with 0.
-    pub fn is_success(&self) -> bool {
-        self.verdict == Verdict::Succeeded
-    }
-
-    #[doc(hidden)]
-    pub fn new(verdict: Verdict, reason: impl Into<String>) -> Exit {
-        let (code, hostname, stdout, stderr) = Default::default();
-        Exit { verdict, reason: reason.into(), code, hostname, stdout, stderr }
-    }
-
-    /// Returns the end of a task with [`Task::at_most_once`] whose attempt is no longer known.
-    #[doc(hidden)]
-    pub fn lost() -> Exit {
-        Exit::new(Verdict::Lost, "an attempt has begun, and its end is unknown")
+        let needs = format!("{needs:?}{}", self.options.needs());
+        (libproc::__private::fnv1a(&needs) as u32, self.priority.abs_diff(i8::MIN))
     }
 }

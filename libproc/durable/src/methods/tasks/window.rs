@@ -5,6 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use entities::__private::STOPPED;
+
 /// Number of waiting tasks in the window, and so also the maximum number of their classes.
 pub(crate) const WINDOW: usize = 1000;
 /// Minimum number of ids that are read for a class, and at once.
@@ -68,7 +70,7 @@ impl<'a> Window<'a> {
 
     /// Adds a page, for which `size` ids were requested. Returns the id after which the next one begins, if any.
     pub(super) fn add(&mut self, mut page: Vec<String>, size: usize) -> Option<String> {
-        page.retain(|id| !self.has_wrapped || *id < self.start);
+        page.retain(|id| !id.starts_with(STOPPED) && (!self.has_wrapped || *id < self.start));
         let last = page.last().filter(|_| page.len() >= size).cloned();
         for id in page.into_iter().filter(|id| !self.unseen.remove(id.as_str())) {
             if self.classes.len() == WINDOW && !self.classes.contains_key(class(&id)) {

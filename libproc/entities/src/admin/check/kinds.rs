@@ -83,7 +83,8 @@ impl Kinds {
                     }
                 }
             }
-            Task::Command { on_start, .. } => {
+            Task::Command { on_start, watch, .. } => {
+                self.check_continuation(watch.as_ref().map(|watch| &watch.receiver), checked)?;
                 self.check_continuation(on_start.as_deref(), checked)?
             }
             Task::Step { .. } => match (own.stored_arguments)(message, None) {

@@ -8,6 +8,7 @@ use super::{Call, StepState, StoredWork};
 use crate::forms::fingerprint::Fingerprint;
 use crate::forms::pending::PendingId;
 use crate::forms::post::Continuation;
+use crate::forms::task::Watch;
 use crate::forms::timer_action::{Task, TimerAction};
 use crate::forms::timing::{DELAY_MAX_MS, Delay, Timer};
 
@@ -56,6 +57,8 @@ enum TaskRef<'a> {
         id: &'a str,
         on_start: &'a Option<Box<Continuation>>,
         hostname: Option<&'a str>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        watch: Option<&'a Watch>,
     },
 }
 
@@ -114,9 +117,9 @@ impl StoredWork {
                 };
                 StoredWork::Step { idempotency_key, state, call }
             }
-            Task::Command { id, on_start, hostname } => {
+            Task::Command { id, on_start, hostname, watch } => {
                 let attempt = hostname.map(|hostname| (attempts, hostname));
-                StoredWork::Task { id, since: Untimed(timer), attempt, on_start, call }
+                StoredWork::Task { id, since: Untimed(timer), attempt, on_start, watch, call }
             }
         }
     }
@@ -144,9 +147,9 @@ impl StoredWork {
             StoredWork::Step { idempotency_key, state, .. } => {
                 TaskRef::Step { idempotency_key, worker: state.worker() }
             }
-            StoredWork::Task { id, on_start, attempt, .. } => {
+            StoredWork::Task { id, on_start, attempt, watch, .. } => {
                 let hostname = attempt.as_ref().map(|(_, hostname)| hostname.as_str());
-                TaskRef::Command { id, on_start, hostname }
+                TaskRef::Command { id, on_start, hostname, watch: watch.as_deref() }
             }
         };
         let Call { message, body, then, pending, follows_disconnect } = self.call()?;
@@ -171,10 +174,11 @@ impl StoredWork {
                 idempotency_key: idempotency_key.into(),
                 worker: worker.map(Into::into),
             },
-            TaskRef::Command { id, on_start, hostname } => Task::Command {
+            TaskRef::Command { id, on_start, hostname, watch } => Task::Command {
                 id: id.into(),
                 on_start: on_start.clone(),
                 hostname: hostname.map(Into::into),
+                watch: watch.cloned().map(Box::new),
             },
         };
         Some(TimerAction {

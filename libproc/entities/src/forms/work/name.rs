@@ -32,3 +32,8 @@ pub(crate) fn promise(stored: &str) -> Option<u128> {
 pub(crate) fn of_announcement(task: &str) -> String {
     ["started:", task].concat()
 }
+
+/// Returns the name of the post with the latest status of the task with this stored name.
+pub(crate) fn of_status(task: &str) -> String {
+    ["status:", task].concat()
+}

@@ -277,7 +277,7 @@ mod tests {
     use crate::storage::journal::tests::journal;
 
     fn task(id: &str) -> Task {
-        Task::Command { id: id.to_owned(), on_start: None, hostname: None }
+        Task::Command { id: id.to_owned(), on_start: None, hostname: None, watch: None }
     }
 
     fn step(id: &str) -> Task {

@@ -102,7 +102,18 @@ impl Journal {
     }
 
     /// Replaces an item by one that has its arguments. `None` removes it.
-    pub(crate) fn set_work(&mut self, name: &str, mut work: Option<StoredWork>) {
+    pub(crate) fn set_work(&mut self, name: &str, work: Option<StoredWork>) {
+        if let Some(before) = self.work(name) {
+            if before.task_id().is_some() {
+                self.change_work(&name::of_status(name), None);
+            }
+            self.change_work(&name::of_announcement(name), None);
+        }
+        self.change_work(name, work);
+    }
+
+    /// Like [`set_work`](Journal::set_work), but keeps the posts with the start and the status of a task.
+    pub(crate) fn change_work(&mut self, name: &str, mut work: Option<StoredWork>) {
         self.remove_mark(name);
         if let Some(work) = &mut work {
             self.has_had_tasks |= work.task_id().is_some();
@@ -113,11 +124,8 @@ impl Journal {
                 self.add_pending(Pending { action, on_disconnect: None });
             }
         }
-        if let Some(before) = self.work(name) {
-            if let Some(id) = before.pending() {
-                self.remove_pending(id);
-            }
-            self.set_work(&name::of_announcement(name), None);
+        if let Some(id) = self.work(name).and_then(StoredWork::pending) {
+            self.remove_pending(id);
         }
         self.put_work(name, work);
     }
