@@ -23,6 +23,9 @@ pub const KEY_VARIABLE: &str = "TEPUI_PROGRAM_KEY";
 pub const LABEL: &str = "tepui.actors";
 /// Label of the framework that runs the tasks of a program. Its value is the group of the program's apps.
 pub const TASKS_LABEL: &str = "tepui.actors.tasks";
+/// Separator in the name of a request of a framework with [`TASKS_LABEL`]. Constraints of the request `GROUP #MEMBER`
+/// compare the tasks that were launched for `GROUP`.
+pub const MEMBER_SEPARATOR: &str = " #";
 /// Label of the app that runs the store of a program. Its value is the number of replicas.
 pub const REPLICAS_LABEL: &str = "tepui.actors.replicas";
 /// Label of the hosts of a program that has its data in PostgreSQL, and so has no replicas.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use allocator::{Command, RequestEntry};
 use api::authority::Requester;
 use api::master::SetRequests;
+use api::programs::{MEMBER_SEPARATOR, TASKS_LABEL};
 use libproc::env::unix_ms;
 use libproc::prelude::*;
 use types::TaskRequest;
@@ -72,7 +73,10 @@ impl MasterProcess {
     /// Returns a request with the places of its other tasks, if they matter.
     pub(crate) fn request_entry(&self, framework: &Framework, tasks: &TaskRequest) -> RequestEntry {
         let matter = tasks.spread || tasks.constraints.iter().any(Constraint::is_of_siblings);
-        let running = matter.then(|| framework.running(&tasks.name)).into_iter().flatten();
+        let has_groups = framework.info.labels.get(TASKS_LABEL).is_some();
+        let member = tasks.name.split_once(MEMBER_SEPARATOR).filter(|_| has_groups);
+        let counted = member.map_or(tasks.name.as_str(), |(group, _)| group);
+        let running = matter.then(|| framework.running(counted)).into_iter().flatten();
         RequestEntry {
             tasks: TaskRequest {
                 priority: self.allowed_priority(framework, tasks),

@@ -26,11 +26,28 @@ impl<O: Origin> Queue<O> {
     /// Adds a job with one run: a new one, or one that an earlier scheduler has stored. Nothing is
     /// checked or stored.
     pub fn add(&mut self, spec: Arc<Spec>, origin: O, run: Run, calls: &mut Calls) -> JobId {
+        self.add_runs(spec, origin, vec![run], calls)
+    }
+
+    /// Like [`add`](Queue::add), for a job with any number of runs. Missing runs wait for their first attempt.
+    pub fn add_runs(
+        &mut self,
+        spec: Arc<Spec>,
+        origin: O,
+        mut runs: Vec<Run>,
+        calls: &mut Calls,
+    ) -> JobId {
+        runs.resize(spec.runs() as usize, Run::default());
         let id = JobId(self.next + 1);
         let mut job = Job::new(id, spec, origin, calls.now_ms());
-        job.runs = vec![run];
+        job.runs = runs;
         self.recovered(job, calls);
         id
+    }
+
+    /// Returns the origin of a job, to change it. Its [group](Origin::group) must stay the same.
+    pub fn origin_mut(&mut self, id: JobId) -> Option<&mut O> {
+        Some(&mut self.jobs.get_mut(&id)?.origin)
     }
 
     /// Changes the specification of a job. A launched attempt continues as it is.
@@ -118,6 +135,7 @@ impl<O: Origin> Queue<O> {
     /// Updates the list of agents. If the master cannot know all waiting runs, others are requested from now on.
     pub fn set_agents(&mut self, agents: Vec<AgentSummary>) {
         self.paging.page += 1;
+        self.restore_attributes(&agents);
         self.agents.told(agents);
     }
 

@@ -225,12 +225,7 @@ impl<O: Origin> Queue<O> {
         self.active -= 1;
         if let Some(job) = self.jobs.get_mut(&id.job) {
             job.active -= 1;
-        }
-        if let Some(fleet) = self.fleets.get_mut(&id.job) {
-            fleet.remove(&id.place.to_string());
-            if fleet.is_empty() {
-                self.fleets.remove(&id.job);
-            }
+            self.fleets.remove(job, id.place);
         }
     }
 

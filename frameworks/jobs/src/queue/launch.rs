@@ -163,7 +163,7 @@ impl<O: Origin> Queue<O> {
             return None;
         }
         let alone = Fleet::default();
-        let fleet = self.fleets.get(&run.job).unwrap_or(&alone);
+        let fleet = self.siblings(run.job).unwrap_or(&alone);
         spec.task.fit(offer, left, fleet).ok()
     }
 
@@ -178,23 +178,23 @@ impl<O: Origin> Queue<O> {
         if !self.pending.remove(&spec, id) {
             return None;
         }
-        let request = self.jobs.get(&id.job)?.origin.request(id.job);
+        let origin = &self.jobs.get(&id.job)?.origin;
+        let request = origin.group().unwrap_or_else(|| origin.request(id.job));
         let task = self.task(id, &spec, &used, offer, calls.now_ms())?.request(request);
+        let task = origin.complete(task, &used);
         self.shares.add(&spec.user, Amounts::of(&used));
-        if spec.task.has_siblings() {
-            let fleet = self.fleets.entry(id.job).or_default();
-            fleet.add(id.place.to_string(), offer);
-        }
         self.active += 1;
         let job = self.jobs.get_mut(&id.job)?;
         job.active += 1;
+        let place = AgentAddress {
+            agent_id: offer.agent_id.clone(),
+            hostname: offer.hostname.clone(),
+            address: offer.agent_address.clone(),
+        };
+        self.fleets.add((&*job, id.place), &place, Some(&offer.attributes));
         let run = job.runs.get_mut(id.place as usize)?;
         run.state = RunState::Active(Box::new(Active {
-            place: AgentAddress {
-                agent_id: offer.agent_id.clone(),
-                hostname: offer.hostname.clone(),
-                address: offer.agent_address.clone(),
-            },
+            place,
             used,
             launched_ms: calls.now_ms(),
             started_ms: None,

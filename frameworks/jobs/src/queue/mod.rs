@@ -30,6 +30,7 @@ mod requests;
 mod revoked;
 mod settings;
 mod share;
+mod siblings;
 mod sizes;
 mod standing;
 mod status;
@@ -52,7 +53,6 @@ use std::time::Duration;
 use api::master::AgentSummary;
 use libproc::security::LocalUser;
 use sdk::attempt::take_back;
-use sdk::placement::Fleet;
 use sdk::server::Action;
 use sdk::{BadTaskSpec, Calls, FailedTask, Framework, Kept, NotAllowed, Subscribed, TaskUpdate};
 use types::{Filters, FrameworkId, Offer, TaskId, TaskRequest};
@@ -62,6 +62,7 @@ use self::pending::Pending;
 use self::ranges::RunSet;
 use self::requests::Paging;
 use self::share::Shares;
+use self::siblings::Fleets;
 use self::usage::Ledger;
 use crate::ids::{JobId, RunId, Target};
 use crate::job::{AgentAddress, App, Job, JobRecord, Over, Run, RunState};
@@ -139,8 +140,7 @@ pub struct Queue<O = Submitted> {
     agents: Agents,
     /// For each job that has not ended, those that depend on it.
     dependents: BTreeMap<JobId, Vec<JobId>>,
-    /// Where the runs of a job are, if its constraints compare them.
-    fleets: HashMap<JobId, Fleet>,
+    fleets: Fleets,
     /// Reasons of the last failures of runs that will be retried. Not stored.
     failures: HashMap<RunId, String>,
     /// Attempts that were followed by another one, the latest first. Not stored.
@@ -178,7 +178,7 @@ impl<O> Default for Queue<O> {
             usage: Some(Ledger::default()),
             agents: Agents::default(),
             dependents: BTreeMap::new(),
-            fleets: HashMap::new(),
+            fleets: Fleets::default(),
             failures: HashMap::new(),
             earlier: VecDeque::new(),
             ended: VecDeque::new(),
@@ -433,6 +433,7 @@ impl Framework for Queue {
 
     fn on_agents(&mut self, agents: Vec<AgentSummary>, calls: &mut Calls) {
         self.schedule_page(calls);
+        self.restore_attributes(&agents);
         self.agents.told(agents);
         let of_apps = self.apps.values().flat_map(|app| &app.files);
         let of_jobs = self.jobs.values().filter(|job| !job.is_over()).flat_map(|job| {

@@ -4,8 +4,8 @@
 use std::fmt;
 use std::sync::Arc;
 
-use sdk::{Author, Calls};
-use types::{Offer, TaskId};
+use sdk::{Author, Calls, Task};
+use types::{Offer, Resources, TaskId};
 
 use super::{job_name, run_name};
 use crate::ids::{JobId, QueueName, RunId, Target};
@@ -20,6 +20,23 @@ pub trait Origin: fmt::Debug + Clone + Send + Unpin + 'static {
     /// Returns the name of the [request](sdk::Framework::requests) for the runs of a job, which users search for.
     fn request(&self, job: JobId) -> String {
         format!("job {job}")
+    }
+
+    /// Returns the name under which the runs of this job are counted together with those of others. `None`: the job is
+    /// in no group.
+    fn group(&self) -> Option<String> {
+        None
+    }
+
+    /// Returns whether constraints such as `hostname:UNIQUE` compare all runs of the [group](Origin::group), instead of
+    /// those of the job.
+    fn compares_group(&self) -> bool {
+        false
+    }
+
+    /// Adds settings that a specification cannot have to the task of an attempt. `used`: its resources.
+    fn complete(&self, task: Task, _used: &Resources) -> Task {
+        task
     }
 
     /// Returns the name of a run in explanations. `None`: the id of its task.

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use sdk::{Calls, Kept};
-use types::Attributes;
 
 use super::share::Amounts;
 use super::usage::Ledger;
@@ -78,13 +77,7 @@ impl<O: Origin> Queue<O> {
                 }
                 RunState::Active(active) => {
                     self.shares.add(&job.spec.user, Amounts::of(&active.used));
-                    if job.spec.task.has_siblings() {
-                        // Attributes of agents are not stored: until the run ends, constraints see
-                        // only its hostname.
-                        let fleet = self.fleets.entry(id).or_default();
-                        let (place, at) = (place.to_string(), &active.place);
-                        fleet.restore(place, &at.agent_id, &at.hostname, &Attributes::default());
-                    }
+                    self.fleets.add((&job, run_id.place), &active.place, None);
                 }
                 RunState::Retrying(until_ms) => {
                     let wait = until_ms.saturating_sub(now_ms);

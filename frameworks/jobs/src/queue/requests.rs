@@ -117,7 +117,7 @@ impl<O: Origin> Queue<O> {
     fn readiness(&self, group: Group) -> Readiness {
         match self.startable(group) {
             0 => Readiness::NotReady,
-            _ if self.fleets.contains_key(&group.first.job) => Readiness::Restricted,
+            _ if self.siblings(group.first.job).is_some() => Readiness::Restricted,
             _ => Readiness::Ready,
         }
     }

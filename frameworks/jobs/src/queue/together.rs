@@ -53,8 +53,8 @@ impl<O: Origin> Queue<O> {
     }
 
     /// Launches the jobs on several machines for which a list of offers has room. Returns the tasks by the position of
-    /// their offer.
-    pub(super) fn start_together(
+    /// their offer. The caller has to accept the offers with them.
+    pub fn start_together(
         &mut self,
         offers: &[Offer],
         calls: &mut Calls,
