@@ -3,7 +3,9 @@
 //! The store of the program has all tasks. This has a window of the waiting ones in memory, and stores a task from its
 //! first launch until the program has forgotten it.
 
+mod agents;
 mod choosing;
+mod finding;
 mod record;
 #[cfg(test)]
 mod simulation;
@@ -21,13 +23,15 @@ use durable::tasks::exchange::{
 };
 use durable::tasks::{Exit, Started, Verdict};
 use jobs::ids::{JobId, RunId};
-use jobs::job::{Run, RunState};
+use jobs::job::{AgentAddress, Run, RunState};
 use jobs::queue::{Limits, Queue};
-use sdk::{Calls, Framework, Kept, Subscribed, TaskUpdate};
+use sdk::{Calls, Framework, Kept, NeededUploads, Subscribed, TaskUpdate};
 use tokio::sync::Notify;
-use types::{Filters, Offer, OfferId, TaskId, TaskRequest};
+use types::{AgentId, Filters, Offer, OfferId, TaskId, TaskRequest};
 
 use crate::terms::Terms;
+use agents::Agents;
+pub(crate) use agents::Presence;
 use choosing::{EXPIRY, Held};
 use record::{OfProgram, Record};
 pub(crate) use unreported::outlasts_launcher;
@@ -51,8 +55,14 @@ enum Stage {
     Ended(Box<(Option<Started>, Exit)>, Option<Place>),
 }
 
-/// The address of an agent, and a task on it.
-pub(crate) type Place = (String, TaskId);
+/// The sandbox of an ended attempt.
+#[derive(Debug, Clone)]
+pub(crate) struct Place {
+    pub(crate) agent: AgentAddress,
+    pub(crate) task_id: TaskId,
+    /// Paths of the files that the task hands over.
+    pub(crate) kept: Vec<String>,
+}
 
 struct Known {
     added: Arc<Added>,
@@ -78,6 +88,10 @@ pub(crate) struct Launcher {
     /// `None`: the program has not said whether it has a scheduler.
     has_scheduler: Option<bool>,
     held: Held,
+    agents: Agents,
+    uploads: NeededUploads,
+    /// Ids of the ended tasks whose results are being read. Reports omit their events.
+    pub(crate) being_read: BTreeSet<String>,
     /// Notified when the next report has news.
     news: Arc<Notify>,
     /// True while a host or a replica needs the free room.
@@ -108,6 +122,9 @@ impl Launcher {
             bytes,
             has_scheduler,
             held,
+            agents: Agents::default(),
+            uploads: NeededUploads::default(),
+            being_read: BTreeSet::new(),
             news,
             gives_way: false,
         }
@@ -119,6 +136,10 @@ impl Launcher {
 
     pub(crate) fn framework_id(&self) -> Option<types::FrameworkId> {
         self.queue.framework_id().cloned()
+    }
+
+    pub(crate) fn presence(&mut self, agent: &AgentId, calls: &mut Calls) -> Presence {
+        self.agents.presence(agent, calls)
     }
 
     fn run_of(&self, known: &Known) -> Option<&Run> {
@@ -179,10 +200,11 @@ impl Launcher {
             .push(known.added.id.clone());
         }
         let due = self.tasks.values().filter(|known| known.silent_until_ms <= calls.steady_ms());
+        let due = due.filter(|known| !self.being_read.contains(&known.added.id));
         let places;
         (report.events, places) =
             due.filter_map(|known| self.event(known)).take(EVENTS_MAX).unzip();
-        report.offers = self.offers(calls.now_ms());
+        report.offers = self.offers(calls);
         (report, places)
     }
 
@@ -349,6 +371,7 @@ impl Framework for Launcher {
 
     fn requests(&self, _: &Calls) -> Option<Vec<TaskRequest>> {
         let mut requests = if self.may_launch() { self.queue.requests() } else { Vec::new() };
+        requests = self.with_choices(requests);
         for request in requests.iter_mut().filter(|_| self.gives_way) {
             request.waits_for = Some("a host or a replica of its program to start".to_owned());
         }
@@ -356,6 +379,7 @@ impl Framework for Launcher {
     }
 
     fn on_offers(&mut self, offers: Vec<Offer>, calls: &mut Calls) {
+        self.agents.compare(&offers);
         for offer in offers {
             match self.has_scheduler.filter(|_| self.may_launch()) {
                 None => calls.decline(&offer),
@@ -392,8 +416,17 @@ impl Framework for Launcher {
         Some(SURVEY)
     }
 
-    fn on_agents(&mut self, agents: Vec<AgentSummary>, _: &mut Calls) {
+    fn on_agents(&mut self, agents: Vec<AgentSummary>, calls: &mut Calls) {
+        self.note_agents(&agents, calls);
         self.queue.set_agents(agents);
+        // Waiting tasks are unknown until a host has answered.
+        if self.has_scheduler.is_some() {
+            self.uploads.set(self.queue.needed_files());
+        }
+    }
+
+    fn uploads(&self) -> Option<Arc<[types::UploadDigest]>> {
+        self.uploads.list()
     }
 
     fn on_timer(&mut self, token: u64, calls: &mut Calls) {

@@ -10,6 +10,7 @@
 //! | `framework` | the tasks of one program. Pure |
 //! | `precedence` | leaves room to its new hosts and replicas |
 //! | `hosts` | the requests to its hosts |
+//! | `results` | reads the output of ended tasks, and stores their kept files |
 //! | `supervisor` | starts and ends the launchers, and passes reports and orders |
 //! | `below` | their states, inside that of the scheduler |
 
@@ -19,6 +20,7 @@ mod below;
 mod framework;
 mod hosts;
 mod precedence;
+mod results;
 mod supervisor;
 mod terms;
 

@@ -10,23 +10,22 @@ use anyhow::{Context as _, Result, bail, ensure};
 use api::master::GetRoleRules;
 use api::programs::{LABEL, ProgramKey, TASKS_LABEL};
 use bytes::Bytes;
-use durable::tasks::Exit;
 use durable::tasks::exchange::Report;
-use futures_util::future::{join, join_all};
-use libproc::{Pid, Upid};
-use sdk::{Remote, Sandbox, Starting};
+use sdk::{Remote, Starting};
+use services::launchers::FindIn;
 use services::path::PathId;
 use services::scheduler::ServiceScheduler;
 use state::{MemoryStorage, State, Transaction};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep, timeout};
-use types::{FrameworkId, FrameworkInfo};
+use tokio::time::{Instant, sleep};
+use types::FrameworkInfo;
 
 use crate::below::below;
-use crate::framework::{Launcher, Place, outlasts_launcher};
+use crate::framework::{Launcher, outlasts_launcher};
 use crate::hosts;
 use crate::precedence::give_way_to_hosts;
+use crate::results::{Connected, Results};
 use crate::terms::Terms;
 
 /// Beginning of the names of all variables of launchers, in the state of the scheduler.
@@ -41,8 +40,6 @@ const RULES: Duration = Duration::from_secs(5);
 const SILENCE: Duration = Duration::from_secs(60);
 /// Number of failed exchanges after which the key is read again.
 const KEY_TURNS: usize = 4;
-/// Time limit for reading the output of a task.
-const OUTPUT: Duration = Duration::from_secs(2);
 /// Pause after an exchange, and the bytes that add as much again. They bound the work that a program can cause.
 const GAP: Duration = Duration::from_millis(2);
 const GAP_BYTES: usize = 16 << 10;
@@ -164,6 +161,7 @@ impl Program {
             sdk::start_with(node, master.clone(), launcher, self.info.clone(), starting)?;
         let (launcher, name, scheduler) =
             (handle.remote(), self.name.clone(), self.scheduler.clone());
+        let _finder = self.answer_searches(launcher.clone()).await;
         tokio::select! {
             ended = handle.ended() => bail!("it has ended: {}", ended?.0),
             Some(()) = self.serve(&launcher, &news) => {}
@@ -174,8 +172,22 @@ impl Program {
         clear(&self.state).await
     }
 
+    /// Lets the clients of the scheduler find the tasks of a launcher, until the result is dropped.
+    async fn answer_searches(&self, launcher: Remote<Launcher>) -> Arc<FindIn> {
+        let find: Arc<FindIn> = Arc::new(move |name: String| {
+            let launcher = launcher.clone();
+            Box::pin(async move {
+                launcher.ask(move |launcher, _| launcher.find(&name)).await.unwrap_or_default()
+            })
+        });
+        let (program, weak) = (self.name.clone(), Arc::downgrade(&find));
+        self.scheduler.ask(|scheduler, _| scheduler.set_launcher(program, weak)).await;
+        find
+    }
+
     /// Returns when the program has gone, and none of its tasks is left. `None`: the launcher has ended.
-    async fn serve(&mut self, launcher: &Remote<Launcher>, news: &Notify) -> Option<()> {
+    async fn serve(&mut self, launcher: &Remote<Launcher>, news: &Arc<Notify>) -> Option<()> {
+        let mut results = Results::new(news.clone());
         let mut contact = Contact { key: None, turn: 0, answered: Instant::now() };
         loop {
             let deployed = self.deployed.borrow_and_update().clone();
@@ -196,7 +208,7 @@ impl Program {
             let mut changes = self.deployed.clone();
             let exchanged = tokio::select! {
                 biased;
-                exchanged = self.exchange(launcher, news, deployed, &mut contact) => exchanged,
+                exchanged = self.exchange(launcher, news, deployed, &mut contact, &mut results) => exchanged,
                 true = async { changes.wait_for(Option::is_none).await.is_ok() } => continue,
             };
             match exchanged {
@@ -229,6 +241,7 @@ impl Program {
         news: &Notify,
         terms: Terms,
         contact: &mut Contact,
+        results: &mut Results,
     ) -> Result<usize> {
         let host =
             *terms.hosts.get(contact.turn % terms.hosts.len().max(1)).context("it has no host")?;
@@ -240,17 +253,16 @@ impl Program {
         // A member must not get the credentials of another user's program by deploying an app with its name.
         let (key, user) = contact.key.as_ref().context("it has no key")?;
         ensure!(*user == terms.user, "its key belongs to another user");
-        let reported =
-            launcher.ask(|launcher, calls| (launcher.report(calls), launcher.framework_id()));
+        let being_read = results.unfinished();
+        let reported = launcher.ask(|launcher, calls| {
+            launcher.being_read = being_read;
+            (launcher.report(calls), launcher.framework_id())
+        });
         let ((mut report, places), framework_id) = reported.await.context("it has ended")?;
-        if let Some(framework_id) = framework_id {
-            let exits = report
-                .events
-                .iter_mut()
-                .zip(places)
-                .filter_map(|(event, place)| event.exit.as_mut().zip(place));
-            join_all(exits.map(|(exit, place)| self.add_output(exit, &framework_id, place))).await;
-        }
+        let framework_id = framework_id.context("it is not subscribed yet")?;
+        let role = self.info.roles.first().cloned().unwrap_or_default();
+        let cluster = Connected { launcher: launcher.clone(), framework_id, role };
+        results.complete(&mut report, places, &cluster).await;
         let json = Bytes::from(serde_json::to_vec(&report)?);
         let Report { events, offers, .. } = report;
         let is_poll = events.is_empty() && offers.is_none();
@@ -262,33 +274,6 @@ impl Program {
         };
         launcher.ask(move |launcher, calls| launcher.obey(&events, orders, calls)).await;
         Ok(json.len() + bytes)
-    }
-
-    async fn add_output(
-        &self,
-        exit: &mut Exit,
-        framework_id: &FrameworkId,
-        (agent, task_id): Place,
-    ) {
-        let Some(agent) =
-            agent.parse().ok().and_then(|address| Upid::new(api::AGENT, address).ok())
-        else {
-            return;
-        };
-        let (node, framework_id) =
-            (self.scheduler.master().parts().0.clone(), framework_id.clone());
-        let sandbox = Sandbox { node, agent: Pid::assume(agent), framework_id, task_id };
-        let tail = async |path| {
-            let read = timeout(OUTPUT, sandbox.tail(path, Exit::TAIL_BYTES as u32)).await;
-            String::from_utf8_lossy(&read.ok().and_then(Result::ok).unwrap_or_default())
-                .into_owned()
-        };
-        (exit.stdout, exit.stderr) = join(tail("stdout"), tail("stderr")).await;
-        // The agent logs its downloads there. They only matter if the command has not run.
-        if exit.code.is_some() {
-            let lines = exit.stderr.split_inclusive('\n');
-            exit.stderr = lines.skip_while(|line| line.starts_with("fetcher: ")).collect();
-        }
     }
 }
 

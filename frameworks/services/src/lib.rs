@@ -34,6 +34,7 @@ pub mod dns;
 pub mod group;
 pub mod instance;
 pub mod journal;
+pub mod launchers;
 mod marathon;
 mod metrics;
 pub mod outcome;

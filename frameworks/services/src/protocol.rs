@@ -9,6 +9,7 @@ use types::AgentId;
 
 use crate::deployment::DeploymentId;
 use crate::journal::Event;
+use crate::launchers::WaitingTask;
 use crate::path::PathId;
 use crate::project::Project;
 use crate::request::{Applied, Claimed, Request};
@@ -114,6 +115,9 @@ protocol! {
         message RemoveCoded { first: Remove } -> Result<Deployed, CodedError>;
         /// [`Scale`], whose refusal has a code.
         message ScaleCoded { first: Scale } -> Result<Deployed, CodedError>;
+        /// Returns the first tasks of deployed programs that wait, and have this name: `PROGRAM/KIND/KEY`, or
+        /// `PROGRAM/KIND/KEY/NAME`.
+        message FindWaiting { name: String } -> Result<Vec<WaitingTask>, CodedError>;
     }
 }
 
@@ -121,7 +125,7 @@ api::rights! {
     /// Rights that the messages need.
     RIGHTS of Serving {
         Read: Foresee, Rehearse, RehearseCoded, ShowProject, List, Show, Vacating, Stranded, Volumes, Peers;
-        Read: Deployments, Events;
+        Read: Deployments, Events, FindWaiting;
         Write: Apply, Deploy, DeployCoded, ForgetProject, Resume, SetStopTimeout, Recreate, Scale, ScaleCoded;
         Write: Restart, RestartAll, RollBack, Revert, Remove, RemoveCoded, AbandonSlot, ClaimVolumes;
         Write: ClaimVolumesCoded, ReattachVolume, Undo, Abandon;

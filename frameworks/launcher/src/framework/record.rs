@@ -36,11 +36,16 @@ pub(super) struct OfProgram {
 
 impl Record {
     pub(super) fn new(added: Added, spec: Spec, program: &str, run: Run) -> Record {
-        let mut title = format!("{program}/{}", added.entity.replace(char::is_control, "?"));
-        title.truncate(title.floor_char_boundary(TITLE_MAX));
-        let spec = Spec { name: Some(title), ..spec };
+        let spec = Spec { name: Some(title(program, &added.entity)), ..spec };
         Record { added: Arc::new(added), spec: Arc::new(spec), run }
     }
+}
+
+/// Returns the name under which users find the tasks with a path: `KIND/KEY` or `KIND/KEY/NAME`.
+pub(super) fn title(program: &str, path: &str) -> String {
+    let mut title = format!("{program}/{}", path.replace(char::is_control, "?"));
+    title.truncate(title.floor_char_boundary(TITLE_MAX));
+    title
 }
 
 /// Returns the name of the variable of a task.
@@ -81,7 +86,8 @@ pub(super) fn end(job: &Job<OfProgram>) -> (Exit, Option<Place>) {
     exit.code = over.code;
     exit.hostname = over.place.as_ref().map(|place| place.hostname.clone()).unwrap_or_default();
     let task_id = job.origin.task_id(super::only_run(job.id), run.attempt);
-    (exit, over.place.as_ref().map(|place| (place.address.clone(), task_id)))
+    let kept = job.origin.added.task.options.kept.clone();
+    (exit, over.place.clone().map(|agent| Place { agent, task_id, kept }))
 }
 
 impl Origin for OfProgram {
@@ -94,8 +100,8 @@ impl Origin for OfProgram {
         format!("task {}", self.spec.title())
     }
 
-    fn title(&self, _: RunId, spec: &Spec) -> Option<String> {
-        Some(spec.title())
+    fn title(&self, _: RunId, _: &Spec) -> Option<String> {
+        Some(title(&self.program, &self.added.path()))
     }
 
     fn variables(&self, launch: &Launch<'_>) -> Vec<(&'static str, String)> {

@@ -18,7 +18,7 @@ pub(super) fn cluster(seed: u64) -> Cluster<Launcher> {
     ["a", "b", "c"].into_iter().fold(cluster, |cluster, name| cluster.agent(name, room.clone()))
 }
 
-fn added(number: u32, name: Option<&str>, task: Task) -> Added {
+pub(super) fn added(number: u32, name: Option<&str>, task: Task) -> Added {
     Added {
         id: format!("0/80/{number:032x}"),
         entity: "job/1".into(),

@@ -3,7 +3,9 @@
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt as _;
+use std::panic::AssertUnwindSafe;
 use std::path::Path;
+use std::pin::Pin;
 use std::sync::Arc;
 
 use api::uploads::{Hasher, MAX_UPLOAD_BYTES, PIECE_BYTES, UploadRefusal};
@@ -23,6 +25,18 @@ pub struct Content {
 enum Source {
     File(Arc<File>),
     Bytes(Bytes),
+    Pieces(Arc<AssertUnwindSafe<ReadPiece>>),
+}
+
+type Reading = Pin<Box<dyn Future<Output = io::Result<Vec<u8>>> + Send>>;
+type ReadPiece = Box<dyn Fn(u64, usize) -> Reading + Send + Sync>;
+
+fn check_size(size: u64) -> io::Result<()> {
+    if size > MAX_UPLOAD_BYTES {
+        let refusal = UploadRefusal::TooLarge { size, max: MAX_UPLOAD_BYTES };
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, refusal));
+    }
+    Ok(())
 }
 
 impl Content {
@@ -37,11 +51,7 @@ impl Content {
             let kind = io::ErrorKind::InvalidInput;
             return Err(io::Error::new(kind, "it is not a regular file"));
         }
-        let (size, max) = (metadata.len(), MAX_UPLOAD_BYTES);
-        if size > max {
-            let refusal = UploadRefusal::TooLarge { size, max };
-            return Err(io::Error::new(io::ErrorKind::FileTooLarge, refusal));
-        }
+        check_size(metadata.len())?;
         let mut file = File::open(path)?;
         let (digest, size) = Hasher::read(&mut file)?;
         let name = path.file_name().unwrap_or_default().to_string_lossy();
@@ -57,6 +67,30 @@ impl Content {
             size: bytes.len() as u64,
             source: Source::Bytes(bytes),
         }
+    }
+
+    /// Describes a file that is not on this machine. `read` gets an offset and a length, and returns these bytes. It is
+    /// called now for the digest, and again during the upload.
+    ///
+    /// # Errors
+    /// Fails if `read` fails or returns another length, or the size exceeds [`MAX_UPLOAD_BYTES`].
+    pub async fn of_pieces<R>(
+        name: &str,
+        size: u64,
+        read: impl Fn(u64, usize) -> R + Send + Sync + 'static,
+    ) -> io::Result<Content>
+    where
+        R: Future<Output = io::Result<Vec<u8>>> + Send + 'static,
+    {
+        check_size(size)?;
+        let read: ReadPiece = Box::new(move |offset, length| Box::pin(read(offset, length)));
+        let (source, mut hasher) =
+            (Source::Pieces(Arc::new(AssertUnwindSafe(read))), Hasher::default());
+        let content = Content { name: name.to_owned(), digest: hasher.digest(), size, source };
+        for offset in (0..size).step_by(PIECE_BYTES) {
+            hasher.update(&content.piece(offset).await?);
+        }
+        Ok(Content { digest: hasher.digest(), ..content })
     }
 
     /// Sets the name of the file in sandboxes, and in `tepui uploads`.
@@ -92,6 +126,10 @@ impl Content {
         match &self.source {
             _ if length == 0 => Ok(Vec::new()),
             Source::Bytes(bytes) => Ok(bytes[offset as usize..][..length].to_vec()),
+            Source::Pieces(read) => match (read.0)(offset, length).await? {
+                piece if piece.len() == length => Ok(piece),
+                _ => Err(io::ErrorKind::UnexpectedEof.into()),
+            },
             Source::File(file) => {
                 let (file, mut piece) = (file.clone(), vec![0; length]);
                 let read = move || file.read_exact_at(&mut piece, offset).map(|()| piece);

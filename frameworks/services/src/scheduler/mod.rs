@@ -80,6 +80,7 @@ use self::vacating::Missing;
 use crate::deployment::{Deployment, DeploymentId, Group};
 use crate::instance::{Instance, InstanceId};
 use crate::journal::Journal;
+use crate::launchers::Launchers;
 use crate::path::{PathId, entries_in};
 use crate::version::Version;
 
@@ -138,6 +139,7 @@ pub struct ServiceScheduler {
     published: PublishedApps,
     uploads: sdk::NeededUploads,
     journal: Journal,
+    pub(crate) launchers: Launchers,
 }
 
 /// Last assigned numbers, which must be unique.
@@ -178,6 +180,7 @@ impl ServiceScheduler {
             published: PublishedApps::default(),
             uploads: sdk::NeededUploads::default(),
             journal: Journal::default(),
+            launchers: Launchers::new(),
         }
     }
 

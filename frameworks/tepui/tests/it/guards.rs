@@ -94,7 +94,7 @@ const MESSAGES: &[(&str, For, &str)] = &[
         Owner,
         "Apply Deploy ForgetProject Resume SetStopTimeout Recreate Scale Restart RestartAll RollBack Revert Remove AbandonSlot ClaimVolumes ReattachVolume Undo Abandon",
     ),
-    ("services", Anyone, "RehearseCoded"),
+    ("services", Anyone, "RehearseCoded FindWaiting"),
     ("services", Owner, "DeployCoded ScaleCoded RemoveCoded ClaimVolumesCoded"),
 ];
 
