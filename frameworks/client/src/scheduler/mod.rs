@@ -11,7 +11,7 @@ use std::time::Duration;
 use api::master::{FrameworkState, FrameworkSummary};
 use libproc::env::Instant;
 use libproc::{Accepts, AskError, Pid, Wire};
-use sdk::server::{GetOwner, OWNER, Owning, Served, Transport};
+use sdk::server::{CodedError, GetOwner, OWNER, Owning, Served, Transport};
 use types::FrameworkId;
 
 use self::belonging::Identity;
@@ -182,6 +182,18 @@ impl<F: Served> SchedulerClient<F> {
                 answer => return answer,
             }
         }
+    }
+
+    /// Sends a request whose refusal has a code.
+    ///
+    /// # Errors
+    /// Fails if the scheduler does not answer within 30 s, or refuses.
+    pub async fn ask_coded<T, M>(&self, message: M) -> Result<T>
+    where
+        M: Wire<Result = Result<T, CodedError>>,
+        F::Protocol: Accepts<M>,
+    {
+        Ok(Line(self).ask(message).await??)
     }
 
     /// Sends a request, and repeats it while the scheduler restarts or another one takes over. Only for requests

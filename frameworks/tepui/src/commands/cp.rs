@@ -11,7 +11,9 @@ use types::TaskState;
 
 use crate::client::{Client, MasterFlag};
 use crate::commands::exec::agent_of;
-use crate::commands::kill::{find_all, is_called, newest_running, remove_namesakes};
+use crate::commands::kill::{
+    began, find_all, full_name, has_name, is_called, newest_running, remove_namesakes,
+};
 use crate::{copying, ids};
 
 /// Copies files and directories to and from a task. The task may have ended.
@@ -96,12 +98,13 @@ enum End {
 }
 
 impl End {
-    /// Splits the text again if a known task id contains colons, as those of cron do.
+    /// Splits the text again after the longest of these ids or names. Those of cron contain colons, and those of
+    /// programs slashes.
     fn know(&mut self, ids: &[&str]) {
-        let End::Task(task, path) = self else { return };
-        let mut text = OsString::from(format!("{task}:"));
-        text.push(path);
-        let text = text.as_bytes();
+        let text = match self {
+            End::Task(task, path) => [task.as_bytes(), b":", path.as_bytes()].concat(),
+            End::Here(path) => path.as_os_str().as_bytes().to_vec(),
+        };
         let rest = |id: &str| text.strip_prefix(id.as_bytes())?.strip_prefix(b":");
         if let Some(id) = ids.iter().filter(|id| rest(id).is_some()).max_by_key(|id| id.len()) {
             let path = rest(id).unwrap_or_default();
@@ -119,6 +122,26 @@ fn end(text: &OsStr) -> End {
             End::Task(task.to_owned(), OsStr::from_bytes(path).to_owned())
         }
         _ => End::Here(text.into()),
+    }
+}
+
+/// Returns whether a text has the form `PROGRAM/KIND/KEY:PATH`.
+fn may_name_entity(text: &OsStr) -> bool {
+    let text = text.to_string_lossy();
+    !text.starts_with(['.', '/']) && text.splitn(3, '/').nth(2).is_some_and(|it| it.contains(':'))
+}
+
+/// Finds the task in the source or the destination. Names with slashes only count if no other task is named, so that
+/// a local path can still contain colons.
+fn resolve(ends: [&mut End; 2], ids: &[&str], names: &[&str]) {
+    match ends {
+        [end @ End::Task(..), _] | [_, end @ End::Task(..)] => end.know(ids),
+        [from, to] => {
+            from.know(names);
+            if matches!(from, End::Here(_)) {
+                to.know(names);
+            }
+        }
     }
 }
 
@@ -142,6 +165,8 @@ pub(super) fn copy(args: &Args, targets: Targets) -> Result<ExitCode> {
     let (mut from, mut to) = (end(&args.from), end(&args.to));
     match (&from, &to) {
         (End::Task(..), End::Here(_)) | (End::Here(_), End::Task(..)) => {}
+        (End::Here(_), End::Here(_))
+            if [&args.from, &args.to].iter().any(|it| may_name_entity(it)) => {}
         (End::Here(_), End::Here(_)) => bail!(
             "neither path is in a task: write TASK:PATH for a \
          file of a task"
@@ -154,11 +179,10 @@ pub(super) fn copy(args: &Args, targets: Targets) -> Result<ExitCode> {
         let client = Client::new(&args.master).await?;
         let mut tasks = find_all(&client, args.framework.as_deref(), true).await?;
         let ids: Vec<&str> = tasks.iter().map(|one| one.task.task_id.as_str()).collect();
-        for end in [&mut from, &mut to] {
-            end.know(&ids);
-        }
+        let names = tasks.iter().flat_map(|one| [&*one.task.name, full_name(&one.task)]);
+        resolve([&mut from, &mut to], &ids, &Vec::from_iter(names));
         let ((End::Task(task, _), _) | (_, End::Task(task, _))) = (&from, &to) else {
-            bail!("neither path is in a task: write TASK:PATH for a file of a task")
+            bail!("neither path is in a task: write TASK:PATH, with a task from `tepui ps --all`")
         };
         remove_namesakes(&client, task, &mut tasks).await?;
         let is_running = |one: &&TaskSummary| one.task.state == TaskState::Running;
@@ -171,7 +195,10 @@ pub(super) fn copy(args: &Args, targets: Targets) -> Result<ExitCode> {
         if found.is_empty() {
             // Several tasks can have had this name.
             let by_id = |_| ids::find("task", task, &tasks, |one| one.task.task_id.as_str());
-            found.push(newest_running(task, &tasks).or_else(by_id)?);
+            let of_entity =
+                tasks.iter().filter(|one| task.contains('/') && has_name(&one.task, task));
+            let last = |error| of_entity.max_by_key(|one| began(one)).ok_or(error);
+            found.push(newest_running(task, &tasks).or_else(by_id).or_else(last)?);
         }
         for one in found {
             let (agent, task) = (agent_of(one)?.upid().address(), &one.task);
@@ -208,6 +235,21 @@ mod tests {
         ] {
             assert_eq!(end(OsStr::from_bytes(text)), expected);
         }
+    }
+
+    #[test]
+    fn entity_names_a_task_unless_the_other_path_does() {
+        let resolved = |texts: [&str; 2]| {
+            let mut ends = texts.map(|text| end(text.as_ref()));
+            resolve(ends.each_mut(), &["web"], &["p/k/a", "p/k/a/run", "p/k/a:1"]);
+            ends
+        };
+        let (task, here) =
+            (|it: &str| End::Task(it.into(), "f".into()), |it: &str| End::Here(it.into()));
+        assert_eq!(resolved(["p/k/a:f", "."]), [task("p/k/a"), here(".")]);
+        assert_eq!(resolved(["p/k/a:1:f", "."]), [task("p/k/a:1"), here(".")]);
+        assert_eq!(resolved(["f", "p/k/a/run:f"]), [here("f"), task("p/k/a/run")]);
+        assert_eq!(resolved(["p/k/a:f", "web:f"]), [here("p/k/a:f"), task("web")]);
     }
 
     #[test]

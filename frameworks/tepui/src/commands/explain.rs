@@ -1,5 +1,7 @@
 //! `tepui explain`: says why something waits, or how it has ended.
 
+mod programs;
+
 use std::process::ExitCode;
 
 use ::cron::timetable::Timetable;
@@ -90,7 +92,11 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
         // The schedulers know more about what does not wait for the master.
         let is_ambiguous = found.as_deref().is_ok_and(has_several_owners);
         let name = args.name.as_ref().filter(|_| !is_ambiguous);
-        if let Some(name) = name
+        if let Some(name) = &args.name
+            && let Some(tasks) = Box::pin(programs::explain(&client, name)).await?
+        {
+            found = Ok(tasks);
+        } else if let Some(name) = name
             && is_for_queue(&client, name, found.as_deref().unwrap_or_default()).await
             && let Some(job) = Box::pin(jobs::explain_open(&client, &args.master, name)).await
         {

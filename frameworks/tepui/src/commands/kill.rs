@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use anyhow::{Error, Result, anyhow};
 use api::master::{KillTask, TaskSummary};
-use types::{Role, Task, TaskState};
+use types::{Role, TITLE_LABEL, Task, TaskState};
 
 use crate::client::{Client, MasterFlag};
 use crate::rights::ClientRights;
@@ -77,7 +77,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
 fn only_running<'a>(text: &str, tasks: &'a [TaskSummary]) -> Result<&'a TaskSummary> {
     running(text, tasks).or_else(|error| {
         let mut named =
-            tasks.iter().filter(|one| one.task.name == text && !one.task.state.is_terminal());
+            tasks.iter().filter(|one| has_name(&one.task, text) && !one.task.state.is_terminal());
         match (named.next().filter(|_| !error.is::<ids::Ambiguous>()), named.next()) {
             (None, _) => Err(advise_all(error)),
             (Some(only), None) => Ok(only),
@@ -121,7 +121,10 @@ pub(crate) fn running<'a>(text: &str, tasks: &'a [TaskSummary]) -> Result<&'a Ta
     let open: Vec<&TaskSummary> = open.collect();
     let found = ids::find("task", text, &open, |one| one.task.task_id.as_str());
     found.copied().map_err(|error| {
-        let named = |one: &&TaskSummary| one.task.task_id.as_str().starts_with(text);
+        let named = |one: &&TaskSummary| {
+            one.task.task_id.as_str().starts_with(text)
+                || text.contains('/') && has_name(&one.task, text)
+        };
         let last = tasks.iter().filter(named).max_by_key(|one| began(one));
         match last.filter(|_| !open.iter().any(named)) {
             Some(ended) => anyhow!("{} has ended: {}", ended.task.task_id, why(&ended.task)),
@@ -151,10 +154,21 @@ pub(crate) fn newest_running<'a>(text: &str, tasks: &'a [TaskSummary]) -> Result
     })
 }
 
+/// Returns `PROGRAM/KIND/KEY/NAME` for a named task of a program, and otherwise the name of the task.
+pub(crate) fn full_name(task: &Task) -> &str {
+    let extends = |it: &&str| it.strip_prefix(&task.name).is_some_and(|it| it.starts_with('/'));
+    task.labels.get(TITLE_LABEL).filter(extends).unwrap_or(&task.name)
+}
+
+/// Returns whether a text is the name or the [full name](full_name) of a task.
+pub(crate) fn has_name(task: &Task, text: &str) -> bool {
+    task.name == text || full_name(task) == text
+}
+
 /// Returns whether a task has a name, or is printed by this name.
 pub(crate) fn is_called(task: &Task, text: &str) -> bool {
     let id = task.task_id.as_str();
-    task.name == text || ids::is_instance(id, text) || ids::is_of_app(id, text)
+    has_name(task, text) || ids::is_instance(id, text) || ids::is_of_app(id, text)
 }
 
 /// Removes the tasks of other teams that have this name, if the client's own team has one too. Returns their roles.
@@ -228,6 +242,26 @@ mod tests {
             agent: None,
             sequence: 0,
         }
+    }
+
+    #[test]
+    fn task_of_a_program_is_found_by_its_entity_and_its_name() {
+        let (running, ended) = (TaskState::Running, TaskState::Finished);
+        let tasks = [("1", "left", running), ("2", "left/over", running), ("3", "old", ended)];
+        let tasks = tasks.map(|(id, name, state)| {
+            let mut one = task(id, "lab/probe/a", state);
+            one.task.labels = types::Labels::new().with(TITLE_LABEL, format!("lab/probe/a/{name}"));
+            one
+        });
+        let found = |text| match only_running(text, &tasks) {
+            Ok(one) => one.task.task_id.to_string(),
+            Err(error) => error.to_string(),
+        };
+        assert_eq!(["lab/probe/a/left", "lab/probe/a/left/over"].map(found), ["1", "2"]);
+        assert!(found("lab/probe/a").starts_with("several tasks"));
+        assert!(found("lab/probe/a/old").starts_with("3 has ended"));
+        assert!(found("lab/probe/a/lef").starts_with("there is no task"));
+        assert_eq!(all_running("lab/probe/a", &tasks).unwrap().len(), 2);
     }
 
     #[test]

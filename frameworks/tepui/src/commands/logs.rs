@@ -14,12 +14,11 @@ use api::master::TaskSummary;
 use client::{Follower, Part, STDERR, STDOUT, Sandbox};
 use containers::OutputPiece;
 use libproc::env::unix_ms;
-use types::TaskId;
 
 pub(crate) use self::several::of_all;
 use self::timed::{NoTimes, Opened};
 use crate::client::{Client, MasterFlag};
-use crate::commands::kill::{began, find_all, is_called, remove_namesakes};
+use crate::commands::kill::{began, find_all, has_name, is_called, remove_namesakes};
 use crate::run::printer::{Stream, emit};
 use crate::{ids, output};
 
@@ -119,10 +118,10 @@ impl Reading {
     }
 
     /// Prints the name of a task before its output.
-    pub(crate) fn print_heading(&self, task_id: &TaskId) -> Result<()> {
+    pub(crate) fn print_heading(&self, task: &dyn std::fmt::Display) -> Result<()> {
         match self.no_log_prefix {
             true => Ok(()),
-            false => output::heading(&format!("==> {task_id} <==")),
+            false => output::heading(&format!("==> {task} <==")),
         }
     }
 
@@ -163,7 +162,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
         let others = remove_namesakes(&client, &args.task, &mut tasks).await?;
         let named = |TaskSummary { task, .. }: &TaskSummary| {
             !others.contains(&task.role)
-                && (task.name == args.task || task.task_id.as_str().starts_with(&args.task))
+                && (has_name(task, &args.task) || task.task_id.as_str().starts_with(&args.task))
         };
         if !tasks.iter().any(|one| named(one) || is_called(&one.task, &args.task))
             && let Some(run) = run::find(&client, &args.task, &tasks).await?

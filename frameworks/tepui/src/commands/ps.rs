@@ -114,7 +114,7 @@ fn listed(
         let amount = |name| format::amount(task.resources.scalar(name)).into();
         let mut row: Vec<comfy_table::Cell> = vec![
             task.task_id.as_str().into(),
-            short_name(&task.name).into(),
+            short_name(super::kill::full_name(task)).into(),
             framework.as_str().into(),
             table::state(format::state(task.state), color(task.state)),
             since.unwrap_or_else(|| format::NOTHING.to_owned()).into(),

@@ -100,6 +100,7 @@ fn jobs_of_a_program_run_once_through_an_upgrade_and_end_with_their_permission()
     assert_contains!(submit("1", "true", 1.0).text(), "--tasks");
     member.run("tepui actors deploy retz --tasks");
     submit("huge", "true", 64.0).ok_json();
+    submit("equal", "true", 64.0).ok_json();
     submit("1", "echo [$PRIVATE$TEPUI_PROGRAM_KEY] $TEPUI_TASK_ATTEMPT; echo no >&2; exit 3", 1.0)
         .ok_json();
     let exit: Exit = serde_json::from_value(jobs.await_field("1", "/state/Ended")).unwrap();
@@ -109,6 +110,12 @@ fn jobs_of_a_program_run_once_through_an_upgrade_and_end_with_their_permission()
     );
     assert_eq!(member.run("tepui logs retz/job/1"), "[] 1\n");
     assert_contains!(member.run("tepui explain retz/job/huge || true"), "needs 64 cpus");
+    assert_eq!((exit.stdout_bytes, exit.stderr_bytes), (Some(5), Some(3)));
+    assert_eq!(member.run("tepui logs retz/job/1/run"), "[] 1\n");
+    assert_eq!(member.run("tepui cp retz/job/1/run:stdout -"), "[] 1\n");
+    assert_contains!(member.run("tepui explain retz/job/1/run"), "has failed");
+    assert_contains!(member.run("tepui explain retz/job/equal/run"), "needs 64 cpus");
+    jobs.post("equal/kill", &json!({})).ok_json();
 
     for key in ["kept", "cancelled"] {
         submit(key, &format!("echo I am {key}; exec env JOB={} sleep 1000", member.mark(key)), 0.1)
@@ -126,6 +133,7 @@ fn jobs_of_a_program_run_once_through_an_upgrade_and_end_with_their_permission()
     jobs.post("cancelled/kill", &json!({})).ok_json();
     eventually("the cancelled job has ended", || sleepers("cancelled").is_empty());
     assert_eq!(sleepers("kept"), [before]);
+    assert_eq!(member.run("tepui exec retz/job/kept/run cat stdout"), "I am kept\n");
     member.run("tepui kill retz/job/kept");
     eventually("the job has another attempt", || sleepers("kept").iter().any(|pid| *pid != before));
 

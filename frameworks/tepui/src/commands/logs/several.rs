@@ -17,7 +17,7 @@ use types::small_code::SortIndirect;
 use super::timed::{self, Opened, Timed};
 use super::{Reading, is_inaccessible, print};
 use crate::client::{Client, MASTER_LOST};
-use crate::commands::kill::{began, find_all};
+use crate::commands::kill::{began, find_all, full_name};
 use crate::output;
 use crate::run::printer::{Marked, Stream, emit};
 
@@ -76,10 +76,18 @@ pub(crate) async fn of_all(
         }
     }
     for task in tasks.iter().filter(|_| !reading.uses_times()) {
-        reading.print_heading(&task.task.task_id)?;
+        reading.print_heading(&shown_name(task))?;
         all.report(print(Follower::new(client, task), reading, emit).await)?;
     }
     Ok(all.code)
+}
+
+/// Returns the id of a task, followed by the name that its entity has given it.
+fn shown_name(TaskSummary { task, .. }: &TaskSummary) -> String {
+    match full_name(task)[task.name.len()..].strip_prefix('/') {
+        Some(name) => format!("{} ({})", task.task_id, name.escape_debug()),
+        None => task.task_id.to_string(),
+    }
 }
 
 /// The state of a command that prints several tasks.
@@ -110,7 +118,7 @@ impl<'a> Several<'a> {
     fn prefixed(&self, task: &TaskSummary, number: usize, reading: &Reading) -> Prefixed {
         let name = match reading.compose {
             Some(name_of) => format!("{:1$}  ", name_of(task), self.width),
-            None => task.task.task_id.to_string(),
+            None => shown_name(task),
         };
         let marked = || match reading.no_log_prefix {
             true => RefCell::default(),
