@@ -18,6 +18,7 @@ use jobs::ids::JobId;
 use jobs::job::{Job, Run, RunState};
 use jobs::queue::Origin as _;
 use sdk::Calls;
+use sdk::placement::Fleet;
 use types::{AgentId, Constraint, Filters, Offer, OfferId, Resources, Scalar, TaskRequest};
 
 use super::agents::{LISTING, OwnUse};
@@ -247,17 +248,21 @@ impl Launcher {
         machines: &[(AgentId, Machine<'_>)],
         now_ms: u64,
     ) -> Vec<Waiting> {
+        let alone = Fleet::default();
         let mut by_need: HashMap<_, Vec<u64>> = HashMap::new();
         let described = jobs.iter().map(|job| {
             let (added, task) = (&job.origin.added, &job.spec.task);
+            let siblings = self.queue.siblings(job.id).unwrap_or(&alone);
+            let compared =
+                task.has_siblings().then(|| (job.origin.group(), job.origin.compares_group()));
             let was_refused = self.held.refused.contains_key(&job.id);
             let fits = |Machine { held, listed }: &Machine<'_>| {
                 let mut all = held.iter().copied().chain(listed.iter().filter(|_| !was_refused));
-                all.any(|offer| self.queue.would_fit(&job.spec, offer))
+                all.any(|offer| task.fit(offer, &offer.resources, siblings).is_ok())
             };
             let constraints = Vec::from_iter(task.constraints().map(ToString::to_string));
             let need = (&task.need, task.offered_ports(), task.urgency, task.timeout, constraints);
-            let allowed = by_need.entry((need, was_refused)).or_insert_with(|| {
+            let allowed = by_need.entry((need, compared, was_refused)).or_insert_with(|| {
                 (0..)
                     .zip(machines)
                     .filter(|(_, it)| fits(&it.1))
@@ -303,7 +308,12 @@ impl Launcher {
     fn launch_chosen(&mut self, offer: &Offer, calls: &mut Calls) -> Vec<sdk::Task> {
         let here = self.held.choices.iter().filter(|choice| choice.agent == offer.agent_id);
         let launched = self.queue.launch_on(offer, here.map(|choice| choice.job).collect(), calls);
-        let waits = |job: &Job<OfProgram>| job.runs[0].state == RunState::Queued;
+        // A launch can rule the machine out for another task of its entity. The scheduler then chooses again.
+        let waits = |job: &Job<OfProgram>| {
+            let compared = job.spec.task.constraints().filter(|it| it.is_of_siblings());
+            job.runs[0].state == RunState::Queued
+                && self.queue.siblings(job.id).is_none_or(|it| it.check(offer, compared).is_ok())
+        };
         self.held
             .choices
             .retain(|it| it.agent != offer.agent_id || self.queue.job(it.job).is_some_and(waits));

@@ -145,7 +145,7 @@ impl Offers {
         Vec::from_iter(self.offers.iter().filter(|offer| offer.has_room(task)).cloned()).into_iter()
     }
 
-    /// Places a task on an offer, and subtracts its resources. If the offer has expired when the method returns, the
+    /// Places a task on an offer, and subtracts its resources. If the cluster does not grant them in time, the
     /// task waits again. Returns false, and does nothing, if it does not fit or is already accepted.
     pub fn accept(&mut self, offer: &Offer, task: &Waiting) -> bool {
         let Some(at) = self.waiting.iter().position(|it| it.id == task.id) else { return false };
