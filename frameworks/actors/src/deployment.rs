@@ -172,6 +172,8 @@ pub struct HostOptions {
     pub needs_data: bool,
     /// True if the program may start tasks.
     pub tasks: Option<bool>,
+    /// True if hosts are urgent. Tasks of the program may then be urgent in a role that restricts this.
+    pub urgent: Option<bool>,
     /// True if the deployed options are dropped. The published port stays, because clients depend on it.
     pub reset: bool,
     /// Size limit of the store in bytes. The first host of a version reads all of it, so it gets time for that.
@@ -313,6 +315,9 @@ impl Deployment {
         ];
         for (field, value) in numbers.into_iter().filter(|(_, value)| !value.is_null()) {
             app[field] = value;
+        }
+        if let Some(urgent) = options.urgent {
+            app["urgent"] = json!(urgent);
         }
         if let Some(published) = options.publish.clone().or(deployed_port)
             && let Some(port) = app["portDefinitions"].get_mut(HTTP_PORT)

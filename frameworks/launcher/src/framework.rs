@@ -5,10 +5,15 @@
 
 mod agents;
 mod choosing;
+mod claims;
+mod ending;
 mod finding;
 mod record;
+mod serving;
 #[cfg(test)]
 mod simulation;
+mod status;
+mod steering;
 #[cfg(test)]
 mod tests;
 mod unreported;
@@ -17,23 +22,28 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::master::AgentSummary;
+use api::claims::{NamedVolume, Refusal, Wanted};
+use api::master::{AgentState, AgentSummary};
+use api::services::ServiceInfo;
 use durable::tasks::exchange::{
-    Added, EVENTS_MAX, Event, Orders, Report, UNDELIVERED, VERSION, key,
+    Added, EVENTS_MAX, Event, Orders, REVISION, Report, UNDELIVERED, VERSION, key,
 };
 use durable::tasks::{Exit, Started, Verdict};
 use jobs::ids::{JobId, RunId};
-use jobs::job::{AgentAddress, Run, RunState};
+use jobs::job::{AgentAddress, Job, Run, RunState};
 use jobs::queue::{Limits, Queue};
-use sdk::{Calls, Framework, Kept, NeededUploads, Subscribed, TaskUpdate};
+use sdk::{Calls, Framework, Kept, NeededUploads, NotPublished, Subscribed, TaskUpdate};
 use tokio::sync::Notify;
-use types::{AgentId, Filters, Offer, OfferId, TaskId, TaskRequest};
+use types::{AgentId, Filters, Offer, OfferId, Reason, TaskId, TaskRequest};
 
 use crate::terms::Terms;
 use agents::Agents;
 pub(crate) use agents::Presence;
 use choosing::{EXPIRY, Held};
-use record::{OfProgram, Record};
+use claims::Claims;
+use record::{Cause, OfProgram, Record};
+use status::Watch;
+use steering::{REVIEW, Steering};
 pub(crate) use unreported::outlasts_launcher;
 
 /// Maximum number of tasks that were never launched. Twice the window, which changes while answers are on their way.
@@ -46,6 +56,8 @@ const BYTES_MAX: usize = 8 << 20;
 const NAMES_MAX: usize = 64 << 10;
 /// Interval at which the master is asked for its agents.
 const SURVEY: Duration = Duration::from_secs(15);
+/// That interval while a task has `on_change`, or waits for a volume or a port. Only the list shows a drain.
+const CLOSE_SURVEY: Duration = Duration::from_secs(3);
 
 enum Stage {
     Open(JobId),
@@ -71,6 +83,10 @@ struct Known {
     confirmed: u32,
     /// Time before which its event is not repeated, by the steady clock.
     silent_until_ms: u64,
+    /// Number of its runs. 0: it was never in the queue.
+    copies: u32,
+    steering: Steering,
+    watch: Watch,
 }
 
 pub(crate) struct Launcher {
@@ -92,6 +108,15 @@ pub(crate) struct Launcher {
     uploads: NeededUploads,
     /// Ids of the ended tasks whose results are being read. Reports omit their events.
     pub(crate) being_read: BTreeSet<String>,
+    claims: Claims,
+    /// The agents that are being drained. `None`: the master has not listed the agents yet.
+    draining: Option<BTreeSet<AgentId>>,
+    /// True if a task has needed [`CLOSE_SURVEY`] since the last list of agents.
+    needs_agents: bool,
+    /// True while that interval applies.
+    is_surveying_closely: bool,
+    /// Ids of the stopped tasks in the last orders.
+    stopped: Vec<String>,
     /// Notified when the next report has news.
     news: Arc<Notify>,
     /// True while a host or a replica needs the free room.
@@ -104,8 +129,9 @@ fn is_valid(id: &str) -> bool {
     id.len() <= 64 && key(id).len() == 32 && id.split('/').all(is_digits)
 }
 
-fn only_run(job: JobId) -> RunId {
-    RunId { job, place: 0 }
+/// Returns true if a copy of a task is on a machine.
+fn is_launched(job: &Job<OfProgram>) -> bool {
+    job.runs.iter().any(|run| run.active().is_some())
 }
 
 impl Launcher {
@@ -125,6 +151,11 @@ impl Launcher {
             agents: Agents::default(),
             uploads: NeededUploads::default(),
             being_read: BTreeSet::new(),
+            claims: Claims::default(),
+            draining: None,
+            needs_agents: false,
+            is_surveying_closely: false,
+            stopped: Vec::new(),
             news,
             gives_way: false,
         }
@@ -142,14 +173,19 @@ impl Launcher {
         self.agents.presence(agent, calls)
     }
 
-    fn run_of(&self, known: &Known) -> Option<&Run> {
+    fn job_of(&self, known: &Known) -> Option<&Job<OfProgram>> {
         let (Stage::Open(job) | Stage::Stopping(job)) = known.stage else { return None };
-        self.queue.job(job)?.runs.first()
+        self.queue.job(job)
+    }
+
+    /// Returns the run of the first copy of a task.
+    fn run_of(&self, known: &Known) -> Option<&Run> {
+        self.job_of(known)?.runs.first()
     }
 
     fn is_unlaunched(&self, known: &Known) -> bool {
         self.run_of(known).is_some_and(|run| {
-            run.attempt == known.confirmed
+            run.attempt == known.added.attempts
                 && run.state == RunState::Queued
                 && run.failures + run.losses == 0
         })
@@ -166,8 +202,9 @@ impl Launcher {
                 self.tasks.values().filter(is_outdated).map(|it| it.added.id.clone()),
             );
             ids.iter().for_each(|id| self.forget(id, calls));
+            self.terms = terms;
+            self.review_all(&|_| true, calls);
         }
-        self.terms = terms;
     }
 
     fn event(&self, known: &Known) -> Option<(Event, Option<Place>)> {
@@ -177,8 +214,18 @@ impl Launcher {
             Stage::Ended(end, place) => (end.0.clone(), Some(end.1.clone()), place.clone()),
         };
         let started = started.filter(|started| started.attempt > known.confirmed);
-        (started.is_some() || exit.is_some())
-            .then(|| (Event { id: known.added.id.clone(), started, status: None, exit }, place))
+        let watched = self.job_of(known).filter(|_| known.added.is_watched);
+        let status = watched.and_then(|job| known.watch.status(job, self.draining.as_ref()));
+        let status = status.filter(|status| known.watch.confirmed.as_ref() != Some(status));
+        (started.is_some() || status.is_some() || exit.is_some())
+            .then(|| (Event { id: known.added.id.clone(), started, status, exit }, place))
+    }
+
+    /// Ends the wait for orders if a task has a new status.
+    fn announce_statuses(&self) {
+        if self.tasks.values().any(|known| known.added.is_watched && self.event(known).is_some()) {
+            self.news.notify_one();
+        }
     }
 
     /// Returns the next report, and for each of its events the sandbox whose output it still lacks.
@@ -188,6 +235,9 @@ impl Launcher {
         }
         let mut report = Report {
             version: VERSION,
+            revision: REVISION,
+            time_ms: calls.now_ms(),
+            stopped: self.stopped.clone(),
             room_bytes: BYTES_MAX.saturating_sub(self.bytes),
             ..Report::default()
         };
@@ -204,6 +254,12 @@ impl Launcher {
         let places;
         (report.events, places) =
             due.filter_map(|known| self.event(known)).take(EVENTS_MAX).unzip();
+        // If the answer is lost, it is unknown which status the entity has.
+        for event in report.events.iter().filter(|event| event.status.is_some()) {
+            if let Some(known) = self.tasks.get_mut(key(&event.id)) {
+                known.watch.confirmed = None;
+            }
+        }
         report.offers = self.offers(calls);
         (report, places)
     }
@@ -211,11 +267,13 @@ impl Launcher {
     /// Carries out the answer to a report with these events. Nothing in it is trusted.
     pub(crate) fn obey(&mut self, events: &[Event], orders: Orders, calls: &mut Calls) {
         let confirmed = BTreeSet::from_iter(orders.confirmed);
-        for Event { id, started, exit, .. } in events {
+        for Event { id, started, status, exit } in events {
             let Some(known) = self.tasks.get_mut(key(id)) else { continue };
-            match started.as_ref().filter(|_| exit.is_none() && confirmed.contains(id)) {
-                Some(started) => known.confirmed = started.attempt,
-                None => known.silent_until_ms = calls.steady_ms() + UNDELIVERED.as_millis() as u64,
+            if exit.is_none() && confirmed.contains(id) {
+                known.confirmed = started.as_ref().map_or(known.confirmed, |it| it.attempt);
+                known.watch.confirmed = status.clone().or(known.watch.confirmed.take());
+            } else {
+                known.silent_until_ms = calls.steady_ms() + UNDELIVERED.as_millis() as u64;
             }
         }
         for id in &orders.forgotten {
@@ -232,6 +290,9 @@ impl Launcher {
         };
         let room = WAITING_MAX.saturating_sub(self.tasks.values().filter(is_new).count());
         orders.added.into_iter().take(room).for_each(|added| self.add(added, calls));
+        orders.stopped.iter().for_each(|id| self.stop(id, calls));
+        self.stopped = orders.stopped;
+        self.release_ports();
         self.has_scheduler = Some(orders.has_scheduler);
         self.place(&orders.accepted, calls);
     }
@@ -258,27 +319,47 @@ impl Launcher {
 
     fn insert(&mut self, added: Arc<Added>, stage: Stage) {
         self.bytes += added.bytes();
-        let known = Known { confirmed: added.attempts, added, stage, silent_until_ms: 0 };
+        let (copies, steering, watch) = Default::default();
+        let known = Known {
+            confirmed: added.attempts,
+            added,
+            stage,
+            silent_until_ms: 0,
+            copies,
+            steering,
+            watch,
+        };
         self.tasks.insert(key(&known.added.id).to_owned(), known);
     }
 
-    fn submit(&mut self, Record { added, spec, run }: Record, calls: &mut Calls) {
-        let is_stopping = run.active().is_some_and(|active| active.killing);
+    fn submit(&mut self, Record { added, spec, run, others, cause }: Record, calls: &mut Calls) {
+        let runs = [vec![run], others].concat();
+        let is_killed =
+            runs.iter().filter_map(Run::active).any(|it| it.killing && it.others.is_none());
+        let is_forgotten = is_killed && cause != Some(Cause::Stopped);
         let origin = OfProgram {
             program: self.program.as_str().into(),
             added: added.clone(),
             spec: spec.clone(),
+            cause,
+            is_steered: false,
         };
-        let job = self.queue.add(spec, origin, run, calls);
+        let (copies, watch) = (spec.runs(), Watch::of(&runs));
+        let job = self.queue.add_runs(spec, origin, runs, calls);
         self.insert(
             added.clone(),
-            if is_stopping { Stage::Stopping(job) } else { Stage::Open(job) },
+            if is_forgotten { Stage::Stopping(job) } else { Stage::Open(job) },
         );
-        self.line_up(&added, true);
+        if let Some(known) = self.tasks.get_mut(key(&added.id)) {
+            (known.copies, known.watch) = (copies, watch);
+        }
+        self.needs_agents |= added.is_watched;
+        self.line_up(&added, true, calls);
+        self.review(key(&added.id), calls);
     }
 
     /// Adds or removes a named task. Lets one with the same name start only while no other one is on a machine.
-    fn line_up(&mut self, added: &Added, is_added: bool) {
+    fn line_up(&mut self, added: &Added, is_added: bool, calls: &mut Calls) {
         let Some(name) = added.name.clone() else { return };
         let names = (added.entity.clone(), name);
         let mut keys = self.named.remove(&names).unwrap_or_default();
@@ -287,66 +368,61 @@ impl Launcher {
         } else {
             keys.remove(key(&added.id))
         };
-        let tasks = Vec::from_iter(keys.iter().filter_map(|key| self.tasks.get(key)));
-        let is_busy =
-            tasks.iter().any(|known| self.run_of(known).is_some_and(|run| run.active().is_some()));
-        for known in &tasks {
-            if let Stage::Open(job) = known.stage {
-                let is_held =
-                    is_busy && self.run_of(known).is_some_and(|run| run.active().is_none());
-                self.queue.set_held(job, is_held);
-            }
-        }
+        let is_on_machine = |key: &&String| {
+            self.tasks.get(*key).and_then(|it| self.job_of(it)).is_some_and(is_launched)
+        };
+        let launched = Vec::from_iter(keys.iter().filter(is_on_machine));
         if !keys.is_empty() {
-            self.named.insert(names, keys);
+            self.named.insert(names, keys.clone());
         }
-    }
-
-    fn forget(&mut self, id: &str, calls: &mut Calls) {
-        let Some(known) = self.tasks.get(key(id)) else { return };
-        let (is_active, is_stored) = (
-            self.run_of(known).is_some_and(|run| run.active().is_some()),
-            !self.is_unlaunched(known),
-        );
-        let Some(known) = self.tasks.get_mut(key(id)) else { return };
-        match known.stage {
-            Stage::Stopping(_) => return,
-            Stage::Open(job) if is_active => {
-                known.stage = Stage::Stopping(job);
-                self.queue.kill(only_run(job), calls);
-                return;
-            }
-            Stage::Open(job) => drop(self.queue.withdraw(job, calls)),
-            Stage::Ended(..) => {}
-        }
-        self.remove(id, is_stored, calls);
-    }
-
-    fn remove(&mut self, id: &str, is_stored: bool, calls: &mut Calls) {
-        let Some(known) = self.tasks.remove(key(id)) else { return };
-        self.bytes -= known.added.bytes();
-        self.line_up(&known.added, false);
-        if is_stored {
-            calls.expunge(record::name(id));
-        }
-    }
-
-    /// Takes the tasks that have ended out of the queue.
-    fn collect(&mut self, calls: &mut Calls) {
-        while let Some(job) = self.queue.take_ended(calls) {
-            let added = job.origin.added.clone();
-            match self.tasks.get_mut(key(&added.id)) {
-                Some(known) if matches!(known.stage, Stage::Open(_)) => {
-                    let (exit, place) = record::end(&job);
-                    known.stage =
-                        Stage::Ended(Box::new((record::started(&job.runs[0]), exit)), place);
-                    known.silent_until_ms = 0;
-                    self.line_up(&added, false);
+        for key in &keys {
+            let Some(Known { steering, .. }) = self.tasks.get_mut(key) else { continue };
+            let is_behind = !launched.is_empty() && !launched.contains(&key);
+            if std::mem::replace(&mut steering.is_behind, is_behind) != is_behind {
+                if !is_behind {
+                    steering.inherit_room(calls);
                 }
-                Some(_) | None => self.remove(&added.id, true, calls),
+                self.review(key, calls);
             }
-            self.news.notify_one();
         }
+    }
+
+    /// Passes an update to the queue, and records the facts that the queue drops.
+    fn observe(
+        &mut self,
+        key: &str,
+        (id, attempt): (RunId, u32),
+        update: &TaskUpdate,
+        calls: &mut Calls,
+    ) {
+        let run = self.queue.job(id.job).and_then(|job| job.runs.get(id.place as usize));
+        let active = run.filter(|run| run.attempt == attempt).and_then(Run::active);
+        let agent = active.map(|it| it.place.agent_id.clone());
+        self.queue.updated((id, attempt), update, calls);
+        let Some((known, agent)) = self.tasks.get_mut(key).zip(agent) else { return };
+        known.watch.observe((id.place, attempt), update);
+        if update.healthy == Some(true) {
+            known.steering.failed_on.clear();
+        }
+        if update.reason == Some(Reason::ContainerLimitationMemory) {
+            self.set_cause(id.job, Cause::OutOfMemory(attempt), calls);
+        }
+        self.steer_retry(key, (id.place, agent), calls);
+    }
+
+    /// Updates what depends on the lists of agents and volumes.
+    fn follow_agents(&mut self, agents: &[AgentSummary], calls: &mut Calls) {
+        let draining = agents.iter().filter(|agent| agent.state == AgentState::Draining);
+        self.draining = Some(draining.map(|agent| agent.agent_id.clone()).collect());
+        if !self.watches_volumes() {
+            self.claims.forget_volumes();
+        }
+        self.claims.repeat_refused();
+        self.review_all(&|_| true, calls);
+        self.needs_agents =
+            self.tasks.values().any(|it| it.added.is_watched || it.steering.waits_for.is_some());
+        self.is_surveying_closely &= self.needs_agents;
+        self.announce_statuses();
     }
 
     fn may_launch(&self) -> bool {
@@ -358,7 +434,8 @@ impl Launcher {
 impl Framework for Launcher {
     fn on_restored(&mut self, mut kept: Kept, calls: &mut Calls) -> Result<(), state::Error> {
         self.restore_unreported(&mut kept)?;
-        for (_, record) in kept.take_all_up_to::<Record, { record::FORMAT }>(record::PREFIX)? {
+        for record in record::restore(&mut kept)? {
+            self.claims.publish(serving::service(&self.program, &record.added.task.options));
             self.submit(record, calls);
         }
         self.collect(calls);
@@ -375,12 +452,21 @@ impl Framework for Launcher {
         for request in requests.iter_mut().filter(|_| self.gives_way) {
             request.waits_for = Some("a host or a replica of its program to start".to_owned());
         }
+        requests.extend(self.held_requests());
         Some(requests)
     }
 
     fn on_offers(&mut self, offers: Vec<Offer>, calls: &mut Calls) {
         self.agents.compare(&offers);
-        for offer in offers {
+        let mut gangs = match self.may_launch() {
+            true => self.queue.start_together(&offers, calls),
+            false => BTreeMap::new(),
+        };
+        for (index, offer) in offers.into_iter().enumerate() {
+            if let Some(tasks) = gangs.remove(&index) {
+                calls.accept_with_filters(&offer, tasks, Filters::NONE);
+                continue;
+            }
             match self.has_scheduler.filter(|_| self.may_launch()) {
                 None => calls.decline(&offer),
                 Some(true) => self.hold(offer, calls),
@@ -391,6 +477,9 @@ impl Framework for Launcher {
                 }
             }
         }
+        if self.is_surveying_closely {
+            self.announce_statuses();
+        }
     }
 
     fn on_rescinded(&mut self, offer_id: OfferId, _: &mut Calls) {
@@ -398,10 +487,10 @@ impl Framework for Launcher {
     }
 
     fn on_update(&mut self, update: TaskUpdate, calls: &mut Calls) {
-        let Some((key, attempt)) = record::attempt_of(&update.task_id) else { return };
+        let Some((key, copy, attempt)) = record::attempt_of(&update.task_id) else { return };
         match self.tasks.get(key).map(|known| &known.stage) {
             Some(&(Stage::Open(job) | Stage::Stopping(job))) => {
-                self.queue.updated((only_run(job), attempt), &update, calls);
+                self.observe(key, (RunId { job, place: copy }, attempt), &update, calls);
                 self.collect(calls);
                 if self.tasks.get(key).is_some_and(|known| self.event(known).is_some()) {
                     self.news.notify_one();
@@ -413,11 +502,12 @@ impl Framework for Launcher {
     }
 
     fn watches_agents(&self) -> Option<Duration> {
-        Some(SURVEY)
+        Some(if self.is_surveying_closely { CLOSE_SURVEY } else { SURVEY })
     }
 
     fn on_agents(&mut self, agents: Vec<AgentSummary>, calls: &mut Calls) {
         self.note_agents(&agents, calls);
+        self.follow_agents(&agents, calls);
         self.queue.set_agents(agents);
         // Waiting tasks are unknown until a host has answered.
         if self.has_scheduler.is_some() {
@@ -429,9 +519,46 @@ impl Framework for Launcher {
         self.uploads.list()
     }
 
+    fn watches_volumes(&self) -> bool {
+        self.tasks.values().any(|known| !known.added.task.options.volumes.is_empty())
+    }
+
+    fn on_volumes(&mut self, volumes: Vec<NamedVolume>, _: &mut Calls) {
+        self.claims.forget_volumes();
+        self.claims.add_volumes(volumes);
+    }
+
+    fn on_claimed(
+        &mut self,
+        _: Wanted,
+        answer: Result<Vec<NamedVolume>, Refusal>,
+        calls: &mut Calls,
+    ) {
+        self.claimed(answer, calls);
+    }
+
+    fn services(&self) -> Option<Arc<[ServiceInfo]>> {
+        Some(self.claims.services.clone())
+    }
+
+    fn on_published(&mut self, published: Result<(), NotPublished>, _: &mut Calls) {
+        self.claims.not_published = published.err();
+    }
+
+    fn after_turn(&mut self, calls: &mut Calls) {
+        self.claim_next(calls);
+        if self.needs_agents && !std::mem::replace(&mut self.is_surveying_closely, true) {
+            calls.list_agents();
+        }
+    }
+
     fn on_timer(&mut self, token: u64, calls: &mut Calls) {
         match token {
             EXPIRY => self.decline_expired(calls),
+            REVIEW => {
+                let now_ms = calls.steady_ms();
+                self.review_all(&|known| known.steering.has_expired(now_ms), calls);
+            }
             _ => self.queue.woken(token, calls),
         }
         self.collect(calls);

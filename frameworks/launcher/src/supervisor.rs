@@ -90,16 +90,19 @@ pub async fn supervise(scheduler: Remote<ServiceScheduler>, info: FrameworkInfo)
         BTreeMap::new();
     let state = scheduler.state().cloned().unwrap_or_else(|| State::new(MemoryStorage::default()));
     let role = info.roles.first().cloned().unwrap_or_default();
-    let (mut max_timeout, mut rules_due) = (None, Instant::now());
+    let (mut rules, mut rules_due) = (None, Instant::now());
     // Those of removed programs have tasks to kill.
     let mut has_read_state = false;
     while let Some(mut programs) = scheduler.ask(|scheduler, _| deployed(scheduler)).await {
         if !programs.is_empty() && rules_due <= Instant::now() {
-            let rules = scheduler.master().ask(GetRoleRules {}, 4 * PAUSE).await;
-            max_timeout = rules.map_or(max_timeout, |rules| rules.of(&role).max_limit());
+            match scheduler.master().ask(GetRoleRules {}, 4 * PAUSE).await {
+                Ok(all) => rules = Some(all.of(&role)),
+                Err(libproc::AskError::NotAccepted) => rules = Some(Default::default()),
+                Err(_) => {}
+            }
             rules_due = Instant::now() + RULES;
         }
-        programs.values_mut().for_each(|terms| terms.max_timeout = max_timeout);
+        programs.values_mut().for_each(|terms| terms.set_role(&role, rules.as_ref()));
         let earlier = if has_read_state { None } else { stored(&state).await.ok() };
         has_read_state |= earlier.is_some();
         launchers.retain(|_, (_, task)| !task.is_finished());

@@ -1,5 +1,7 @@
 //! What the tasks of a program may use. That follows from its hosts' definition and its role. Performs no I/O.
 
+mod options;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -8,14 +10,16 @@ use std::time::Duration;
 use actors::deployment::{HOSTS, PLATFORM, group};
 use actors::member::{Protection, Settings};
 use anyhow::{Context as _, Result, bail, ensure};
+use api::access::EVERYONE;
 use api::programs::program_of_secret;
+use api::role_rules::RoleRules;
 use durable::tasks::Task;
 use durable::tasks::exchange::{LIMIT_VARIABLE, VERSION_VARIABLE};
 use jobs::spec::{Command, Spec};
 use sdk::TaskSpec;
 use sdk::retry::Retries;
 use services::app::{App, Variable};
-use types::Resources;
+use types::{Resources, Role};
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Terms {
@@ -30,6 +34,9 @@ pub(crate) struct Terms {
     pub(crate) builds: BTreeMap<String, Arc<App>>,
     /// Maximum time limit of a task in its role. `None`: unlimited.
     pub(crate) max_timeout: Option<Duration>,
+    pub(crate) role: Role,
+    /// Whether its tasks may be urgent. `None`: that depends on the rules of its role, which were not read yet.
+    pub(crate) allows_urgent: Option<bool>,
 }
 
 impl Terms {
@@ -48,7 +55,21 @@ impl Terms {
             hosts: Vec::new(),
             builds: BTreeMap::new(),
             max_timeout: None,
+            role: Role::any(),
+            // The scheduler has checked that the deployer may start urgent hosts.
+            allows_urgent: (app.urgent && app.preemptible == 0).then_some(true),
         })
+    }
+
+    /// Sets the role. `rules` is `None` until they are read. The master cannot check who may be urgent: it only sees the
+    /// credentials of the scheduler.
+    pub(crate) fn set_role(&mut self, role: &Role, rules: Option<&RoleRules>) {
+        let is_open = |rules: &RoleRules| {
+            rules.allow_urgent.as_ref().is_none_or(|names| names.iter().any(|it| it == EVERYONE))
+        };
+        self.role = role.clone();
+        self.max_timeout = rules.and_then(RoleRules::max_limit);
+        self.allows_urgent = self.allows_urgent.or(rules.map(is_open));
     }
 
     /// Returns what the wanted definition or that of a running host permits. So a permission ends with the last host
@@ -60,6 +81,7 @@ impl Terms {
         let apps = [wanted].into_iter().chain(running.filter(|app| app.user == wanted.user));
         apps.filter_map(Terms::of).reduce(|mut all, other| {
             all.secrets.extend(other.secrets);
+            all.allows_urgent = all.allows_urgent.or(other.allows_urgent);
             all
         })
     }
@@ -94,7 +116,7 @@ impl Terms {
             }
             words => Command::Argv(words.to_vec()),
         });
-        for name in task.secrets.values() {
+        for name in task.secrets.values().chain(&task.options.pull_secret) {
             ensure!(
                 self.secrets.contains(name),
                 "the program lacks the secret {name:?}: deploy it with --secret"
@@ -131,12 +153,13 @@ impl Terms {
         for text in &task.constraints {
             own.constraints.push(text.parse()?);
         }
-        ensure!(
-            !own.has_siblings(),
-            "a constraint compares several tasks: choose their machines with `#[offers]`"
-        );
         (spec.user, spec.priority) = (self.user.clone(), task.priority);
         (spec.retries, spec.at_most_once) = (Retries::up_to(task.retries), task.at_most_once);
+        if !task.options.is_empty() {
+            // A health check or a mount could read the key of a worker.
+            ensure!(task.worker.is_none(), "a worker cannot have the options of a command");
+            options::apply(task, &mut spec)?;
+        }
         spec.validate()?;
         // The master ignores all requests of a framework if one is invalid.
         spec.task.request("", 1).validate()?;
@@ -211,8 +234,26 @@ pub(crate) mod tests {
             ["db".to_owned(), key_secret("retz")]
         );
         assert!(!own.env.contains_key("LD_PRELOAD"));
+        assert!(terms.job(&task.clone().health_command("cat key")).is_err());
         task.worker = Some("v2".to_owned());
         assert!(terms.job(&task).unwrap_err().to_string().contains("no host has the version"));
+    }
+
+    #[test]
+    fn restricted_urgency_needs_urgent_hosts() {
+        for (names, urgent, preemptible, expected) in [
+            (None, false, 0, true),
+            (Some("*"), false, 0, true),
+            (Some("ada"), false, 0, false), // others may be allowed to run tasks as this Unix user
+            (Some("ada"), true, 0, true),
+            (Some("ada"), true, 2, false),
+        ] {
+            let mut terms = Terms::of(&App { urgent, preemptible, ..hosts(Some(true)) }).unwrap();
+            let mut rules = RoleRules::default();
+            rules.allow_urgent = names.map(|name| vec![name.to_owned()]);
+            terms.set_role(&Role::any(), Some(&rules));
+            assert_eq!(terms.allows_urgent, Some(expected), "{names:?} {urgent} {preemptible}");
+        }
     }
 
     #[test]

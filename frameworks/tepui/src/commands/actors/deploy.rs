@@ -70,6 +70,9 @@ pub(super) struct Args {
     /// Let the program start tasks, with its role, its user and its secrets. --tasks=false kills them
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     tasks: Option<bool>,
+    /// Make the hosts urgent, and let the program start urgent tasks in a role that restricts them
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    urgent: Option<bool>,
     /// Drop the deployed options of the hosts, such as their variables. Keeps their port
     #[arg(long)]
     reset: bool,
@@ -173,6 +176,7 @@ fn options_of(args: &Args, name: &str) -> Result<DeployOptions> {
         args.secrets.iter().map(|(place, name)| (place.clone(), name.to_string())).collect();
     hosts.constraints.clone_from(&args.constraints);
     (hosts.force, hosts.reset, hosts.tasks) = (args.force, args.reset, args.tasks);
+    hosts.urgent = args.urgent;
     if hosts.env.get(STORE_VARIABLE).is_some_and(|url| names_database(url)) {
         bail!("deployed hosts do not read {STORE_VARIABLE}: name the database with --store");
     }
