@@ -8,7 +8,7 @@ use std::sync::Weak;
 use libproc::prelude::*;
 use sdk::server::{ApiServer, CodedError};
 use serde::{Deserialize, Serialize};
-use types::FrameworkId;
+use types::{FrameworkId, ResourceQuantities};
 
 use crate::protocol::FindWaiting;
 use crate::scheduler::ServiceScheduler;
@@ -29,8 +29,8 @@ pub struct WaitingTask {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Awaited {
-    /// An offer for the request with this name, which the master can explain.
-    Request(String),
+    /// An offer for the request with this name and need, which the master can explain.
+    Request(String, ResourceQuantities),
     /// The start of earlier tasks, because the master takes a limited number of requests.
     EarlierTasks,
     /// An offer of the machine with this hostname, which the program has chosen.
@@ -41,6 +41,8 @@ pub enum Awaited {
     Retry,
     /// The transfer of its output and kept files from the machine with this hostname.
     Results(String),
+    /// Something else, such as a volume. The text is for display, like [`waits_for`](types::TaskRequest::waits_for).
+    Other(String),
 }
 
 impl WaitingTask {

@@ -91,6 +91,8 @@ struct Machine<'a> {
     held: Vec<&'a Offer>,
     /// Its free resources. `None`: the list of agents lacks it.
     listed: Option<Offer>,
+    /// Replacements whose kept room is offered. If there are any, no other task fits.
+    replacements: Vec<JobId>,
 }
 
 impl Machine<'_> {
@@ -166,10 +168,7 @@ impl Launcher {
     }
 
     fn queued_jobs(&self) -> impl Iterator<Item = &Job<OfProgram>> {
-        self.tasks.values().filter_map(|known| {
-            let (Stage::Open(job) | Stage::Stopping(job)) = known.stage else { return None };
-            self.queue.job(job)
-        })
+        self.tasks.values().filter_map(|known| self.job_of(known))
     }
 
     /// Returns true if the scheduler may place a job now. The master places gangs.
@@ -181,6 +180,14 @@ impl Launcher {
     pub(super) fn choices(&self) -> impl Iterator<Item = (&Choice, &Job<OfProgram>)> {
         let all = self.held.choices.iter().filter_map(|it| Some((it, self.queue.job(it.job)?)));
         all.filter(|(_, job)| self.has_scheduler == Some(true) && self.is_placeable(job))
+    }
+
+    /// Returns the task whose kept room an offer has. `None`: any task may use the offer.
+    fn replacement_for(&self, offer: &Offer) -> Option<JobId> {
+        let request = &offer.request.as_ref()?.request;
+        let replacing = self.tasks.values().filter(|known| known.steering.has_kept_room());
+        let mut jobs = replacing.filter_map(|known| self.job_of(known));
+        Some(jobs.find(|job| self.is_placeable(job) && job.origin.request(job.id) == *request)?.id)
     }
 
     fn own_use(&self) -> OwnUse {
@@ -199,13 +206,15 @@ impl Launcher {
         }
         let mut all: BTreeMap<AgentId, Machine<'_>> = BTreeMap::new();
         for free in self.agents.free(&own, model) {
-            all.insert(free.agent_id.clone(), Machine { held: Vec::new(), listed: Some(free) });
+            all.insert(free.agent_id.clone(), Machine { listed: Some(free), ..Machine::default() });
         }
         for (offer, _) in self.held.offers.values() {
-            all.entry(offer.agent_id.clone()).or_default().held.push(offer);
+            let machine = all.entry(offer.agent_id.clone()).or_default();
+            machine.held.push(offer);
+            machine.replacements.extend(self.replacement_for(offer));
         }
         let mut all = Vec::from_iter(all);
-        all.sort_by_key(|(_, Machine { held, listed })| {
+        all.sort_by_key(|(_, Machine { held, listed, .. })| {
             (held.is_empty(), Reverse(listed.as_ref().map(|it| it.resources.total_cpus())))
         });
         all.truncate(most);
@@ -248,6 +257,7 @@ impl Launcher {
         machines: &[(AgentId, Machine<'_>)],
         now_ms: u64,
     ) -> Vec<Waiting> {
+        let replacing = BTreeSet::from_iter(machines.iter().flat_map(|it| &it.1.replacements));
         let alone = Fleet::default();
         let mut by_need: HashMap<_, Vec<u64>> = HashMap::new();
         let described = jobs.iter().map(|job| {
@@ -256,13 +266,15 @@ impl Launcher {
             let compared =
                 task.has_siblings().then(|| (job.origin.group(), job.origin.compares_group()));
             let was_refused = self.held.refused.contains_key(&job.id);
-            let fits = |Machine { held, listed }: &Machine<'_>| {
+            let fits = |Machine { held, listed, replacements }: &Machine<'_>| {
                 let mut all = held.iter().copied().chain(listed.iter().filter(|_| !was_refused));
-                all.any(|offer| task.fit(offer, &offer.resources, siblings).is_ok())
+                (replacements.is_empty() || replacements.contains(&job.id))
+                    && all.any(|offer| task.fit(offer, &offer.resources, siblings).is_ok())
             };
             let constraints = Vec::from_iter(task.constraints().map(ToString::to_string));
             let need = (&task.need, task.offered_ports(), task.urgency, task.timeout, constraints);
-            let allowed = by_need.entry((need, compared, was_refused)).or_insert_with(|| {
+            let kind = (need, compared, was_refused, replacing.contains(&job.id).then_some(job.id));
+            let allowed = by_need.entry(kind).or_insert_with(|| {
                 (0..)
                     .zip(machines)
                     .filter(|(_, it)| fits(&it.1))
@@ -307,6 +319,8 @@ impl Launcher {
 
     fn launch_chosen(&mut self, offer: &Offer, calls: &mut Calls) -> Vec<sdk::Task> {
         let here = self.held.choices.iter().filter(|choice| choice.agent == offer.agent_id);
+        let only = self.replacement_for(offer);
+        let here = here.filter(|choice| only.is_none_or(|job| job == choice.job));
         let launched = self.queue.launch_on(offer, here.map(|choice| choice.job).collect(), calls);
         // A launch can rule the machine out for another task of its entity. The scheduler then chooses again.
         let waits = |job: &Job<OfProgram>| {

@@ -33,13 +33,17 @@ impl Launcher {
         if let Some((choice, _)) = self.choices().find(|(_, it)| it.id == job) {
             return Some(Awaited::Machine(choice.hostname.clone()));
         }
-        match self.queue.job(job)?.runs.first()?.state {
+        let queued = self.queue.job(job)?;
+        match queued.runs.first()?.state {
             RunState::Active(_) | RunState::Over(_) => None,
             RunState::Retrying(_) => Some(Awaited::Retry),
-            RunState::Queued if !self.queue.may_start(job) => Some(Awaited::Predecessor),
+            RunState::Queued if !self.queue.may_start(job) => {
+                Some(known.steering.waits_for.clone().map_or(Awaited::Predecessor, Awaited::Other))
+            }
             RunState::Queued => {
                 let request = self.queue.request_of(RunId { job, place: 0 });
-                Some(request.map_or(Awaited::EarlierTasks, Awaited::Request))
+                let need = queued.spec.task.request("", 1).amounts();
+                Some(request.map_or(Awaited::EarlierTasks, |name| Awaited::Request(name, need)))
             }
         }
     }

@@ -67,6 +67,10 @@ impl Steering {
         self.prefer(Preference::KeptRoom, KEPT_MAX, calls);
     }
 
+    pub(super) fn has_kept_room(&self) -> bool {
+        matches!(self.preference, Some((Preference::KeptRoom, _)))
+    }
+
     pub(super) fn has_expired(&self, now_ms: u64) -> bool {
         self.preference.as_ref().is_some_and(|(_, until_ms)| *until_ms <= now_ms + 1)
     }

@@ -114,13 +114,38 @@ fn task_with_a_refused_choice_only_fits_offered_machines() {
 }
 
 #[test]
+fn kept_room_is_only_for_the_replacement() {
+    let calls = &mut Calls::default();
+    let mut launcher = offered([4.0; 3], calls);
+    launcher.offers(calls);
+    choose(&mut launcher, &[(0, 1)], calls);
+    let last = format!("{:032x}", 2);
+    launcher.tasks.get_mut(&last).unwrap().steering.inherit_room(calls);
+    launcher.review(&last, calls);
+    let request = serde_json::json!({"request": "task retz/job/1/2", "count": 1});
+    let room = testing::offer("a", Resources::new().cpus(1.0).mem_mib(1024).disk_mib(1024));
+    launcher.on_offers(
+        vec![Offer { request: serde_json::from_value(request).unwrap(), ..room }],
+        calls,
+    );
+    let offers = launcher.offers(calls).unwrap();
+    assert_eq!(
+        Vec::from_iter(offers.waiting().iter().map(|it| offers.fitting(it).count())),
+        [0, 1]
+    );
+    choose(&mut launcher, &[(2, 0)], calls);
+    assert_eq!((launched(calls), launcher.find("retz/job/1/2")), (vec!["a"], vec![]));
+}
+
+#[test]
 fn each_waiting_task_is_found_with_its_reason() {
     let calls = &mut Calls::default();
     let mut launcher = offered([1.0; 3], calls);
     launcher.offers(calls);
     choose(&mut launcher, &[(0, 0), (1, 1)], calls);
     let found = |name| Vec::from_iter(launcher.find(name).into_iter().map(|it| it.awaited));
-    let request = Awaited::Request(launcher.requests(calls).unwrap()[1].name.clone());
+    let shared = launcher.requests(calls).unwrap().remove(1);
+    let request = Awaited::Request(shared.name.clone(), shared.amounts());
     assert_eq!(found("retz/job/1"), [Awaited::Machine("a".into()), request.clone()]);
     assert_eq!(
         ["retz/job/1/2", "retz/job/1/0", "retz/job"].map(found),

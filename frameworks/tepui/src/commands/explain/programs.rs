@@ -84,11 +84,15 @@ async fn explain_waiting(
     task: &WaitingTask,
 ) -> Result<Vec<Explanation>> {
     let (name, framework_id) = (format!("task {}", task.name), Some(task.framework_id.clone()));
-    if let Awaited::Request(request) = &task.awaited {
+    if let Awaited::Request(request, need) = &task.awaited {
         let (request, framework_id) = (Some(request.clone()), framework_id.clone());
         let query = ExplainQuery { name: request, framework_id, task_id: None };
         let mut shared = client.ask(Explain { query }).await?.unwrap_or_default();
         shared.retain(|it| it.waiting > 0);
+        // An entity can have several requests with one name.
+        if shared.iter().any(|it| it.need == *need) {
+            shared.retain(|it| it.need == *need);
+        }
         let own = |it: Explanation| match it.waiting {
             1 => Explanation { name: name.clone(), ..it },
             _ => named(it, &name),
@@ -105,6 +109,7 @@ async fn explain_waiting(
         Awaited::Results(host) => {
             format!("has ended. Its entity gets the result once it is read from {host}")
         }
+        Awaited::Other(what) => format!("waits for {what}"),
         _ => "waits for resources".to_owned(),
     };
     Ok(vec![Explanation {
