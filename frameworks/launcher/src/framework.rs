@@ -9,6 +9,8 @@ mod claims;
 mod ending;
 mod finding;
 mod record;
+#[cfg(test)]
+mod server_tests;
 mod serving;
 #[cfg(test)]
 mod simulation;
@@ -356,35 +358,6 @@ impl Launcher {
         self.needs_agents |= added.is_watched;
         self.line_up(&added, true, calls);
         self.review(key(&added.id), calls);
-    }
-
-    /// Adds or removes a named task. Lets one with the same name start only while no other one is on a machine.
-    fn line_up(&mut self, added: &Added, is_added: bool, calls: &mut Calls) {
-        let Some(name) = added.name.clone() else { return };
-        let names = (added.entity.clone(), name);
-        let mut keys = self.named.remove(&names).unwrap_or_default();
-        let _ = if is_added {
-            keys.insert(key(&added.id).to_owned())
-        } else {
-            keys.remove(key(&added.id))
-        };
-        let is_on_machine = |key: &&String| {
-            self.tasks.get(*key).and_then(|it| self.job_of(it)).is_some_and(is_launched)
-        };
-        let launched = Vec::from_iter(keys.iter().filter(is_on_machine));
-        if !keys.is_empty() {
-            self.named.insert(names, keys.clone());
-        }
-        for key in &keys {
-            let Some(Known { steering, .. }) = self.tasks.get_mut(key) else { continue };
-            let is_behind = !launched.is_empty() && !launched.contains(&key);
-            if std::mem::replace(&mut steering.is_behind, is_behind) != is_behind {
-                if !is_behind {
-                    steering.inherit_room(calls);
-                }
-                self.review(key, calls);
-            }
-        }
     }
 
     /// Passes an update to the queue, and records the facts that the queue drops.

@@ -61,8 +61,8 @@ impl Terms {
         })
     }
 
-    /// Sets the role. `rules` is `None` until they are read. The master cannot check who may be urgent: it only sees the
-    /// credentials of the scheduler.
+    /// Sets the role. `rules` is `None` until they are read. The master cannot check who may be urgent: it only
+    /// sees the credentials of the scheduler.
     pub(crate) fn set_role(&mut self, role: &Role, rules: Option<&RoleRules>) {
         let is_open = |rules: &RoleRules| {
             rules.allow_urgent.as_ref().is_none_or(|names| names.iter().any(|it| it == EVERYONE))

@@ -7,10 +7,10 @@ use sdk::{HealthCheck, HealthCheckType, HttpHealthCheck, Task, TcpHealthCheck};
 use types::{CommandInfo, DiscoveryInfo, Labels, Port, Resources, Visibility};
 
 /// Time between two health checks, and time limit of each, in seconds.
-const INTERVAL: f64 = 1.0;
+const INTERVAL: f64 = 2.0;
 const TIMEOUT: f64 = 10.0;
 /// Number of consecutive failed checks after which the agent kills an attempt.
-const FAILURES_MAX: u32 = 30;
+const FAILURES_MAX: u32 = 3;
 
 /// Returns the ports in the order of `PORT0`, `PORT1` and so on.
 pub(super) fn ports(used: &Resources) -> Vec<u16> {

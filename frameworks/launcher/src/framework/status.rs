@@ -51,8 +51,8 @@ impl Watch {
         self.health.extend(update.healthy.map(|is_healthy| (copy, (attempt, is_healthy))));
     }
 
-    /// Returns the present status. `draining` is `None` until the master has listed its agents. Returns `None` before the
-    /// first launch, while the task is being killed, and while a restarted launcher lacks facts.
+    /// Returns the present status. `draining` is `None` until the master has listed its agents. Returns `None`
+    /// before the first launch, while the task is being killed, and while a restarted launcher lacks facts.
     pub(super) fn status(
         &self,
         job: &Job<OfProgram>,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::kept_room::KEPT_MAX;
+use durable::tasks::exchange::{Added, key};
 use jobs::job::{Job, RunState};
 use jobs::queue::Origin as _;
 use jobs::spec::Spec;
@@ -46,7 +47,7 @@ struct Course {
 #[derive(Default)]
 pub(super) struct Steering {
     /// True while another task with its name is on a machine.
-    pub(super) is_behind: bool,
+    is_behind: bool,
     /// What it waits for besides room. `None`: nothing.
     pub(super) waits_for: Option<String>,
     /// The agents on which it has failed since it was last healthy, the latest first.
@@ -63,7 +64,7 @@ impl Steering {
         calls.after(time, REVIEW);
     }
 
-    pub(super) fn inherit_room(&mut self, calls: &mut Calls) {
+    fn inherit_room(&mut self, calls: &mut Calls) {
         self.prefer(Preference::KeptRoom, KEPT_MAX, calls);
     }
 
@@ -108,6 +109,35 @@ impl Course {
 }
 
 impl Launcher {
+    /// Adds or removes a named task. Lets one with the same name start only while no other one is on a machine.
+    pub(super) fn line_up(&mut self, added: &Added, is_added: bool, calls: &mut Calls) {
+        let Some(name) = added.name.clone() else { return };
+        let names = (added.entity.clone(), name);
+        let mut keys = self.named.remove(&names).unwrap_or_default();
+        let _ = if is_added {
+            keys.insert(key(&added.id).to_owned())
+        } else {
+            keys.remove(key(&added.id))
+        };
+        let is_on_machine = |key: &&String| {
+            self.tasks.get(*key).and_then(|it| self.job_of(it)).is_some_and(is_launched)
+        };
+        let launched = Vec::from_iter(keys.iter().filter(is_on_machine));
+        if !keys.is_empty() {
+            self.named.insert(names, keys.clone());
+        }
+        for key in &keys {
+            let Some(Known { steering, .. }) = self.tasks.get_mut(key) else { continue };
+            let is_behind = !launched.is_empty() && !launched.contains(&key);
+            if std::mem::replace(&mut steering.is_behind, is_behind) != is_behind {
+                if !is_behind {
+                    steering.inherit_room(calls);
+                }
+                self.review(key, calls);
+            }
+        }
+    }
+
     /// Returns the only agent on which a task can start. `None`: any.
     fn check(&self, task: &OfProgram) -> Result<Option<AgentId>, Obstacle> {
         let options = &task.added.task.options;

@@ -8,10 +8,7 @@ use mpi::{Program, RANKS_MAX};
 use sdk::{EveryOption, PublishedPort};
 use types::{Constraint, Priority};
 
-/// Maximum number of copies in a gang. All of them are stored in one transaction, and listed in one status.
-const COPIES_MAX: u32 = 1000;
-
-/// Adds the options of a task to its job, which already has its resources and retries.
+/// Adds the options of a task without a [mistake](Task::mistake) to its job, which has its resources and retries.
 pub(super) fn apply(task: &Task, spec: &mut Spec) -> Result<()> {
     let (options, own) = (&*task.options, &mut spec.task);
     for text in &options.port_maps {
@@ -56,16 +53,7 @@ pub(super) fn apply(task: &Task, spec: &mut Spec) -> Result<()> {
     }
     if let Some(nodes) = options.nodes {
         let each = options.per_node.filter(|_| options.ranks.is_none()).unwrap_or(1);
-        let copies = nodes.saturating_mul(each);
-        ensure!(
-            (1..=COPIES_MAX).contains(&copies),
-            "the gang has {copies} copies, and the maximum is {COPIES_MAX}: use fewer and larger ones"
-        );
-        ensure!(
-            nodes == 1 || options.volumes.is_empty(),
-            "a volume is on one machine, and the gang needs {nodes}: use `mount` with a shared file system"
-        );
-        (spec.nodes, spec.array) = (nodes, Some(Array { first: 0, last: copies - 1 }));
+        (spec.nodes, spec.array) = (nodes, Some(Array { first: 0, last: nodes * each - 1 }));
     }
     if options.numa {
         spec.keep_on_one_numa_node();

@@ -415,3 +415,40 @@ fn absolute(path: &str, percent: &str) -> Result<String> {
     let joined: PathBuf = PathBuf::from(here).join(path).components().collect();
     Ok(joined.to_string_lossy().into_owned())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// For each group of options, how the task of an entity gets it, or why it does not.
+    const FOR_TASKS: [(&str, &str); 9] = [
+        (
+            "cpus mem disk gpus ports env secret file image constraint urgent preemptible stop-timeout pull-secret \
+             numa priority nodes ranks retries retry-wait timeout at-most-once chdir",
+            "the method with this name",
+        ),
+        (
+            "publish volume per-agent env-file",
+            "`map_port`, `volume` or `mount`, `per_node`, and `env`",
+        ),
+        (
+            "image-user container-user pull workdir read-only tmpfs shm-size ulimit add-host hostname cap-add cap-drop \
+             init",
+            "`container_option`",
+        ),
+        ("privileged", "jobs refuse it too"),
+        ("role user run-as", "the deployment decides"),
+        ("name key tag", "the entity names the task"),
+        ("app", "the program shares settings among its tasks"),
+        ("array after", "the entity decides which tasks start, and when"),
+        ("output", "the entity gets the output"),
+    ];
+
+    #[test]
+    fn each_flag_of_jobs_exists_for_tasks_or_has_a_reason() {
+        let flags = <JobFlags as clap::Args>::augment_args(clap::Command::new("submit"));
+        let of_jobs = flags.get_arguments().filter_map(clap::Arg::get_long).collect_set();
+        let listed = FOR_TASKS.iter().flat_map(|(names, _)| names.split(' ')).collect_set();
+        assert_eq!(of_jobs, listed, "add the option to `durable::tasks::Task`, or state why not");
+    }
+}

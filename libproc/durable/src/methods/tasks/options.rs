@@ -161,7 +161,8 @@ impl Task {
         self
     }
 
-    /// Runs the command as an MPI program with this number of ranks, like `tepui jobs submit --ranks`.
+    /// Runs the command as an MPI program with this number of ranks, like `tepui jobs submit --ranks`. Needs
+    /// [`nodes`](Task::nodes).
     pub fn ranks(mut self, count: u32) -> Task {
         self.options.ranks = Some(count);
         self
@@ -306,6 +307,7 @@ impl Options {
                 "a gang can have at most 4,096 copies, and 4,096 ports in total",
             ),
             (self.per_node.is_none() || self.nodes.is_some(), "`per_node` needs `nodes`"),
+            (self.ranks.is_none() || self.nodes.is_some(), "`ranks` needs `nodes`"),
             (
                 self.volumes.is_empty() || self.nodes.unwrap_or(1) == 1,
                 "a volume is on one machine, so a gang on several cannot mount it",
