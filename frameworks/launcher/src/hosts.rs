@@ -1,4 +1,4 @@
-//! Sends a report to a host of a program, on the port of its node.
+//! Sends a report or the piece of a file to a host of a program, on the port of its node.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -12,6 +12,7 @@ use hyper::client::conn::http1::handshake;
 use hyper::{Request, header};
 use hyper_util::rt::TokioIo;
 use libproc::__private::derive_security;
+use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
 /// Maximum size of an answer in bytes: the added tasks, and the ids of all known ones.
@@ -25,20 +26,29 @@ const ERROR_MAX: usize = 300;
 /// Returns the orders of a host, and their size in bytes.
 pub(crate) async fn ask(
     host: SocketAddr,
-    (key, is_tls): (&ProgramKey, bool),
+    key: (&ProgramKey, bool),
     report: Bytes,
 ) -> Result<(Orders, usize)> {
+    post(host, key, PATH, report).await
+}
+
+/// Returns the answer of a host, and its size in bytes. `target` is a path with its query.
+pub(crate) async fn post<T: DeserializeOwned>(
+    host: SocketAddr,
+    (key, is_tls): (&ProgramKey, bool),
+    target: &str,
+    body: Bytes,
+) -> Result<(T, usize)> {
     let security =
         derive_security(key.as_ref(), is_tls.then(|| libproc::source_ip(host)).transpose()?)?;
-    let mut request = Request::post(PATH).header(header::HOST, host.to_string());
+    let mut request = Request::post(target).header(header::HOST, host.to_string());
     if let Some(authorization) = security.http_authorization() {
         request = request.header(header::AUTHORIZATION, authorization);
     }
     let stream = timeout(CONNECT, libproc::http::connect(host, &security)).await??;
     let (mut sender, connection) = handshake(TokioIo::new(stream)).await?;
     let answer = async move {
-        let (head, body) =
-            sender.send_request(request.body(Full::new(report))?).await?.into_parts();
+        let (head, body) = sender.send_request(request.body(Full::new(body))?).await?.into_parts();
         let json = Limited::new(body, ANSWER_MAX)
             .collect()
             .await

@@ -11,6 +11,7 @@
 //! | `precedence` | leaves room to its new hosts and replicas |
 //! | `hosts` | the requests to its hosts |
 //! | `results` | reads the output of ended tasks, and stores their kept files |
+//! | `pieces` | brings kept files from the masters to its hosts |
 //! | `supervisor` | starts and ends the launchers, and passes reports and orders |
 //! | `below` | their states, inside that of the scheduler |
 
@@ -19,6 +20,7 @@
 mod below;
 mod framework;
 mod hosts;
+mod pieces;
 mod precedence;
 mod results;
 mod supervisor;

@@ -24,6 +24,7 @@ use types::FrameworkInfo;
 use crate::below::below;
 use crate::framework::{Launcher, outlasts_launcher};
 use crate::hosts;
+use crate::pieces::{self, Readers};
 use crate::precedence::give_way_to_hosts;
 use crate::results::{Connected, Results};
 use crate::terms::Terms;
@@ -143,6 +144,8 @@ struct Contact {
     /// Index of the host to ask.
     turn: usize,
     answered: Instant,
+    /// The hosts that may read kept files. `None`: the key was not read yet.
+    readers: watch::Sender<Option<Readers>>,
 }
 
 impl Program {
@@ -191,7 +194,10 @@ impl Program {
     /// Returns when the program has gone, and none of its tasks is left. `None`: the launcher has ended.
     async fn serve(&mut self, launcher: &Remote<Launcher>, news: &Arc<Notify>) -> Option<()> {
         let mut results = Results::new(news.clone());
-        let mut contact = Contact { key: None, turn: 0, answered: Instant::now() };
+        let (readers, role) =
+            (watch::Sender::new(None), self.info.roles.first().cloned().unwrap_or_default());
+        tokio::spawn(pieces::serve(self.scheduler.master().clone(), role, readers.subscribe()));
+        let mut contact = Contact { key: None, turn: 0, answered: Instant::now(), readers };
         loop {
             let deployed = self.deployed.borrow_and_update().clone();
             let terms = deployed.clone();
@@ -256,6 +262,9 @@ impl Program {
         // A member must not get the credentials of another user's program by deploying an app with its name.
         let (key, user) = contact.key.as_ref().context("it has no key")?;
         ensure!(*user == terms.user, "its key belongs to another user");
+        let now =
+            Some(Readers { hosts: terms.hosts.clone(), key: key.clone(), is_tls: terms.is_tls });
+        contact.readers.send_if_modified(|before| std::mem::replace(before, now.clone()) != now);
         let being_read = results.unfinished();
         let reported = launcher.ask(|launcher, calls| {
             launcher.being_read = being_read;

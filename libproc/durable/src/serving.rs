@@ -1,6 +1,7 @@
 //! Serves the entities of a program over HTTP.
 
 pub(crate) mod entity_kinds;
+pub(crate) mod file_relay;
 pub(crate) mod gateway;
 #[cfg(feature = "openapi")]
 #[doc(hidden)]

@@ -52,6 +52,8 @@ pub struct HostFacts {
     /// True if it may start tasks, and no launcher has asked it for them for a minute. A launcher asks only one host,
     /// so this is only reported to the master, which sees all of them.
     pub lacks_launcher: bool,
+    /// True if tasks wait because the launcher does not support what they need.
+    pub has_outdated_launcher: bool,
     /// The error of the method with `#[offers]`. `None`: it has not failed recently.
     pub scheduler_error: Option<String>,
 }

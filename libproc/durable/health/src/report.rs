@@ -65,7 +65,7 @@ pub enum Code {
     HostCutOff,
     /// Hosts with entities cannot reach each other.
     HostsDivided,
-    /// No launcher starts the tasks of the program.
+    /// No launcher starts the tasks of the program, or its launcher is too old for some of them.
     LauncherAbsent,
     /// The method that chooses offers panics, or is too slow.
     OffersFailing,

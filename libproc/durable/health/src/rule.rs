@@ -118,13 +118,19 @@ fn of_hosts(facts: &Facts) -> impl Iterator<Item = (Code, String)> {
              minute: check its log, and that its role has at most 100 programs with --tasks"
         )
     });
+    let outdated = facts.hosts.values().any(|host| host.has_outdated_launcher).then(|| {
+        format!(
+            "{name} has tasks that wait, because the scheduler of services is too old for their options, for \
+             `on_change` or for `cx.stop`: upgrade it"
+        )
+    });
     let failing = facts.hosts.values().find_map(|host| host.scheduler_error.as_ref());
     let failing = failing.map(|error| {
         format!("{name} starts no tasks, because its method with `#[offers]` fails: {error}")
     });
     let all = [
         (Code::OffersFailing, failing),
-        (Code::LauncherAbsent, absent),
+        (Code::LauncherAbsent, absent.or(outdated)),
         (Code::HostBlocked, blocked),
         (Code::HostCutOff, cut(true, "and will run no entities meanwhile")),
         (Code::HostsDivided, cut(false, "so calls time out")),

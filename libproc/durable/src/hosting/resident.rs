@@ -172,7 +172,7 @@ impl Resident {
 
     /// Lets a deployed host start tasks, and answer the launcher of the cluster.
     pub(crate) fn with_launcher(mut self, has_launcher: bool) -> Resident {
-        self.served.tasks = has_launcher.then(|| Arc::new(Endpoint::new(&self.served.store)));
+        self.served.tasks = has_launcher.then(|| Arc::new(Endpoint::new(&self.served.client)));
         self
     }
 

@@ -7,7 +7,7 @@
 //! | endpoint | answered by | file |
 //! | --- | --- | --- |
 //! | `store/…`, `ping` | hosts and replicas | `stored` |
-//! | `entities/…`, `activity`, `exited`, `tasks`, [`admin`](crate::operations::admin) | hosts | `gateway/page` |
+//! | `entities/…`, `activity`, `exited`, `task…`, [`admin`](crate::operations::admin) | hosts | `gateway/page` |
 
 pub(crate) mod activity;
 pub(crate) mod stored;

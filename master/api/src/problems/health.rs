@@ -206,6 +206,7 @@ mod tests {
         let yielded = json!({"has_yielded": true});
         let choosing = json!({"scheduler_error": "it has panicked"});
         let unasked = json!({"lacks_launcher": true});
+        let outdated = json!({"has_outdated_launcher": true});
         for (reports, state, failed, expected, fails_probe) in [
             (vec![&well, &well], SERVING, 0, "healthy ", false),
             (vec![&well, &well], SERVING, 1, "degraded entity-work-failed", false),
@@ -218,6 +219,7 @@ mod tests {
             (vec![&well, &choosing], SERVING, 0, "degraded offers-failing", false),
             (vec![&well, &unasked], SERVING, 0, "healthy ", false),
             (vec![&unasked, &unasked], SERVING, 0, "degraded launcher-absent", false),
+            (vec![&well, &outdated], SERVING, 0, "degraded launcher-absent", false),
             (vec![], None, 0, "unknown store-unchecked", false),
         ] {
             let store = Store { program: "bank".to_owned(), ..Store::default() };

@@ -21,6 +21,7 @@ use crate::methods::tasks::window::class;
 use crate::methods::tasks::{Exit, Verdict};
 use crate::operations::member::{JOIN, Settings};
 use crate::operations::place::Purpose;
+use crate::serving::file_relay::through_hosts;
 
 /// Time for which it accepts steps. It then returns its resources, so that other roles get their shares.
 const LIFE: Duration = Duration::from_secs(600);
@@ -210,6 +211,7 @@ pub(crate) async fn serve_as_task(
         return Err(Error::new(text));
     }
     let client = client(&node);
+    client.set_file_source(through_hosts(node.clone(), client.store().clone()));
     let thread = watch::Sender::default();
     let served = tokio::select! {
         served = serve(&client, (&id, &argv), &version, limit, Some(&thread)) => served,

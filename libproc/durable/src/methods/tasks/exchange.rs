@@ -362,3 +362,6 @@ pub async fn poll(
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -9,13 +9,32 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::try_unfold;
 use hyper::header::CONTENT_TYPE;
 use ring::digest::{Context, SHA256};
+use serde::{Deserialize, Serialize};
 
 use crate::methods::client::Client;
 use crate::methods::failure::{Failure, Result};
 
 /// Maximum size of a piece, in bytes.
 pub const PIECE_BYTES: usize = 1 << 20;
+/// Path on the port of a host's node at which the launcher waits for a [`Wanted`] piece, or `null`. Its next POST has
+/// that piece as its body, and the parameters of [`Wanted::query`].
+pub const PATH: &str = "/inspector/task-files";
 const SCHEME: &str = "cluster://";
+
+/// A piece that a deployed host needs from its launcher.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Wanted {
+    pub digest: String,
+    pub offset: u64,
+}
+
+impl Wanted {
+    /// Returns the query for the delivery of this piece. `status` is 200, 404 if the file is missing, or 503 if the
+    /// body has the text of another error.
+    pub fn query(&self, status: u16) -> String {
+        format!("digest={}&offset={}&status={status}", self.digest, self.offset)
+    }
+}
 
 /// Returns the piece at an offset of the file with an address. An empty piece is the end.
 pub type Source = Arc<dyn Fn(String, u64) -> BoxFuture<'static, Result<Bytes>> + Send + Sync>;

@@ -20,6 +20,7 @@ use crate::operations::admin::{self, Admin, Backing};
 use crate::operations::inspector::activity::STEP_MS;
 use crate::operations::inspector::{Outcome, Question, outcome};
 use crate::operations::tokens::Tokens;
+use crate::serving::file_relay;
 
 /// Path of the page of a program without masters.
 pub(crate) const PAGE: &str = "/_tepui/";
@@ -124,12 +125,18 @@ impl Gateway {
                 removed.map_err(Failure::unavailable)?;
                 outcome(&Value::Null)
             }
-            // Only the launcher sends this. The master does not forward it for users.
+            // Only the launcher and workers send the next three. The master does not forward them for users.
             ("POST", "tasks") if let Some(tasks) = &self.served.tasks => {
                 let invalid = |error: serde_json::Error| Failure::bad_request(error.to_string());
                 let report = serde_json::from_slice(&question.body).map_err(invalid)?;
                 let orders = tasks.answer(&self.served.client, report).await?;
                 serde_json::to_vec(&orders).map_err(invalid)
+            }
+            ("POST", "task-files") if let Some(tasks) = &self.served.tasks => {
+                outcome(&json!(tasks.files.answer_launcher(&question).await?))
+            }
+            ("POST", file_relay::PIECE) if let Some(tasks) = &self.served.tasks => {
+                tasks.files.answer_worker(&question).await.map(Vec::from)
             }
             ("GET", "entities/kinds") => {
                 let described = self.kinds.iter().map(|(name, kind)| {
