@@ -64,7 +64,7 @@ impl Steering {
         calls.after(time, REVIEW);
     }
 
-    fn inherit_room(&mut self, calls: &mut Calls) {
+    pub(super) fn inherit_room(&mut self, calls: &mut Calls) {
         self.prefer(Preference::KeptRoom, KEPT_MAX, calls);
     }
 
