@@ -1,7 +1,7 @@
 // @ts-check
-/** @file The tasks of the program. Its store has the unfinished ones, and the master their states and why they wait. */
+/** @file The tasks of the program. Its store has the unfinished ones, and the master or a host their states and why they wait. */
 import { entityLink, failure, h, quiet, table } from './elements.js';
-import { CONSOLE, Refused, follow, read } from './server.js';
+import { CONSOLE, Refused, follow, ofHost, read } from './server.js';
 
 /**
  * @typedef {{key: string, entity: string, name: string | null, attempts: number, hostname: string | null}} Stored
@@ -9,12 +9,16 @@ import { CONSOLE, Refused, follow, read } from './server.js';
  * @typedef {{framework: string, role: string, name: string, waiting: number, summary: string,
  *   remedies: {text: string}[]}} Explanation
  * @typedef {{hasLauncher: boolean, attempts: Attempt[], reasons: Explanation[], machines: Map<string, string>}} Cluster
+ * @typedef {{verdict: string, reason: string, stdout: string, stderr: string, stdout_bytes?: number, stderr_bytes?: number}} Exit
+ * @typedef {{hint: string | null, ended: {entity: string, name: string | null, attempt: number, exit: Exit}[]}} Local
  */
 
 const PAUSE_MS = 3000;
 /** Numbers of the latest attempts that are read, and of the ended ones that are shown. */
 const ATTEMPTS = 1000;
 const ENDED = 50;
+/** Size of the end of an output that a host keeps, in bytes. */
+const TAIL_BYTES = 4096;
 const ACTIVE = ['TASK_STAGING', 'TASK_STARTING', 'TASK_RUNNING', 'TASK_KILLING', 'TASK_UNREACHABLE'];
 
 /** @param {import('./server.js').Program} program @returns {Promise<Cluster>} */
@@ -39,14 +43,19 @@ const cellsOf = ({ id, framework_id, slave_id, state }, { machines }) => [
   h('a', { href: `${CONSOLE}#/task/${[framework_id, id].map(encodeURIComponent).join('/')}` }, 'Output'),
 ];
 
+/** @param {string} entity `KIND/KEY` */
+function linkTo(entity) {
+  const [, kind, key] = /^([^/]*)\/(.*)$/s.exec(entity) ?? [];
+  return entityLink(kind, key);
+}
+
 /** @param {Stored} task @param {Cluster | null} cluster */
 function unfinished({ key, entity, name, attempts, hostname }, cluster) {
-  const [, kind, entityKey] = /^([^/]*)\/(.*)$/s.exec(entity) ?? [];
   const own = cluster?.attempts.filter(({ id }) => id.includes(`.${key}.`)) ?? [];
   const active = own.find(({ state }) => ACTIVE.includes(state));
   const cells = cluster && own.length ? cellsOf(active ?? own[0], cluster) : [attempts ? 'started' : 'waiting', hostname, ''];
   if (own.length && !active) cells[0] = `waiting, last attempt ${cells[0]}`;
-  return [entityLink(kind, entityKey), name && h('bdi', {}, name), attempts, ...cells];
+  return [linkTo(entity), name && h('bdi', {}, name), attempts, ...cells];
 }
 
 /** @param {Cluster} cluster */
@@ -65,9 +74,26 @@ function fromCluster(cluster) {
   ];
 }
 
+/** @param {string} title @param {string} text @param {number} [bytes] */
+const output = (title, text, bytes = 0) => text && [
+  quiet(title, bytes > TAIL_BYTES && `, the last ${TAIL_BYTES} of ${bytes} bytes`), h('pre.output', { tabindex: 0 }, text),
+];
+
+/** Returns the attempts that a host without a cluster has run. @param {Local} local */
+const fromHost = ({ hint, ended }) => [
+  hint && [h('h3', {}, 'Why they wait'), h('p', {}, h('bdi', {}, hint))],
+  ended.length > 0 && [
+    h('h3', {}, 'Ended attempts'),
+    table(['Entity', 'Name', '#Attempt', 'State', 'Output'], ended.map(({ entity, name, attempt, exit }) => [
+      linkTo(entity), name && h('bdi', {}, name), attempt, h('bdi', {}, exit.verdict.replace('_', ' '), exit.reason && `: ${exit.reason}`),
+      h('div', {}, output('stdout', exit.stdout, exit.stdout_bytes), output('stderr', exit.stderr, exit.stderr_bytes)),
+    ])),
+  ],
+];
+
 /** Hosts of earlier versions have no such endpoint. @param {Error} error */
 function withoutTasks(error) {
-  if (error instanceof Refused && error.status === 404) return { rows: [], has_more: false };
+  if (error instanceof Refused && error.status === 404) return { rows: [], has_more: false, ended: [] };
   throw error;
 }
 
@@ -84,7 +110,7 @@ export function tasks({ program, signal }) {
       rows.length ? table(['Entity', 'Name', '#Attempts', 'State', 'Machine', ''], rows.map((row) => unfinished(row, cluster))) : quiet('No task is waiting or running.'),
       has_more && quiet(`Only the first ${rows.length} tasks are shown. The view of an entity has its own.`),
       found instanceof Error ? failure(found) : cluster ? fromCluster(cluster)
-        : quiet('Without a cluster, tasks wait for free CPUs of one host, which prints their output.'),
+        : await Promise.all(program().hosts.map((host) => read(ofHost(host, 'local-tasks')).catch(withoutTasks).then(fromHost, failure))),
     ];
   });
   return list;

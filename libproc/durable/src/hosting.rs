@@ -6,7 +6,7 @@ mod clients;
 mod entry;
 mod local;
 pub(crate) mod resident;
-mod runner;
+pub(crate) mod runner;
 mod start;
 mod startup;
 #[cfg(feature = "test")]

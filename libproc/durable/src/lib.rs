@@ -17,7 +17,7 @@ mod serving;
 pub use entities::Position;
 pub use hosting::app::App;
 #[cfg(feature = "test")]
-pub use hosting::testing::Test;
+pub use hosting::{runner::Machine, testing::Test};
 /// Makes a type an entity. Each method of the `impl` block becomes one of its messages: see
 /// [entities](guide::entities).
 ///

@@ -1,7 +1,7 @@
 //! Converts the options of a task to those of a job. The master and the agents check them for the role and the user of
 //! the deployment, as they do for a job.
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use durable::tasks::{Options, Task};
 use jobs::spec::{Array, Command, Spec};
 use mpi::{Program, RANKS_MAX};
@@ -22,10 +22,6 @@ pub(super) fn apply(task: &Task, spec: &mut Spec) -> Result<()> {
     own.ports = options.port_count().saturating_add(PublishedPort::count_offered(&own.publish));
     own.port_names = options.port_names.iter().cloned().map(Some).collect();
     if !options.published.is_empty() {
-        ensure!(
-            options.network.is_none(),
-            "a published port cannot reach a task in another network: remove `network`, or use `map_port`"
-        );
         own.constraints.push(Constraint::forwards_connections());
     }
     let joined = |(source, path): &(String, String)| format!("{source}:{path}");
@@ -63,20 +59,8 @@ pub(super) fn apply(task: &Task, spec: &mut Spec) -> Result<()> {
 
 /// Changes the job of one rank into that of one machine.
 fn wrap_ranks(ranks: u32, options: &Options, spec: &mut Spec) -> Result<()> {
-    let nodes = options.nodes.context("`ranks` needs the number of machines: add `nodes`")?;
-    let most = options.per_node.map_or(RANKS_MAX, |each| each.saturating_mul(nodes).min(RANKS_MAX));
-    ensure!(
-        nodes > 0 && (nodes..=most).contains(&ranks),
-        "{ranks} ranks do not fit on {nodes} machines: expected {nodes} to {most}"
-    );
-    ensure!(
-        spec.task.ports == 0 && spec.task.publish.is_empty(),
-        "the ranks of a machine would share their ports: remove the ports, or `ranks`"
-    );
-    ensure!(
-        options.stop_timeout.is_none(),
-        "MPICH ends all ranks as soon as one machine stops: remove `stop_timeout`"
-    );
+    let nodes = options.nodes.unwrap_or(1);
+    ensure!(ranks <= RANKS_MAX, "a task can have at most {RANKS_MAX} ranks");
     spec.task.validate(&spec.command)?;
     let program = match &spec.command {
         Command::Shell(line) => Program::Shell(line.clone()),

@@ -1,5 +1,7 @@
 //! The examples `retz` and `farm` on a cluster, as a member deploys them.
 
+mod places;
+
 use std::process::Command;
 
 use durable::tasks::{Exit, Verdict};

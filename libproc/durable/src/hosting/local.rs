@@ -157,7 +157,8 @@ async fn alone(
         Place::File(path) => listen(path, &app.name, (&node, &store), options.token.clone(), http),
         _ => None,
     };
-    Ok((Resident::new(app, node, store, Tokens::Fixed(options.token.clone()), check), socket))
+    let host = Resident::new(app, node, store, Tokens::Fixed(options.token.clone()), check);
+    Ok((host.with_disk(&options.store), socket))
 }
 
 /// Checks that this version can run everything in a backup.

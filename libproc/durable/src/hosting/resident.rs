@@ -19,7 +19,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::hosting::app::App;
 use crate::hosting::clients::new_client;
-use crate::hosting::runner;
+use crate::hosting::runner::{self, Disk, Site};
 use crate::hosting::start::{self, Start};
 use crate::hosting::startup::{DeployedHost, WorkerTask};
 pub(crate) use crate::hosting::version_check::Check;
@@ -29,7 +29,7 @@ use crate::methods::error::{Error, Result};
 use crate::operations::database::Database;
 use crate::operations::member::Settings;
 use crate::operations::peers::{Contact, Credentials, Links, Peers, left_out};
-use crate::operations::place::Purpose;
+use crate::operations::place::{Place, Purpose};
 use crate::operations::tokens::Tokens;
 use crate::operations::witness::{Hosted, Witness, hosted, witness_id};
 use crate::serving::entity_kinds::EntityKinds;
@@ -142,6 +142,8 @@ pub(crate) struct Resident {
     peers: Option<Peers>,
     /// Set by `start`, and taken when serving begins. Always `None` without replicas.
     links: Option<Links>,
+    /// `None`: tasks cannot have volumes or kept files on this host.
+    disk: Option<Disk>,
 }
 
 impl Resident {
@@ -156,8 +158,8 @@ impl Resident {
         let client = new_client(&node, store.clone(), &kinds, values);
         let routes = routes.into_inner().map(|routes| routes(client.clone()));
         let served = Served::new(name, (node, client), kinds, tokens);
-        let (database, credentials, peers, links) = Default::default();
-        Resident { served, starts, routes, check, database, credentials, peers, links }
+        let (database, credentials, peers, links, disk) = Default::default();
+        Resident { served, starts, routes, check, database, credentials, peers, links, disk }
     }
 
     pub(crate) fn client(&self) -> Client {
@@ -187,6 +189,11 @@ impl Resident {
         self
     }
 
+    /// Keeps the volumes and the files of tasks beside the store.
+    pub(crate) fn with_disk(self, store: &Place) -> Resident {
+        Resident { disk: Disk::beside(store), ..self }
+    }
+
     /// Refuses requests for other names than these, unless clients need a token.
     pub(crate) fn reached_as(mut self, names: OwnNames) -> Resident {
         self.served.names = Some(names).filter(|_| !self.served.tokens.is_required());
@@ -205,6 +212,10 @@ impl Resident {
         if !self.served.is_deployed || self.served.tasks.is_some() {
             self.served.client.allow_tasks();
         }
+        let site = Site::of_processes(self.disk.take(), self.served.local_tasks.clone());
+        if !self.served.is_deployed {
+            site.serve_files(&self.served.client);
+        }
         let mut stop = pin!(stop);
         let started = tokio::select! {
             biased;
@@ -221,7 +232,7 @@ impl Resident {
             start::spawn(&self.starts, &self.served.client);
             workers::request(&self.served.client);
             if !self.served.is_deployed {
-                tasks = Some(runner::spawn(&self.served.client, None));
+                tasks = Some(runner::spawn(&self.served.client, site.clone()));
             }
             let links = OptionFuture::from(self.links.take().map(|it| Box::pin(it.follow())));
             let Served { node, tokens, store, is_deployed, contact, .. } = &self.served;
@@ -251,6 +262,7 @@ impl Resident {
             peers.leave().await;
         }
         self.served.node.drain(DRAIN).await;
+        site.close();
         ended
     }
 

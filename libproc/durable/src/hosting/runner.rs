@@ -1,10 +1,19 @@
 //! Runs the tasks of a program without a cluster: as processes of one host, or as the fakes of a test. Workers
 //! are part of that host.
 
+mod abilities;
+mod attempt;
 mod descendants;
+mod disk;
+mod fleet;
 mod guard;
-mod machines;
+mod health;
+mod machine;
+mod placement;
+mod ports;
 mod process;
+mod queue;
+mod site;
 #[cfg(test)]
 mod tests;
 mod unguarded;
@@ -12,20 +21,29 @@ mod watcher;
 
 use std::collections::BTreeMap;
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use entities::__private::{STOP_GRACE, TaskClaim};
 use futures_util::future::{AbortHandle, Aborted, BoxFuture, abortable, pending};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 
-use crate::hosting::workers;
 use crate::methods::client::Client;
 use crate::methods::failure::{Failure, Result};
-use crate::methods::tasks::exchange::{Added, POLL, answer};
-use crate::methods::tasks::{Exit, Fake, Verdict};
-use machines::{Action, Machines};
+use crate::methods::tasks::Exit;
+use crate::methods::tasks::exchange::{POLL, answer};
+use attempt::Attempt;
+use fleet::Fleet;
+use queue::{Action, Progress, Queue};
+
+pub(crate) use disk::Disk;
+#[cfg(feature = "test")]
+pub use machine::Machine;
+pub(crate) use site::Site;
+#[cfg(feature = "test")]
+pub(crate) use {fleet::Agent, machine::Fields};
 
 /// Interval at which an empty queue is read, in case a report about its change was lost.
 const IDLE: Duration = Duration::from_secs(60);
@@ -35,11 +53,11 @@ const FAILED: Duration = Duration::from_secs(1);
 const LAST_ROUND: Duration = Duration::from_secs(3);
 /// Time that a stopping host has after [`STOP_GRACE`], to end its attempts and store their results.
 const ENDING: Duration = Duration::from_secs(7);
-/// The only machine of a test that names none, and its CPUs.
-const OF_TEST: (&str, f64) = ("localhost", 1e6);
+/// Minimum time between two logged hints about waiting tasks, in milliseconds.
+const HINT_MS: u64 = 600_000;
 
-/// A change of the CPUs of the machines of a test, by their hostnames.
-type Change = Box<dyn FnOnce(&mut BTreeMap<String, f64>) + Send>;
+/// A change of the machines of a test. It gets the time in milliseconds since 1970.
+type Change = Box<dyn FnOnce(&mut Fleet, u64) + Send>;
 
 /// The id of a task and the end of its attempt, unless that was dropped.
 type Ended = Result<(String, Exit), Aborted>;
@@ -49,12 +67,9 @@ type Ended = Result<(String, Exit), Aborted>;
 pub(crate) struct Handle(mpsc::UnboundedSender<Change>);
 
 impl Handle {
-    /// Changes the CPUs of the machines of a test, by their hostnames.
+    /// Changes the machines of a test.
     #[cfg(feature = "test")]
-    pub(crate) fn change_machines(
-        &self,
-        change: impl FnOnce(&mut BTreeMap<String, f64>) + Send + 'static,
-    ) {
+    pub(crate) fn change_machines(&self, change: impl FnOnce(&mut Fleet, u64) + Send + 'static) {
         drop(self.0.send(Box::new(change)));
     }
 
@@ -67,38 +82,40 @@ impl Handle {
 
 struct Runner {
     client: Client,
-    /// `None`: tasks are processes.
-    fake: Option<Fake>,
-    machines: Machines,
+    site: Arc<Site>,
+    queue: Queue,
     claim: TaskClaim,
     /// The attempts that the current round has started.
     started: Vec<BoxFuture<'static, Ended>>,
     /// For each attempt, the signal that stops it, and the handle that drops it.
-    controls: BTreeMap<String, (Option<oneshot::Sender<()>>, AbortHandle)>,
+    controls: BTreeMap<String, (watch::Sender<bool>, AbortHandle)>,
+    progress: mpsc::UnboundedSender<Progress>,
+    /// Time of the last logged hint, in milliseconds since 1970.
+    hinted_ms: u64,
 }
 
 /// Runs the tasks of a program. Once its host begins to stop, it only finishes the running attempts.
-pub(crate) fn spawn(client: &Client, fake: Option<Fake>) -> Handle {
-    let machine = match fake {
-        Some(_) => (OF_TEST.0.to_owned(), OF_TEST.1),
-        None => {
-            let hostname = std::fs::read_to_string("/proc/sys/kernel/hostname")
-                .unwrap_or(OF_TEST.0.to_owned());
-            (
-                hostname.trim().to_owned(),
-                std::thread::available_parallelism().map_or(1, usize::from) as f64,
-            )
-        }
+pub(crate) fn spawn(client: &Client, site: Arc<Site>) -> Handle {
+    let ((machine, abilities), mut fleet) = (site.machine(), Fleet::default());
+    fleet.set(vec![machine]);
+    let (queue, (progress, news)) = (Queue::new(fleet, abilities), mpsc::unbounded_channel());
+    let (claim, started, controls, hinted_ms) = Default::default();
+    let runner = Runner {
+        client: client.clone(),
+        site,
+        queue,
+        claim,
+        started,
+        controls,
+        progress,
+        hinted_ms,
     };
-    let machines = Machines::new([machine].into(), fake.is_none());
-    let (claim, started, controls) = Default::default();
-    let runner = Runner { client: client.clone(), fake, machines, claim, started, controls };
     let (sender, changes) = mpsc::unbounded_channel();
     let host = client.clone();
     client.store().spawn(Box::pin(async move {
         tokio::select! {
             biased;
-            () = runner.run(changes) => {}
+            () = runner.run(changes, news) => {}
             () = after_stop(&host, STOP_GRACE + ENDING) => {
                 tracing::warn!("ending without the results of some tasks: their attempts count as lost");
             }
@@ -111,46 +128,6 @@ pub(crate) fn spawn(client: &Client, fake: Option<Fake>) -> Handle {
 async fn after_stop(client: &Client, delay: Duration) {
     client.stopped().await;
     sleep(delay).await;
-}
-
-async fn attempt(
-    client: Client,
-    added: Added,
-    fake: Option<Fake>,
-    stop: oneshot::Receiver<()>,
-) -> (String, Exit) {
-    let (mut task, mut cut_off) = (added.task.clone(), None);
-    task.env.extend(
-        added.variables(added.attempts).into_iter().map(|(name, value)| (name.to_owned(), value)),
-    );
-    let limit = task.timeout.map(sleep);
-    let stop = async {
-        cut_off = tokio::select! {
-            biased;
-            _ = stop => None,
-            () = async { if let Some(limit) = limit { limit.await } else { pending().await } } => {
-                Some((Verdict::TimedOut, "it has exceeded its time limit"))
-            }
-            () = after_stop(&client, STOP_GRACE) => Some((Verdict::Lost, "its host has stopped")),
-        };
-    };
-    let exit = match fake {
-        _ if task.worker.is_some() => tokio::select! {
-            biased;
-            () = stop => Exit::new(Verdict::Killed, "it was stopped"),
-            exit = workers::serve_in_host(&client, &added, fake.is_none()) => exit,
-        },
-        Some(Fake(run)) => tokio::select! {
-            biased;
-            () = stop => Exit::new(Verdict::Killed, "it was stopped"),
-            exit = run(task) => exit,
-        },
-        None => process::run(&task, &added.entity, stop).await,
-    };
-    match cut_off {
-        Some((verdict, reason)) => (added.id, Exit { verdict, reason: reason.to_owned(), ..exit }),
-        None => (added.id, exit),
-    }
 }
 
 impl Runner {
@@ -167,17 +144,33 @@ impl Runner {
         ids.iter().filter_map(|id| self.controls.remove(id)).for_each(|(_, handle)| handle.abort());
     }
 
+    fn follow_fleet(&mut self) {
+        let ended = self.queue.follow_fleet(self.now_ms());
+        self.drop_attempts(ended);
+    }
+
+    /// Shows why tasks wait: always on the page, and sometimes in the log.
+    fn show_hint(&mut self) {
+        let now_ms = self.now_ms();
+        let hint = self.queue.hint(now_ms);
+        if let Some(hint) = hint.as_ref().filter(|_| now_ms >= self.hinted_ms + HINT_MS) {
+            self.hinted_ms = now_ms;
+            tracing::warn!("{hint}");
+        }
+        self.site.page.lock().hint = hint;
+    }
+
     /// Exchanges one report, and returns the pause before the next one.
     async fn round(&mut self) -> Result<Duration> {
         let store = self.client.store().clone();
-        if self.machines.is_empty()
+        if self.queue.is_empty()
             && store.task_ids("", 1).await.map_err(Failure::unavailable)?.is_empty()
         {
             return Ok(IDLE);
         }
         if !store.holds_tasks(&mut self.claim).await.map_err(Failure::unavailable)? {
             self.drop_attempts(self.controls.keys().cloned().collect());
-            self.machines.clear();
+            self.queue.clear();
             if self.client.is_stopping()
                 || !store.claim_tasks().await.map_err(Failure::unavailable)?
             {
@@ -185,9 +178,10 @@ impl Runner {
             }
         }
         if self.client.is_stopping() {
-            self.machines.close();
+            self.queue.close();
         }
-        let mut report = self.machines.report(self.now_ms());
+        self.follow_fleet();
+        let mut report = self.queue.report(self.now_ms());
         let orders = answer(&self.client, &mut report).await?;
         // If this host was paused, another one may have started the confirmed attempts.
         if !orders.confirmed.is_empty()
@@ -196,24 +190,33 @@ impl Runner {
             return Ok(Duration::ZERO);
         }
         let has_news = !orders.is_empty_for(&report);
-        for action in self.machines.apply(&report.events, orders, self.now_ms()) {
+        for action in self.queue.apply(&report.events, orders, self.now_ms()) {
             match action {
-                Action::Start(added) => {
-                    let (id, (stop, stopped)) = (added.id.clone(), oneshot::channel());
-                    let (running, handle) =
-                        abortable(attempt(self.client.clone(), *added, self.fake.clone(), stopped));
-                    self.controls.insert(id, (Some(stop), handle));
+                Action::Start(added, nodes) => {
+                    let (id, stop) = (added.id.clone(), watch::Sender::new(false));
+                    let attempt = Attempt {
+                        client: self.client.clone(),
+                        site: self.site.clone(),
+                        added: *added,
+                        nodes,
+                        stop: stop.clone(),
+                        progress: self.progress.clone(),
+                    };
+                    let (running, handle) = abortable(attempt.run());
+                    self.controls.insert(id, (stop, handle));
                     self.started.push(Box::pin(running));
                 }
                 Action::Stop(id) => {
-                    drop(self.controls.get_mut(&id).and_then(|(stop, _)| stop.take()))
+                    if let Some((stop, _)) = self.controls.get(&id) {
+                        stop.send_replace(true);
+                    }
                 }
             }
         }
         Ok(if has_news {
             Duration::ZERO
         } else {
-            self.machines.next_work(self.now_ms()).unwrap_or(POLL).min(POLL)
+            self.queue.next_work(self.now_ms()).unwrap_or(POLL).min(POLL)
         })
     }
 
@@ -221,7 +224,7 @@ impl Runner {
         if let Ok((id, exit)) = ended
             && self.controls.remove(&id).is_some()
         {
-            self.machines.ended(&id, exit, self.now_ms());
+            self.queue.ended(&id, exit, self.now_ms());
         }
     }
 
@@ -232,8 +235,8 @@ impl Runner {
         attempts: &mut FuturesUnordered<BoxFuture<'static, Ended>>,
     ) -> Option<Duration> {
         let (client, mut ends) = (self.client.clone(), Vec::new());
-        let patience = if self.machines.is_empty() { Duration::ZERO } else { LAST_ROUND };
-        let has_events = self.machines.has_events();
+        let patience = if self.queue.is_empty() { Duration::ZERO } else { LAST_ROUND };
+        let has_events = self.queue.has_events();
         let given_up = async {
             while let Some(ended) = attempts.next().await {
                 ends.push(ended);
@@ -253,7 +256,7 @@ impl Runner {
             ends.into_iter().for_each(|ended| self.ended(ended));
             return Some(Duration::ZERO);
         }
-        let has_work = !self.controls.is_empty() || self.machines.has_events();
+        let has_work = !self.controls.is_empty() || self.queue.has_events();
         let pause = round.unwrap_or_else(|error| {
             tracing::debug!(?error, "cannot read the queue of tasks, retrying");
             FAILED
@@ -261,12 +264,17 @@ impl Runner {
         (has_work || !client.is_stopping()).then_some(pause)
     }
 
-    async fn run(mut self, mut machines: mpsc::UnboundedReceiver<Change>) {
+    async fn run(
+        mut self,
+        mut machines: mpsc::UnboundedReceiver<Change>,
+        mut news: mpsc::UnboundedReceiver<Progress>,
+    ) {
         let mut changes = self.client.store().task_changes();
         let (mut attempts, mut has_noticed_stop) = (FuturesUnordered::new(), false);
         loop {
             changes.changed.mark_unchanged();
             let Some(pause) = self.advance(&mut attempts).await else { return };
+            self.show_hint();
             // Also without a pause, so that the attempts make progress.
             let paused = pin!(async {
                 if !pause.is_zero() {
@@ -276,10 +284,12 @@ impl Runner {
             tokio::select! {
                 biased;
                 Some(change) = machines.recv() => {
-                    let lost = self.machines.set_cpus(change);
-                    self.drop_attempts(lost);
+                    let now_ms = self.now_ms();
+                    change(&mut self.queue.fleet, now_ms);
+                    self.follow_fleet();
                 }
                 Some(ended) = attempts.next() => self.ended(ended),
+                Some(progress) = news.recv() => self.queue.progressed(progress),
                 () = self.client.stopped(), if !has_noticed_stop => {
                     has_noticed_stop = true;
                     if let count @ 1.. = self.controls.len() {
@@ -291,6 +301,9 @@ impl Runner {
             }
             while let Some(Some(ended)) = futures_util::FutureExt::now_or_never(attempts.next()) {
                 self.ended(ended);
+            }
+            while let Ok(progress) = news.try_recv() {
+                self.queue.progressed(progress);
             }
         }
     }

@@ -6,18 +6,20 @@ use std::time::Duration;
 
 use entities::{Store, Work};
 use libproc::Node;
+use parking_lot::Mutex;
 use state::MemoryStorage;
-use tokio::time::{Instant, advance, sleep};
+use tokio::time::{Instant, advance, sleep, timeout};
 
 use crate::hosting::app::App;
 use crate::hosting::local::private_node;
-use crate::hosting::runner;
+use crate::hosting::runner::{self, Agent, Fields, Machine, Site};
 use crate::hosting::start::Start;
+use crate::hosting::workers;
 use crate::methods::client::Client;
 use crate::methods::error;
 use crate::methods::failure::Result;
 use crate::methods::http_client::HttpClient;
-use crate::methods::tasks::{Exit, Fake, Verdict};
+use crate::methods::tasks::{Choose, Exit, Fake, Verdict};
 use crate::operations::tokens::Tokens;
 use crate::serving::gateway::{Served, in_memory};
 
@@ -40,13 +42,16 @@ pub struct Test {
     served: Served,
     starts: Vec<Start>,
     machines: runner::Handle,
+    site: Arc<Site>,
+    /// The hostnames that the test has listed.
+    hostnames: Mutex<Vec<String>>,
 }
 
 impl App {
     /// Runs a [test](crate::guide::testing) of the program, with an empty store in memory and a simulated clock.
     ///
     /// # Panics
-    /// If `test` returns an error, or a post has failed when it ends.
+    /// If `test` returns an error, or if a post or the last call of `#[offers]` has failed when it ends.
     #[track_caller]
     pub fn test(self, test: impl AsyncFnOnce(Test) -> Result) {
         let tested = libproc::run_alone(async {
@@ -78,13 +83,17 @@ impl App {
                 )))
             })));
         client.allow_tasks();
-        let machines = runner::spawn(&client, Some(fake));
+        let site = Site::of_fakes(fake);
+        site.serve_files(&client);
+        let machines = runner::spawn(&client, site.clone());
         let served = Served::new(name, (node.clone(), client.clone()), kinds, Tokens::Fixed(None));
         let program = || Test {
             client: client.clone(),
             served: served.clone(),
             starts: starts.clone(),
             machines: machines.clone(),
+            site: site.clone(),
+            hostnames: Mutex::default(),
         };
         let tested = async {
             program().start().await?;
@@ -96,6 +105,10 @@ impl App {
             return Err(error::Error::new(format!(
                 "a test runs no processes: answer `{command}` with `App::fake_tasks`"
             )));
+        }
+        let scheduler = client.shared().optional::<Choose>();
+        if let Some((error, _)) = scheduler.and_then(|it| it.failed.lock().clone()) {
+            return Err(error::Error::new(format!("the `#[offers]` method has failed: {error}")));
         }
         let waiting = store.waiting(usize::MAX).await?;
         node.shutdown().await;
@@ -140,10 +153,19 @@ impl Test {
                 return;
             }
             let next = self.next_work().await.map_or(left, |next| next.min(left));
-            let has_tasks = self.store().task_ids("", 1).await.is_ok_and(|ids| !ids.is_empty());
+            if self.has_tasks().await {
+                // The clock cannot jump, because the time at which a fake ends is unknown.
+                let ended = async {
+                    while self.has_tasks().await {
+                        sleep(CLOSELY).await;
+                    }
+                };
+                let _ = timeout(next, ended).await;
+                continue;
+            }
             match next
                 .checked_sub(CLOSELY)
-                .filter(|far| !far.is_zero() && !has_tasks && !self.store().has_subscriptions())
+                .filter(|far| !far.is_zero() && !self.store().has_subscriptions())
             {
                 Some(far) => advance(far).await,
                 None => sleep(next).await,
@@ -167,18 +189,56 @@ impl Test {
         self.settle().await;
     }
 
-    /// Replaces the machines for [tasks](crate::guide::tasks#tests) by these hostnames, each with its CPUs. By default,
-    /// one machine has room for all tasks. Attempts on machines that are no longer listed are lost.
-    pub fn agents<'a>(&self, agents: impl IntoIterator<Item = (&'a str, f64)>) {
-        let agents =
-            agents.into_iter().map(|(hostname, cpus)| (hostname.to_owned(), cpus)).collect();
-        self.machines.change_machines(|machines| *machines = agents);
+    /// Replaces the machines for [tasks](crate::guide::tasks#tests), and ends their drains and silences. Attempts on
+    /// machines that are no longer listed are lost. By default, one machine runs all tasks, whatever their constraints.
+    pub fn machines(&self, machines: impl IntoIterator<Item = Machine>) {
+        let machines = Vec::from_iter(machines);
+        *self.hostnames.lock() = machines.iter().map(|it| it.hostname.clone()).collect();
+        self.machines.change_machines(|fleet, _| fleet.set(machines));
     }
 
-    /// Removes one machine of [`agents`](Test::agents), with its attempts.
+    /// Like [`machines`](Test::machines), with only hostnames and CPUs. Constraints on attributes are ignored.
+    pub fn agents<'a>(&self, agents: impl IntoIterator<Item = (&'a str, f64)>) {
+        let machine = |(name, cpus)| Machine::new(name).cpus(cpus).with_fields(Fields::Hostname);
+        self.machines(agents.into_iter().map(machine));
+    }
+
+    /// Removes a machine. Its attempts are lost at once. Tasks with its volumes wait until it is listed again.
     pub fn lose(&self, hostname: &str) {
         let hostname = hostname.to_owned();
-        self.machines.change_machines(move |machines| _ = machines.remove(&hostname));
+        self.machines.change_machines(move |fleet, _| _ = fleet.agents.remove(&hostname));
+    }
+
+    /// Drains a machine. It gets no new tasks, and its attempts are [draining](crate::tasks::Phase::Draining). Those
+    /// that still run after `deadline` are lost.
+    ///
+    /// # Panics
+    /// If the test has not listed the machine.
+    #[track_caller]
+    pub fn drain(&self, hostname: &str, deadline: Duration) {
+        self.change_agent(hostname, move |it, now_ms| {
+            it.drained_ms = Some(after(now_ms, deadline))
+        });
+    }
+
+    /// Disconnects a machine for some time. It gets no new tasks, and the ends of its attempts are delayed. They are
+    /// [unreachable](crate::tasks::Phase::Unreachable) after 75 seconds, and lost five minutes later.
+    ///
+    /// # Panics
+    /// If the test has not listed the machine.
+    #[track_caller]
+    pub fn silence(&self, hostname: &str, time: Duration) {
+        self.change_agent(hostname, move |it, now_ms| it.silent_ms = now_ms..after(now_ms, time));
+    }
+
+    /// Sets the result of the health checks of present and later tasks. `task` is `KIND/KEY/NAME`, or `KIND/KEY` for
+    /// those without a name. By default, all checks pass.
+    pub fn set_healthy(&self, task: &str, is_healthy: bool) {
+        let mut unhealthy = self.site.unhealthy.lock();
+        match is_healthy {
+            true => unhealthy.remove(task),
+            false => unhealthy.insert(task.to_owned()),
+        };
     }
 
     /// Returns the simulated time, as [`Cx::now`](crate::Cx::now) does.
@@ -208,9 +268,30 @@ impl Test {
         self.client.clone()
     }
 
+    async fn has_tasks(&self) -> bool {
+        self.store().task_ids("", 1).await.is_ok_and(|ids| !ids.is_empty())
+            || workers::are_needed(self).await
+    }
+
+    #[track_caller]
+    fn change_agent(&self, hostname: &str, change: impl FnOnce(&mut Agent, u64) + Send + 'static) {
+        let hostname = hostname.to_owned();
+        let is_listed = self.hostnames.lock().contains(&hostname);
+        assert!(is_listed, "the test has no machine `{hostname}`: list it with `machines`");
+        self.machines.change_machines(move |fleet, now_ms| {
+            if let Some(agent) = fleet.agents.get_mut(&hostname) {
+                change(agent, now_ms);
+            }
+        });
+    }
+
     async fn next_work(&self) -> Option<Duration> {
         self.client.store().next_work().await.expect("a store in memory can be read")
     }
+}
+
+fn after(now_ms: u64, time: Duration) -> u64 {
+    now_ms.saturating_add(time.as_millis().try_into().unwrap_or(u64::MAX))
 }
 
 impl Deref for Test {

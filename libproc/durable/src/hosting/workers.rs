@@ -165,6 +165,18 @@ impl WorkerStep {
     }
 }
 
+/// Returns true if a step waits for a worker.
+#[cfg(feature = "test")]
+pub(crate) async fn are_needed(client: &Client) -> bool {
+    for step in WorkerStep::of(client) {
+        let ages = client.store().queued_ages(step.kind, step.options.name, 1).await;
+        if ages.is_ok_and(|ages| !ages.is_empty()) {
+            return true;
+        }
+    }
+    false
+}
+
 /// Requests workers whenever steps wait, until the host stops.
 pub(crate) fn request(client: &Client) {
     for step in WorkerStep::of(client) {

@@ -61,6 +61,7 @@ use crate::operations::peers::Contact;
 use crate::operations::tokens::{self, Tokens};
 use crate::operations::witness::WORKER;
 use crate::serving::entity_kinds::EntityKinds;
+use crate::serving::local_tasks::LocalTasks;
 use crate::serving::task_endpoint::Endpoint;
 use calls::{Public, Sender, Subscriber, Way};
 
@@ -118,6 +119,8 @@ pub(crate) struct Served {
     pub(crate) contact: watch::Sender<Contact>,
     /// `None`: no launcher asks this host for tasks.
     pub(crate) tasks: Option<Arc<Endpoint>>,
+    /// Empty on a cluster.
+    pub(crate) local_tasks: Arc<parking_lot::Mutex<LocalTasks>>,
 }
 
 impl Served {
@@ -140,6 +143,7 @@ impl Served {
             is_deployed: false,
             contact: Default::default(),
             tasks: None,
+            local_tasks: Arc::default(),
         }
     }
 }

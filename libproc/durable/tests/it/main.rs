@@ -4,6 +4,7 @@
 
 mod design;
 mod endings;
+mod machines;
 mod methods;
 mod mistakes;
 mod office;

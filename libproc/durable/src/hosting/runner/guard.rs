@@ -11,6 +11,7 @@ use std::ffi::OsString;
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt as _;
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -18,19 +19,19 @@ use std::{fs, io};
 
 use rustix::process::{self, Pid, Signal, WaitOptions};
 use serde::{Deserialize, Serialize};
-use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::signal::unix::{self, SignalKind};
 use tokio::time::{Instant, timeout};
 
 use super::descendants::descendants;
+use crate::methods::tasks::Task;
 
 /// Variable that makes the executable a guard.
 const VARIABLE: &str = "TEPUI_TASK_GUARD";
 /// Variables that a task gets from the program.
 const INHERITED: [&str; 5] = ["PATH", "HOME", "USER", "LANG", "TZ"];
-/// Time between SIGTERM and SIGKILL, as on a cluster.
-pub(super) const GRACE: Duration = Duration::from_secs(3);
+/// Default time between SIGTERM and SIGKILL, as on a cluster.
+const GRACE: Duration = Duration::from_secs(3);
 /// Maximum time for killed processes to exit. Those of another user cannot be killed.
 const KILLING: Duration = Duration::from_secs(3);
 /// Interval at which SIGKILL is repeated, for processes that have started meanwhile.
@@ -42,31 +43,45 @@ pub(super) struct Launch {
     /// Never empty.
     pub(super) argv: Vec<String>,
     pub(super) env: BTreeMap<String, String>,
+    /// The directory of the attempt, which the guard removes. Its path need not be valid UTF-8.
+    pub(super) directory: OsString,
+    /// True if the host needs files of the directory after the command, and then removes it itself.
+    pub(super) keeps_files: bool,
+    pub(super) current_dir: OsString,
+    /// Time between SIGTERM and SIGKILL.
+    pub(super) grace: Duration,
 }
 
 impl Launch {
-    /// Starts the command in a new process group and a new directory. `prepare` adds further settings.
-    pub(super) fn spawn(
-        self,
-        prepare: fn(&mut Command) -> &mut Command,
-    ) -> io::Result<(Child, TempDir)> {
-        let Launch { argv, env } = self;
-        let directory = tempfile::Builder::new().prefix("tepui-task-").tempdir().map_err(|error| {
-        io::Error::other(format!(
-                "cannot create the directory of the task: {error}: set TMPDIR to a writable directory"
-        ))
-    })?;
-        let child = prepare(&mut Command::new(&argv[0]))
+    pub(super) fn new(Task { argv, env, options, .. }: &Task, directory: &Path) -> Launch {
+        let mut env = env.clone();
+        env.insert("MESOS_SANDBOX".to_owned(), directory.display().to_string());
+        Launch {
+            argv: argv.clone(),
+            env,
+            directory: directory.into(),
+            keeps_files: !options.kept.is_empty(),
+            current_dir: options.chdir.as_ref().map_or(directory, Path::new).into(),
+            grace: options.stop_timeout.unwrap_or(GRACE),
+        }
+    }
+
+    /// Starts the command in a new process group. `prepare` adds further settings.
+    pub(super) fn spawn(&self, prepare: fn(&mut Command) -> &mut Command) -> io::Result<Child> {
+        let Launch { argv, env, current_dir, .. } = self;
+        fs::metadata(current_dir).map_err(|error| {
+            io::Error::other(format!("cannot change to {}: {error}", current_dir.display()))
+        })?;
+        prepare(&mut Command::new(&argv[0]))
             .args(&argv[1..])
             .env_clear()
             .envs(INHERITED.iter().filter_map(|name| Some((name, std::env::var_os(name)?))))
             .envs(env)
-            .current_dir(&directory)
+            .current_dir(current_dir)
             .process_group(0)
             .stdin(Stdio::null())
             .spawn()
-            .map_err(|error| io::Error::other(format!("cannot start `{}`: {error}", argv[0])))?;
-        Ok((child, directory))
+            .map_err(|error| io::Error::other(format!("cannot start `{}`: {error}", argv[0])))
     }
 }
 
@@ -162,7 +177,13 @@ async fn serve() -> io::Result<()> {
     socket.set_nonblocking(true)?;
     let (mut host, mut line) = (Host::new(socket.try_into()?), String::new());
     host.read_line(&mut line).await?;
-    let ended = run(serde_json::from_str(&line)?, &mut host).await;
+    let launch = serde_json::from_str(&line)?;
+    let ended = run(&launch, &mut host).await;
+    let input = host.get_ref().try_read(&mut [0]).map_err(|error| error.kind());
+    let has_input_ended = matches!(input, Ok(0) | Err(io::ErrorKind::ConnectionReset));
+    if has_input_ended || !launch.keeps_files {
+        let _ = fs::remove_dir_all(&launch.directory);
+    }
     send(&mut host, ended.unwrap_or_else(|error| Report::Failed(error.to_string()))).await;
     Ok(())
 }
@@ -195,13 +216,13 @@ fn end_with_guard(command: &mut Command) -> &mut Command {
     command
 }
 
-/// Runs a command in a new directory. Removes its processes and its directory before it returns.
-async fn run(launch: Launch, host: &mut Host) -> io::Result<Report> {
+/// Runs a command. Removes its processes before it returns.
+async fn run(launch: &Launch, host: &mut Host) -> io::Result<Report> {
     let exits = unix::signal(SignalKind::child())?;
     let mut terminations = unix::signal(SignalKind::terminate())?;
-    let (child, directory) = launch.spawn(end_with_guard)?;
+    let child = launch.spawn(end_with_guard)?;
     let mut processes = Processes { leader: Pid::from_child(&child), status: None, exits };
-    send(host, Report::Started(processes.leader.as_raw_pid(), directory.path().into())).await;
+    send(host, Report::Started(processes.leader.as_raw_pid(), launch.directory.clone())).await;
     let (has_grace, is_terminated) = tokio::select! {
         biased;
         _ = terminations.recv() => (true, true),
@@ -211,7 +232,7 @@ async fn run(launch: Launch, host: &mut Host) -> io::Result<Report> {
     if has_grace {
         processes.signal(Signal::TERM);
         tokio::select! {
-            _ = timeout(GRACE, processes.wait_for_all()) => {}
+            _ = timeout(launch.grace, processes.wait_for_all()) => {}
             () = async { while host.read_u8().await.is_ok() {} } => {}
         }
     }

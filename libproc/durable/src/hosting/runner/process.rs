@@ -18,29 +18,37 @@ use tokio::time::timeout;
 use super::guard::{self, Launch, Report};
 use super::unguarded;
 use super::watcher::Watcher;
-use crate::methods::tasks::{Exit, Task, Verdict};
+use crate::methods::tasks::{Exit, Verdict};
 
 /// Time for the rest of the output. A process that the guard could not kill may keep it open.
 const DRAIN: Duration = Duration::from_secs(1);
 /// Maximum length of a printed line, in bytes.
 const LINE_MAX: u64 = 8 << 10;
 
-type Tail = Arc<Mutex<Vec<u8>>>;
+/// The last bytes of an output, and its whole length.
+type Tail = Arc<Mutex<(Vec<u8>, u64)>>;
 
 /// Prints a pipe in a thread, and returns a shared buffer with its last bytes. Drops `open` when the pipe closes.
 fn follow(
     output: impl Read + Send + 'static,
-    label: &str,
+    label: Option<&str>,
     open: mpsc::Sender<()>,
 ) -> io::Result<Tail> {
-    let (tail, label, mut output) = (Tail::default(), label.to_owned(), BufReader::new(output));
+    let (tail, label, mut output) =
+        (Tail::default(), label.map(str::to_owned), BufReader::new(output));
     let shared = tail.clone();
     thread::Builder::new().spawn(move || {
         let (_open, mut line) = (open, Vec::new());
         while let Ok(1..) = output.by_ref().take(LINE_MAX).read_until(b'\n', &mut line) {
-            let _ =
-                writeln!(io::stderr(), "{label}: {}", String::from_utf8_lossy(&line).trim_end());
-            let mut tail = shared.lock();
+            if let Some(label) = &label {
+                let _ = writeln!(
+                    io::stderr(),
+                    "{label}: {}",
+                    String::from_utf8_lossy(&line).trim_end()
+                );
+            }
+            let (tail, length) = &mut *shared.lock();
+            *length += line.len() as u64;
             tail.append(&mut line);
             let excess = tail.len().saturating_sub(Exit::TAIL_BYTES);
             tail.drain(..excess);
@@ -121,7 +129,7 @@ async fn run_guarded(
 /// Prints the output of a process until `end` has returned, and adds its last bytes to the result.
 async fn with_output<F: Future<Output = io::Result<Exit>>>(
     mut child: Child,
-    label: &str,
+    label: Option<&str>,
     end: impl FnOnce(Child) -> F,
 ) -> io::Result<Exit> {
     let outputs = child.stdout.take().zip(child.stderr.take());
@@ -129,28 +137,31 @@ async fn with_output<F: Future<Output = io::Result<Exit>>>(
     let (open, mut closed) = mpsc::channel(1);
     let (stdout, stderr) = (follow(stdout, label, open.clone()), follow(stderr, label, open));
     let exit = end(child).await?;
-    let _ = timeout(DRAIN, closed.recv()).await;
-    let [stdout, stderr] =
-        [stdout?, stderr?].map(|tail| String::from_utf8_lossy(&tail.lock()).into_owned());
-    Ok(Exit { stdout, stderr, ..exit })
+    let is_complete = timeout(DRAIN, closed.recv()).await.is_ok();
+    let [(stdout, stdout_bytes), (stderr, stderr_bytes)] = [stdout?, stderr?].map(|tail| {
+        let (tail, length) = &*tail.lock();
+        (String::from_utf8_lossy(tail).into_owned(), is_complete.then_some(*length))
+    });
+    Ok(Exit { stdout, stderr, stdout_bytes, stderr_bytes, ..exit })
 }
 
-async fn try_run(task: &Task, label: &str, stop: impl Future) -> io::Result<Exit> {
-    let launch = Launch { argv: task.argv.clone(), env: task.env.clone() };
+/// Runs a command until it exits, or has been stopped after `stop`. Dropping the future kills it. Without a `label`,
+/// its output is not printed.
+pub(super) async fn run(
+    launch: Launch,
+    label: Option<&str>,
+    stop: impl Future,
+) -> io::Result<Exit> {
     if !guard::is_available() {
-        let (leader, directory) =
+        let leader =
             launch.spawn(|command| command.stdout(Stdio::piped()).stderr(Stdio::piped()))?;
-        let _watcher = Watcher::start(Pid::from_child(&leader).as_raw_pid(), directory.path());
-        return with_output(leader, label, |it| unguarded::wait(it, stop).map_ok(exit_of)).await;
+        let _watcher =
+            Watcher::start(Pid::from_child(&leader).as_raw_pid(), launch.directory.as_ref());
+        let end = |leader| unguarded::wait(leader, launch.grace, stop).map_ok(exit_of);
+        return with_output(leader, label, end).await;
     }
     let (guard, socket) = guard::spawn().map_err(|error| {
         io::Error::other(format!("cannot run /proc/self/exe to guard the task: {error}"))
     })?;
     with_output(guard, label, |guard| run_guarded(guard, socket, launch, stop)).await
-}
-
-/// Runs a valid task until it exits, or has been stopped after `stop`. Dropping the future kills it.
-pub(super) async fn run(task: &Task, label: &str, stop: impl Future) -> Exit {
-    let failed = |error: io::Error| Exit::new(Verdict::Failed, error.to_string());
-    try_run(task, label, stop).await.unwrap_or_else(failed)
 }

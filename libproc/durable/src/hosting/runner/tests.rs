@@ -10,7 +10,7 @@ use state::{Entry, MemoryStorage, Storage, StorageError};
 use tokio::time::Instant;
 
 use super::*;
-use crate::methods::tasks::Task;
+use crate::methods::tasks::{Fake, Task};
 use crate::prelude::*;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -94,7 +94,7 @@ fn with_storage(
         let client = app.host(&node, &store).unwrap();
         client.allow_tasks();
         store.ready().await;
-        Ok(test(client.clone(), spawn(&client, fake)).await)
+        Ok(test(client.clone(), spawn(&client, fake.map(Site::of_fakes).unwrap_or_default())).await)
     });
     tested.unwrap().unwrap();
 }

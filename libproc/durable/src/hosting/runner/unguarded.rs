@@ -8,8 +8,6 @@ use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
-use super::guard::GRACE;
-
 /// Interval at which a terminated group is checked.
 const LOOK: Duration = Duration::from_millis(20);
 
@@ -23,7 +21,11 @@ impl Drop for Group {
 }
 
 /// Waits until the leader of a group exits, or has been stopped after `stop`. Dropping the future kills the group.
-pub(super) async fn wait(mut leader: Child, stop: impl Future) -> io::Result<ExitStatus> {
+pub(super) async fn wait(
+    mut leader: Child,
+    grace: Duration,
+    stop: impl Future,
+) -> io::Result<ExitStatus> {
     let (group, (ended, mut end)) = (Group(Pid::from_child(&leader)), oneshot::channel());
     std::thread::Builder::new().spawn(move || drop(ended.send(leader.wait())))?;
     tokio::select! {
@@ -32,7 +34,7 @@ pub(super) async fn wait(mut leader: Child, stop: impl Future) -> io::Result<Exi
         _ = stop => {}
     }
     let (began, mut signalled) = (Instant::now(), kill_process_group(group.0, Signal::TERM));
-    while signalled.is_ok() && began.elapsed() < GRACE {
+    while signalled.is_ok() && began.elapsed() < grace {
         sleep(LOOK).await;
         signalled = test_kill_process_group(group.0);
     }

@@ -307,6 +307,25 @@ impl Options {
                 "a gang can have at most 4,096 copies, and 4,096 ports in total",
             ),
             (self.per_node.is_none() || self.nodes.is_some(), "`per_node` needs `nodes`"),
+            (
+                self.ranks.is_none_or(|ranks| {
+                    self.nodes.is_some_and(|nodes| nodes <= ranks)
+                        && (self.per_node.is_none() || u64::from(ranks) <= copies)
+                }),
+                "`ranks` needs `nodes`, with at least one rank and at most `per_node` ranks on each",
+            ),
+            (
+                self.ranks.is_none() || self.port_count() == 0 && self.port_maps.is_empty(),
+                "the ranks of a machine would share their ports: remove the ports, or `ranks`",
+            ),
+            (
+                self.ranks.is_none() || self.stop_timeout.is_none(),
+                "MPICH ends all ranks as soon as one machine stops: remove `stop_timeout`",
+            ),
+            (
+                self.published.is_empty() || self.network.is_none(),
+                "a published port cannot reach a task in another network: remove `network`, or use `map_port`",
+            ),
             (self.ranks.is_none() || self.nodes.is_some(), "`ranks` needs `nodes`"),
             (
                 self.volumes.is_empty() || self.nodes.unwrap_or(1) == 1,

@@ -20,7 +20,7 @@ pub(crate) fn class(id: &str) -> &str {
 }
 
 /// Returns the part of an id that sorts by priority, and then by age.
-pub(super) fn order(id: &str) -> &str {
+pub(crate) fn order(id: &str) -> &str {
     id.split_once('/').map_or(id, |(_, order)| order)
 }
 
@@ -30,7 +30,7 @@ pub fn key(id: &str) -> &str {
 }
 
 /// Returns when a task was started, in milliseconds since 1970.
-pub(super) fn time_ms(id: &str) -> u64 {
+pub(crate) fn time_ms(id: &str) -> u64 {
     key(id).get(..12).and_then(|digits| u64::from_str_radix(digits, 16).ok()).unwrap_or(0)
 }
 

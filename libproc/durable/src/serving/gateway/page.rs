@@ -138,6 +138,7 @@ impl Gateway {
             ("POST", file_relay::PIECE) if let Some(tasks) = &self.served.tasks => {
                 tasks.files.answer_worker(&question).await.map(Vec::from)
             }
+            ("GET", "local-tasks") => outcome(&json!(*self.served.local_tasks.lock())),
             ("GET", "entities/kinds") => {
                 let described = self.kinds.iter().map(|(name, kind)| {
                     let described =
