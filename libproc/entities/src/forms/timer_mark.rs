@@ -14,8 +14,13 @@ use crate::forms::work::name;
 /// Beginning of the names of the marks of timers. Alone, it names the shared mark, which only the deletion of the
 /// entity removes.
 pub(crate) const SHARED: &str = "failed:";
-/// Number of marks in a record from which timers get the shared one. Bounds the marks that dropped posts leave behind.
-const MARKS_MAX: usize = 100;
+/// Number of marks in a record from which timers get the shared one. Equals the limit for timers.
+const MARKS_MAX: usize = 20_000;
+/// Size of their names from which timers get the shared mark, in bytes. Each commit contains all marks, including those
+/// that dropped posts leave behind.
+const NAME_BYTES_MAX: usize = 1 << 20;
+/// Replaces both limits below level 4, and in a storage with small commits.
+const FEW_MARKS_MAX: usize = 100;
 
 /// Name of the marks that refer to [`Awaited`].
 const AWAITED: &str = "awaited";
@@ -62,9 +67,8 @@ impl TimerMark {
     pub(crate) fn for_reply(record: &mut Record, has_state: bool) -> TimerMark {
         let id = libproc::env::random() as u32;
         if has_state {
-            let mut mark = TimerMark { name: SHARED.to_owned(), id };
-            mark.add_to(record);
-            return mark;
+            let id = *record.marks.entry(SHARED.to_owned()).or_insert(id);
+            return TimerMark { name: SHARED.to_owned(), id };
         }
         let awaited = record.awaited.get_or_insert(Awaited { id, count: 0 });
         awaited.count += 1;
@@ -77,8 +81,12 @@ impl TimerMark {
     }
 
     /// Adds the mark to a record. It may become the shared one.
-    pub(crate) fn add_to(&mut self, record: &mut Record) {
-        if record.marks.len() >= MARKS_MAX {
+    pub(crate) fn add_to(&mut self, record: &mut Record, allows_many: bool) {
+        let count = record.marks.len() - usize::from(record.marks.contains_key(SHARED));
+        let bytes = || record.marks.keys().map(String::len).sum::<usize>();
+        if count >= FEW_MARKS_MAX
+            && (!allows_many || count >= MARKS_MAX || bytes() >= NAME_BYTES_MAX)
+        {
             self.name = SHARED.to_owned();
         }
         self.id = *record.marks.entry(self.name.clone()).or_insert(self.id);
@@ -101,14 +109,17 @@ mod tests {
 
     #[test]
     fn timers_beyond_the_limit_share_a_mark() {
-        let mut record = Record::default();
-        let fail = |number| {
-            let mut mark = TimerMark::new(&format!("scheduled:={number}"), &record, number);
-            mark.add_to(&mut record);
-            mark
-        };
-        let marks: Vec<_> = (0..2 * MARKS_MAX as u64).map(fail).collect();
-        assert_eq!(record.marks.len(), MARKS_MAX + 1);
-        assert!(marks.iter().all(|mark| !mark.is_cancelled(&record)));
+        for (allows_many, width, own) in [(false, 1, 100), (true, 1, 200), (true, 8 << 10, 128)] {
+            let mut record = Record::default();
+            let fail = |number| {
+                let mut mark =
+                    TimerMark::new(&format!("scheduled:={number:width$}"), &record, number);
+                mark.add_to(&mut record, allows_many);
+                mark
+            };
+            let marks: Vec<_> = (0..200).map(fail).collect();
+            assert_eq!(marks.iter().filter_map(TimerMark::own_name).count(), own);
+            assert!(marks.iter().all(|mark| !mark.is_cancelled(&record)));
+        }
     }
 }

@@ -1,6 +1,7 @@
 //! The timers of the work in the journal: their order, their pauses and their attempts.
 
 use super::Journal;
+use crate::forms::level::Level;
 use crate::forms::timer_mark::{self, Awaited, SHARED, TimerMark};
 use crate::forms::timing::{self, Delay, Timer, Timing};
 use crate::forms::work::{StepState, StoredWork, Untimed};
@@ -31,7 +32,7 @@ pub(super) enum MarkChange {
 impl Journal {
     /// Adds the mark of a failed timer to the write with its post.
     pub(crate) fn add_mark(&mut self, mark: &mut TimerMark) {
-        mark.add_to(&mut self.record);
+        mark.add_to(&mut self.record, !self.limits_commits && self.level.get() >= Level::Four);
     }
 
     /// Removes the mark of the timer with this name, if it has failed.
