@@ -28,10 +28,12 @@ function when({ what, due_ms, attempts }) {
 
 /** @param {Element} element @param {import('./server.js').Visit} visit @param {Name} entity */
 export function followPending(element, { program, signal }, entity) {
-  const drop = (/** @type {Pending} */ { id, method }) => h('button', {
+  const drop = (/** @type {Pending} */ { what, id, name, method }) => h('button', {
     'data-row': id,
-    onclick: () => confirm(`Drop the promise of ${method}?`, h('p', {}, 'Its caller gets the error of a timeout, within seconds.'),
-      'Drop', () => send('entities/drop-promise', { ...entity, id }, 'POST')),
+    onclick: () => confirm(what === 'task' ? `Drop the task ${name ?? 'without a name'}?` : `Drop the promise of ${method}?`,
+      h('p', {}, what === 'task' ? 'It is stopped within seconds and does not run again. The method that waits for its exit, if any, is never called.'
+        : 'Its caller gets the error of a timeout, within seconds.'),
+      'Drop', () => send(`entities/drop-${what}`, { ...entity, id }, 'POST')),
   }, 'Drop…');
   follow(element, signal, PAUSE_MS, async () => {
     /** @type {{rows: Pending[], has_more: boolean}} */
@@ -40,7 +42,7 @@ export function followPending(element, { program, signal }, entity) {
     const cells = (/** @type {Pending} */ row) => [
       row.what === 'task' ? 'task' : `${row.what === 'queued' ? 'step' : row.what} ${row.method}`, row.name && h('bdi', {}, row.name),
       row.other && h('bdi', {}, `${{ post: 'from', task: 'on' }[row.what] ?? 'to'} ${row.other}`), when(row),
-      row.what === 'promise' && program().may_change && drop(row),
+      (row.what === 'promise' || (row.what === 'task' && row.attempts > 0)) && program().may_change && drop(row),
     ];
     return [table(['Work', 'Name', 'Where', 'When', ''], rows.map(cells)), has_more && quiet('Only some of the work is shown.')];
   });

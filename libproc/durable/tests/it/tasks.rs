@@ -138,6 +138,21 @@ fn each_task_has_one_result_also_after_retries_timeouts_and_mistakes() {
 }
 
 #[test]
+fn task_that_an_operator_drops_ends_without_a_result() {
+    test(App::new("jobs"), async |app, _, running| {
+        app.get::<Job>("a").run(None, takes(600)).await?;
+        app.pass(5 * SECOND).await;
+        let listed = json!(app.store().pending_work("job", "a").await.unwrap());
+        let id = listed["rows"][0]["id"].as_str().unwrap();
+        assert!(app.store().drop_work("job", "a", id).await.unwrap());
+        app.pass(60 * SECOND).await;
+        assert_eq!(running(), 0);
+        assert_eq!(app.get::<Job>("a").log().await?, ["1 on localhost"]);
+        Ok(())
+    });
+}
+
+#[test]
 fn cancelling_replacing_and_deleting_kill_the_task_and_end_its_replies() {
     test(App::new("jobs"), async |app, _, running| {
         let keys = ["cancelled", "replaced", "erased", "deleted"];

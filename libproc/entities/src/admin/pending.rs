@@ -139,20 +139,16 @@ impl Store {
         Ok(PendingWork { rows, has_more: timers.len() > LISTED_MAX || posts.next.is_some() })
     }
 
-    /// Lets an entity end a promise with its error, within seconds. Returns false if it has no such promise.
+    /// Lets an entity end a promise with its error, or cancel a task that has begun, within seconds. Returns false if
+    /// it has no such work.
     ///
     /// # Errors
     /// If the store cannot be used.
-    pub async fn drop_promise(
-        &self,
-        kind: &str,
-        key: &str,
-        id: &str,
-    ) -> Result<bool, StorageError> {
+    pub async fn drop_work(&self, kind: &str, key: &str, id: &str) -> Result<bool, StorageError> {
         let (store, key) = (self.entity_store(), escape(key));
         let record = record::read(store.storage.get(&Names::record(kind, &key)).await?)?;
         match store.find_work(&Names::new(kind, &key), &record, id).await? {
-            Some((StoredWork::Promise { .. }, _)) => {
+            Some((StoredWork::Promise { .. } | StoredWork::Task { attempt: Some(_), .. }, _)) => {
                 store
                     .storage
                     .commit(vec![Order::Discard.addition((kind, &key), id, store.now_ms())])

@@ -177,17 +177,17 @@ impl Gateway {
                 let (kind, key) = entity()?;
                 outcome(&json!(self.served.store.history(&kind, &key).await))
             }
-            ("POST", "entities/drop-promise") => {
+            ("POST", "entities/drop-promise" | "entities/drop-task") => {
                 let ((kind, key), id) = (entity()?, question.required("id")?);
                 match self
                     .served
                     .store
-                    .drop_promise(&kind, &key, &id)
+                    .drop_work(&kind, &key, &id)
                     .await
                     .map_err(Failure::unknown)?
                 {
                     true => outcome(&Value::Null),
-                    false => Err(Failure::conflict("this promise has already ended")),
+                    false => Err(Failure::conflict("this work has already ended")),
                 }
             }
             ("GET", page @ ("processes" | "metrics/snapshot")) => {

@@ -114,7 +114,7 @@ fn deletion_and_operators_end_promises_with_their_errors() {
                     {
                         assert!(
                             store
-                                .drop_promise("lock", key, row["id"].as_str().unwrap())
+                                .drop_work("lock", key, row["id"].as_str().unwrap())
                                 .await
                                 .unwrap()
                         );
