@@ -482,8 +482,11 @@ impl<'a, R> Post<'a, R> {
         self
     }
 
-    /// Names a timer or a step, for [`Cx::cancel`]. It replaces an earlier one of this entity with the same
-    /// name.
+    /// Names a timer, a step or a disconnect post, for [`Cx::cancel`]. It replaces the entity's earlier work with the
+    /// same name, of any kind.
+    ///
+    /// A post to another entity can only be cancelled until it is due. Without a delay it is due at once, so a later
+    /// method can cancel neither the post nor its reply. The host logs a warning about such a name.
     pub fn named(self, name: impl Into<String>) -> Self {
         let name = name.into();
         self.handle.change(|outgoing| outgoing.name = Some(name));

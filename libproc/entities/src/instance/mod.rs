@@ -13,6 +13,7 @@ pub(crate) mod kind;
 pub(crate) mod life;
 pub(crate) mod limits;
 pub(crate) mod method;
+pub(crate) mod naming;
 pub(crate) mod once;
 pub(crate) mod origin;
 pub(crate) mod posts;

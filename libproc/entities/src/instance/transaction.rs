@@ -262,7 +262,11 @@ impl<A: Entity> Scope<'_, A> {
         let now_ms = inner.journal.handler_time(|| inner.site.now_ms());
         let action = timer_action(&outgoing, now_ms, inner.journal.length());
         let on_disconnect = outgoing.awaits_disconnect();
-        let (journal, name) = (&mut inner.journal, outgoing.name.as_deref().map(name::of_given));
+        let name = outgoing.name.as_deref().map(name::of_given);
+        if let Some(name) = &name {
+            inner.warn_about_name(name, &outgoing);
+        }
+        let journal = &mut inner.journal;
         let due = match outgoing.start().when() {
             Some(When::After(delay)) => Due::after(delay),
             Some(When::At(time)) => Due::at(time),

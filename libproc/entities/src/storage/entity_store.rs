@@ -59,6 +59,8 @@ pub(crate) struct EntityStore {
     pub(crate) constraints: Arc<Constraints>,
     /// Kinds whose version this node has [noted](EntityStore::note_version) in the store.
     pub(crate) noted: Mutex<BTreeSet<&'static str>>,
+    /// The [warnings about names](crate::instance::naming) that this node has logged, each after its kind.
+    pub(crate) warned: Mutex<BTreeSet<(&'static str, &'static str)>>,
     /// The changes that the last successful check has accepted, by kind.
     pub(crate) accepted: Mutex<BTreeMap<&'static str, Arc<Accepted>>>,
     /// Held while a post [runs alone](crate::instance::posts::attempts).
@@ -107,6 +109,7 @@ impl EntityStore {
             refused: Mutex::default(),
             constraints: Arc::default(),
             noted: Mutex::default(),
+            warned: Mutex::default(),
             accepted: Mutex::default(),
             counted_post: tokio::sync::Mutex::default(),
             last_outcome: tokio::sync::Mutex::default(),

@@ -71,6 +71,10 @@ impl Hall {
         cx.post::<Guest>(cx.key()).note().after(HOUR).named(name);
     }
 
+    pub fn notify(&self, cx: &Cx<Self>, name: String) {
+        cx.post::<Guest>(cx.key()).note().named(name);
+    }
+
     pub fn cancel(&self, cx: &Cx<Self>, name: String) {
         cx.cancel(name);
     }

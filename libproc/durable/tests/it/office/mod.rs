@@ -5,6 +5,7 @@ mod crowds;
 mod deletion;
 mod hall;
 mod indexes;
+mod naming;
 mod operated;
 mod overflow;
 mod program;

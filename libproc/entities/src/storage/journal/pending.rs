@@ -204,7 +204,8 @@ impl Journal {
         }
     }
 
-    fn is_released(&self, work: &StoredWork) -> bool {
+    /// Returns true for a disconnect post whose subscriber has left.
+    pub(crate) fn is_released(&self, work: &StoredWork) -> bool {
         work.follows_disconnect() || self.pending.released.contains(&work.stored_timer().sequence())
     }
 
