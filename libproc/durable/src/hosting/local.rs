@@ -7,6 +7,7 @@ mod tasks;
 use std::io::{Write as _, stderr};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
+use std::pin::pin;
 use std::time::Duration;
 
 use entities::{Snapshot, Store};
@@ -98,14 +99,19 @@ async fn open(app: &App, place: &Place, purpose: Purpose) -> Result<(Node, Store
 /// Hosts the entities until the process receives SIGTERM.
 pub(super) async fn serve(app: App, options: &HostOptions) -> Result {
     app.kinds.check()?;
-    let stop = libproc::stop_signal();
+    let mut stop = pin!(libproc::stop_signal());
     let port = Port::bind(options.listen).map_err(|error| {
         Error::new(format!("{error:?}: choose another address, such as --listen=127.0.0.1:8001"))
     })?;
     let workers = std::thread::available_parallelism().map_or(1, usize::from);
     let builder = Node::builder().workers(1 + workers).substitute_workers();
     let (name, url) = (app.name.clone(), format!("http://{}", port.address()?));
-    let opened = options.store.open(&name, Purpose::Serve).await?;
+    // The first poll installs the handler. Without one, the kernel discards a SIGTERM for process 1 of a container.
+    let opened = tokio::select! {
+        biased;
+        () = &mut stop => return Ok(()),
+        opened = options.store.open(&name, Purpose::Serve) => opened?,
+    };
     let (host, _socket) = match opened.database() {
         Some(database) => {
             let credentials = Credentials::new(&database.key(), options.node.ip())?;

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::mpsc;
 
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use test_rig::http::try_request;
 use test_rig::{Program, assert_contains, eventually, finish, server};
@@ -34,6 +35,18 @@ fn send(to: &str, line: &str, headers: &[(&str, &str)], body: &Value) -> (u16, S
     let body = if body.is_null() { String::new() } else { body.to_string() };
     let response = try_request(to, line, headers, body.as_bytes()).unwrap();
     (response.status, response.text().trim().to_owned())
+}
+
+#[test]
+fn host_that_waits_for_its_database_stops_cleanly() {
+    let (directory, (database, address)) = (tempfile::tempdir().unwrap(), server::listen());
+    let mut command = shop(directory.path(), &address);
+    command.arg(format!("--store=postgres://shop@{address}/shop"));
+    let program = Program::start(command);
+    let _unanswered = database.accept().unwrap();
+    kill_process(Pid::from_raw(program.pid()).unwrap(), Signal::TERM).unwrap();
+    let (status, errors) = program.end();
+    assert!(status.success(), "{status}: {errors}");
 }
 
 #[test]
