@@ -17,6 +17,8 @@ const CONNECTION: [&str; 3] = [PASSWORDS[0], PASSWORDS[1], "TEPUI_LEASE_STORE"];
 const REPLACED: [&str; 3] = [STORE_VARIABLE, TOKEN_VARIABLE, PORT_VARIABLE];
 /// The variables that name a master, in the order of their precedence.
 const MASTERS: [&str; 2] = ["TEPUI_MASTER", "MESOS_MASTER"];
+/// The variable with which the command `tepui` and frameworks authenticate to a cluster.
+const TOKEN_FILE: &str = "TEPUI_TOKEN_FILE";
 const NO_DATABASE: &str = "it only applies if the store is PostgreSQL";
 
 /// A decision, and the notices that the user must see before it is carried out.
@@ -123,8 +125,21 @@ pub(super) fn without_cluster(
     if options.store.is_some() && options.store.as_deref() != env.setting(STORE_VARIABLE) {
         notices.extend(variables(&[STORE_VARIABLE], env, "--store takes precedence"));
     }
+    let is_blank = |name| env.text(name).is_some() && env.setting(name).is_none();
+    let is_open = options.action.is_none() && !has_database && host.token.is_none();
+    if is_open {
+        let reason = "a host only reads TEPUI_TOKEN, so clients need no token";
+        notices.extend(variables(&[TOKEN_FILE], env, reason));
+    }
     let mut add =
         |is_ignored: bool, name, reason| notices.extend(is_ignored.then(|| ignored(name, reason)));
+    add(
+        is_open && is_blank(TOKEN_VARIABLE),
+        TOKEN_VARIABLE,
+        "it is empty, so clients need no token",
+    );
+    let reason = "it is empty, so the store is the default file in the working directory";
+    add(options.store.is_none() && is_blank(STORE_VARIABLE), STORE_VARIABLE, reason);
     let allows_hosts = !options.allowed_hosts.is_empty();
     if let Some(action) = &options.action {
         let reason = "this command starts no host";
