@@ -3,6 +3,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use sdk::{Author, Calls, Task};
 use types::{Offer, Resources, TaskId};
@@ -32,6 +33,12 @@ pub trait Origin: fmt::Debug + Clone + Send + Unpin + 'static {
     /// those of the job.
     fn compares_group(&self) -> bool {
         false
+    }
+
+    /// For a job that is repeated without limit, returns the age at which an attempt resets the pause between retries.
+    /// `None`: the failures and losses of the job are limited.
+    fn stable_after(&self) -> Option<Duration> {
+        None
     }
 
     /// Adds settings that a specification cannot have to the task of an attempt. `used`: its resources.

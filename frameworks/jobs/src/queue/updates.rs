@@ -16,6 +16,7 @@ impl<O: Origin> Queue<O> {
     /// Handles an update of the task of an attempt.
     pub fn updated(&mut self, (id, attempt): (RunId, u32), update: &TaskUpdate, calls: &mut Calls) {
         let (rules, now_ms) = (self.rules(id), calls.steady_ms());
+        let is_stable = self.is_stable(id, calls.now_ms());
         let current = self.run_mut(id).filter(|run| run.attempt == attempt);
         let Some((attempts, launched)) = current.and_then(Run::parts) else {
             // An attempt that was given up, or has ended, is reachable again.
@@ -24,6 +25,9 @@ impl<O: Origin> Queue<O> {
             }
             return;
         };
+        if is_stable {
+            *attempts.failures = 0;
+        }
         match attempts.observe(launched, update, &rules, now_ms) {
             Observed::Unchanged => {}
             Observed::Started => {
@@ -44,12 +48,22 @@ impl<O: Origin> Queue<O> {
         }
     }
 
+    /// Returns true if the launched attempt of a run has reached the age of [`Origin::stable_after`].
+    fn is_stable(&self, id: RunId, now_ms: u64) -> bool {
+        let least = self.jobs.get(&id.job).and_then(|job| job.origin.stable_after());
+        least.zip(self.run(id).and_then(Run::active)).is_some_and(|(least, active)| {
+            Duration::from_millis(now_ms.saturating_sub(active.launched_ms)) >= least
+        })
+    }
+
     fn rules(&self, id: RunId) -> Rules {
+        let is_endless =
+            self.jobs.get(&id.job).is_some_and(|it| it.origin.stable_after().is_some());
         let spec = self.jobs.get(&id.job).map(|job| &job.spec);
         Rules {
             retries: spec.map(|spec| spec.retries).unwrap_or_default(),
             at_most_once: spec.is_some_and(|spec| spec.at_most_once),
-            losses_max: self.limits.losses_max,
+            losses_max: if is_endless { u32::MAX } else { self.limits.losses_max },
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use api::programs::MEMBER_SEPARATOR;
 use api::services::ServiceInfo;
@@ -198,6 +199,10 @@ impl Origin for OfProgram {
 
     fn compares_group(&self) -> bool {
         self.spec.nodes == 0 && self.spec.task.constraints.iter().any(Constraint::is_of_siblings)
+    }
+
+    fn stable_after(&self) -> Option<Duration> {
+        self.added.task.stable_after()
     }
 
     fn complete(&self, mut task: Task, used: &Resources) -> Task {

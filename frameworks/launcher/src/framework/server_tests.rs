@@ -315,6 +315,27 @@ fn server_keeps_its_room_until_it_fails_twice_without_becoming_healthy() {
 }
 
 #[test]
+fn only_unlimited_retries_outlast_eleven_losses_and_reset_their_pause() {
+    for (retries, is_endless) in [(u32::MAX, true), (99, false)] {
+        let mut rig = Rig::new();
+        rig.run("web/a/0", task().constraint("hostname:IS:a").retries(retries));
+        for (age, pause) in [(0, 1), (59, 2), (60, if is_endless { 1 } else { 4 })] {
+            let attempt = rig.offer(&["a"]).remove(0);
+            rig.pass(age);
+            rig.update(&attempt, Failed, None);
+            rig.pass(pause - 1);
+            assert_eq!(rig.offer(&["a"]), []);
+            rig.pass(1);
+        }
+        for _ in 0..11 {
+            let attempt = rig.offer(&["a"]).remove(0);
+            rig.update(&attempt, Gone, None);
+        }
+        assert_eq!(rig.offer(&["a"]).len(), usize::from(is_endless));
+    }
+}
+
+#[test]
 fn retry_prefers_other_machines_for_a_limited_time() {
     let mut rig = Rig::new();
     rig.run("map/a/0", task().retries(9));

@@ -26,6 +26,8 @@ Examples:
   tepui cp model.bin hello:data/model.bin    # and to the task
   tepui cp hello:stdout - | grep error       # - is standard output, or input
 
+The task of an entity has the name PROGRAM/KIND/KEY/NAME.
+
 Paths in a task begin at its sandbox, or with / at the root of its container. Destinations are chosen as by
 `docker cp`. Links in directories are copied as links.")]
 pub(crate) struct Args {

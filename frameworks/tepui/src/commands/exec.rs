@@ -27,6 +27,8 @@ Examples:
   tepui exec -i hello -- sh -c 'cat > f' < f
   tepui exec --env LANG=C hello -- sort words
 
+The task of an entity has the name PROGRAM/KIND/KEY/NAME.
+
 Exits as the command does: with its code, with 128 + N when signal N ended it, with 125 when it was
 not run or was lost.")]
 pub(crate) struct Args {

@@ -33,8 +33,8 @@ Examples:
   tepui explain spark --json  # a framework
 ")]
 pub(crate) struct Args {
-    /// Number of a job, id of an app or task, or name of a cron job, command or framework. Without it, everything that
-    /// waits is listed
+    /// Number of a job, id of an app or task, or name of a cron job, command or framework. The task of an entity is
+    /// PROGRAM/KIND/KEY/NAME. Without a name, everything that waits is listed
     name: Option<String>,
     /// Print JSON
     #[arg(long)]

@@ -21,7 +21,7 @@ Examples:
   tepui kill task-1 --framework=1b9d6bcd
 ")]
 pub(crate) struct Args {
-    /// Task ids, or their beginnings
+    /// Task ids, their beginnings, or PROGRAM/KIND/KEY/NAME for the task of an entity
     #[arg(required = true, value_name = "TASK")]
     tasks: Vec<String>,
     /// End all tasks of this name, such as sleep for sleep-1f3a6c and sleep-98c0de

@@ -42,7 +42,7 @@ Examples:
   tepui logs --file=result.csv job-1f3a6c
 ")]
 pub(crate) struct Args {
-    /// Task id, or its beginning. The name of a run of actors selects all of its hosts
+    /// Task id, its beginning, or PROGRAM/KIND/KEY/NAME. The name of a run of actors selects all of its hosts
     #[arg(value_name = "TASK")]
     task: String,
     /// Print the output of all tasks with this name, or whose id begins with it

@@ -156,6 +156,25 @@ fn retry_prefers_another_machine() {
 }
 
 #[test]
+fn only_unlimited_retries_outlast_eleven_losses_and_reset_their_pause() {
+    for (retries, attempts, last) in [(u32::MAX, 2, "x Ready a"), (99, 1, "x Lost")] {
+        test(false, async |app| {
+            let pinned = |task: Task| task.constraint("hostname:IS:a").retries(retries);
+            run(app, "x", pinned(takes(61)).env("FAILS", "").retry_wait(10 * SECOND)).await;
+            assert_eq!(news(app, 146).await.matches("Ready").count(), attempts);
+            let mut replies = run(app, "x", pinned(endless())).await;
+            for _ in 0..11 {
+                app.lose("a");
+                app.pass(SECOND).await;
+                app.machines(machines());
+                replies = news(app, 1).await;
+            }
+            assert!(replies.ends_with(last), "{replies}");
+        });
+    }
+}
+
+#[test]
 fn unhealthy_task_recovers_or_restarts_in_its_room() {
     test(false, async |app| {
         app.set_healthy("lab/1/x", false);

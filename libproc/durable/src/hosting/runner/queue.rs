@@ -55,9 +55,11 @@ struct Known {
     withheld: Option<Box<Exit>>,
     /// The last status that its entity has confirmed.
     confirmed: Option<Status>,
+    /// Time at which the last attempt got its machines.
+    placed_ms: u64,
     failures: u32,
     losses: u32,
-    /// The number of the last failure on each machine.
+    /// The number of the last failed attempt on each machine.
     failed_on: BTreeMap<String, u32>,
     /// Time before which its event is not repeated.
     silent_until_ms: u64,
@@ -139,20 +141,25 @@ impl Known {
 
     fn end_attempt(&mut self, exit: Exit, now_ms: u64) {
         let (task, exit) = (&self.added.task, Exit { hostname: self.hostname(), ..exit });
+        let age = Duration::from_millis(now_ms.saturating_sub(self.placed_ms));
+        if task.stable_after().is_some_and(|least| age >= least) {
+            self.failures = 0;
+        }
         self.state = match exit.verdict {
             _ if self.state == State::Stopped => {
                 let Exit { verdict, reason, .. } = Exit::stopped();
                 State::Ended(Box::new(Exit { verdict, reason, ..exit }))
             }
             Verdict::Lost if !task.at_most_once && self.losses < LOSSES_MAX => {
-                self.losses += 1;
+                self.losses += u32::from(task.stable_after().is_none());
                 State::Waiting(1)
             }
             Verdict::Failed | Verdict::TimedOut if self.failures < task.retries => {
                 let first = task.options.retry_wait.unwrap_or(RETRY);
                 let pause = first.saturating_mul(1 << self.failures.min(31));
                 self.failures += 1;
-                self.failed_on.extend(self.hostnames.iter().map(|it| (it.clone(), self.failures)));
+                self.failed_on
+                    .extend(self.hostnames.iter().map(|it| (it.clone(), self.added.attempts)));
                 State::Waiting(now_ms + pause.min(RETRY_MAX.max(first)).as_millis() as u64)
             }
             _ => State::Ended(Box::new(exit)),
@@ -254,6 +261,7 @@ impl Queue {
             copies: BTreeMap::new(),
             withheld: None,
             confirmed: None,
+            placed_ms: 0,
             failures: 0,
             losses: 0,
             failed_on: BTreeMap::new(),

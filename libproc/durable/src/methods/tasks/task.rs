@@ -137,8 +137,17 @@ impl Task {
     }
 
     /// Repeats a failed attempt up to this many times. The pause begins at one second, and doubles up to five minutes.
+    ///
+    /// Pass `u32::MAX` for a server. Its lost attempts are then also repeated without limit, and an attempt that lasts
+    /// a minute resets the pause.
     pub fn retries(self, retries: u32) -> Task {
         Task { retries, ..self }
+    }
+
+    /// Returns the age at which an attempt resets the pause between retries. `None`: failures and losses are limited.
+    #[doc(hidden)]
+    pub fn stable_after(&self) -> Option<Duration> {
+        (self.retries == u32::MAX).then_some(Duration::from_secs(60))
     }
 
     /// Ends with [`Verdict::Lost`] instead of repeating an attempt whose end is unknown.

@@ -52,13 +52,20 @@ impl Queue {
         agents.filter(move |(_, it)| it.takes_tasks(now_ms)).map(|(at, it)| (at, &it.machine))
     }
 
-    fn start(&mut self, id: &str, hostnames: Vec<String>, (load, left): &mut (Load, usize)) {
+    fn start(
+        &mut self,
+        id: &str,
+        hostnames: Vec<String>,
+        (load, left): &mut (Load, usize),
+        now_ms: u64,
+    ) {
         let Some(known) = self.tasks.get_mut(id) else { return };
         for (volume, _) in &known.added.task.options.volumes {
             self.fleet.volumes.insert(volume.clone(), hostnames[0].clone());
         }
         load.add(&known.need, &hostnames);
         known.added.attempts += 1;
+        known.placed_ms = now_ms;
         (known.state, known.hostnames, known.silent_until_ms) = (State::Starting, hostnames, 0);
         *left = left.saturating_sub(known.copy_count());
     }
@@ -79,7 +86,7 @@ impl Queue {
             machines
                 .sort_by_key(|it| (!hostnames.contains(&it.hostname), failed_on.get(&it.hostname)));
             if let Some(chosen) = load.choose(&self.fleet, need, &machines, |it| load.free(it)) {
-                self.start(&id, chosen, &mut usage);
+                self.start(&id, chosen, &mut usage, now_ms);
             } else if let Some(later) = load.choose(&self.fleet, need, &machines, |it| it.room) {
                 booked.extend(later);
                 self.blocked.get_or_insert(id);
@@ -141,7 +148,7 @@ impl Queue {
                 && let Some(Known { state: State::Waiting(_), need, .. }) = self.tasks.get(&id)
                 && let Some(chosen) = load.choose(&self.fleet, need, &machines, |it| load.free(it))
             {
-                self.start(&id, chosen, &mut usage);
+                self.start(&id, chosen, &mut usage, now_ms);
             }
         }
     }
