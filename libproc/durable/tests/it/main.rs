@@ -29,6 +29,9 @@ mod agent;
 #[path = "../../examples/shop/main.rs"]
 mod example;
 #[allow(dead_code, reason = "only its tests run")]
+#[path = "../../examples/frameworks/main.rs"]
+mod frameworks;
+#[allow(dead_code, reason = "only its tests run")]
 #[path = "../../examples/patterns/main.rs"]
 mod patterns;
 use example::{cart, customer, order, payments, shop, stock};
