@@ -1,5 +1,6 @@
 //! The examples `retz` and `farm` on a cluster, as a member deploys them.
 
+mod classics;
 mod places;
 
 use std::process::Command;
@@ -29,9 +30,14 @@ struct Jobs {
 
 impl Member {
     fn with(example: &str) -> Member {
+        Member::with_agents(example, 1)
+    }
+
+    fn with_agents(example: &str, count: u32) -> Member {
+        let agents = format!("--agents={count}");
         let resources =
             format!("--agent-resources=cpus:4;mem:4096;disk:9000;ports:{}", ports::for_tasks());
-        let cluster = Cluster::typed_by(Identity::Token, &["--agents=1", &resources], &[]);
+        let cluster = Cluster::typed_by(Identity::Token, &[&agents, &resources], &[]);
         let (folder, mut strip) = (tempfile::tempdir().unwrap(), Command::new("strip"));
         strip.arg(built::example(example)).arg("-o").arg(folder.path().join(example));
         assert_eq!(finish(strip).code, Some(0));
