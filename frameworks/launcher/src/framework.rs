@@ -199,7 +199,13 @@ impl Launcher {
             self.store_unreported(calls);
         }
         if terms.is_none() || terms != self.terms {
-            let is_outdated = |known: &&Known| terms.is_none() || self.is_unlaunched(known);
+            // A replacement would lose its room before a restarting host adds it again.
+            let stays = |known: &Known| {
+                let job = |terms: &Option<Terms>| terms.as_ref()?.job(&known.added.task).ok();
+                known.steering.is_successor() && job(&terms) == job(&self.terms)
+            };
+            let is_outdated =
+                |known: &&Known| terms.is_none() || self.is_unlaunched(known) && !stays(known);
             let ids = Vec::from_iter(
                 self.tasks.values().filter(is_outdated).map(|it| it.added.id.clone()),
             );

@@ -300,6 +300,22 @@ fn replacement_is_requested_under_the_name_of_its_kept_room() {
 }
 
 #[test]
+fn replacement_outlasts_a_change_of_the_hosts_but_not_of_the_user() {
+    for (user, launches) in [(OWN.1, 1), ("bob", 0)] {
+        let mut rig = Rig::new();
+        let old = rig.run("kafka/a/0", task());
+        let first = rig.offer(&["a"]).remove(0);
+        rig.forget(&old);
+        rig.run("kafka/a/0", task());
+        let (user, hosts) = (user.to_owned(), vec!["127.0.0.1:31007".parse().unwrap()]);
+        let changed = Terms { user, hosts, ..rig.launcher.terms.clone().unwrap() };
+        rig.turn(|it, calls| it.set_terms(Some(changed), calls));
+        rig.update(&first, Killed, None);
+        assert_eq!(rig.offer(&["a"]).len(), launches);
+    }
+}
+
+#[test]
 fn server_keeps_its_room_until_it_fails_twice_without_becoming_healthy() {
     let mut rig = Rig::new();
     rig.run("web/a/0", task().health_tcp().retries(9));

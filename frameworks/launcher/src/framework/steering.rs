@@ -72,6 +72,11 @@ impl Steering {
         matches!(self.preference, Some((Preference::KeptRoom, _)))
     }
 
+    /// Returns true if it waits for the end of its predecessor, or for the room that is kept afterwards.
+    pub(super) fn is_successor(&self) -> bool {
+        self.is_behind || self.has_kept_room()
+    }
+
     pub(super) fn has_expired(&self, now_ms: u64) -> bool {
         self.preference.as_ref().is_some_and(|(_, until_ms)| *until_ms <= now_ms + 1)
     }
