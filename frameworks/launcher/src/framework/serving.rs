@@ -53,6 +53,8 @@ fn health_check(options: &Options, user: &str, port: u32) -> Option<HealthCheck>
             check.tcp = Some(TcpHealthCheck { port, ..Default::default() });
         }
         Health::Command(line) => {
+            // The agent would add the output of the check to that of the task, which is a result.
+            let line = format!("exec >/dev/null; {line}");
             let command = CommandInfo { user: Some(user.to_owned()), ..CommandInfo::shell(line) };
             (check.kind, check.command) = (Some(HealthCheckType::Command), Some((&command).into()));
         }

@@ -80,7 +80,7 @@ fn table() -> Vec<Row> {
             |it| (it.env["TEPUI_JOB_INDEX"] == "1").then(|| Exit::code(1)),
             "Failed",
         ),
-        Row("server", server().ports(2).health_command("test -e up"), endless, "Stopped"),
+        Row("server", server().ports(2).health_command("ls up"), endless, "Stopped"),
         Row("unhealthy", server().health_tcp().health_grace(Duration::ZERO), endless, "Failed"),
         Row(
             "slow-stop",

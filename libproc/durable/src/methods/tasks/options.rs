@@ -1,6 +1,7 @@
 //! The options of a task that hosts and launchers of 0.1.7 would ignore.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -186,7 +187,8 @@ impl Task {
         self
     }
 
-    /// Like [`health_http`](Task::health_http), but runs a line with `sh -c` beside the task.
+    /// Like [`health_http`](Task::health_http), but runs a line with `sh -c` beside the task. Its standard output is
+    /// discarded. On a cluster, its standard error is added to that of the task.
     pub fn health_command(mut self, line: impl Into<String>) -> Task {
         self.options.health = Some(Health::Command(line.into()));
         self
@@ -272,6 +274,12 @@ impl Options {
             let path = path.trim_end_matches(":ro").trim_end_matches('/');
             is_inside(path.strip_prefix('/').filter(|_| has_image).unwrap_or(path))
         };
+        // An agent unmounts the volumes before the kept files are read.
+        let is_in_volume = |file: &String| {
+            let file = Path::new(file.trim_start_matches("./"));
+            let mut paths = self.volumes.iter().map(|(_, path)| path.trim_end_matches(":ro"));
+            paths.any(|path| file.starts_with(path.trim_start_matches("./")))
+        };
         let copies = u64::from(self.nodes.unwrap_or(1)) * u64::from(self.per_node.unwrap_or(1));
         let times = [self.stop_timeout, self.retry_wait, self.health_grace];
         [
@@ -326,7 +334,10 @@ impl Options {
                 self.published.is_empty() || self.network.is_none(),
                 "a published port cannot reach a task in another network: remove `network`, or use `map_port`",
             ),
-            (self.ranks.is_none() || self.nodes.is_some(), "`ranks` needs `nodes`"),
+            (
+                self.mounts.iter().all(|(source, _)| source.starts_with('/')),
+                "`mount` needs an absolute path of the machine: for a named volume, use `volume`",
+            ),
             (
                 self.volumes.is_empty() || self.nodes.unwrap_or(1) == 1,
                 "a volume is on one machine, so a gang on several cannot mount it",
@@ -350,6 +361,10 @@ impl Options {
                 self.kept.iter().all(|path| is_inside(path)),
                 "the path of a kept file is invalid: name one file, relative to the task's directory and without `..`",
             ),
+            (
+                !self.kept.iter().any(is_in_volume),
+                "a kept file is in a volume: let the command copy it to the task's directory",
+            ),
         ]
         .into_iter()
     }
@@ -366,7 +381,7 @@ mod tests {
     #[test]
     fn invalid_options_are_rejected_with_their_reason() {
         let valid =
-            task().publish(80).volume("b-1", "data/:ro").keep("./out/a.png").health_http("/");
+            task().publish(80).volume("b-1", "data/:ro").keep("./data2/a.png").health_http("/");
         assert_eq!((valid.mistake(), valid.options.port_count()), (None, 1));
         assert_eq!(task().image("a").volume("b", "/data").force_pull().mistake(), None);
         for (task, reason) in [
@@ -389,6 +404,8 @@ mod tests {
             (task().stop_timeout(Duration::MAX), "a day"),
             (task().keep("/a"), "kept file"),
             (task().keep("a/../../b"), "kept file"),
+            (task().volume("a", "./data/:ro").keep("data/a"), "in a volume"),
+            (task().image("a").mount("a", "/b"), "use `volume`"),
             (task().keep("a\0"), "NUL"),
             (task().health_command("x".repeat(70_000)), "64 KiB"),
         ] {
