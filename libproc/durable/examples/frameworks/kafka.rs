@@ -74,7 +74,7 @@ impl Kafka {
             .constraint("hostname:UNIQUE")
             .health_tcp()
             .stop_timeout(Duration::from_secs(60))
-            .retries(5);
+            .retries(u32::MAX);
         cx.run(self.config.ports[id].iter().copied().fold(task, Task::publish))
             .named(id.to_string())
             .on_change(cx.me().changed(id))

@@ -74,7 +74,7 @@ impl Marathon {
     /// Starts or replaces an instance. A replacement keeps the resources, even in a full cluster.
     fn launch(&mut self, cx: &Cx<Self>, id: u64) {
         let Server { command, port, constraints } = &self.server;
-        let task = Task::shell(command).cpus(0.5).publish(*port).health_http("/").retries(5);
+        let task = Task::shell(command).cpus(0.5).publish(*port).health_http("/").retries(u32::MAX);
         cx.run(constraints.iter().fold(task, Task::constraint))
             .named(id.to_string())
             .on_change(cx.me().changed(id))
