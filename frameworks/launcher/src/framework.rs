@@ -43,6 +43,7 @@ use agents::Agents;
 pub(crate) use agents::Presence;
 use choosing::{EXPIRY, Held};
 use claims::Claims;
+pub(crate) use ending::is_loss;
 use record::{Cause, OfProgram, Record};
 use status::Watch;
 use steering::{REVIEW, Steering};
@@ -89,6 +90,8 @@ struct Known {
     copies: u32,
     steering: Steering,
     watch: Watch,
+    /// The attempt that follows if the kept files of its success are lost. `None`: no attempt follows.
+    after_loss: Option<Box<Record>>,
 }
 
 pub(crate) struct Launcher {
@@ -297,6 +300,11 @@ impl Launcher {
             self.is_unlaunched(known) || matches!(known.stage, Stage::Ended(_, None))
         };
         let room = WAITING_MAX.saturating_sub(self.tasks.values().filter(is_new).count());
+        if orders.added.iter().any(|added| !added.task.options.volumes.is_empty()) {
+            // A volume may have been destroyed since the last list, and must then be created again.
+            self.claims.forget_volumes();
+            calls.list_agents();
+        }
         orders.added.into_iter().take(room).for_each(|added| self.add(added, calls));
         orders.stopped.iter().for_each(|id| self.stop(id, calls));
         self.stopped = orders.stopped;
@@ -336,6 +344,7 @@ impl Launcher {
             copies,
             steering,
             watch,
+            after_loss: None,
         };
         self.tasks.insert(key(&known.added.id).to_owned(), known);
     }

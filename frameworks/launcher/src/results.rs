@@ -11,8 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use durable::tasks::Exit;
 use durable::tasks::exchange::Report;
+use durable::tasks::{Exit, Verdict};
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{Instant, timeout_at};
 
@@ -74,7 +74,8 @@ impl Results {
                 self.news.notify_one(); // the event may have taken the place of another
             }
             // Output alone is cheap to read again, and would fill the memory while no host answers.
-            if event.exit.is_none() || has_files {
+            // A loss must not become the result of the next attempt.
+            if event.exit.as_ref().is_none_or(|it| has_files && it.verdict != Verdict::Lost) {
                 self.exits.insert(event.id.clone(), result);
             }
         }

@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep};
 use types::FrameworkInfo;
 
 use crate::below::below;
-use crate::framework::{Launcher, outlasts_launcher};
+use crate::framework::{Launcher, is_loss, outlasts_launcher};
 use crate::hosts;
 use crate::pieces::{self, Readers};
 use crate::precedence::give_way_to_hosts;
@@ -275,6 +275,11 @@ impl Program {
         let role = self.info.roles.first().cloned().unwrap_or_default();
         let cluster = Connected { launcher: launcher.clone(), framework_id, role };
         results.complete(&mut report, places, &cluster).await;
+        if report.events.iter().any(is_loss) {
+            let events = std::mem::take(&mut report.events);
+            let rest = launcher.ask(move |launcher, calls| launcher.repeat_lost(events, calls));
+            report.events = rest.await.context("it has ended")?;
+        }
         let json = Bytes::from(serde_json::to_vec(&report)?);
         let Report { events, offers, .. } = report;
         let is_poll = events.is_empty() && offers.is_none();

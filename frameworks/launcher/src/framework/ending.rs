@@ -1,16 +1,39 @@
 //! The ways in which a task leaves the queue: it ends, or is forgotten, stopped or refused.
 
-use durable::tasks::exchange::key;
+use durable::tasks::exchange::{Event, key};
 use durable::tasks::{Exit, Started, Verdict};
 use jobs::ids::{JobId, RunId};
 use jobs::queue::Origin as _;
 use sdk::Calls;
 
-use super::record::{self, Cause};
+use super::record::{self, Cause, Record};
 use super::steering::Steering;
 use super::{Launcher, Place, Stage, is_launched};
 
+/// Returns true if an event reports its task as lost.
+pub(crate) fn is_loss(event: &Event) -> bool {
+    event.exit.as_ref().is_some_and(|exit| exit.verdict == Verdict::Lost)
+}
+
 impl Launcher {
+    /// Queues the tasks again whose kept files were lost, and returns the events without their exits.
+    ///
+    /// Only the next launch is stored. Until then, a new launcher tries to read the files again.
+    pub(crate) fn repeat_lost(&mut self, mut events: Vec<Event>, calls: &mut Calls) -> Vec<Event> {
+        for event in events.iter_mut().filter(|event| is_loss(event)) {
+            let Some(known) = self.tasks.get_mut(key(&event.id)) else { continue };
+            let next = known.after_loss.take().filter(|_| !self.stopped.contains(&event.id));
+            if let Some(record) = next {
+                self.remove(&event.id, false, calls);
+                self.submit(*record, calls);
+                self.news.notify_one();
+                event.exit = None;
+            }
+        }
+        events.retain(|it| it.exit.is_some() || it.started.is_some() || it.status.is_some());
+        events
+    }
+
     /// Stores the cause of the end of a task. A stop takes precedence. Returns false if nothing has changed.
     pub(super) fn set_cause(&mut self, id: JobId, cause: Cause, calls: &mut Calls) -> bool {
         let Some(origin) = self.queue.origin_mut(id).filter(|it| it.cause != Some(Cause::Stopped))
@@ -97,8 +120,12 @@ impl Launcher {
     pub(super) fn collect(&mut self, calls: &mut Calls) {
         while let Some(job) = self.queue.take_ended(calls) {
             let id = &job.origin.added.id;
-            if self.tasks.get(key(id)).is_some_and(|known| matches!(known.stage, Stage::Open(_))) {
+            let known = self.tasks.get_mut(key(id));
+            if let Some(known) = known.filter(|known| matches!(known.stage, Stage::Open(_))) {
                 let (exit, place) = record::end(&job);
+                if exit.is_success() && !known.added.task.options.kept.is_empty() {
+                    known.after_loss = Record::after_loss(&job).map(Box::new);
+                }
                 self.end(key(id), (record::started(&job.runs[0]), exit), place, calls);
             } else {
                 self.remove(id, true, calls);

@@ -10,7 +10,7 @@ use durable::tasks::exchange::{Added, key};
 use durable::tasks::{Exit, Started, Verdict};
 use jobs::ids::{JobId, RunId};
 use jobs::job::{Job, Outcome, Run, RunState};
-use jobs::queue::{Launch, Origin};
+use jobs::queue::{Launch, Limits, Origin};
 use jobs::spec::Spec;
 use sdk::{Calls, Kept, Task};
 use serde::{Deserialize, Serialize};
@@ -94,6 +94,20 @@ impl Record {
         let spec = Spec { name: Some(title(program, &added.entity)), ..spec };
         let others = vec![run.clone(); spec.runs() as usize - 1];
         Record { added: Arc::new(added), spec: Arc::new(spec), run, others, cause: None }
+    }
+
+    /// Returns an ended job as it would be if its last attempt had been lost. `None`: it would not run again.
+    pub(super) fn after_loss(job: &Job<OfProgram>) -> Option<Record> {
+        let OfProgram { added, spec, .. } = job.origin.clone();
+        let mut runs = job.runs.iter().map(|run| Run {
+            attempt: run.attempt + 1,
+            failures: run.failures,
+            losses: run.losses + 1,
+            state: RunState::Queued,
+        });
+        let run = runs.next().filter(|_| !spec.at_most_once)?;
+        (run.losses <= Limits::default().losses_max || added.task.stable_after().is_some())
+            .then(|| Record { added, spec, run, others: runs.collect(), cause: None })
     }
 }
 

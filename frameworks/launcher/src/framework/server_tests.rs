@@ -435,6 +435,43 @@ fn later_attempt_waits_for_its_volume_and_never_gets_an_empty_one() {
 }
 
 #[test]
+fn new_task_creates_a_volume_that_was_destroyed_since_the_last_list() {
+    let mut rig = Rig::new();
+    let id = rig.run("ci/a/0", task().volume("cache", "data"));
+    rig.list_volumes(vec![volume("cache", OWN, "a")]);
+    rig.forget(&id);
+    rig.run("ci/b/0", task().volume("cache", "data"));
+    assert_eq!(rig.offer(&["a"]), []);
+    rig.list_volumes(Vec::new());
+    let wanted = rig.answer(Ok(vec![volume("cache", OWN, "b")]));
+    assert_eq!(wanted.volumes[0].source, VolumeSource::Create);
+}
+
+#[test]
+fn success_whose_files_are_lost_counts_as_a_lost_attempt() {
+    for (task, attempts) in [(task(), 11), (task().nodes(2), 11), (task().at_most_once(), 1)] {
+        let mut rig = Rig::new();
+        rig.run("ci/a/0", task.keep("out"));
+        for attempt in 1..=attempts {
+            for copy in rig.offer(&["a", "b"]) {
+                assert_eq!(record::attempt_of(&copy.task_id).unwrap().2 + 1, attempt);
+                rig.update(&copy, TaskState::Finished, None);
+            }
+            if attempt == 2 {
+                rig.restart();
+                rig.list(None);
+            }
+            let mut events = rig.launcher.report(&rig.calls).0.events;
+            events[0].exit.as_mut().unwrap().verdict = Verdict::Lost;
+            rig.turn(|it, calls| {
+                assert_eq!(it.repeat_lost(events, calls).iter().any(is_loss), attempt == attempts);
+            });
+        }
+        assert_eq!(rig.offer(&["a", "b"]), []);
+    }
+}
+
+#[test]
 fn tasks_share_a_published_port_until_the_last_one_ends() {
     let mut rig = Rig::new();
     rig.run("web/a/0", task().publish(80));

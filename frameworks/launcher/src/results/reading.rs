@@ -34,6 +34,8 @@ pub(super) struct Reader<C> {
     place: Arc<Place>,
     /// True once the agent has not answered for [`SILENCE`], so that further files do not wait again.
     is_silent: Arc<AtomicBool>,
+    /// True once a read has failed because the cluster has lost the agent.
+    is_lost: Arc<AtomicBool>,
 }
 
 /// The last bytes of an output.
@@ -62,10 +64,12 @@ impl Tail {
 
 impl<C: Cluster> Reader<C> {
     pub(super) fn new(cluster: &C, place: Place) -> Reader<C> {
-        Reader { cluster: cluster.clone(), place: Arc::new(place), is_silent: Arc::default() }
+        let (is_silent, is_lost) = Default::default();
+        Reader { cluster: cluster.clone(), place: Arc::new(place), is_silent, is_lost }
     }
 
-    /// Adds the output and the kept files to an exit. A success without one of these files becomes a failure.
+    /// Adds the output and the kept files to an exit. A success without one of these files becomes a failure, or a
+    /// loss if the cluster has lost its machine.
     pub(super) async fn complete(&self, mut exit: Exit, storing: &Semaphore) -> Exit {
         let (stdout, stderr) = join(self.tail(STDOUT), self.tail(STDERR)).await;
         let mut stderr = stderr.unwrap_or_default();
@@ -79,7 +83,8 @@ impl<C: Cluster> Reader<C> {
             match Box::pin(self.keep(path, storing)).await {
                 Ok(address) => drop(exit.files.insert(path.clone(), address)),
                 Err(error) if exit.verdict == Verdict::Succeeded => {
-                    exit.verdict = Verdict::Failed;
+                    let is_lost = self.is_lost.load(Ordering::Relaxed);
+                    exit.verdict = if is_lost { Verdict::Lost } else { Verdict::Failed };
                     exit.reason = format!("could not keep the file {path:?}: {error:#}");
                 }
                 Err(_) => {}
@@ -96,7 +101,10 @@ impl<C: Cluster> Reader<C> {
             let address = match self.cluster.presence(agent.agent_id.clone()).await {
                 Presence::Registered(address) => Some(address),
                 Presence::Unknown => at_launch.take(),
-                Presence::Lost => bail!("the cluster has lost the machine {hostname}"),
+                Presence::Lost => {
+                    self.is_lost.store(true, Ordering::Relaxed);
+                    bail!("the cluster has lost the machine {hostname}")
+                }
             };
             if let Some(address) = address {
                 match self.cluster.read((address, task_id.clone()), path, offset, length).await {

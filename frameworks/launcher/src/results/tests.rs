@@ -113,15 +113,14 @@ async fn exit_waits_for_a_paused_agent_and_for_the_last_write() {
 
 #[tokio::test(start_paused = true)]
 async fn result_of_a_lost_or_silent_agent_is_marked_as_incomplete() {
-    for (lost_after, reason) in [(75 * SECOND, "has lost"), (9 * SILENCE, "cannot reach")] {
+    for (lost_after, verdict, reason) in
+        [(75 * SECOND, Verdict::Lost, "has lost"), (9 * SILENCE, Verdict::Failed, "cannot reach")]
+    {
         let began = Instant::now();
         let cluster =
             Fake { answers_from: began + 9 * SILENCE, lost_from: began + lost_after, ..fake(&[]) };
         let exit = reported(&cluster, 0, &["a", "b"]).await;
-        assert_eq!(
-            (exit.verdict, exit.stdout_bytes, exit.stderr_bytes),
-            (Verdict::Failed, None, None)
-        );
+        assert_eq!((exit.verdict, exit.stdout_bytes, exit.stderr_bytes), (verdict, None, None));
         assert!(exit.reason.contains(reason), "{}", exit.reason);
         assert!(began.elapsed() < lost_after.min(SILENCE) + SECOND);
     }
