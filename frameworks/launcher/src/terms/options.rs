@@ -104,8 +104,10 @@ mod tests {
         let task =
             task.image("web").force_pull().pull_secret("db").container_option("shm-size", "1g");
         let task = task.port_names(["peer"]).map_port("80").network("bridge").urgent().numa();
-        let task = task.volume("disk", "/data").mount("/srv", "/srv:ro").chdir("/srv").nodes(1);
-        let [plain, full] = [Task::shell("true"), task].map(|it| terms().job(&it).unwrap());
+        let task = task.volume("disk", "/data").mount("/srv", "/srv:ro").nodes(1);
+        let [plain, mut full] = [Task::shell("true"), task].map(|it| terms().job(&it).unwrap());
+        // A task with files cannot have `chdir`.
+        full.chdir = terms().job(&Task::shell("true").chdir("/srv")).unwrap().chdir;
         compare!(
             Spec, plain.clone(), full.clone(),
             set: [command, task, files, priority, array, retries, at_most_once, nodes, chdir],

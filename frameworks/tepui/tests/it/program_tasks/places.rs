@@ -35,6 +35,7 @@ fn prints(text: impl Into<String>) -> Option<Exit> {
 fn table() -> Vec<Row> {
     let (endless, succeeds): (Fake, Fake) = (|_| None, |_| prints(""));
     let server = || sh("touch up; sleep 1000");
+    let kept = "cluster://ca978112ca1bbdcafac231b39a23dc4da786eff8147c4e72b9807785afee48bb/f";
     vec![
         Row("cut", sh("printf %5000s x"), |_| prints("x".repeat(5000)), "Succeeded 4096 of 5000"),
         Row(
@@ -66,6 +67,15 @@ fn table() -> Vec<Row> {
             "Succeeded cluster://ca978112",
         ),
         Row("file", sh("cat f"), |it| prints("a".repeat(it.files.len())), "Succeeded a"),
+        Row(
+            "file",
+            sh("cat g; stat -Lc %a g").file_as(kept, "g"),
+            |_| prints("a444"),
+            "Succeeded a444",
+        ),
+        Row("same-name", sh("true").file(kept).file(kept.replace('a', "b")), succeeds, "Invalid"),
+        Row("chdir-keep", sh("true").chdir("/usr").keep("f"), succeeds, "Invalid"),
+        Row("binary", sh(r"printf '\360\237\230'"), |_| prints("\u{fffd}"), "Succeeded 3 of 3"),
         Row("no-file", sh("true").keep("f"), succeeds, "Failed"),
         Row("chdir", sh("pwd").chdir("/usr"), |_| prints("/usr"), "Succeeded /usr"),
         Row(

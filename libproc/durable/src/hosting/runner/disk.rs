@@ -1,8 +1,9 @@
 //! The directories of tasks without a cluster, their volumes and their kept files. Most functions block.
 
-use std::fs::{self, DirBuilder, File};
+use std::collections::BTreeSet;
+use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, symlink};
+use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -69,7 +70,7 @@ impl Disk {
         Ok(file)
     }
 
-    /// Links the volumes of a task into its directory, and copies its files there.
+    /// Links the volumes of a task into its directory, and copies its files there, read-only as on a cluster.
     pub(super) fn prepare(&self, task: &Task, directory: &Path) -> io::Result<()> {
         for (name, path) in &task.options.volumes {
             let link = directory.join(path.trim_end_matches('/'));
@@ -79,10 +80,11 @@ impl Disk {
                     io::Error::other(format!("cannot mount the volume {name}: {error}"))
                 })?;
         }
-        for address in &task.files {
+        for address in BTreeSet::from_iter(&task.files) {
             let copy = directory.join(address.rsplit('/').next().unwrap_or_default());
             self.open(address)
-                .and_then(|mut file| io::copy(&mut file, &mut File::create(copy)?))
+                .and_then(|mut file| io::copy(&mut file, &mut File::create(&copy)?))
+                .and_then(|_| fs::set_permissions(&copy, Permissions::from_mode(0o444)))
                 .map_err(|error| io::Error::other(format!("cannot fetch {address}: {error}")))?;
         }
         Ok(())

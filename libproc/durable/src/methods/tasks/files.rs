@@ -19,7 +19,7 @@ pub const PIECE_BYTES: usize = 1 << 20;
 /// Path on the port of a host's node at which the launcher waits for a [`Wanted`] piece, or `null`. Its next POST has
 /// that piece as its body, and the parameters of [`Wanted::query`].
 pub const PATH: &str = "/inspector/task-files";
-const SCHEME: &str = "cluster://";
+pub(super) const SCHEME: &str = "cluster://";
 
 /// A piece that a deployed host needs from its launcher.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -169,7 +169,8 @@ impl Task {
         self
     }
 
-    /// Starts the command in this absolute directory, instead of the task's own.
+    /// Starts the command in this absolute directory, instead of the task's own. A task with
+    /// [`file`](Task::file) or [`keep`](Task::keep) is then invalid.
     pub fn chdir(mut self, path: impl Into<String>) -> Task {
         self.options.chdir = Some(path.into());
         self
@@ -384,7 +385,17 @@ mod tests {
             task().publish(80).volume("b-1", "data/:ro").keep("./data2/a.png").health_http("/");
         assert_eq!((valid.mistake(), valid.options.port_count()), (None, 1));
         assert_eq!(task().image("a").volume("b", "/data").force_pull().mistake(), None);
+        let [one, other] = [1, 2].map(|it| crate::methods::tasks::files::address(&[it; 32], "f"));
+        assert_eq!(task().file(&one).file(&one).file_as(&other, "g").mistake(), None);
+        assert_eq!(task().file("/a/f.tar").file("/b/f.tar").mistake(), None);
         for (task, reason) in [
+            (task().file(&one).file(&other), "same name"),
+            (task().file("/a/f").file(&one), "same name"),
+            (task().file_as(&one, "stderr"), "name of an input"),
+            (task().file_as(&one, "../f"), "name of an input"),
+            (task().file_as("/a/f", "g"), "address"),
+            (task().keep("./stdout"), "redirect"),
+            (task().chdir("/a").file(&one), "remove `chdir`"),
             (task().ports(u32::MAX), "100 ports"),
             (task().port_names(["a", "a"]), "name of a port"),
             (task().publish(0), "published port"),

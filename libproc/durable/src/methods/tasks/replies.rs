@@ -136,6 +136,11 @@ impl Started {
     }
 }
 
+fn whole(tail: &str, length: u64) -> Option<&str> {
+    (length <= Exit::TAIL_BYTES as u64 && !tail.contains(char::REPLACEMENT_CHARACTER))
+        .then_some(tail)
+}
+
 impl Exit {
     /// Size of each output, in bytes.
     #[doc(hidden)]
@@ -164,14 +169,15 @@ impl Exit {
         self
     }
 
-    /// Returns the standard output if it is complete. `None`: it was cut, or its length is unknown.
+    /// Returns the standard output if it is complete. `None`: it was cut, its length is unknown, or it contains
+    /// U+FFFD, the character that replaces invalid UTF-8.
     pub fn whole_stdout(&self) -> Option<&str> {
-        (self.stdout_bytes? <= Exit::TAIL_BYTES as u64).then_some(self.stdout.as_str())
+        whole(&self.stdout, self.stdout_bytes?)
     }
 
     /// Like [`whole_stdout`](Exit::whole_stdout), for the standard error.
     pub fn whole_stderr(&self) -> Option<&str> {
-        (self.stderr_bytes? <= Exit::TAIL_BYTES as u64).then_some(self.stderr.as_str())
+        whole(&self.stderr, self.stderr_bytes?)
     }
 
     /// Removes the fields that 0.1.7 lacks. Programs store exits, which would otherwise prevent a rollback.

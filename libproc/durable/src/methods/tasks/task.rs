@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::Options;
+use super::files::{SCHEME, digest};
 
 /// Maximum size of the texts of a task, in bytes.
 const BYTES_MAX: usize = 64 << 10;
@@ -119,6 +120,12 @@ impl Task {
         self
     }
 
+    /// Like [`file`](Task::file), but gives a kept file another name. The name decides whether it is extracted.
+    pub fn file_as(self, address: impl AsRef<str>, name: impl AsRef<str>) -> Task {
+        let digest = digest(address.as_ref()).unwrap_or_default();
+        self.file(format!("{SCHEME}{digest}/{}", name.as_ref()))
+    }
+
     /// Adds a rule for its agent, such as `rack:IS:a`. Rules that compare several tasks, such as
     /// `hostname:UNIQUE`, count the tasks of the same entity.
     pub fn constraint(mut self, constraint: impl Into<String>) -> Task {
@@ -198,8 +205,44 @@ impl Task {
                 "the command and its variables exceed 64 KiB: pass a file",
             ),
         ];
-        let mut rules = rules.into_iter().chain(self.options.rules(self.image.is_some()));
-        rules.find(|(holds, _)| !holds).map(|(_, text)| text)
+        let rules = rules.into_iter().chain(self.options.rules(self.image.is_some()));
+        rules.chain(self.file_rules()).find(|(holds, _)| !holds).map(|(_, text)| text)
+    }
+
+    /// Returns whether each rule for the files in its directory holds, with the error message.
+    fn file_rules(&self) -> [(bool, &'static str); 5] {
+        let inputs = || self.files.iter().filter(|it| it.starts_with(SCHEME));
+        let names = || inputs().filter_map(|it| Some(it[SCHEME.len()..].split_once('/')?.1));
+        let is_output = |name: &str| matches!(name, "stdout" | "stderr");
+        let mut sources = BTreeMap::new();
+        let is_overwritten = self.files.iter().any(|url| {
+            let earlier = sources.insert(url.rsplit('/').next(), digest(url));
+            earlier.is_some_and(|earlier| earlier != digest(url))
+        });
+        let Options { kept, chdir, .. } = &*self.options;
+        [
+            (
+                inputs().all(|it| digest(it).is_some()),
+                "the address of a kept file is invalid: pass a value of `exit.files`",
+            ),
+            (
+                !names()
+                    .any(|it| is_output(it) || matches!(it, "" | "." | "..") || it.contains('/')),
+                "the name of an input is empty, a path, `stdout` or `stderr`: choose another with `file_as`",
+            ),
+            (
+                !is_overwritten,
+                "two different input files have the same name: rename one with `file_as`",
+            ),
+            (
+                !kept.iter().any(|it| is_output(it.trim_start_matches("./"))),
+                "`stdout` and `stderr` cannot be kept: redirect the output to a file with another name",
+            ),
+            (
+                chdir.is_none() || kept.is_empty() && self.files.is_empty(),
+                "`file` and `keep` use the task's own directory: remove `chdir`, and use `cd` in the command",
+            ),
+        ]
     }
 
     /// Returns a hash of everything that decides where it fits, and its rank among equal tasks.
