@@ -30,8 +30,9 @@ const NAMED: usize = 5;
 /// Replace or end the tasks of an agent, and give it no new ones.
 ///
 /// Services are replaced on other agents first, within the limits of their `upgradeStrategy`. Runs of `jobs` and
-/// `cron` may finish. Tasks of both that still run at the deadline are ended, and started on other agents. Tasks of
-/// all other frameworks are ended at once. Until the deadline, `tepui admin activate` cancels the drain.
+/// `cron` may finish. Tasks of both that still run at the deadline are ended, and started on other agents.
+/// The tasks of deployed programs are treated like jobs. Tasks of all other frameworks are ended at once.
+/// Until the deadline, `tepui admin activate` cancels the drain.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
