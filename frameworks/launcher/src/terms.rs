@@ -13,13 +13,13 @@ use anyhow::{Context as _, Result, bail, ensure};
 use api::access::EVERYONE;
 use api::programs::program_of_secret;
 use api::role_rules::RoleRules;
-use durable::tasks::Task;
 use durable::tasks::exchange::{LIMIT_VARIABLE, VERSION_VARIABLE};
+use durable::tasks::{Task, files};
 use jobs::spec::{Command, Spec};
 use sdk::TaskSpec;
 use sdk::retry::Retries;
 use services::app::{App, Variable};
-use types::{Resources, Role};
+use types::{Resources, Role, Uri};
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Terms {
@@ -125,8 +125,14 @@ impl Terms {
         let own = &mut spec.task;
         (own.image, own.env, own.secrets) =
             (task.image.clone(), task.env.clone(), task.secrets.clone());
-        own.require_agents_for(task.files.iter().map(String::as_str));
-        spec.files.clone_from(&task.files);
+        for file in &task.files {
+            match files::upload_uri(file) {
+                Some(value) => spec.uris.push(Uri { value, ..Uri::default() }),
+                None => spec.files.push(file.clone()),
+            }
+        }
+        let kept = spec.uris.iter().map(|uri| &uri.value);
+        own.require_agents_for(spec.files.iter().chain(kept).map(String::as_str));
         Ok(spec)
     }
 

@@ -143,7 +143,8 @@ async fn success_has_all_kept_files() {
     let cluster = fake(&[("out/large", &large), ("empty", "")]);
     let exit = reported(&cluster, 0, &["out/large", "empty"]).await;
     assert_eq!((exit.verdict, exit.files.len()), (Verdict::Succeeded, 2));
-    assert_eq!(exit.files["out/large"], Hasher::digest_of(large.as_bytes()).uri("large"));
+    let uri = durable::tasks::files::upload_uri(&exit.files["out/large"]);
+    assert_eq!(uri, Some(Hasher::digest_of(large.as_bytes()).uri("large")));
     for (code, is_blamed) in [(0, true), (3, false)] {
         let exit = reported(&cluster, code, &["missing", "empty"]).await;
         assert_eq!((exit.verdict, exit.code, exit.files.len()), (Verdict::Failed, Some(code), 1));

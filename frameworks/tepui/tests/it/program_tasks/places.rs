@@ -35,7 +35,7 @@ fn prints(text: impl Into<String>) -> Option<Exit> {
 fn table() -> Vec<Row> {
     let (endless, succeeds): (Fake, Fake) = (|_| None, |_| prints(""));
     let server = || sh("touch up; sleep 1000");
-    let kept = "cluster://ca978112ca1bbdcafac231b39a23dc4da786eff8147c4e72b9807785afee48bb/f";
+    let kept = "kept://ca978112ca1bbdcafac231b39a23dc4da786eff8147c4e72b9807785afee48bb/f";
     vec![
         Row("cut", sh("printf %5000s x"), |_| prints("x".repeat(5000)), "Succeeded 4096 of 5000"),
         Row(
@@ -64,12 +64,12 @@ fn table() -> Vec<Row> {
             "file",
             sh("printf a > f").keep("f"),
             |_| Some(Exit::code(0).file("f", "a")),
-            "Succeeded cluster://ca978112",
+            "Succeeded kept://ca978112",
         ),
         Row("file", sh("cat f"), |it| prints("a".repeat(it.files.len())), "Succeeded a"),
         Row(
             "file",
-            sh("cat g; stat -Lc %a g").file_as(kept, "g"),
+            sh("cat g.tar; stat -Lc %a g.tar").file_as(kept, "g.tar"),
             |_| prints("a444"),
             "Succeeded a444",
         ),
@@ -109,7 +109,7 @@ fn summary(exit: &Exit) -> String {
         (None, Some(length)) => format!("{} of {length}", exit.stdout.len()),
         _ => exit.stdout.clone(),
     };
-    let files = String::from_iter(exit.files.values().map(|address| &address[..18]));
+    let files = String::from_iter(exit.files.values().map(|address| &address[..15]));
     format!("{:?} {output}{files}", exit.verdict).trim().to_owned()
 }
 

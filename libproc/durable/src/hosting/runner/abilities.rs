@@ -11,9 +11,6 @@ use crate::methods::tasks::{Task, files};
 
 /// Maximum number of commands at a time. Each process needs three threads and a guard.
 pub(super) const RUNNING_MAX: usize = 256;
-/// Endings of the files that the agents of a cluster extract.
-const ARCHIVES: [&str; 10] =
-    [".tar", ".gz", ".tgz", ".tar.bz2", ".tbz2", ".tar.xz", ".txz", ".tar.zst", ".tzst", ".zip"];
 
 #[derive(Clone, Copy)]
 pub(super) enum Abilities {
@@ -49,14 +46,12 @@ fn lacking(task: &Task, has_disk: bool) -> Option<&'static str> {
     let options = &task.options;
     let paths = || options.volumes.iter().map(|(_, path)| path.trim_start_matches("./"));
     let is_nested = |path| paths().filter(|it| Path::new(path).starts_with(it)).count() > 1;
-    let is_archive = |url: &String| ARCHIVES.iter().any(|ending| url.ends_with(ending));
     let needs_disk = paths().len() + options.kept.len() + task.files.len() > 0;
     let copies = options.nodes.unwrap_or(1) as usize * copies_per_node(task);
     let features = [
         (task.image.is_some(), "images"),
         (!task.secrets.is_empty(), "secrets"),
         (task.files.iter().any(|url| files::digest(url).is_none()), "downloaded files"),
-        (task.files.iter().any(is_archive), "extracted archives"),
         (options.ranks.is_some(), "ranks of MPI"),
         (copies > RUNNING_MAX, "gangs of more than 256 copies"),
         (paths().any(|path| path.ends_with(":ro")), "read-only volumes"),
@@ -73,13 +68,13 @@ mod tests {
     #[test]
     fn processes_reject_the_features_of_a_cluster() {
         let (task, kept) = (|| Task::shell("true"), |name| files::address(&[0; 32], name));
-        let valid = task().file(kept("a")).volume("a", "data").volume("b", "data2").keep("b.tar");
+        let valid =
+            task().file(kept("a.tar")).volume("a", "data").volume("b", "data2").keep("b.tar");
         assert_eq!(lacking(&valid, true), None);
         for (task, feature) in [
             (task().image("a"), "images"),
             (task().secret("A", "a"), "secrets"),
             (task().file("/a"), "downloaded"),
-            (task().file(kept("a.tar.gz")), "archives"),
             (task().ranks(2), "MPI"),
             (task().nodes(20).per_node(20), "gangs"),
             (task().volume("a", "data:ro"), "read-only"),

@@ -141,7 +141,8 @@ impl Report {
 impl Added {
     /// Returns the lowest [`REVISION`] of a launcher that can run it.
     pub fn revision(&self) -> u32 {
-        u32::from(self.is_watched || !self.task.options.is_empty())
+        let has_kept_input = self.task.files.iter().any(|it| it.starts_with(super::files::SCHEME));
+        u32::from(self.is_watched || has_kept_input || !self.task.options.is_empty())
     }
 
     /// Returns `KIND/KEY/NAME`, or `KIND/KEY` if it has no name. Keys and names can contain slashes.

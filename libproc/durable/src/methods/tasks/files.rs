@@ -19,7 +19,8 @@ pub const PIECE_BYTES: usize = 1 << 20;
 /// Path on the port of a host's node at which the launcher waits for a [`Wanted`] piece, or `null`. Its next POST has
 /// that piece as its body, and the parameters of [`Wanted::query`].
 pub const PATH: &str = "/inspector/task-files";
-pub(super) const SCHEME: &str = "cluster://";
+/// Differs from the scheme of uploads, because a task extracts an uploaded archive, but never a kept one.
+pub(super) const SCHEME: &str = "kept://";
 
 /// A piece that a deployed host needs from its launcher.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,9 +44,14 @@ fn hexadecimal(bytes: &[u8]) -> String {
     Vec::from_iter(bytes.iter().map(|byte| format!("{byte:02x}"))).concat()
 }
 
-/// Returns the address of a kept file, which has the form of an upload's.
+/// Returns the address of a kept file.
 pub fn address(sha256: &[u8], path: &str) -> String {
     format!("{SCHEME}{}/{}", hexadecimal(sha256), path.rsplit('/').next().unwrap_or_default())
+}
+
+/// Returns the URI from which agents fetch a kept file. `None`: this is not the address of one.
+pub fn upload_uri(address: &str) -> Option<String> {
+    Some(format!("cluster://{}", address.strip_prefix(SCHEME)?))
 }
 
 /// Returns the SHA-256 in an address, as 64 hexadecimal digits. `None`: the address is invalid.

@@ -114,13 +114,13 @@ impl Task {
         self
     }
 
-    /// Downloads a URL or a [kept file](Task::keep) into its directory first. An archive is extracted.
+    /// Downloads a URL or a [kept file](Task::keep) into its directory first. An archive from a URL is extracted.
     pub fn file(mut self, url: impl Into<String>) -> Task {
         self.files.push(url.into());
         self
     }
 
-    /// Like [`file`](Task::file), but gives a kept file another name. The name decides whether it is extracted.
+    /// Like [`file`](Task::file), but gives a kept file another name.
     pub fn file_as(self, address: impl AsRef<str>, name: impl AsRef<str>) -> Task {
         let digest = digest(address.as_ref()).unwrap_or_default();
         self.file(format!("{SCHEME}{digest}/{}", name.as_ref()))
