@@ -80,7 +80,7 @@ impl Ratio {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::measure::reading::{Reading, Rows};
+    use crate::reading::{Reading, Rows};
 
     #[test]
     fn ratios_compare_the_same_pattern_and_number_of_threads() {

@@ -1,8 +1,8 @@
 //! Reports: a table as text, JSON, and where to write them.
 
 use std::fmt::Write as _;
-use std::fs;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use anyhow::Context;
 use serde::Serialize;
@@ -13,28 +13,26 @@ use super::ratio::{Measure, Ratio};
 use super::reading::{Row, Unit};
 use super::{output, plot};
 
+pub(crate) const DEBUG_BUILD: &str =
+    "This build is not optimized, so its figures are not representative: build with --release.";
 /// The warning of a debug build. `None`: this build is optimized.
-pub const UNOPTIMIZED: Option<&str> = match cfg!(debug_assertions) {
-    true => Some(
-        "This build is not optimized, so its figures are not representative: build with --release.",
-    ),
-    false => None,
-};
+pub const UNOPTIMIZED: Option<&str> = if cfg!(debug_assertions) { Some(DEBUG_BUILD) } else { None };
 
 /// Where to write results, in addition to the table.
-#[derive(Debug, Clone, Default, clap::Args)]
+#[derive(Debug, Clone, Default)]
+#[cfg_attr(feature = "clap", derive(clap::Args))]
 pub struct Outputs {
     /// Write JSON to this file, or to standard output instead of the table if it is `-`
-    #[arg(long, value_name = "FILE")]
+    #[cfg_attr(feature = "clap", arg(long, value_name = "FILE"))]
     pub json: Option<PathBuf>,
     /// Write a plot of the latencies to this SVG file, or to standard output if it is `-`
-    #[arg(long, value_name = "FILE.svg")]
+    #[cfg_attr(feature = "clap", arg(long, value_name = "FILE.svg"))]
     pub plot: Option<PathBuf>,
 }
 
 impl Outputs {
     /// Fails if one output would overwrite the other.
-    pub(crate) fn check(&self) -> anyhow::Result<()> {
+    pub fn check(&self) -> anyhow::Result<()> {
         anyhow::ensure!(
             self.json.is_none() || self.json != self.plot,
             "--json and --plot name the same destination: choose two"
@@ -53,13 +51,33 @@ impl Outputs {
     /// # Errors
     /// Fails if a file cannot be written.
     pub fn show(&self, page: &Page) -> anyhow::Result<()> {
+        self.show_with(page, Page::text, &())
+    }
+
+    /// Like [`show`](Outputs::show), with another text, and with the fields of the struct `details` added to the JSON.
+    ///
+    /// # Errors
+    /// Fails if a file cannot be written.
+    pub fn show_with(
+        &self,
+        page: &Page,
+        text: impl FnOnce(&Page) -> String,
+        details: &impl Serialize,
+    ) -> anyhow::Result<()> {
+        #[derive(Serialize)]
+        struct Written<'a, T> {
+            #[serde(flatten)]
+            page: &'a Page,
+            #[serde(flatten)]
+            details: T,
+        }
         let mut page = page.clone();
         page.notes.extend(UNOPTIMIZED.map(str::to_owned));
         if !self.is_json_only() {
-            output::line(page.text().trim_end())?;
+            output::line(text(&page).trim_end())?;
         }
         if let Some(path) = &self.json {
-            write_json(path, &page)?;
+            write_json(path, &Written { page: &page, details })?;
         }
         if let Some(path) = &self.plot {
             let drawn = plot::percentiles(page.title, &page.rows);
@@ -76,14 +94,16 @@ impl Outputs {
 /// # Errors
 /// Fails if it cannot be written.
 pub fn write_json(path: &Path, value: &impl Serialize) -> anyhow::Result<()> {
-    write(path, &serde_json::to_string_pretty(value)?)
+    Ok(write(path, &serde_json::to_string_pretty(value)?)?)
 }
 
-fn write(path: &Path, text: &str) -> anyhow::Result<()> {
+pub(crate) fn write(path: &Path, text: &str) -> io::Result<()> {
     if path == Path::new("-") {
-        return Ok(output::line(text)?);
+        return output::line(text);
     }
-    fs::write(path, text).with_context(|| format!("could not write {}", path.display()))
+    fs::write(path, text).map_err(|error| {
+        io::Error::new(error.kind(), format!("could not write {}: {error}", path.display()))
+    })
 }
 
 /// The report of one run.
@@ -105,7 +125,13 @@ impl Page {
     /// Returns the report as text: a table of all results, and one for each baseline.
     #[must_use]
     pub fn text(&self) -> String {
-        let mut parts = vec![format!("{}\n", self.machine.line()), self.results()];
+        format!("{}\n\n{}", self.machine.line(), self.body())
+    }
+
+    /// Returns the text without the line about the machine.
+    #[must_use]
+    pub fn body(&self) -> String {
+        let mut parts = vec![self.results()];
         let by_baseline = self.ratios.chunk_by(|one, next| one.beside == next.beside);
         parts.extend(by_baseline.map(|ratios| self.comparison(ratios)));
         parts.push(self.notes.iter().map(|note| format!("{note}\n")).collect());
@@ -115,9 +141,9 @@ impl Page {
     fn results(&self) -> String {
         let mut head = vec!["program", "pattern", "threads", "median", "CPU time", "per second"];
         head.extend(["best round", "worst round"]);
-        let mut legend = "Figures are for one operation, which is named in brackets. \
-                          CPU time is that of all threads.\n"
-            .to_owned();
+        let mut legend = "Figures are for one operation, which is named in brackets.".to_owned();
+        let has_threads = self.rows.iter().any(|row| row.arbiters > 0);
+        legend += if has_threads { " CPU time is that of all threads.\n" } else { "\n" };
         if self.rows.iter().any(|row| row.latency.is_some()) {
             head.extend(QUANTILES.map(|(name, _)| name));
             legend += "p50 to max: latencies of single operations. Timing each of them adds tens of nanoseconds.\n";
@@ -141,7 +167,13 @@ impl Page {
             }
             cells
         };
-        legend + &table(&head, 2, self.rows.iter().map(line).collect())
+        let mut lines: Vec<_> = self.rows.iter().map(line).collect();
+        let is_unknown = |name: &&str| !has_threads && matches!(*name, "threads" | "CPU time");
+        while let Some(column) = head.iter().position(is_unknown) {
+            head.remove(column);
+            lines.iter_mut().for_each(|line| drop(line.remove(column)));
+        }
+        legend + &table(&head, 2, lines)
     }
 
     /// Returns the table of `ratios`, which are not empty and have the same baseline.
@@ -170,7 +202,8 @@ impl Page {
 }
 
 /// Aligns the cells of a table: the first `texts` columns to the left, the others to the right.
-fn table(head: &[&str], texts: usize, mut lines: Vec<Vec<String>>) -> String {
+#[must_use]
+pub fn table(head: &[&str], texts: usize, mut lines: Vec<Vec<String>>) -> String {
     lines.insert(0, head.iter().map(|name| (*name).to_owned()).collect());
     let widest =
         |column: usize| lines.iter().filter_map(|line| line.get(column)).map(String::len).max();
@@ -190,7 +223,8 @@ fn table(head: &[&str], texts: usize, mut lines: Vec<Vec<String>>) -> String {
 }
 
 /// Returns the name in tables of a measured program. JSON keeps the short names of earlier releases.
-pub(crate) fn program(by: &str) -> &str {
+#[must_use]
+pub fn program(by: &str) -> &str {
     match by {
         "floor" => "raw socket",
         "echo" => "raw echo",
@@ -224,7 +258,9 @@ pub fn time(nanoseconds: f64) -> String {
     }
 }
 
-fn rate(per_second: f64) -> String {
+/// Formats a number of operations per second.
+#[must_use]
+pub fn rate(per_second: f64) -> String {
     match per_second {
         large if large >= 1e6 => format!("{:.2} M/s", large / 1e6),
         large if large >= 1e3 => format!("{:.1} k/s", large / 1e3),
@@ -235,8 +271,8 @@ fn rate(per_second: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::measure::latency::Latency;
-    use crate::measure::reading::{Reading, Rows};
+    use crate::latency::Latency;
+    use crate::reading::{Reading, Rows};
 
     #[test]
     fn table_has_a_line_per_row_without_trailing_spaces() {

@@ -34,12 +34,14 @@ impl Latency {
     }
 
     /// Records a latency in nanoseconds.
+    #[inline]
     pub fn record(&mut self, nanoseconds: u64) {
         // Cannot fail, because the histogram resizes itself.
         let _ = self.0.record(nanoseconds);
     }
 
     /// Records an operation that has just ended. `since` is when it was started or due.
+    #[inline]
     pub fn record_since(&mut self, since: Instant) {
         self.record(since.elapsed().as_nanos() as u64);
     }

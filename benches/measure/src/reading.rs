@@ -117,7 +117,7 @@ pub struct Row {
     pub name: String,
     /// Name of one operation.
     pub of: String,
-    /// Number of threads.
+    /// Number of threads, or 0 if it is unknown.
     pub arbiters: usize,
     /// Unit of the results.
     pub unit: Unit,

@@ -49,6 +49,10 @@ impl Frame {
 /// Returns a plot of all results with latencies as SVG, or `None` if there are none.
 #[must_use]
 pub fn percentiles(title: &str, rows: &[Row]) -> Option<String> {
+    with_heading(&format!("tepui bench {title}: latency by percentile"), rows)
+}
+
+pub(crate) fn with_heading(heading: &str, rows: &[Row]) -> Option<String> {
     let mut curves = Vec::new();
     for row in rows {
         if let Some(latency) = row.latency.as_ref().filter(|latency| latency.count() > 1) {
@@ -71,10 +75,7 @@ pub fn percentiles(title: &str, rows: &[Row]) -> Option<String> {
         .set("font-family", "Helvetica, Arial, sans-serif")
         .set("font-size", 13)
         .add(rectangle("white", 0.0, 0.0, WIDTH, HEIGHT))
-        .add(
-            label(MARGIN.0, 28.0, "start", &format!("tepui bench {title}: latency by percentile"))
-                .set("font-size", 17),
-        )
+        .add(label(MARGIN.0, 28.0, "start", heading).set("font-size", 17))
         .add(scales(&frame));
     for (place, (row, latency)) in curves.into_iter().enumerate() {
         let reach = decades(latency.count());
@@ -93,7 +94,10 @@ pub fn percentiles(title: &str, rows: &[Row]) -> Option<String> {
             .set("stroke-width", 2)
             .set("stroke-dasharray", dashes);
         let (x, y) = (WIDTH - MARGIN.2 + 16.0, MARGIN.1 + 8.0 + 20.0 * place as f64);
-        let name = format!("{} {}, threads: {}", program(&row.by), row.name, row.arbiters);
+        let name = match row.arbiters {
+            0 => format!("{} {}", program(&row.by), row.name),
+            threads => format!("{} {}, threads: {threads}", program(&row.by), row.name),
+        };
         let key =
             line(x, y, x + 24.0, y, colour).set("stroke-width", 2).set("stroke-dasharray", dashes);
         picture = picture.add(curve).add(key).add(label(x + 32.0, y + 4.0, "start", &name));
@@ -170,8 +174,8 @@ fn label(x: f64, y: f64, anchor: &str, text: &str) -> Text {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::measure::latency::Latency;
-    use crate::measure::reading::{Reading, Rows};
+    use crate::latency::Latency;
+    use crate::reading::{Reading, Rows};
 
     #[test]
     fn every_result_with_latencies_has_a_labelled_curve() {

@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::reading::median;
 
 /// The median of some rounds, and their lowest and highest value. Prints as `0.43 (0.39 to 0.55)`.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
 #[non_exhaustive]
 pub struct Spread {
     /// The median.
@@ -26,11 +26,15 @@ impl Spread {
         if ours.len() != theirs.len() {
             return None;
         }
-        let ratios: Vec<f64> =
-            ours.iter().zip(theirs).map(|(ours, theirs)| ours / theirs).collect();
-        let low = ratios.iter().copied().reduce(f64::min)?;
-        let high = ratios.iter().copied().reduce(f64::max)?;
-        Some(Spread { median: median(ratios), low, high })
+        Spread::of(ours.iter().zip(theirs).map(|(ours, theirs)| ours / theirs).collect())
+    }
+
+    /// Returns the spread of the results of some rounds. `None` if there are no rounds.
+    #[must_use]
+    pub fn of(values: Vec<f64>) -> Option<Spread> {
+        let low = values.iter().copied().reduce(f64::min)?;
+        let high = values.iter().copied().reduce(f64::max)?;
+        Some(Spread { median: median(values), low, high })
     }
 }
 

@@ -21,17 +21,42 @@ pub fn start(
     count: u64,
     due: impl Fn(u64) + Send + 'static,
 ) -> JoinHandle<()> {
-    let interval = 1_000_000_000.0 / per_second as f64;
+    start_while(began, per_second, count, move |nanoseconds| {
+        due(nanoseconds);
+        true
+    })
+}
+
+/// Like [`start`], and ends the thread as soon as `send` returns false.
+pub fn start_while(
+    began: Instant,
+    per_second: u64,
+    count: u64,
+    send: impl Fn(u64) -> bool + Send + 'static,
+) -> JoinHandle<()> {
     thread::spawn(move || {
-        for number in 0..count {
-            let nanoseconds = (number as f64 * interval) as u64;
-            wait_until(began + Duration::from_nanos(nanoseconds));
-            due(nanoseconds);
+        for time in (0..count).map(|number| due(number, per_second)) {
+            wait_until(began + time);
+            if !send(time.as_nanos() as u64) {
+                return;
+            }
         }
     })
 }
 
-fn wait_until(instant: Instant) {
+/// Returns the time from the start of a schedule until the operation `number` is due.
+#[must_use]
+pub fn due(number: u64, per_second: u64) -> Duration {
+    Duration::from_secs_f64(number as f64 / per_second as f64)
+}
+
+/// Returns true if the measured rate is at least 95 % of the requested one.
+#[must_use]
+pub fn is_reached(requested: u64, measured: f64) -> bool {
+    measured >= 0.95 * requested as f64
+}
+
+pub(crate) fn wait_until(instant: Instant) {
     loop {
         let left = instant.saturating_duration_since(Instant::now());
         match left.checked_sub(AWAKE) {

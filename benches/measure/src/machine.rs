@@ -1,11 +1,12 @@
 //! Describes the machine on which a benchmark ran.
 
 use std::fs;
+use std::time::UNIX_EPOCH;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 /// A machine and the start of a benchmark.
-#[derive(Debug, Clone, Serialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Machine {
     /// Model of the processor.
     pub processor: String,
@@ -40,7 +41,7 @@ impl Machine {
             system: system.to_owned(),
             memory_mib: kib.parse::<u64>().unwrap_or_default() / 1024,
             load: load.split(' ').next().and_then(|load| load.parse().ok()).unwrap_or_default(),
-            unix_seconds: libproc::env::unix_ms() / 1000,
+            unix_seconds: UNIX_EPOCH.elapsed().unwrap_or_default().as_secs(),
         }
     }
 
@@ -52,6 +53,12 @@ impl Machine {
             self.processor, self.cores, self.memory_mib, self.system, self.kernel, self.load
         )
     }
+}
+
+/// Returns the name of this machine, which is empty if it is unknown.
+#[must_use]
+pub fn host_name() -> String {
+    fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default().trim().to_owned()
 }
 
 /// Returns the value in the first line that begins with `name`, without the colon.
