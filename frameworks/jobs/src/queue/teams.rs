@@ -22,6 +22,10 @@ pub struct Terms {
     /// True if it may not submit urgent jobs in that role.
     #[serde(default)]
     pub refuses_urgent: bool,
+    /// The role that it has asked about, or else its default one. `None`: it must choose one, or the queue has an
+    /// earlier version.
+    #[serde(default)]
+    pub role: Option<Role>,
 }
 
 /// The client of a submission.
@@ -106,8 +110,8 @@ impl Queue {
     /// Returns what the present client may submit in a role. `None`: in the role that it gets by default.
     pub fn terms(&self, role: Option<Role>, calls: &Calls) -> Terms {
         let (client, settings) = (Submitter::of(calls), &self.settings);
-        let role = role.or_else(|| client.default_role(settings).ok());
-        let role = role.as_ref().unwrap_or(&settings.role);
+        let chosen = role.or_else(|| client.default_role(settings).ok());
+        let role = chosen.as_ref().unwrap_or(&settings.role);
         let all = std::iter::once(&settings.role).chain(settings.roles.keys());
         Terms {
             roles: all.filter(|role| calls.client_sees(Some(role))).cloned().collect(),
@@ -115,6 +119,7 @@ impl Queue {
             refuses_urgent: client
                 .check_urgent(role, &calls.role_rules(Some(role)), settings)
                 .is_err(),
+            role: chosen,
         }
     }
 

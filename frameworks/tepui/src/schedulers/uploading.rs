@@ -30,23 +30,28 @@ pub(crate) async fn upload<F: Served>(
     sent.map_err(explained)
 }
 
-/// Places tasks of a scheduler on the machines of their named volumes.
+/// Places tasks of a scheduler on the machines of their named volumes. Each has its role, or `None` for the first one
+/// of the scheduler.
 ///
 /// # Errors
 /// Fails if the master does not answer, or a task cannot mount its volumes.
 pub(crate) async fn place_with_volumes<F: Served>(
     scheduler: &SchedulerClient<F>,
-    mut tasks: Vec<&mut sdk::TaskSpec>,
+    mut tasks: Vec<(&mut sdk::TaskSpec, Option<&Role>)>,
 ) -> Result<()> {
-    tasks.retain(|task| !task.options.volumes.is_empty());
+    tasks.retain(|(task, _)| !task.options.volumes.is_empty());
     if tasks.is_empty() {
         return Ok(());
     }
     let (master, info) = Box::pin(at_master(scheduler, "named volumes are known")).await?;
     let volumes = crate::named_volumes::required(&master).await?;
-    let role = info.roles.first().cloned().unwrap_or_default();
-    for task in tasks {
-        crate::named_volumes::place(task, (&role, info.user.as_deref()), &volumes)?;
+    let first = info.roles.first().cloned().unwrap_or_default();
+    for (task, role) in tasks {
+        crate::named_volumes::place(
+            task,
+            (role.unwrap_or(&first), info.user.as_deref()),
+            &volumes,
+        )?;
     }
     Ok(())
 }

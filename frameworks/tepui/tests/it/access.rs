@@ -126,6 +126,20 @@ fn teams_with_equal_names_are_told_apart() {
 }
 
 #[test]
+fn job_in_a_shared_queue_looks_for_volumes_in_its_own_role() {
+    let (cluster, folder) = (Cluster::start(&["--agents=1"]), tempfile::tempdir().unwrap());
+    let shell = |line: &str| finish(cluster.shell(folder.path(), line));
+    shell(
+        "tepui admin access grant ann --role=shop --may=run --as=nobody && tepui admin token ann > token",
+    );
+    let queue = cluster.start_program(&["jobs", "start", "--port=0", "--roles=shop"]);
+    let run = format!("tepui jobs --jobs={} run --volume=missing:data", queue.address("jobs"));
+    for line in [format!("TEPUI_TOKEN_FILE=token {run} true"), format!("{run} --role=shop true")] {
+        eventually(&line, || shell(&line).stderr.contains("the role shop has no volume missing"));
+    }
+}
+
+#[test]
 fn command_and_shell_outlive_a_token_that_is_renewed() {
     let Some(_) = crate::users::other() else { return };
     let (cluster, folder) = (Cluster::start(&["--agents=1"]), tempfile::tempdir().unwrap());

@@ -115,7 +115,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
         if job.task.run_as.is_none() {
             job.task.run_as = client.submitter().await;
         }
-        crate::schedulers::place_with_volumes(&client, vec![&mut job.task]).await?;
+        crate::schedulers::place_with_volumes(&client, vec![(&mut job.task, None)]).await?;
         client.ask(Add { job, existing }).await?;
         output::line(&args.name)?;
         // Shows mistakes in the schedule and its time zone.

@@ -204,8 +204,13 @@ pub(super) async fn submit(
     Box::pin(settle_roles(client, &mut jobs)).await?;
     let format = jobs.iter().map(Spec::format).max();
     check_format(format.unwrap_or(1), client.ask(TaskFormat {})).await?;
+    // Uploads and volumes belong to the role that the queue gives a job.
+    let mut default = None;
+    if upload.is_some() || jobs.iter().any(|job| !job.task.options.volumes.is_empty()) {
+        default = client.ask(GetTerms { role: None }).await.ok().and_then(|terms| terms.role);
+    }
     if let Some(content) = &upload {
-        let own = jobs.first().and_then(|job| job.role.as_ref());
+        let own = jobs.first().and_then(|job| job.role.as_ref()).or(default.as_ref());
         // The queue refuses a job in a role that it does not have.
         crate::schedulers::upload(client, content, |all| {
             all.iter().find(|role| Some(*role) == own).or(all.first())
@@ -220,7 +225,10 @@ pub(super) async fn submit(
             job.task.run_as = Some(user.clone());
         }
     }
-    let tasks = jobs.iter_mut().map(|job| &mut job.task).collect();
+    let tasks = jobs
+        .iter_mut()
+        .map(|job| (&mut job.task, job.role.as_ref().or(default.as_ref())))
+        .collect();
     crate::schedulers::place_with_volumes(client, tasks).await?;
     let has_no_cpus = jobs.iter().any(|job| job.task.need.total_cpus().is_zero());
     let mut keys = jobs.iter().filter_map(|job| job.key.as_ref());
