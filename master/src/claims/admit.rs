@@ -56,9 +56,13 @@ pub(super) fn admit(
     check_ports(wanted, facts.ports)?;
     check_volumes(wanted)?;
     let role = wanted.role.for_volumes();
+    // Also by former names, so that a refusal can name the new one.
     let mut by_name: BTreeMap<&str, Vec<&NamedVolume>> = BTreeMap::new();
     for volume in &facts.volumes {
         by_name.entry(volume.name()).or_default().push(volume);
+        for name in &volume.label.former_names {
+            by_name.entry(name).or_default().push(volume);
+        }
     }
     let label_of = |one: &WantedVolume| {
         let mut label = VolumeLabel::new(&one.name);
@@ -180,7 +184,9 @@ fn existing<'a>(
 ) -> Result<Option<&'a NamedVolume>, Refusal> {
     let mut same_name = same_name.iter().copied();
     let volume = match &one.source {
-        VolumeSource::Create | VolumeSource::Adopt { .. } => same_name.find(|it| it.role == *role),
+        VolumeSource::Create | VolumeSource::Adopt { .. } => {
+            same_name.find(|it| it.role == *role && it.name() == one.name)
+        }
         _ => Some(find(same_name, role, &VolumeMount::new(&one.name, ""))?),
     };
     let Some(volume) = volume else { return Ok(None) };

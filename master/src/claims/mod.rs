@@ -314,7 +314,12 @@ impl NamedVolumes for MasterProcess {
             Some(id) => records.copies(&(role, id.clone())),
             None => records.named(&role, &mount.name),
         });
-        let candidates: Vec<_> = candidates.map(|record| self.describe_volume(record)).collect();
+        let mut candidates: Vec<_> =
+            candidates.map(|record| self.describe_volume(record)).collect();
+        if candidates.is_empty() {
+            let renamed = records.iter().filter(|it| it.label.former_names.contains(&mount.name));
+            candidates.extend(renamed.map(|record| self.describe_volume(record)));
+        }
         find(&candidates, role, mount).cloned()
     }
 

@@ -243,6 +243,9 @@ fn former_name_is_only_created_on_request_whoever_claims_it() {
         wanted.project = name.map(str::to_owned);
         let refused = cluster.claim(&wanted).unwrap_err().to_string();
         assert!(refused.starts_with("the volume a was renamed to b"), "{refused}");
+        let mut existing = wanted.clone();
+        existing.volumes[0].source = VolumeSource::Existing;
+        assert_eq!(cluster.claim(&existing).unwrap_err().to_string(), refused);
         wanted.allows_new_volumes = true;
         cluster.claim(&wanted).unwrap();
     }
