@@ -63,8 +63,9 @@ export function followHistory(element, { program, signal }, entity) {
     const answers = await Promise.all(hosts.map((host) => read(ofHost(host, 'entities/history'), entity).catch(() => null)));
     const histories = answers.filter((answer) => answer !== null);
     const subscribers = histories.reduce((sum, history) => sum + history.subscribers, 0);
+    // The replies of tasks and steps are stored as due timers, so a host cannot tell them apart.
     const cells = (/** @type {Happened} */ { at_ms, method, cause, of, duration_us, error }) => [
-      clock(at_ms), method, h('bdi', {}, of === undefined ? cause : `${cause} ${cause === 'post' ? 'from ' : ''}${of}`),
+      clock(at_ms), method, h('bdi', {}, of === undefined ? cause.replace('timer', 'reply or timer') : `${cause} ${cause === 'post' ? 'from ' : ''}${of}`),
       `${amount(duration_us / 1000)} ms`, error === null ? 'succeeded' : h('bdi.error', {}, error),
     ];
     const since = hosts.map(({ hostname }, i) => (answers[i] ? `${hostname} since ${clock(answers[i].since_ms)}` : `${hostname} does not answer`));

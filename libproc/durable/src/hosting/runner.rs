@@ -206,6 +206,7 @@ impl Runner {
                     self.controls.insert(id, (stop, handle));
                     self.started.push(Box::pin(running));
                 }
+                Action::Show(invalid) => self.site.page.lock().add(&invalid.0, &invalid.1),
                 Action::Stop(id) => {
                     if let Some((stop, _)) = self.controls.get(&id) {
                         stop.send_replace(true);

@@ -45,7 +45,9 @@ struct Member<'a> {
 }
 
 fn failed(error: io::Error) -> Exit {
-    Exit::new(Verdict::Failed, error.to_string())
+    // A cluster also rejects a task whose published port is taken.
+    let is_taken = error.kind() == io::ErrorKind::AddrInUse;
+    Exit::new(if is_taken { Verdict::Invalid } else { Verdict::Failed }, error.to_string())
 }
 
 /// Cuts the output of a fake to the length that a command would leave.

@@ -66,7 +66,11 @@ impl Ports {
             return Ok(listener);
         }
         let listener = bind(port).map_err(|error| {
-            io::Error::other(format!("cannot publish port {port}: {error}: choose another one"))
+            let problem = match error.kind() {
+                io::ErrorKind::AddrInUse => "is in use, by this program or another one".to_owned(),
+                _ => format!("cannot be published: {error}"),
+            };
+            io::Error::new(error.kind(), format!("the port {port} {problem}: choose another port"))
         })?;
         listener.set_nonblocking(true)?;
         let listener = Arc::new(Published::new(listener.try_into()?));

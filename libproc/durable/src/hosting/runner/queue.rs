@@ -65,11 +65,13 @@ struct Known {
     silent_until_ms: u64,
 }
 
-/// Something that the runner must do with an attempt.
+/// Something that the runner must do with a task.
 pub(super) enum Action {
     /// Has the place of each node, without ports.
     Start(Box<Added>, Vec<Place>),
     Stop(String),
+    /// Lists an invalid task on the page.
+    Show(Box<(Added, Exit)>),
 }
 
 /// The new phase of one copy of a watched task.
@@ -237,10 +239,12 @@ impl Queue {
     }
 
     /// Adds a task. It inherits the room of the task that it replaces.
-    fn add(&mut self, added: Added) {
+    fn add(&mut self, added: Added, actions: &mut Vec<Action>) {
         let (state, rules) = match self.abilities.admit(&added.task, &self.fleet) {
             Err(reason) => {
-                (State::Ended(Box::new(Exit::new(Verdict::Invalid, reason))), Vec::new())
+                let exit = Exit::new(Verdict::Invalid, reason);
+                actions.push(Action::Show(Box::new((added.clone(), exit.clone()))));
+                (State::Ended(Box::new(exit)), Vec::new())
             }
             Ok(rules) if added.task.at_most_once && added.attempts > 0 => {
                 (State::Ended(Box::new(Exit::lost())), rules)
@@ -286,8 +290,9 @@ impl Queue {
 
     /// Applies the answer to a report that had these events.
     pub(super) fn apply(&mut self, events: &[Event], orders: Orders, now_ms: u64) -> Vec<Action> {
-        orders.added.into_iter().for_each(|added| self.add(added));
-        let mut actions = Vec::new();
+        let mut actions =
+            Vec::from_iter(orders.invalid.into_iter().map(Box::new).map(Action::Show));
+        orders.added.into_iter().for_each(|added| self.add(added, &mut actions));
         actions.extend(orders.forgotten.iter().filter_map(|id| self.stop(id, State::Forgotten)));
         actions.extend(orders.stopped.iter().filter_map(|id| self.stop(id, State::Stopped)));
         let pause = if self.is_closed { UNDELIVERED_AT_STOP } else { UNDELIVERED };

@@ -108,6 +108,9 @@ pub struct Orders {
     pub has_scheduler: bool,
     /// Ids of tasks, each with the number of its offer. The rest of the reported offers is declined.
     pub accepted: Vec<(String, u64)>,
+    /// The tasks that the host has ended as invalid, for the page of a program without a cluster.
+    #[serde(skip)]
+    pub invalid: Vec<(Added, Exit)>,
 }
 
 /// A task that the launcher did not know.
@@ -215,9 +218,9 @@ async fn deliver(store: &Store, event: &Event, time_ms: u64) -> Option<String> {
     Some(id.clone())
 }
 
-/// Ends a task that is on no machine. After a failure, the next comparison finds it again.
-async fn end(store: &Store, id: String, exit: Exit) {
-    deliver(store, &Event { id, started: None, status: None, exit: Some(exit) }, 0).await;
+/// Ends a task that is on no machine. Returns false after a failure: the next comparison then finds it again.
+async fn end(store: &Store, id: String, exit: Exit) -> bool {
+    deliver(store, &Event { id, started: None, status: None, exit: Some(exit) }, 0).await.is_some()
 }
 
 async fn accepted(client: &Client, offers: Option<Offers>) -> Vec<(String, u64)> {
@@ -244,7 +247,10 @@ async fn add(store: &Store, ids: &[String], report: &Report, orders: &mut Orders
             let Ok(task) = values::decode::<Task>(&body) else { continue };
             let added = Added { id, entity, name, task, attempts, is_watched };
             if let Some(reason) = added.task.mistake() {
-                invalid.push(end(store, added.id, Exit::new(Verdict::Invalid, reason)));
+                let exit = Exit::new(Verdict::Invalid, reason);
+                invalid.push(async move {
+                    end(store, added.id.clone(), exit.clone()).await.then_some((added, exit))
+                });
             } else if added.revision() > report.revision {
                 orders.needs_upgrade = true;
             } else if let Some(left) = room_bytes.checked_sub(added.bytes()) {
@@ -255,7 +261,7 @@ async fn add(store: &Store, ids: &[String], report: &Report, orders: &mut Orders
                 break;
             }
         }
-        join_all(invalid).await;
+        orders.invalid.extend(join_all(invalid).await.into_iter().flatten());
         if is_full {
             break;
         }

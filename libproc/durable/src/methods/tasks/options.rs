@@ -188,8 +188,7 @@ impl Task {
         self
     }
 
-    /// Like [`health_http`](Task::health_http), but runs a line with `sh -c` beside the task. Its standard output is
-    /// discarded. On a cluster, its standard error is added to that of the task.
+    /// Like [`health_http`](Task::health_http), but runs a line with `sh -c` beside the task. Its output is discarded.
     pub fn health_command(mut self, line: impl Into<String>) -> Task {
         self.options.health = Some(Health::Command(line.into()));
         self
@@ -388,12 +387,15 @@ mod tests {
         let [one, other] = [1, 2].map(|it| crate::methods::tasks::files::address(&[it; 32], "f"));
         assert_eq!(task().file(&one).file(&one).file_as(&other, "g").mistake(), None);
         assert_eq!(task().file("/a/f.tar").file("/b/f.tar").mistake(), None);
+        assert_eq!(task().file(&one).volume("f", "f2/f").mistake(), None);
         for (task, reason) in [
             (task().file(&one).file(&other), "same name"),
             (task().file("/a/f").file(&one), "same name"),
             (task().file_as(&one, "stderr"), "name of an input"),
             (task().file_as(&one, "../f"), "name of an input"),
             (task().file_as("/a/f", "g"), "address"),
+            (task().file(&one).volume("a", "./f:ro"), "begins with the name"),
+            (task().file("/a/f").volume("a", "f/sub"), "begins with the name"),
             (task().keep("./stdout"), "redirect"),
             (task().chdir("/a").file(&one), "remove `chdir`"),
             (task().ports(u32::MAX), "100 ports"),

@@ -210,7 +210,7 @@ impl Task {
     }
 
     /// Returns whether each rule for the files in its directory holds, with the error message.
-    fn file_rules(&self) -> [(bool, &'static str); 5] {
+    fn file_rules(&self) -> [(bool, &'static str); 6] {
         let inputs = || self.files.iter().filter(|it| it.starts_with(SCHEME));
         let names = || inputs().filter_map(|it| Some(it[SCHEME.len()..].split_once('/')?.1));
         let is_output = |name: &str| matches!(name, "stdout" | "stderr");
@@ -219,7 +219,11 @@ impl Task {
             let earlier = sources.insert(url.rsplit('/').next(), digest(url));
             earlier.is_some_and(|earlier| earlier != digest(url))
         });
-        let Options { kept, chdir, .. } = &*self.options;
+        let Options { kept, chdir, volumes, .. } = &*self.options;
+        let is_mounted_over = volumes.iter().any(|(_, path)| {
+            let top = path.trim_start_matches("./").trim_end_matches(":ro").split('/').next();
+            top != Some("") && sources.contains_key(&top)
+        });
         [
             (
                 inputs().all(|it| digest(it).is_some()),
@@ -233,6 +237,10 @@ impl Task {
             (
                 !is_overwritten,
                 "two different input files have the same name: rename one with `file_as`",
+            ),
+            (
+                !is_mounted_over,
+                "the path of a volume begins with the name of an input file: change the path, or use `file_as`",
             ),
             (
                 !kept.iter().any(|it| is_output(it.trim_start_matches("./"))),

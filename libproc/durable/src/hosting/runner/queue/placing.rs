@@ -183,7 +183,10 @@ mod tests {
         let gang = Task::shell("true").cpus(8.0).nodes(3).constraint("rack:UNIQUE");
         for (key, task) in [(1, gang), (2, Task::shell("true"))] {
             let (id, entity) = (key.to_string(), format!("job/{key}"));
-            queue.add(Added { id, entity, name: None, task, attempts: 0, is_watched: false });
+            queue.add(
+                Added { id, entity, name: None, task, attempts: 0, is_watched: false },
+                &mut Vec::new(),
+            );
         }
         assert_eq!(queue.report(0).begun, ["1"]);
         assert_eq!(queue.hint(0), None);
