@@ -20,7 +20,7 @@ mod steering;
 mod tests;
 mod unreported;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,6 +35,7 @@ use jobs::ids::{JobId, RunId};
 use jobs::job::{AgentAddress, Job, Run, RunState};
 use jobs::queue::{Limits, Queue};
 use sdk::{Calls, Framework, Kept, NeededUploads, NotPublished, Subscribed, TaskUpdate};
+use services::launchers::WaitingTask;
 use tokio::sync::Notify;
 use types::{AgentId, Filters, Offer, OfferId, Reason, TaskId, TaskRequest};
 
@@ -77,6 +78,7 @@ pub(crate) struct Place {
     pub(crate) task_id: TaskId,
     /// Paths of the files that the task hands over.
     pub(crate) kept: Vec<String>,
+    pub(crate) has_image: bool,
 }
 
 struct Known {
@@ -113,6 +115,8 @@ pub(crate) struct Launcher {
     uploads: NeededUploads,
     /// Ids of the ended tasks whose results are being read. Reports omit their events.
     pub(crate) being_read: BTreeSet<String>,
+    /// The last tasks that have failed only because a file was not kept, the latest first.
+    not_kept: VecDeque<WaitingTask>,
     claims: Claims,
     /// The agents that are being drained. `None`: the master has not listed the agents yet.
     draining: Option<BTreeSet<AgentId>>,
@@ -156,6 +160,7 @@ impl Launcher {
             agents: Agents::default(),
             uploads: NeededUploads::default(),
             being_read: BTreeSet::new(),
+            not_kept: VecDeque::new(),
             claims: Claims::default(),
             draining: None,
             needs_agents: false,
@@ -279,6 +284,9 @@ impl Launcher {
     pub(crate) fn obey(&mut self, events: &[Event], orders: Orders, calls: &mut Calls) {
         let confirmed = BTreeSet::from_iter(orders.confirmed);
         for Event { id, started, status, exit } in events {
+            if let Some(exit) = exit {
+                self.note_exit(id, exit);
+            }
             let Some(known) = self.tasks.get_mut(key(id)) else { continue };
             if exit.is_none() && confirmed.contains(id) {
                 known.confirmed = started.as_ref().map_or(known.confirmed, |it| it.attempt);

@@ -8,7 +8,7 @@ use std::sync::Weak;
 use libproc::prelude::*;
 use sdk::server::{ApiServer, CodedError};
 use serde::{Deserialize, Serialize};
-use types::{FrameworkId, ResourceQuantities};
+use types::{FrameworkId, ResourceQuantities, TaskId};
 
 use crate::protocol::FindWaiting;
 use crate::scheduler::ServiceScheduler;
@@ -23,6 +23,8 @@ pub struct WaitingTask {
     pub framework_id: FrameworkId,
     /// The reason why it waits.
     pub awaited: Awaited,
+    /// The name of its first volume, and the hostname of that volume's machine. `None`: no volume binds it.
+    pub volume: Option<(String, String)>,
 }
 
 /// What a task of a program waits for.
@@ -43,12 +45,14 @@ pub enum Awaited {
     Results(String),
     /// Something else, such as a volume. The text is for display, like [`waits_for`](types::TaskRequest::waits_for).
     Other(String),
+    /// Nothing. The command of this attempt has succeeded, but a file was not kept. Has the reason from its exit.
+    NotKept(TaskId, String),
 }
 
 impl WaitingTask {
     /// Describes a waiting task.
     pub fn new(name: String, framework_id: FrameworkId, awaited: Awaited) -> WaitingTask {
-        WaitingTask { name, framework_id, awaited }
+        WaitingTask { name, framework_id, awaited, volume: None }
     }
 }
 

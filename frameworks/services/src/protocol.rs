@@ -116,7 +116,7 @@ protocol! {
         /// [`Scale`], whose refusal has a code.
         message ScaleCoded { first: Scale } -> Result<Deployed, CodedError>;
         /// Returns the first tasks of deployed programs that wait, and have this name: `PROGRAM/KIND/KEY`, or
-        /// `PROGRAM/KIND/KEY/NAME`.
+        /// `PROGRAM/KIND/KEY/NAME`. For `PROGRAM` alone, returns all ended tasks whose kept files are not stored.
         message FindWaiting { name: String } -> Result<Vec<WaitingTask>, CodedError>;
     }
 }

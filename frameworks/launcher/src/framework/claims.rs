@@ -7,7 +7,7 @@ use std::sync::Arc;
 use api::claims::{
     Mounter, NamedVolume, Refusal, VolumeSource, VolumeState, Wanted, WantedVolume, find,
 };
-use api::services::{ServiceInfo, ServicePort};
+use api::services::{PortUser, ServiceInfo, ServicePort};
 use jobs::job::Job;
 use sdk::{Calls, NotPublished};
 use types::{AgentId, VolumeMount};
@@ -136,11 +136,18 @@ impl Claims {
     }
 }
 
-/// Returns the text of a refusal. A task cannot follow the advice to choose another user.
+/// Returns the text of a refusal. The usual texts are for apps, and some do not apply to a task.
 fn advice(refusal: &Refusal) -> String {
     match refusal {
         Refusal::OtherUser { name, owner, user } => format!(
             "the volume {name} belongs to the user {owner}, and the program runs as {user}: use another volume"
+        ),
+        Refusal::Port { port, user: PortUser::Service } => format!(
+            "the port {port} is in use, by this program or another one: choose another port"
+        ),
+        Refusal::Renamed { name, now } => format!(
+            "the volume {name} was renamed to {now}: use that name, or undo the rename with \
+             `tepui volumes {now} --rename={name}`"
         ),
         other => other.to_string(),
     }
@@ -149,8 +156,8 @@ fn advice(refusal: &Refusal) -> String {
 /// Returns true if a claim can succeed after a change of the cluster.
 fn is_temporary(refusal: &Refusal, task: &OfProgram) -> bool {
     match refusal {
-        // The volume of another task was deleted since the last list.
-        Refusal::Unknown { name, .. } => {
+        // The volume of another task was deleted or renamed since the last list.
+        Refusal::Unknown { name, .. } | Refusal::Renamed { name, .. } => {
             task.spec.task.options.volumes.iter().all(|it| it.name != *name)
         }
         Refusal::NotYet
@@ -190,8 +197,7 @@ impl Launcher {
         if own.volumes.is_empty() {
             return Some(wanted);
         }
-        for name in
-            self.volumes_of_siblings(job, terms).into_iter().filter(|it| !own.volumes.contains(it))
+        for name in self.volumes_of_siblings(job).into_iter().filter(|it| !own.volumes.contains(it))
         {
             let (mut volume, mut sibling) = (WantedVolume::new(&name), Mounter::new(spec.title()));
             (volume.source, sibling.volumes) = (VolumeSource::Existing, vec![name]);
@@ -205,15 +211,20 @@ impl Launcher {
         Some(wanted)
     }
 
+    /// `None`: the task has ended, or has no volume that exists.
+    pub(super) fn first_volume(&self, known: &Known) -> Option<&NamedVolume> {
+        let mount = self.job_of(known)?.spec.task.options.volumes.first()?;
+        self.claims.volume(self.terms.as_ref()?, mount)
+    }
+
     /// Returns one volume of each task of the same entity, except the one that this task replaces.
-    fn volumes_of_siblings(&self, job: &Job<OfProgram>, terms: &Terms) -> BTreeSet<String> {
+    fn volumes_of_siblings(&self, job: &Job<OfProgram>) -> BTreeSet<String> {
         let own = &job.origin.added;
         let is_sibling = |it: &&Known| {
             it.added.entity == own.entity && (own.name.is_none() || it.added.name != own.name)
         };
-        let volumes = self.tasks.values().filter(is_sibling).filter_map(|known| {
-            self.claims.volume(terms, self.job_of(known)?.spec.task.options.volumes.first()?)
-        });
+        let volumes =
+            self.tasks.values().filter(is_sibling).filter_map(|known| self.first_volume(known));
         let usable = volumes.filter(|it| {
             it.check_user(Some(&job.spec.user)).is_ok() && it.state != VolumeState::Duplicate
         });

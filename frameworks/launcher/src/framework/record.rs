@@ -189,7 +189,8 @@ pub(super) fn end(job: &Job<OfProgram>) -> (Exit, Option<Place>) {
     exit.hostname = over.place.as_ref().map(|place| place.hostname.clone()).unwrap_or_default();
     let task_id = job.origin.task_id(RunId { job: job.id, place: 0 }, run.attempt);
     let kept = job.origin.added.task.options.kept.clone();
-    (exit, over.place.clone().map(|agent| Place { agent, task_id, kept }))
+    let has_image = job.origin.added.task.image.is_some();
+    (exit, over.place.clone().map(|agent| Place { agent, task_id, kept, has_image }))
 }
 
 impl Origin for OfProgram {

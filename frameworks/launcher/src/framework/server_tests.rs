@@ -7,6 +7,7 @@ use durable::tasks::{Phase, Task};
 use libproc::{Pid, Upid};
 use sdk::testing::{offer, subscribed, update};
 use sdk::{Call, merge_requests};
+use services::launchers::Awaited;
 use types::TaskState::{self, Failed, Gone, Killed, Running, Unreachable};
 use types::{REQUEST_LABEL, Resources, TaskInfo, VolumeLabel};
 
@@ -472,6 +473,41 @@ fn success_whose_files_are_lost_counts_as_a_lost_attempt() {
 }
 
 #[test]
+fn task_with_files_is_found_until_its_exit_is_stored_and_later_if_one_was_missing() {
+    for verdict in [Verdict::Succeeded, Verdict::Failed] {
+        let mut rig = Rig::new();
+        let found = |rig: &Rig, name| {
+            Vec::from_iter(rig.launcher.find(name).into_iter().map(|it| it.awaited))
+        };
+        let id = rig.run("ci/a/0", task().keep("out"));
+        let attempt = rig.offer(&["a"]).remove(0);
+        rig.update(&attempt, TaskState::Finished, None);
+        let mut events = rig.launcher.report(&rig.calls).0.events;
+        events[0].exit = Some(Exit::new(verdict, "no file"));
+        rig.turn(|it, calls| it.obey(&events, Orders::default(), calls));
+        assert_eq!(found(&rig, "retz"), [Awaited::Results("a".into())]);
+        rig.forget(&id);
+        assert_eq!(found(&rig, "retz"), []);
+        let not_kept = Awaited::NotKept(attempt.task_id, "no file".into());
+        assert_eq!(
+            found(&rig, "retz/ci/a").pop(),
+            (verdict == Verdict::Failed).then_some(not_kept)
+        );
+    }
+}
+
+#[test]
+fn waiting_task_is_found_with_its_volume_and_learns_the_new_name() {
+    let mut rig = Rig::new();
+    rig.run("ci/a/0", task().volume("disk", "data").constraint("hostname:IS:a"));
+    rig.list_volumes(vec![volume("disk", OWN, "b")]);
+    assert_eq!(rig.launcher.find("retz/ci/a")[0].volume, Some(("disk".into(), "b".into())));
+    rig.list_volumes(Vec::new());
+    rig.answer(Err(Refusal::Renamed { name: "disk".into(), now: "new".into() }));
+    assert!(rig.exit().reason.ends_with("`tepui volumes new --rename=disk`"));
+}
+
+#[test]
 fn tasks_share_a_published_port_until_the_last_one_ends() {
     let mut rig = Rig::new();
     rig.run("web/a/0", task().publish(80));
@@ -498,7 +534,7 @@ fn program_gets_no_port_volume_or_urgency_that_its_deployer_lacks() {
     let id = rig.run("web/a/port", task().publish(80));
     let port = rig.launcher.wanted(key(&id)).unwrap().ports[0];
     rig.answer(Err(Refusal::Port { port, user: PortUser::Service }));
-    rig.assert_refused("choose another port");
+    rig.assert_refused("80 is in use, by this program or another one");
     assert!(rig.launcher.services().unwrap().is_empty());
     rig.run("web/a/volume", task().volume("disk", "data"));
     rig.list_volumes(vec![volume("disk", ("shop", "bob"), "a")]);

@@ -54,7 +54,7 @@ fn health_check(options: &Options, user: &str, port: u32) -> Option<HealthCheck>
         }
         Health::Command(line) => {
             // The agent would add the output of the check to that of the task, which is a result.
-            let line = format!("exec >/dev/null; {line}");
+            let line = format!("exec >/dev/null 2>&1\n{line}");
             let command = CommandInfo { user: Some(user.to_owned()), ..CommandInfo::shell(line) };
             (check.kind, check.command) = (Some(HealthCheckType::Command), Some((&command).into()));
         }

@@ -27,6 +27,8 @@ const FLUSHING: Duration = Duration::from_secs(10);
 const FIRST_CHECK: Duration = Duration::from_millis(10);
 /// Beginning of the lines in which an agent logs its downloads, before the standard error of the command.
 const FETCHER: &[u8] = b"fetcher: ";
+/// Beginning of the lines in which an agent logs the pull of an image.
+const IMAGE: &[u8] = b"image: ";
 
 #[derive(Clone)]
 pub(super) struct Reader<C> {
@@ -47,9 +49,10 @@ struct Tail {
 }
 
 impl Tail {
-    fn remove_fetcher_lines(&mut self) {
+    fn remove_agent_lines(&mut self, has_image: bool) {
+        let is_logged = |it: &&[u8]| it.starts_with(FETCHER) || has_image && it.starts_with(IMAGE);
         let lines = self.bytes.split_inclusive(|byte| *byte == b'\n');
-        let logged: usize = lines.take_while(|it| it.starts_with(FETCHER)).map(<[u8]>::len).sum();
+        let logged: usize = lines.take_while(is_logged).map(<[u8]>::len).sum();
         // A cut output keeps its length, so that it does not look whole.
         if self.length == Some(self.bytes.len() as u64) {
             self.length = Some((self.bytes.len() - logged) as u64);
@@ -73,9 +76,9 @@ impl<C: Cluster> Reader<C> {
     pub(super) async fn complete(&self, mut exit: Exit, storing: &Semaphore) -> Exit {
         let (stdout, stderr) = join(self.tail(STDOUT), self.tail(STDERR)).await;
         let mut stderr = stderr.unwrap_or_default();
-        // The downloads only matter if the command has not run.
-        if exit.code.is_some() {
-            stderr.remove_fetcher_lines();
+        // The downloads only matter if they may have caused a failure.
+        if exit.code.is_some() || exit.verdict != Verdict::Failed {
+            stderr.remove_agent_lines(self.place.has_image);
         }
         (exit.stdout, exit.stdout_bytes) = stdout.unwrap_or_default().into_text();
         (exit.stderr, exit.stderr_bytes) = stderr.into_text();

@@ -83,6 +83,7 @@ async fn reported(cluster: &Fake, code: i32, kept: &[&str]) -> Exit {
         agent: AgentAddress { agent_id, hostname: "a".to_owned(), address },
         task_id: TaskId::new("task").unwrap(),
         kept: kept.iter().map(ToString::to_string).collect(),
+        has_image: true,
     };
     let news = Arc::new(Notify::new());
     let mut results = Results::new(news.clone());
@@ -129,7 +130,12 @@ async fn result_of_a_lost_or_silent_agent_is_marked_as_incomplete() {
 #[tokio::test(start_paused = true)]
 async fn lengths_are_those_of_the_whole_output_of_the_command() {
     let long = "x".repeat(9997) + "end";
-    let exit = reported(&fake(&[("stdout", &long), ("stderr", "fetcher: a\nno\n")]), 0, &[]).await;
+    let exit = reported(
+        &fake(&[("stdout", &long), ("stderr", "image: pulling\nfetcher: a\nno\n")]),
+        0,
+        &[],
+    )
+    .await;
     assert_eq!(
         (&*exit.stdout, exit.stdout_bytes),
         (&long[10_000 - Exit::TAIL_BYTES..], Some(10_000))

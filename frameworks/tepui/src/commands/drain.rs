@@ -5,18 +5,20 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use api::master::{AgentState, AgentSummary, FrameworkSummary};
+use api::master::{AgentState, AgentSummary, FrameworkState, FrameworkSummary};
 use api::master::{GetTasks, TaskSelection, TaskSummary};
 use client::Operator;
 use libproc::env::Instant;
 use libproc::{Accepts, Wire};
 use serde_json::{Value, json};
+use services::launchers::Awaited;
 use services::path::PathId;
 use services::protocol::{Serving, Stranded, Vacating};
 use services::scheduler::ServiceScheduler;
 use types::{AgentId, FrameworkId, TaskId};
 
 use super::admin::find;
+use super::explain::programs::{ask_launcher, program_of};
 use crate::client::{Client, MASTER_LOST};
 use crate::{flags, output};
 
@@ -24,6 +26,8 @@ use crate::{flags, output};
 const LOOK: Duration = Duration::from_millis(500);
 /// Maximum time for the scheduler of services to answer.
 const ANSWER: Duration = Duration::from_secs(3);
+/// Maximum time after the deadline for which `--wait` waits for kept files. Their program may be down.
+const STORING: Duration = Duration::from_secs(600);
 /// Maximum number of tasks to name in a line.
 const NAMED: usize = 5;
 
@@ -56,10 +60,11 @@ pub(crate) struct Args {
     /// Maximum time between SIGTERM and SIGKILL for each task [default: its own grace period]
     #[arg(long, value_name = "DURATION", value_parser = flags::duration)]
     grace: Option<Duration>,
-    /// Remove the agent from the cluster when its tasks have ended
+    /// Remove the agent from the cluster when its tasks have ended, without waiting for their kept files
     #[arg(long)]
     gone: bool,
-    /// Wait until the agent is empty, and print what the drain waits for. Ctrl-C ends only the waiting
+    /// Wait until the agent is empty and the kept files of its tasks are stored, and print what the drain waits for.
+    /// Ctrl-C ends only the waiting
     #[arg(long)]
     wait: bool,
 }
@@ -67,7 +72,8 @@ pub(crate) struct Args {
 /// Drains an agent. `client` and `operator` talk to the same master.
 ///
 /// # Errors
-/// Fails if the master does not answer or refuses. With `--wait`, also if the drain is cancelled.
+/// Fails if the master does not answer or refuses. With `--wait`, also if the drain is cancelled, or kept
+/// files are not stored in time.
 pub(crate) async fn run(args: &Args, client: &Client, operator: &Operator) -> Result<ExitCode> {
     let agent = find(client, &args.agent).await?;
     let id = agent.agent_id.to_string();
@@ -150,12 +156,23 @@ where
 /// Waits until an agent is drained, and prints what that waits for. Tolerates a failover of the
 /// master.
 async fn wait(args: &Args, client: &Client, agent: &AgentSummary) -> Result<()> {
-    let mut said = Vec::new();
+    let (began, mut said, mut keeping) = (Instant::now(), Vec::new(), Vec::new());
     loop {
         let agents = repeat(async || client.agents().await).await?;
         let found = agents.iter().find(|one| one.agent_id == agent.agent_id);
         let waits = match found.map(|agent| agent.state) {
-            Some(AgentState::Drained) => return Ok(()),
+            Some(AgentState::Drained) if args.force => return Ok(()),
+            Some(AgentState::Drained) => {
+                keeping = Box::pin(reading_files(client, agent, &keeping)).await?;
+                let Some(launcher) = keeping.first().map(|it| &it.info.name) else { return Ok(()) };
+                if began.elapsed() >= args.deadline.saturating_add(STORING) {
+                    bail!(
+                        "the agent is empty, but {launcher} has not stored the kept files of its tasks: repeat this \
+                         command, or switch the machine off and let their attempts count as lost"
+                    );
+                }
+                vec![format!("{launcher}: the kept files of ended tasks to be stored")]
+            }
             None if args.gone => return Ok(()),
             Some(AgentState::Deactivated) => bail!(
                 "the drain was cancelled at its deadline, and tasks are left: `tepui admin drain \
@@ -175,6 +192,26 @@ async fn wait(args: &Args, client: &Client, agent: &AgentSummary) -> Result<()> 
         said = waits;
         tokio::time::sleep(LOOK).await;
     }
+}
+
+/// Returns the launchers that still need kept files from an agent. One that does not answer counts only if it has
+/// needed them `before`, because those of 0.1.7 never answer.
+async fn reading_files(
+    client: &Client,
+    agent: &AgentSummary,
+    before: &[FrameworkSummary],
+) -> Result<Vec<FrameworkSummary>> {
+    let frameworks = repeat(async || client.frameworks().await).await?;
+    let (awaited, mut found) = (Awaited::Results(agent.hostname.clone()), Vec::new());
+    for launcher in frameworks.iter().filter(|it| it.state != FrameworkState::Completed) {
+        let Some(program) = program_of(launcher) else { continue };
+        let needs_agent = match ask_launcher(client, &frameworks, launcher, program).await {
+            Some(tasks) => tasks.iter().any(|task| task.awaited == awaited),
+            None => before.iter().any(|it| it.info.id == launcher.info.id),
+        };
+        found.extend(needs_agent.then(|| launcher.clone()));
+    }
+    Ok(found)
 }
 
 /// Repeats a request to the master while it restarts or another one takes over.

@@ -1,6 +1,6 @@
 //! `tepui explain`: says why something waits, or how it has ended.
 
-mod programs;
+pub(super) mod programs;
 
 use std::process::ExitCode;
 

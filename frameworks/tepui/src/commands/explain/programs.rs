@@ -1,7 +1,7 @@
 //! Explains the tasks of deployed programs. Their launchers know the waiting ones, and the master the others.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::Result;
@@ -29,18 +29,21 @@ pub(super) async fn explain(client: &Client, name: &str) -> Result<Option<Vec<Ex
         return Ok(None);
     };
     let (frameworks, mut all) = (client.frameworks().await?, Vec::new());
-    let launchers = frameworks.iter().filter(|it| {
-        it.state == FrameworkState::Active
-            && it.info.labels.get(TASKS_LABEL).is_some()
-            && it.info.name.strip_suffix("-tasks") == Some(program)
-    });
+    let launchers = frameworks
+        .iter()
+        .filter(|it| it.state == FrameworkState::Active && program_of(it) == Some(program));
     for launcher in launchers {
         let Some(waiting) = ask_launcher(client, &frameworks, launcher, name).await else {
             continue;
         };
-        let mut names = BTreeSet::from_iter(waiting.iter().map(|task| &*task.name));
+        let (mut names, mut not_kept) = (BTreeSet::new(), BTreeMap::new());
         for task in &waiting {
-            all.extend(explain_waiting(client, launcher, task).await?);
+            if let Awaited::NotKept(attempt, _) = &task.awaited {
+                not_kept.insert(attempt, task);
+            } else {
+                names.insert(&*task.name);
+                all.extend(explain_waiting(client, launcher, task).await?);
+            }
         }
         let mut tasks = client.tasks(launcher.info.id.clone(), true).await?;
         tasks.retain(|one| has_name(&one.task, name));
@@ -50,6 +53,10 @@ pub(super) async fn explain(client: &Client, name: &str) -> Result<Option<Vec<Ex
             .iter()
             .filter(|one| names.insert(full_name(&one.task)) || !one.task.state.is_terminal());
         for TaskSummary { task, .. } in current.take(LAUNCHED_MAX) {
+            if let Some(failed) = not_kept.get(&task.task_id) {
+                all.extend(explain_waiting(client, launcher, failed).await?);
+                continue;
+            }
             let (framework_id, task_id) = (launcher.info.id.clone(), Some(task.task_id.clone()));
             let query = ExplainQuery { name: None, framework_id, task_id };
             all.extend(client.ask(Explain { query }).await?.unwrap_or_default());
@@ -58,8 +65,13 @@ pub(super) async fn explain(client: &Client, name: &str) -> Result<Option<Vec<Ex
     Ok(Some(all).filter(|all| !all.is_empty()))
 }
 
+/// Returns the program of a launcher. `None`: the framework is not a launcher.
+pub(crate) fn program_of(framework: &FrameworkSummary) -> Option<&str> {
+    framework.info.labels.get(TASKS_LABEL).and(framework.info.name.strip_suffix("-tasks"))
+}
+
 /// Asks the scheduler of services on whose node a launcher runs. `None`: it has an earlier version, or does not answer.
-async fn ask_launcher(
+pub(crate) async fn ask_launcher(
     client: &Client,
     frameworks: &[FrameworkSummary],
     launcher: &FrameworkSummary,
@@ -93,6 +105,12 @@ async fn explain_waiting(
         if shared.iter().any(|it| it.need == *need) {
             shared.retain(|it| it.need == *need);
         }
+        if let Some((volume, host)) = &task.volume {
+            for Explanation { state, .. } in &mut shared {
+                *state =
+                    format!("{state} It can only run on {host}, which has its volume {volume}.");
+            }
+        }
         let own = |it: Explanation| match it.waiting {
             1 => Explanation { name: name.clone(), ..it },
             _ => named(it, &name),
@@ -110,6 +128,7 @@ async fn explain_waiting(
             format!("has ended. Its entity gets the result once it is read from {host}")
         }
         Awaited::Other(what) => format!("waits for {what}"),
+        Awaited::NotKept(_, reason) => format!("has failed: {reason}"),
         _ => "waits for resources".to_owned(),
     };
     Ok(vec![Explanation {

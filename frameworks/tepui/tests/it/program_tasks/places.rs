@@ -74,6 +74,7 @@ fn table() -> Vec<Row> {
             "Succeeded a444",
         ),
         Row("same-name", sh("true").file(kept).file(kept.replace('a', "b")), succeeds, "Invalid"),
+        Row("mounted-over", sh("true").file(kept).volume("v", "f/sub"), succeeds, "Invalid"),
         Row("chdir-keep", sh("true").chdir("/usr").keep("f"), succeeds, "Invalid"),
         Row("binary", sh(r"printf '\360\237\230'"), |_| prints("\u{fffd}"), "Succeeded 3 of 3"),
         Row("no-file", sh("true").keep("f"), succeeds, "Failed"),
@@ -90,7 +91,12 @@ fn table() -> Vec<Row> {
             |it| (it.env["TEPUI_JOB_INDEX"] == "1").then(|| Exit::code(1)),
             "Failed",
         ),
-        Row("server", server().ports(2).health_command("ls up"), endless, "Stopped"),
+        Row(
+            "server",
+            server().ports(2).health_command("echo checked >&2; ls up"),
+            endless,
+            "Stopped",
+        ),
         Row("unhealthy", server().health_tcp().health_grace(Duration::ZERO), endless, "Failed"),
         Row(
             "slow-stop",
@@ -128,17 +134,23 @@ fn jobs() -> Vec<(&'static str, Vec<Task>, Vec<&'static str>)> {
 fn check(key: &str, Job { exits, ready, .. }: &Job, expected: &[&str]) {
     assert_eq!(Vec::from_iter(exits.iter().map(summary)), expected, "{key}: {exits:?}");
     match key {
-        "server" => assert_eq!((ready[0].attempt, ready[0].places[0].ports.len()), (1, 2)),
+        "server" => {
+            assert_eq!((ready[0].attempt, ready[0].places[0].ports.len()), (1, 2));
+            assert!(!exits[0].stderr.contains("checked"), "{exits:?}");
+        }
+        "own-port" => assert_contains!(exits[0].reason, "is in use, by this program or another"),
         "operator" => assert_contains!(exits[0].reason, "unknown operator \"NEAR\""),
         _ => {}
     }
 }
 
 fn check_served(program: &Jobs) {
-    for (key, tasks, _) in jobs() {
+    let (mut jobs, port) = (jobs(), program.address.rsplit(':').next().unwrap());
+    jobs.push(("own-port", vec![sh("true").publish(port.parse().unwrap())], vec!["Invalid"]));
+    for (key, tasks, _) in &jobs {
         program.post(&format!("{key}/submit"), &json!({"tasks": tasks})).ok_json();
     }
-    for (key, _, expected) in jobs() {
+    for (key, _, expected) in jobs {
         let job: Job = retry(&format!("the job {key} ends"), PATIENCE, || {
             serde_json::from_value(program.post(&format!("{key}/result"), &json!({})).json())
         });
@@ -177,8 +189,13 @@ fn table_holds_without_a_cluster() {
     let program = Jobs { address, authorization: String::new() };
     check_served(&program);
     let page = program.request("GET /_tepui/hosts/local/local-tasks", &json!({})).ok_json();
-    let last = page["ended"].as_array().unwrap().iter().find(|it| it["entity"] == "job/retry");
-    assert_eq!(last.unwrap()["exit"]["stdout"], "3");
+    let ended = page["ended"].as_array().unwrap();
+    let last =
+        |entity: &str| &ended.iter().find(|it| it["entity"] == entity).expect(entity)["exit"];
+    assert_eq!(last("job/retry")["stdout"], "3");
+    for entity in ["job/operator", "job/ranks"] {
+        assert_eq!(last(entity)["verdict"], "invalid");
+    }
 }
 
 #[test]
@@ -187,4 +204,8 @@ fn table_holds_on_a_cluster() {
     check_served(&Jobs::deploy("pipeline", "--tasks", |line| {
         member.run(&format!("tepui actors {line}"))
     }));
+    assert_contains!(
+        member.run("tepui explain pipeline/job/no-file"),
+        "has failed: could not keep"
+    );
 }
