@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use actors::deployment::group;
 use api::explain::{ExplainQuery, Explanation};
+use api::kept_room::KEPT_MAX;
 use api::master::Explain;
 use sdk::Remote;
 use services::path::PathId;
@@ -19,6 +20,26 @@ use crate::framework::Launcher;
 const UNCONDITIONAL: Duration = Duration::from_secs(5);
 /// Pause between two checks.
 const INTERVAL: Duration = Duration::from_millis(500);
+
+/// Decides for how long missing instances precede tasks. Times are counted from the first check that misses one.
+#[derive(Default)]
+struct Precedence {
+    was_blocked: bool,
+    /// The latest time at which a task that was in the way can free its room.
+    freed: Duration,
+}
+
+impl Precedence {
+    /// Adds a result of [`is_blocked`], and returns true if tasks must wait. A task that has ended is no longer in the
+    /// way, but the master may still keep its room, so the instance has not had its chance yet.
+    fn check(&mut self, is_blocked: Option<bool>, now: Duration) -> bool {
+        self.was_blocked = is_blocked.unwrap_or(self.was_blocked);
+        if self.was_blocked {
+            self.freed = now + KEPT_MAX;
+        }
+        now < self.freed + UNCONDITIONAL
+    }
+}
 
 /// Returns true if tasks of the program are in the way of an instance. `None`: the master does not answer.
 async fn is_blocked(
@@ -41,7 +62,7 @@ pub(crate) async fn give_way_to_hosts(
     launcher: &Remote<Launcher>,
 ) -> Option<()> {
     let group: PathId = group(program).ok()?.parse().ok()?;
-    let (mut missing_since, mut was_blocked) = (None, false);
+    let mut waiting = None;
     loop {
         sleep(INTERVAL).await;
         let group = group.clone();
@@ -54,10 +75,34 @@ pub(crate) async fn give_way_to_hosts(
             }))
         });
         let missing = missing.await?;
-        missing_since = missing_since.or(Some(Instant::now())).filter(|_| !missing.is_empty());
-        was_blocked = is_blocked(scheduler, missing).await.unwrap_or(was_blocked);
-        let gives_way =
-            missing_since.is_some_and(|since| was_blocked || since.elapsed() < UNCONDITIONAL);
+        let gives_way = if missing.is_empty() {
+            waiting = None;
+            false
+        } else {
+            let (since, precedence) =
+                waiting.get_or_insert((Instant::now(), Precedence::default()));
+            precedence.check(is_blocked(scheduler, missing).await, since.elapsed())
+        };
         launcher.ask(move |launcher, _| launcher.gives_way = gives_way).await?;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the first second in which tasks may start, if the master gives these answers.
+    fn first_start(is_blocked: fn(u64) -> Option<bool>) -> Option<u64> {
+        let mut precedence = Precedence::default();
+        (0..1_000).find(|at| !precedence.check(is_blocked(*at), Duration::from_secs(*at)))
+    }
+
+    #[test]
+    fn tasks_wait_until_the_room_of_an_ended_task_is_free() {
+        assert_eq!(first_start(|_| Some(false)), Some(5));
+        assert_eq!(first_start(|_| None), Some(5));
+        assert_eq!(first_start(|at| Some(at <= 100)), Some(125));
+        assert_eq!(first_start(|at| Some(at != 100)), None);
+        assert_eq!(first_start(|at| (at == 0).then_some(true)), None);
     }
 }
