@@ -174,7 +174,7 @@ pub fn finish_within(mut command: Command, time: Duration) -> Done {
     thread::spawn(move || sender.send(child.wait_with_output().unwrap()));
     let Ok(output) = ended.recv_timeout(time) else {
         let _ = kill(pid, Signal::SIGKILL);
-        panic!("{command:?} did not end");
+        panic!("{:?} did not end\n{command:?}", Vec::from_iter(command.get_args()));
     };
     Done {
         code: output.status.code(),
