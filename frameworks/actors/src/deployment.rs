@@ -174,6 +174,8 @@ pub struct HostOptions {
     pub tasks: Option<bool>,
     /// True if hosts are urgent. Tasks of the program may then be urgent in a role that restricts this.
     pub urgent: Option<bool>,
+    /// True if each host stops before its replacement starts, so that an upgrade needs no further room.
+    pub stop_first: Option<bool>,
     /// True if the deployed options are dropped. The published port stays, because clients depend on it.
     pub reset: bool,
     /// Size limit of the store in bytes. The first host of a version reads all of it, so it gets time for that.
@@ -316,6 +318,7 @@ impl Deployment {
         for (field, value) in numbers.into_iter().filter(|(_, value)| !value.is_null()) {
             app[field] = value;
         }
+        order_replacements(&mut app, options);
         if let Some(urgent) = options.urgent {
             app["urgent"] = json!(urgent);
         }
@@ -364,6 +367,20 @@ pub fn spread(hosts: &mut Value) {
     if let Some(constraints) = hosts["constraints"].as_array_mut() {
         constraints.push(json!(SPREAD));
     }
+}
+
+/// Sets the share of hosts that stay ready in an upgrade: all, or all but one. That share depends on their number.
+fn order_replacements(hosts: &mut Value, options: &HostOptions) {
+    let count = hosts["instances"].as_f64().unwrap_or(1.0).max(1.0);
+    let strategy = &mut hosts["upgradeStrategy"];
+    let stops_first = strategy["minimumHealthCapacity"].as_f64().is_some_and(|it| it < 1.0);
+    let ready =
+        match options.stop_first.or((stops_first && options.hosts.is_some()).then_some(true)) {
+            Some(true) => (count - 1.0) / count,
+            Some(false) => 1.0,
+            None => return,
+        };
+    *strategy = json!({"minimumHealthCapacity": ready, "maximumOverCapacity": 0});
 }
 
 fn items(list: &Value) -> Vec<Value> {

@@ -79,6 +79,7 @@ impl Site<'_> {
                     false => format!("other tasks to end: see `tepui explain {app}`"),
                 };
                 self.here.note(&format!("{app}: waits up to {minutes} minutes for {what}"));
+                self.suggest_stopping_first(part, &view);
             }
             if let Some(program) = program
                 && part == Part::Host
@@ -155,6 +156,16 @@ impl Site<'_> {
         answer.ok().and_then(Result::ok).unwrap_or_default()
     }
 
+    /// Names the option with which an upgrade needs no room for an additional host.
+    fn suggest_stopping_first(&self, part: Part, view: &AppView) {
+        if part == Part::Host && view.tasks.len() >= view.app.instances as usize {
+            self.here.note(&format!(
+                "{}: with --stop-first, each new host can use the room of an old one",
+                view.app.id
+            ));
+        }
+    }
+
     async fn describe(&self, part: Part, view: &AppView, setback: &Setback) -> String {
         let app = &view.app.id;
         match setback {
@@ -176,6 +187,7 @@ impl Site<'_> {
                 let taken: Vec<&str> = siblings.map(|task| task.agent_id.as_str()).collect();
                 let agents = self.master.agents().await.unwrap_or_default();
                 self.here.note(&format!("{explanation}\n"));
+                self.suggest_stopping_first(part, view);
                 let advice = room::advice(part, &view.app, self.role, &agents, &taken);
                 format!("{}.", advice.unwrap_or_else(|| format!("no agent has room for {app}")))
             }

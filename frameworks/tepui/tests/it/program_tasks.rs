@@ -184,6 +184,13 @@ fn hosts_precede_the_waiting_tasks_of_their_program_in_a_full_cluster() {
     });
     eventually("the next job runs", || sleepers().len() == 1);
 
+    assert_contains!(member.run("cat notes"), "with --stop-first");
+    let before = sleepers();
+    member
+        .run(&format!("tepui actors deploy retz --stop-first --env=EDITION={}", member.mark("3")));
+    assert_ne!(processes::with_variable("EDITION", &member.mark("3")), [0; 0]);
+    assert_eq!(sleepers(), before);
+
     // Only the end of the present host would make room for this one.
     member.run("echo '{\"id\": \"/retz/large\", \"cmd\": \"sleep 1000\", \"cpus\": 3}' | tepui services apply -");
     jobs.post("small/submit", &json!({"cmd": "true", "cpus": 0.1})).ok_json();

@@ -64,6 +64,25 @@ fn upgrade_keeps_the_options_that_it_does_not_name() {
 }
 
 #[test]
+fn one_host_stops_first_whatever_their_number() {
+    let (mut app, mut options) = (None, HostOptions::default());
+    for (stop_first, count, ready) in [
+        (None, None, 3),
+        (Some(true), None, 2),
+        (None, None, 2),
+        (None, Some(7), 6),
+        (None, Some(1), 0),
+        (Some(false), Some(2), 2),
+    ] {
+        (options.stop_first, options.hosts) = (stop_first, count);
+        let next = hosts(app.as_ref(), &build("1", "2.17"), &options);
+        let share = next.upgrade_strategy.minimum_health_capacity;
+        assert_eq!(sdk::rolling::Limits::fractions(next.instances, share, 0.0).healthy_min, ready);
+        app = Some(next);
+    }
+}
+
+#[test]
 fn upgrade_leaves_a_program_that_clients_can_reach() {
     let (build, mut options) = (build("1", "2.17"), HostOptions::default());
     options.publish = Some("127.0.0.1:8000".to_owned());

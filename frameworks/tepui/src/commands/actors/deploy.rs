@@ -73,6 +73,10 @@ pub(super) struct Args {
     /// Make the hosts urgent, and let the program start urgent tasks in a role that restricts them
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     urgent: Option<bool>,
+    /// Stop each host before its replacement starts, so that an upgrade needs no free room. A program with one host
+    /// is down meanwhile
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    stop_first: Option<bool>,
     /// Drop the deployed options of the hosts, such as their variables. Keeps their port
     #[arg(long)]
     reset: bool,
@@ -177,6 +181,7 @@ fn options_of(args: &Args, name: &str) -> Result<DeployOptions> {
     hosts.constraints.clone_from(&args.constraints);
     (hosts.force, hosts.reset, hosts.tasks) = (args.force, args.reset, args.tasks);
     hosts.urgent = args.urgent;
+    hosts.stop_first = args.stop_first;
     if hosts.env.get(STORE_VARIABLE).is_some_and(|url| names_database(url)) {
         bail!("deployed hosts do not read {STORE_VARIABLE}: name the database with --store");
     }
