@@ -22,7 +22,7 @@ BUILD = ROOT / "target/crates"
 SOURCE = BUILD / "source"
 PREFIX = "tepui-"
 # The libraries that programs name. Their dependencies are packaged too.
-LIBRARIES = ["durable", "actors", "sdk"]
+LIBRARIES = ["durable", "actors", "sdk", "measure"]
 # Tests and examples need crates that are not packaged.
 LEFT_OUT = {"dev-dependencies", "example", "test", "bench"}
 INCLUDE = re.compile(r'(?<=include_str!\(")[^"]+')

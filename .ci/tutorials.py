@@ -45,7 +45,7 @@ build() {{
 }}
 case "$*" in
     build) build ;;
-    run) build && exec ./program ;;
+    run | "run --release") build && exec ./program ;;
     test) compile --test && exec ./program ;;
     *) exec '{cargo}' "$@" ;;
 esac
@@ -315,7 +315,7 @@ def main() -> None:
         with new_reader(cluster) as reader:
             follow_actors(reader, built)
 
-    with new_reader() as reader:
+    with new_reader() as reader, prebuilt(reader, built, "actors", "measure"):
         reader.follow("TUTORIAL-MESSAGES.md")
 
 

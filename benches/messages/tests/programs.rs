@@ -57,6 +57,10 @@ fn remote_benchmark_starts_and_stops_its_own_server() {
     // Round trips have both baselines, one-way messages only the floor.
     let expected = ["libproc", "floor", "echo", "libproc", "floor"];
     assert_eq!(by, expected, "{rows:?}");
+    let page: Value = serde_json::from_slice(&fs::read(json).unwrap()).unwrap();
+    assert_eq!(page["tls"], false);
+    assert_eq!(page["receiver"]["arbiters"], 1);
+    assert_eq!(page["throughput"][0]["bytes"], 100);
 }
 
 #[test]

@@ -104,6 +104,12 @@ pub const CASES: [Case; 13] = [
     beside_busy("beside-100-busy", 100),
 ];
 
+/// The cases whose names leave the size to `--bytes`.
+pub(super) const UNSIZED: [Case; 2] = [
+    one_way("one-way", USUAL, 2_000_000, 1),
+    Case { name: "stream", of: "item", kind: Kind::Stream, bytes: USUAL, count: 2_000_000 },
+];
+
 impl Case {
     /// Returns the case with a fixed rate.
     #[must_use]

@@ -3,23 +3,21 @@
 //! in place. There are no processes, names, handshakes or flow control.
 
 use std::io;
-use std::net::SocketAddr;
 use std::time::Instant;
 
 use bytes::{Buf, BufMut, BytesMut};
 use serde::{Deserialize, Serialize};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use super::case::{Case, Kind};
-use super::serve::each_connection;
-use crate::measure::latency::Latency;
-use crate::measure::reading::Reading;
+use super::case::Kind;
+use super::plan::Plan;
+use super::round::Outcome;
+use super::socket::{BATCH, Socket};
 
-/// Bytes per read and write.
-const BATCH: usize = 64 << 10;
 /// Maximum size of a frame, so that an invalid length does not allocate memory.
-const FRAME_MAX: usize = 2 << 20;
+const FRAME_MAX: usize = 16 << 20;
+/// Maximum payload in bytes for a server of 0.1.7 or earlier, whose frames have at most 2 MiB.
+pub(super) const EARLIER_BYTES_MAX: usize = (2 << 20) - 64;
 /// Size of the length field.
 const LENGTH: usize = 4;
 /// Size of the header: receiver, sender and kind.
@@ -94,11 +92,7 @@ fn decode<'a, T: Deserialize<'a>>(body: &'a [u8]) -> io::Result<T> {
 }
 
 /// Counts one-way messages, and answers requests.
-pub(super) async fn serve(listener: TcpListener) -> io::Result<()> {
-    each_connection(listener, serve_one).await
-}
-
-async fn serve_one(mut stream: TcpStream) -> io::Result<()> {
+pub(super) async fn serve(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
     let mut buffer = BytesMut::with_capacity(2 * BATCH);
     let mut out = BytesMut::with_capacity(BATCH);
     let mut count = 0u64;
@@ -120,121 +114,71 @@ async fn serve_one(mut stream: TcpStream) -> io::Result<()> {
         })?;
         if !out.is_empty() {
             stream.write_all(&out).await?;
+            stream.flush().await?;
             out.clear();
         }
     }
 }
 
-/// Returns whether `case` can be measured with this baseline.
-pub(super) fn has(case: Case) -> bool {
-    matches!(case.kind, Kind::OneWay { .. } | Kind::FanOut { .. } | Kind::Stream | Kind::Ask { .. })
+/// Returns whether `plan` is compared with this baseline.
+pub(super) fn has(plan: Plan) -> bool {
+    !matches!(plan.case.kind, Kind::Senders { .. } | Kind::Paced { .. } | Kind::BesideBusy { .. })
 }
 
-/// Measures `case` with the baselines at `addresses`, one for each of its servers.
-pub(super) fn measure(case: Case, addresses: &[SocketAddr]) -> io::Result<Vec<Reading>> {
-    libproc::run_alone(async {
-        let mut streams = Vec::new();
-        for address in addresses {
-            let stream = TcpStream::connect(address).await?;
-            stream.set_nodelay(true)?;
-            streams.push(stream);
-        }
-        match case.kind {
-            Kind::OneWay { targets } => one_way(case, &mut streams, targets).await,
-            Kind::FanOut { .. } | Kind::Stream => one_way(case, &mut streams, 1).await,
-            Kind::Ask { in_flight } => ask(case, &mut streams[0], in_flight).await,
-            Kind::Senders { .. } | Kind::Paced { .. } | Kind::BesideBusy { .. } => Ok(Vec::new()),
-        }
-    })
+/// Runs one round, with one socket for each server.
+pub(super) async fn measure(plan: Plan, sockets: &mut [Socket]) -> io::Result<Outcome> {
+    match plan.case.kind {
+        Kind::Ask { .. } => ask(plan, &mut sockets[0]).await,
+        Kind::OneWay { targets } => one_way(plan, sockets, targets as u64).await,
+        _ => one_way(plan, sockets, 1).await,
+    }
 }
 
-/// Sends all messages to each of the streams.
-async fn one_way(
-    case: Case,
-    streams: &mut [TcpStream],
-    targets: usize,
-) -> io::Result<Vec<Reading>> {
-    let payload = vec![7; case.bytes];
+/// Sends all messages to each of the sockets. With a window, asks for a confirmation after each half of it.
+async fn one_way(plan: Plan, sockets: &mut [Socket], targets: u64) -> io::Result<Outcome> {
+    let payload = vec![7; plan.case.bytes];
     let mut out = BytesMut::with_capacity(2 * BATCH);
+    let window = plan.in_flight.unwrap_or(u64::MAX);
+    let burst = (window / 2).max(1);
+    let (mut sent, mut total, mut burst_end) = (0, plan.case.count, burst);
+    let mut confirmed = vec![0; sockets.len()];
     let began = Instant::now();
-    for number in 0..case.count {
-        put(&mut out, number % targets as u64, LOAD, &Load { bytes: &payload })?;
-        if out.len() >= BATCH {
-            for stream in &mut *streams {
-                stream.write_all(&out).await?;
+    while sent < total {
+        while sent < total.min(burst_end) && out.len() < BATCH {
+            put(&mut out, sent % targets, LOAD, &Load { bytes: &payload })?;
+            sent += 1;
+        }
+        if began.elapsed() >= plan.time {
+            total = sent;
+        }
+        if sent == total.min(burst_end) {
+            put(&mut out, 1, COUNT, &Tagged { tag: 0, bytes: &[] })?;
+            burst_end += burst;
+        }
+        for socket in &mut *sockets {
+            socket.write(&out).await?;
+        }
+        out.clear();
+        let needed = if sent == total { sent } else { burst_end.saturating_sub(window) };
+        for (socket, confirmed) in sockets.iter_mut().zip(&mut confirmed) {
+            while *confirmed < needed {
+                socket.exchange().await?;
+                take(&mut socket.input, |frame| {
+                    decode(frame.body).map(|reply: Tagged<'_>| *confirmed = reply.tag)
+                })?;
             }
-            out.clear();
         }
     }
-    put(&mut out, 1, COUNT, &Tagged { tag: 0, bytes: &[] })?;
-    for stream in &mut *streams {
-        stream.write_all(&out).await?;
-    }
-    for stream in streams {
-        if counted(stream).await? != case.count {
-            return Err(io::Error::other("the raw socket lost messages"));
-        }
-    }
-    let each = began.elapsed().as_nanos() as f64 / case.count as f64;
-    Ok(vec![Reading::time(case.name, case.of, each)])
+    Ok(Outcome::since(began, sent))
 }
 
-/// Waits for the number of messages that the server has received.
-async fn counted(stream: &mut TcpStream) -> io::Result<u64> {
-    let mut came = None;
-    let mut buffer = BytesMut::with_capacity(BATCH);
-    loop {
-        if stream.read_buf(&mut buffer).await? == 0 {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-        take(&mut buffer, |frame| {
-            came = Some(decode::<Tagged<'_>>(frame.body)?.tag);
-            Ok(())
-        })?;
-        if let Some(came) = came {
-            return Ok(came);
-        }
-    }
-}
-
-async fn ask(case: Case, stream: &mut TcpStream, in_flight: u64) -> io::Result<Vec<Reading>> {
-    let payload = vec![7; case.bytes];
-    let mut latency = Latency::new();
-    let (mut out, mut buffer) = (BytesMut::with_capacity(BATCH), BytesMut::with_capacity(BATCH));
-    let (mut asked, mut answered) = (0u64, 0u64);
-    let began = Instant::now();
-    // The start of the request in each slot.
-    let mut places = vec![began; in_flight.min(case.count) as usize];
-    for (tag, place) in places.iter_mut().enumerate() {
-        *place = Instant::now();
-        put(&mut out, 1, ECHO, &Tagged { tag: tag as u64, bytes: &payload })?;
-        asked += 1;
-    }
-    while answered < case.count {
-        if !out.is_empty() {
-            stream.write_all(&out).await?;
-            out.clear();
-        }
-        buffer.reserve(BATCH);
-        if stream.read_buf(&mut buffer).await? == 0 {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-        take(&mut buffer, |frame| {
-            let tag = decode::<Tagged<'_>>(frame.body)?.tag;
-            let Some(place) = places.get_mut(tag as usize) else {
-                return Err(io::Error::other("received an unexpected response"));
-            };
-            let now = Instant::now();
-            latency.record((now - *place).as_nanos() as u64);
-            answered += 1;
-            if asked < case.count {
-                *place = now;
-                put(&mut out, 1, ECHO, &Tagged { tag, bytes: &payload })?;
-                asked += 1;
-            }
-            Ok(())
-        })?;
-    }
-    let each = began.elapsed().as_nanos() as f64 / case.count as f64;
-    Ok(vec![Reading::time(case.name, case.of, each).with_latency(latency)])
+async fn ask(plan: Plan, socket: &mut Socket) -> io::Result<Outcome> {
+    let payload = vec![7; plan.case.bytes];
+    let request = |out: &mut BytesMut| put(out, 1, ECHO, &Tagged { tag: 0, bytes: &payload });
+    let responses = |input: &mut BytesMut| {
+        let mut count = 0;
+        take(input, |frame| decode(frame.body).map(|_: Tagged<'_>| count += 1))?;
+        Ok(count)
+    };
+    socket.ask(plan, request, responses).await
 }

@@ -5,8 +5,12 @@ mod case;
 mod echo;
 mod floor;
 mod ours;
+mod plan;
+mod report;
+mod round;
 mod serve;
 mod sink;
+mod socket;
 mod tls;
 
 use std::io::{self, BufRead as _, BufReader};
@@ -14,7 +18,8 @@ use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, anyhow};
+use clap::parser::ValueSource;
 use libproc::Security;
 
 pub use case::{CASES, Case, Kind};
@@ -22,19 +27,21 @@ pub use serve::{ServeArgs, serve};
 pub use tls::TlsArgs;
 
 use crate::measure::cpu::processor_time;
-use crate::measure::machine::Machine;
-use crate::measure::page::{Outputs, Page, UNOPTIMIZED, program, time};
+use crate::measure::page::{Outputs, UNOPTIMIZED, program, time};
 use crate::measure::progress::Progress;
-use crate::measure::ratio::{Measure, Ratio};
 use crate::measure::reading::{Reading, Row, Rows};
-use sink::Bare;
+use plan::Plan;
+use report::Report;
+use round::Outcome;
+use sink::{Bare, Host};
+use socket::Socket;
 
 /// Maximum number of rounds.
 const ROUNDS_MAX: usize = 1000;
 /// Default number of requests per second in `paced`.
 const RATE: u64 = 10_000;
-/// Maximum number of requests per second that one thread can send on schedule.
-const RATE_MAX: u64 = 200_000;
+/// Maximum time for reaching a server.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Options of the benchmark.
 #[derive(Debug, Clone, clap::Args)]
@@ -42,19 +49,35 @@ pub struct Args {
     /// Address of `tepui bench serve` [default: start one on this machine]
     #[arg(value_name = "HOST:PORT")]
     pub address: Option<String>,
-    /// Run only these cases, separated by commas: one-way-0, one-way-100, one-way-1024,
-    /// one-way-65536, one-way-1048576, one-way-many, senders-16, fan-out-4 (only without an
-    /// address), stream-100, round-trip, ask-100, beside-busy, beside-100-busy, paced
+    /// Payload of each message and response, such as 0, 4000, 64KB or 1.5MB, where a KB has 1,024 bytes [default: 100]
+    #[arg(long, value_name = "SIZE", value_parser = plan::parse_size)]
+    pub bytes: Option<usize>,
+    /// Maximum number of unconfirmed messages of each sender [default: 1 in round-trip, otherwise 4 MiB in all]
+    #[arg(long, value_name = "NUMBER")]
+    pub in_flight: Option<u64>,
+    /// Number of sending actors. They share one connection, and each has its own receiving actor [default: 1]
+    #[arg(long, value_name = "NUMBER")]
+    pub senders: Option<u64>,
+    /// Duration of each round [default: 1 with one of the options above, otherwise a number of messages]
+    #[arg(long)]
+    pub seconds: Option<f64>,
+    /// Run only these cases, separated by commas: one-way, round-trip, paced, stream, one-way-0, one-way-100,
+    /// one-way-1024, one-way-65536, one-way-1048576, one-way-many, senders-16, fan-out-4 (only without an
+    /// address), stream-100, ask-100, beside-busy, beside-100-busy. With one of the options above, the default is
+    /// one-way and round-trip, or paced with --rate
     #[arg(long, value_delimiter = ',', value_name = "NAMES")]
     pub cases: Vec<String>,
-    /// Requests per second in `paced`, sent without waiting for responses. Latencies count from
+    // Must precede `rate`, because clap removes each value that it has read.
+    #[command(flatten)]
+    has_rate: HasRate,
+    /// Requests per second of all senders in `paced`, sent without waiting for responses. Latencies count from
     /// when requests were due, which corrects for coordinated omission
     #[arg(long, value_name = "PER SECOND", default_value_t = RATE)]
     pub rate: u64,
     /// Number of rounds, each with every case. The report contains medians
     #[arg(long, default_value_t = 5)]
     pub rounds: usize,
-    /// Factor for the number of messages
+    /// Factor for the number of messages, or for the duration of a round
     #[arg(long, default_value_t = 1.0)]
     pub scale: f64,
     /// Number of threads that run processes, for each node. A running server keeps its own number
@@ -66,6 +89,37 @@ pub struct Args {
     #[command(flatten)]
     #[allow(missing_docs, reason = "clap would use it as the description of the command")]
     pub outputs: Outputs,
+}
+
+impl Args {
+    /// Returns true if the user describes a load of their own.
+    fn has_load(&self) -> bool {
+        self.bytes.is_some() || self.seconds.is_some() || self.in_flight.or(self.senders).is_some()
+    }
+}
+
+/// True if `--rate` is on the command line, even with its default value.
+#[derive(Debug, Clone)]
+struct HasRate(bool);
+
+impl clap::FromArgMatches for HasRate {
+    fn from_arg_matches(matches: &clap::ArgMatches) -> Result<HasRate, clap::Error> {
+        Ok(HasRate(matches.value_source("rate") == Some(ValueSource::CommandLine)))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &clap::ArgMatches) -> Result<(), clap::Error> {
+        HasRate::from_arg_matches(matches).map(|new| self.0 |= new.0)
+    }
+}
+
+impl clap::Args for HasRate {
+    fn augment_args(command: clap::Command) -> clap::Command {
+        command
+    }
+
+    fn augment_args_for_update(command: clap::Command) -> clap::Command {
+        command
+    }
 }
 
 /// The measured program.
@@ -90,11 +144,11 @@ impl By {
         }
     }
 
-    fn does(self, case: Case) -> bool {
+    fn does(self, plan: Plan) -> bool {
         match self {
             By::Libproc => true,
-            By::Floor => floor::has(case),
-            By::Echo => echo::has(case),
+            By::Floor => floor::has(plan),
+            By::Echo => echo::has(plan),
         }
     }
 }
@@ -105,6 +159,8 @@ pub struct Server {
     address: SocketAddr,
     security: Security,
     bare: Bare,
+    /// `None`: the server is of 0.1.7 or earlier.
+    host: Option<Host>,
     /// The server process, if it was started for this run.
     _child: Option<Started>,
 }
@@ -127,8 +183,9 @@ impl Server {
     /// # Errors
     /// Fails if there is no server, or it does not accept the certificate.
     pub fn at(address: &str, security: Security) -> anyhow::Result<Server> {
-        let mut found =
-            address.to_socket_addrs().with_context(|| format!("could not resolve {address}"))?;
+        let mut found = address
+            .to_socket_addrs()
+            .with_context(|| format!("could not resolve {address} as HOST:PORT"))?;
         let address =
             found.next().with_context(|| format!("{address} does not resolve to an address"))?;
         Server::meet(address, security, None)
@@ -162,10 +219,17 @@ impl Server {
         security: Security,
         child: Option<Started>,
     ) -> anyhow::Result<Server> {
-        let bare = ours::find_bare(address, &security).with_context(|| {
+        let (bare, host) = ours::meet(address, &security).with_context(|| {
             format!("no response from {address}: is `tepui bench serve` running there?")
         })?;
-        Ok(Server { address, security, bare, _child: child })
+        Ok(Server { address, security, bare, host, _child: child })
+    }
+
+    /// Returns false if the raw sockets have separate ports, and these cannot be reached.
+    fn has_baselines(&self) -> bool {
+        let opens =
+            |by| libproc::run_alone(async { Socket::open(self, by).await.map(drop) }).is_ok();
+        self.host.is_some() || (opens(By::Floor) && opens(By::Echo))
     }
 }
 
@@ -179,30 +243,34 @@ pub fn measure(
     case: Case,
     arbiters: usize,
 ) -> io::Result<Vec<Reading>> {
+    let plan = Plan::from(case);
+    if !by.does(plan) {
+        return Ok(Vec::new());
+    }
+    Ok(run_round(servers, by, plan, arbiters)?.readings(&plan, by.name()))
+}
+
+fn run_round(servers: &[Server], by: By, plan: Plan, arbiters: usize) -> io::Result<Outcome> {
+    let case = plan.case;
     let too_few = || io::Error::other(format!("{} needs {} servers", case.name, case.servers()));
     let servers = servers.get(..case.servers()).ok_or_else(too_few)?;
-    let addresses = |port: fn(&Server) -> u16| -> Vec<SocketAddr> {
-        let address = |server: &Server| SocketAddr::new(server.address.ip(), port(server));
-        servers.iter().map(address).collect()
-    };
-    let used = || -> io::Result<Duration> {
-        let of = |server: &Server| ours::used(server.address, &server.security);
-        servers.iter().map(of).sum()
-    };
+    let used = || servers.iter().map(ours::used).sum::<io::Result<Duration>>();
     let before = used()? + processor_time();
-    let readings = match by {
-        By::Libproc => {
-            let nodes = addresses(|server| server.address.port());
-            ours::measure(case, &nodes, &servers[0].security, arbiters)
-        }
-        By::Floor => floor::measure(case, &addresses(|server| server.bare.floor)),
-        By::Echo => echo::measure(case, addresses(|server| server.bare.echo)[0]),
-    };
-    let readings = readings?;
-    let used = (processor_time() + used()?).saturating_sub(before);
-    let each = used.as_nanos() as f64 / case.count as f64;
-    let finish = |reading: Reading| Reading { cpu: Some(each), ..reading.by(by.name()) };
-    Ok(readings.into_iter().map(finish).collect())
+    let mut outcome = match by {
+        By::Libproc => ours::measure(plan, servers, arbiters),
+        By::Floor | By::Echo => libproc::run_alone(async {
+            let mut sockets = Vec::new();
+            for server in servers {
+                sockets.push(Socket::open(server, by).await?);
+            }
+            match by {
+                By::Echo => echo::measure(plan.merged(), &mut sockets[0]).await,
+                _ => floor::measure(plan.merged(), &mut sockets).await,
+            }
+        }),
+    }?;
+    outcome.cpu = (processor_time() + used()?).saturating_sub(before);
+    Ok(outcome)
 }
 
 /// Runs the benchmark and prints the results. `serving` returns a command that runs this program as
@@ -211,65 +279,66 @@ pub fn measure(
 /// # Errors
 /// Fails if the arguments are invalid, the server does not answer, or messages are lost.
 pub fn run(args: &Args, serving: impl Fn() -> io::Result<Command>) -> anyhow::Result<()> {
-    let cases = chosen(args)?;
+    let plans = plan::chosen(args)?;
     args.outputs.check()?;
     let security = args.tls.load()?;
-    let mut servers = Vec::new();
-    if let Some(address) = &args.address {
-        servers.push(Server::at(address, security.clone())?);
-    }
-    let programs = |case| {
-        let all = [By::Libproc, By::Floor, By::Echo].into_iter();
-        all.filter(move |by| by.does(case))
-    };
-    let machine = Machine::here();
-    let turns = cases.iter().flat_map(|case| programs(*case)).count();
-    let progress = Progress::new(turns * args.rounds);
-    UNOPTIMIZED.into_iter().for_each(|warning| progress.report(warning));
-    let mut rows = Vec::new();
-    for case in cases {
-        while servers.len() < case.servers() {
+    let server = || match &args.address {
+        Some(address) => Server::at(address, security.clone()),
+        None => {
             let mut command = serving()?;
             command.args(args.tls.flags());
-            servers.push(Server::start(command, security.clone(), args.arbiters)?);
+            Server::start(command, security.clone(), args.arbiters)
         }
-        let mut of_case = Rows::default();
+    };
+    let mut servers = vec![server()?];
+    let mut report = Report::new(args, &servers[0]);
+    if args.has_rate.0 && plans.iter().all(|plan| plan.rate().is_none()) {
+        report.notes.push("--rate had no effect: it only applies to the case `paced`.".to_owned());
+    }
+    let fits = servers[0].host.is_some() || args.bytes.unwrap_or(0) <= floor::EARLIER_BYTES_MAX;
+    let has_baselines = fits && servers[0].has_baselines();
+    if !has_baselines {
+        let reason = if fits { "on ports that cannot be reached" } else { "only below 2 MiB" };
+        report.notes.push(format!("No raw sockets: the receiver has them {reason}. Upgrade it."));
+    }
+    let programs = |plan| {
+        let all = [By::Libproc, By::Floor, By::Echo].into_iter();
+        all.filter(move |by| by.does(plan) && (has_baselines || *by == By::Libproc))
+    };
+    let progress = Progress::new(plans.iter().copied().flat_map(programs).count() * args.rounds);
+    UNOPTIMIZED.into_iter().for_each(|warning| progress.report(warning));
+    for plan in plans {
+        while servers.len() < plan.case.servers() {
+            servers.push(server()?);
+        }
+        let mut rates: Vec<_> = programs(plan).map(|by| (by, Vec::new())).collect();
+        let mut rows = Rows::default();
         // The programs take turns, so that changes in the speed of the machine affect all of them.
-        for by in (0..args.rounds).flat_map(|_| programs(case)) {
-            progress.next(&format!("{} of {}", case.name, program(by.name())));
-            let readings = measure(&servers, by, case.scaled(args.scale), args.arbiters)
-                .with_context(|| format!("could not measure {} with {}", case.name, by.name()))?;
-            for reading in readings {
-                of_case.add(args.arbiters, reading);
+        for _ in 0..args.rounds {
+            for (by, rates) in &mut rates {
+                let what = format!("{} with {}", plan.case.name, program(by.name()));
+                progress.next(&what);
+                // Keeps only the text, because a broken pipe would pass for a closed standard output.
+                let outcome = run_round(&servers, *by, plan, args.arbiters).map_err(|error| {
+                    anyhow!(
+                        "could not measure {what} to the receiver {}: {error}",
+                        servers[0].address
+                    )
+                })?;
+                rates.push(outcome.per_second(&plan));
+                for reading in outcome.readings(&plan, by.name()) {
+                    rows.add(args.arbiters, reading);
+                }
+                progress.done();
             }
-            progress.done();
         }
-        let of_case = of_case.finish();
-        progress.report(&summary(case, &of_case));
-        rows.extend(of_case);
+        let rows = rows.finish();
+        progress.report(&summary(plan.case, &rows));
+        report.rows.extend(rows);
+        rates.into_iter().for_each(|(by, rates)| report.add(plan, by, rates));
     }
     drop(progress);
-    let mut ratios = Vec::new();
-    for other in [By::Floor, By::Echo] {
-        for row in rows.iter().filter(|row| row.by == By::Libproc.name()) {
-            for measure in [Measure::Median, Measure::Percentile50, Measure::Percentile99] {
-                ratios.extend(Ratio::of(&rows, row, other.name(), measure));
-            }
-        }
-    }
-    let page = Page {
-        title: "remote",
-        machine,
-        rows,
-        ratios,
-        notes: vec![
-            "raw socket: the same payloads over a TCP socket, with one task on each side and no actors \
-             (`floor` in JSON)."
-                .to_owned(),
-            "raw echo: a TCP socket that returns the bytes that it receives (`echo` in JSON).".to_owned(),
-        ],
-    };
-    args.outputs.show(&page)
+    report.show(&args.outputs)
 }
 
 /// Returns a line with the medians of a case.
@@ -280,53 +349,53 @@ fn summary(case: Case, rows: &[Row]) -> String {
     format!("{} ({}): {medians}", case.name, case.of)
 }
 
-/// Validates the arguments, and returns the selected cases.
-fn chosen(args: &Args) -> anyhow::Result<Vec<Case>> {
-    let positive = args.scale.is_finite() && args.scale > 0.0;
-    ensure!(positive, "--scale must be above 0");
-    ensure!((1..=ROUNDS_MAX).contains(&args.rounds), "--rounds must be between 1 and {ROUNDS_MAX}");
-    let some = (1..=serve::ARBITERS_MAX).contains(&args.arbiters);
-    ensure!(some, "--arbiters must be between 1 and {}", serve::ARBITERS_MAX);
-    ensure!((1..=RATE_MAX).contains(&args.rate), "--rate must be between 1 and {RATE_MAX}");
-    let mut all = CASES.to_vec();
-    all.push(Case::paced(args.rate));
-    let has_servers = |case: &Case| args.address.is_none() || case.servers() == 1;
-    if args.cases.is_empty() {
-        all.retain(has_servers);
-        return Ok(all);
-    }
-    let is_paced = args.cases.iter().any(|name| name == "paced");
-    ensure!(
-        is_paced || args.rate == RATE,
-        "--rate only applies to the case `paced`: add it to --cases"
-    );
-    let mut cases = Vec::new();
-    for name in &args.cases {
-        let Some(case) = all.iter().find(|case| case.name == name) else {
-            bail!("unknown case `{name}`: see --help for all cases");
-        };
-        ensure!(
-            has_servers(case),
-            "`{name}` needs several servers: omit the address to start them on this machine"
-        );
-        cases.push(*case);
-    }
-    Ok(cases)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn server() -> Server {
+        Server::meet(serve::serve_in_thread(), Security::none(), None).expect("it serves")
+    }
+
+    fn run_all(server: &Server, line: &str) {
+        for plan in plan::tests::plans(&format!("{line} --seconds=0.02")).expect(line) {
+            for by in [By::Libproc, By::Floor, By::Echo].into_iter().filter(|by| by.does(plan)) {
+                let outcome = run_round(std::slice::from_ref(server), by, plan, 1);
+                assert!(outcome.expect(line).count > 0, "{plan:?} with {by:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn clients_with_different_loads_share_one_port() {
+        let server = &Server { bare: Bare { floor: 0, echo: 0 }, ..server() };
+        std::thread::scope(|scope| {
+            for line in [
+                "--bytes=0 --in-flight=1",
+                "--bytes=16383KB",
+                "--senders=3 --in-flight=5",
+                "--senders=3 --rate=100",
+            ] {
+                scope.spawn(move || run_all(server, line));
+            }
+        });
+    }
+
+    #[test]
+    fn earlier_releases_use_shared_sinks_and_separate_ports() {
+        let server = Server { host: None, ..server() };
+        assert!(server.has_baselines());
+        run_all(&server, "--in-flight=1");
+        assert!(!Server { bare: Bare { floor: 0, echo: 0 }, ..server }.has_baselines());
+    }
+
     #[test]
     fn all_cases_deliver_all_messages() {
-        let start = |_| Server::meet(serve::serve_in_thread(), Security::none(), None);
         let most = CASES.into_iter().map(Case::servers).max().unwrap_or(1);
-        let servers: Result<Vec<Server>, _> = (0..most).map(start).collect();
-        let servers = servers.expect("they serve");
+        let servers: Vec<Server> = (0..most).map(|_| server()).collect();
         for case in CASES.into_iter().chain([Case::paced(2000)]) {
             for by in [By::Libproc, By::Floor, By::Echo] {
-                if !by.does(case) {
+                if !by.does(case.into()) {
                     continue;
                 }
                 let readings = measure(&servers, by, case.scaled(0.005), 1);

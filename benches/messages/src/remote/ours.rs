@@ -1,55 +1,68 @@
 //! The client side of the benchmark between two libproc nodes.
 
+use std::cell::Cell;
 use std::io;
 use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use libproc::prelude::*;
 use libproc::{Blob, Security};
 use tokio::sync::oneshot;
 
-use super::case::{Case, Kind, LABOUR, LABOUR_EACH};
+use super::case::{Kind, LABOUR, LABOUR_EACH};
+use super::plan::{PEER_BUFFER, Plan};
+use super::round::{Outcome, Requests};
 use super::sink::{
-    self, Bare, Count, Drain, Echo, INFO, Labour, Load, ServerInfo, Sinking, Used, Where,
+    self, Bare, Count, Describe, Drain, Echo, Host, INFO, Labour, Load, Reserve, ServerInfo, Sink,
+    Sinking, Used, Where,
 };
-use crate::measure::latency::Latency;
+use super::{CONNECT_TIMEOUT, Server};
 use crate::measure::pace;
-use crate::measure::reading::Reading;
 
 /// Maximum number of messages per turn, after which the sender asks for the progress of the receiver.
 const BURST: u64 = 1000;
-/// Maximum bytes in flight. Well below the size of a node's send buffer.
-const WINDOW_BYTES: u64 = 4 << 20;
-/// Maximum number of messages in flight. Well below the capacity of the receiver's queue.
-const WINDOW_MESSAGES: u64 = 100_000;
-/// Approximate size of a message without its payload.
-const OVERHEAD: u64 = 40;
+/// Time limit for reading a stream. Longer than the longest round.
+const DRAIN_TIMEOUT: Duration = Duration::from_hours(25);
 
-/// Returns the addresses of the raw sockets of the server at `address`.
-pub(super) fn find_bare(address: SocketAddr, security: &Security) -> io::Result<Bare> {
-    ask_server(address, security, Where {})
+/// Returns the ports and the description of the server at `address`.
+pub(super) fn meet(address: SocketAddr, security: &Security) -> io::Result<(Bare, Option<Host>)> {
+    with_node(address, security, 1, async |node| {
+        let server = info(address)?;
+        let bare = node.ask_within(&server, Where {}, CONNECT_TIMEOUT).await;
+        let bare = bare.map_err(io::Error::other)?;
+        match node.ask(&server, Describe {}).await {
+            Err(AskError::NotAccepted) => Ok((bare, None)),
+            host => Ok((bare, Some(host.map_err(io::Error::other)?))),
+        }
+    })
 }
 
-/// Returns the CPU time used by the server at `address`.
-pub(super) fn used(address: SocketAddr, security: &Security) -> io::Result<Duration> {
-    ask_server(address, security, Used {}).map(Duration::from_nanos)
+/// Returns the CPU time used by a server.
+pub(super) fn used(server: &Server) -> io::Result<Duration> {
+    with_node(server.address, &server.security, 1, async |node| {
+        let used = node.ask(&info(server.address)?, Used {}).await;
+        used.map(Duration::from_nanos).map_err(io::Error::other)
+    })
 }
 
-fn ask_server<M: Wire>(
+fn info(address: SocketAddr) -> io::Result<Pid<ServerInfo>> {
+    Upid::new(INFO, address).map(Pid::assume).map_err(io::Error::other)
+}
+
+/// Runs `work` on a new node that can reach `address`.
+fn with_node<T>(
     address: SocketAddr,
     security: &Security,
-    question: M,
-) -> io::Result<M::Result>
-where
-    ServerInfo: Accepts<M>,
-{
-    libproc::run_alone(async {
-        let node = Node::builder().security(security.clone());
-        let node = node.bind(beside(address)?).await?;
-        let server = Pid::<ServerInfo>::assume(Upid::new(INFO, address).map_err(io::Error::other)?);
-        let answer = node.ask(&server, question).await.map_err(io::Error::other);
+    arbiters: usize,
+    work: impl AsyncFnOnce(&Node) -> io::Result<T>,
+) -> io::Result<T> {
+    libproc::run(async {
+        let node = Node::builder().workers(arbiters).security(security.clone());
+        let node = node.peer_buffer(PEER_BUFFER).bind(beside(address)?).await?;
+        let result = work(&node).await;
         node.shutdown().await;
-        answer
+        result
     })
 }
 
@@ -58,123 +71,137 @@ fn beside(address: SocketAddr) -> io::Result<SocketAddr> {
     Ok(SocketAddr::new(libproc::source_ip(address)?, 0))
 }
 
-/// Measures `case` with the nodes at `addresses`, one for each of its servers, from a new node with this number of
-/// threads.
-pub(super) fn measure(
-    case: Case,
-    addresses: &[SocketAddr],
-    security: &Security,
-    arbiters: usize,
-) -> io::Result<Vec<Reading>> {
-    libproc::run(async {
-        let node = Node::builder()
-            .workers(arbiters)
-            .security(security.clone())
-            .bind(beside(addresses[0])?)
-            .await?;
-        let targets = match case.kind {
+/// Runs one round, from a new node with this number of threads.
+pub(super) fn measure(plan: Plan, servers: &[Server], arbiters: usize) -> io::Result<Outcome> {
+    with_node(servers[0].address, &servers[0].security, arbiters, async |node| {
+        let per_sender = match plan.case.kind {
             Kind::OneWay { targets } => targets,
-            Kind::Senders { senders } => senders,
-            Kind::FanOut { .. } | Kind::Stream | Kind::Ask { .. } | Kind::Paced { .. } => 1,
             Kind::BesideBusy { busy } => 1 + busy,
+            _ => 1,
         };
-        let mut sinks: Vec<Pid<Sinking>> = Vec::new();
-        for &address in addresses {
-            for number in 0..targets {
-                let upid = Upid::new(sink::id(number), address).map_err(io::Error::other)?;
-                sinks.push(Pid::assume(upid));
+        let sinks = reserve(node, servers, per_sender * plan.senders as usize).await?;
+        let before = counted(node, &sinks).await?;
+        match plan.case.kind {
+            Kind::OneWay { .. } | Kind::FanOut { .. } | Kind::Senders { .. } => {
+                let outcome = one_way(node, plan, &sinks).await?;
+                let arrived = counted(node, &sinks).await? - before;
+                check_arrivals(arrived, outcome.count * servers.len() as u64).map(|()| outcome)
             }
+            Kind::Stream => stream(node, plan, &sinks[0]).await,
+            Kind::Ask { .. } | Kind::Paced { .. } => ask(node, plan, &sinks).await,
+            Kind::BesideBusy { .. } => beside_busy(node, plan, &sinks).await,
         }
-        let readings = match case.kind {
-            Kind::OneWay { .. } | Kind::FanOut { .. } => one_way(&node, case, vec![sinks]).await,
-            Kind::Senders { .. } => {
-                let each = sinks.into_iter().map(|sink| vec![sink]).collect();
-                one_way(&node, case, each).await
-            }
-            Kind::Stream => stream(&node, case, &sinks[0]).await,
-            Kind::Ask { in_flight } => ask(&node, case, &sinks[0], in_flight).await,
-            Kind::BesideBusy { .. } => beside_busy(&node, case, &sinks).await,
-            Kind::Paced { per_second } => paced(&node, case, &sinks[0], per_second).await,
-        };
-        node.shutdown().await;
-        readings
     })
 }
 
-/// Sends all messages from one process for each list of sinks, and waits until they have arrived. Sinks of one
-/// server get them in turn; sinks of several servers each get all.
-async fn one_way(
-    node: &Node,
-    case: Case,
-    sinks: Vec<Vec<Pid<Sinking>>>,
-) -> io::Result<Vec<Reading>> {
-    let all = sinks.concat();
-    let before = counted(node, &all).await?;
-    let (senders, servers) = (sinks.len() as u64, case.servers());
-    let window = WINDOW_BYTES / (case.bytes as u64 + OVERHEAD) / senders;
-    let mut started = Vec::new();
-    for (number, sinks) in (0..).zip(sinks) {
-        let (done, finished) = oneshot::channel();
+/// Returns `count` sinks on each server, which end with `node`. A server of 0.1.7 or earlier only has shared ones.
+async fn reserve(node: &Node, servers: &[Server], count: usize) -> io::Result<Vec<Pid<Sinking>>> {
+    let (owner, mut sinks) = (node.spawn("owner", Sink::default()), Vec::new());
+    for server in servers {
+        let request = Reserve { owner: owner.upid().clone(), sinks: count };
+        let first = match server.host {
+            Some(_) => node.ask(&info(server.address)?, request).await.map_err(io::Error::other)?,
+            None => 0,
+        };
+        for number in first..first + count {
+            let upid = Upid::new(sink::id(number), server.address).map_err(io::Error::other)?;
+            sinks.push(Pid::assume(upid));
+        }
+    }
+    Ok(sinks)
+}
+
+fn check_arrivals(arrived: u64, sent: u64) -> io::Result<()> {
+    if arrived == sent {
+        return Ok(());
+    }
+    Err(io::Error::other(match arrived > sent {
+        true => "another client uses the receiver: upgrade it, or run one at a time".to_owned(),
+        false => format!("only {arrived} of {sent} messages arrived"),
+    }))
+}
+
+/// The start of a round, which is set once all its senders exist.
+#[derive(Clone, Default)]
+struct Start(Arc<OnceLock<Instant>>);
+
+impl Start {
+    fn get(&self) -> Instant {
+        *self.0.get_or_init(Instant::now)
+    }
+}
+
+/// The result of one sender.
+type Ended = Result<Outcome, AskError>;
+
+/// Reports the first result of a sender.
+fn report(done: &mut Option<oneshot::Sender<Ended>>, ended: Ended) {
+    if let Some(done) = done.take() {
+        // An error means that the benchmark has stopped waiting.
+        drop(done.send(ended));
+    }
+}
+
+/// Waits for all senders, and merges their results.
+async fn merged(results: Vec<oneshot::Receiver<Ended>>) -> io::Result<Outcome> {
+    let mut all = Outcome::default();
+    for result in results {
+        all.merge(&result.await.map_err(io::Error::other)?.map_err(io::Error::other)?);
+    }
+    Ok(all)
+}
+
+/// Divides the sinks between the senders, and waits until their messages have arrived. Sinks of one server get them
+/// in turn; sinks of several servers each get all.
+async fn one_way(node: &Node, plan: Plan, sinks: &[Pid<Sinking>]) -> io::Result<Outcome> {
+    let (payload, start) = (Blob::from(vec![7; plan.case.bytes]), Start::default());
+    let (mut senders, mut results) = (Vec::new(), Vec::new());
+    for (number, sinks) in (0..).zip(sinks.chunks(sinks.len() / plan.senders as usize)) {
+        let (done, result) = oneshot::channel();
         let sender = Sender {
-            payload: Blob::from(vec![7; case.bytes]),
-            left: case.count / senders + u64::from(number < case.count % senders),
-            burst: BURST.min(window / 2).max(1),
-            window: window.clamp(2, WINDOW_MESSAGES),
+            payload: payload.clone(),
+            start: start.clone(),
+            time: plan.time,
+            sent: 0,
+            left: plan.share(number),
+            burst: (plan.window() / 2).clamp(1, BURST),
+            window: plan.window(),
             unheard: 0,
             bursting: true,
-            sinks,
-            servers,
+            sinks: sinks.to_vec(),
+            servers: plan.case.servers(),
             done: Some(done),
         };
-        started.push((node.spawn(&format!("sender-{number}"), sender), finished));
+        senders.push(node.spawn(&format!("sender-{number}"), sender));
+        results.push(result);
     }
-    let began = Instant::now();
-    for (sender, _) in &started {
-        node.tell(sender, Burst {});
-    }
-    for (_, finished) in started {
-        finished.await.map_err(io::Error::other)??;
-    }
-    let elapsed = began.elapsed();
-    let came = counted(node, &all).await? - before;
-    let sent = case.count * servers as u64;
-    if came != sent {
-        let why = match came > sent {
-            true => "another client uses the server: run one at a time".to_owned(),
-            false => format!("only {came} of {sent} messages arrived"),
-        };
-        return Err(io::Error::other(why));
-    }
-    let each = elapsed.as_nanos() as f64 / case.count as f64;
-    Ok(vec![Reading::time(case.name, case.of, each)])
+    start.get();
+    senders.iter().for_each(|sender| node.tell(sender, Burst {}));
+    merged(results).await
 }
 
 /// Sends all items in one stream, and waits until they were read.
-async fn stream(node: &Node, case: Case, sink: &Pid<Sinking>) -> io::Result<Vec<Reading>> {
-    node.ask(sink, Count {}).await.map_err(io::Error::other)?;
-    let window = WINDOW_BYTES / (case.bytes as u64 + OVERHEAD);
-    let (mut sender, items) = delivery::stream(node, window as usize);
-    let payload = Blob::from(vec![7; case.bytes]);
-    let began = Instant::now();
-    let drained = node.ask(sink, Drain { items });
-    for _ in 0..case.count {
-        sender.send(payload.clone()).await?;
+async fn stream(node: &Node, plan: Plan, sink: &Pid<Sinking>) -> io::Result<Outcome> {
+    let (mut sender, items) = delivery::stream(node, plan.window() as usize);
+    let payload = Blob::from(vec![7; plan.case.bytes]);
+    let (began, mut sent) = (Instant::now(), 0);
+    let drained = node.ask_within(sink, Drain { items }, DRAIN_TIMEOUT);
+    while sent == 0 || (sent < plan.case.count && began.elapsed() < plan.time) {
+        for _ in 0..(plan.window() / 2).clamp(1, BURST).min(plan.case.count - sent).max(1) {
+            sender.send(payload.clone()).await?;
+            sent += 1;
+        }
     }
     sender.finish().await?;
-    let each = began.elapsed().as_nanos() as f64 / case.count as f64;
-    let count = drained.await.map_err(io::Error::other)?;
-    if count != case.count {
-        let why = format!("only {count} of {} items arrived", case.count);
-        return Err(io::Error::other(why));
-    }
-    Ok(vec![Reading::time(case.name, case.of, each)])
+    let outcome = Outcome::since(began, sent);
+    check_arrivals(drained.await.map_err(io::Error::other)?, sent).map(|()| outcome)
 }
 
 /// Returns the number of messages that the sinks have counted.
 async fn counted(node: &Node, sinks: &[Pid<Sinking>]) -> io::Result<u64> {
     let mut sum = 0;
-    for sink in sinks {
-        sum += node.ask(sink, Count {}).await.map_err(io::Error::other)?;
+    for count in sinks.iter().map(|sink| node.ask(sink, Count {})).collect::<Vec<_>>() {
+        sum += count.await.map_err(io::Error::other)?;
     }
     Ok(sum)
 }
@@ -192,6 +219,10 @@ struct Sender {
     sinks: Vec<Pid<Sinking>>,
     /// Number of servers. If there are several, each has one of the sinks.
     servers: usize,
+    start: Start,
+    /// Time after which no further burst is sent.
+    time: Duration,
+    sent: u64,
     left: u64,
     /// Number of messages per turn.
     burst: u64,
@@ -201,24 +232,19 @@ struct Sender {
     unheard: u64,
     /// True if the next burst is scheduled.
     bursting: bool,
-    done: Option<oneshot::Sender<io::Result<()>>>,
+    done: Option<oneshot::Sender<Ended>>,
 }
 
 impl Sender {
     fn heard(&mut self, count: u64, answer: Result<u64, AskError>, ctx: &mut Context<Self>) {
         self.unheard -= count;
-        let ended = match answer {
-            Err(error) => Some(Err(io::Error::other(error))),
-            Ok(_) if self.left == 0 && self.unheard == 0 => Some(Ok(())),
-            Ok(_) => None,
-        };
-        if let Some(ended) = ended
-            && let Some(done) = self.done.take()
-        {
-            // An error means that the benchmark has stopped waiting.
-            drop(done.send(ended));
+        match answer {
+            Err(error) => report(&mut self.done, Err(error)),
+            Ok(_) if self.left == 0 && self.unheard == 0 => {
+                report(&mut self.done, Ok(Outcome::since(self.start.get(), self.sent)));
+            }
+            Ok(_) => self.burst_again(ctx),
         }
-        self.burst_again(ctx);
     }
 
     fn burst_again(&mut self, ctx: &mut Context<Self>) {
@@ -251,7 +277,8 @@ impl Handler<Burst> for Sender {
                 ctx.tell(&self.sinks[(number % targets) as usize], Load { bytes });
             }
         }
-        self.left -= count;
+        self.sent += count;
+        self.left = if self.start.get().elapsed() < self.time { self.left - count } else { 0 };
         self.bursting = false;
         // Messages to a node arrive in order, so the response confirms the burst before it.
         for sink in &self.sinks[..self.servers] {
@@ -263,70 +290,30 @@ impl Handler<Burst> for Sender {
     }
 }
 
-protocol! {
-    /// Messages of a process that sends requests.
-    protocol Asking {
-        message Begin {};
-        /// Sends the request that was due this many nanoseconds after the start.
-        message Due { nanoseconds: u64 };
-    }
-}
-
-/// The result of the requests.
-struct Asked {
-    /// Latencies from when requests were sent.
-    sent: Latency,
-    /// Latencies from when requests were due.
-    due: Latency,
-}
-
-/// Sends requests, either after each response or on schedule.
+/// Sends requests after each response, and at each `Burst`.
 struct Asker {
     sink: Pid<Sinking>,
     payload: Blob,
-    in_flight: u64,
-    began: Instant,
-    left: u64,
-    unanswered: u64,
-    asked: Asked,
-    done: Option<oneshot::Sender<Result<Asked, AskError>>>,
+    start: Start,
+    requests: Requests,
+    done: Option<oneshot::Sender<Ended>>,
 }
 
 impl Asker {
-    fn ask(&mut self, due: Instant, again: bool, ctx: &mut Context<Self>) {
-        if self.left == 0 {
-            return;
+    fn ask(&mut self, now: Duration, ctx: &mut Context<Self>) {
+        while let Some(request) = self.requests.next(now) {
+            let asked = ctx.ask(&self.sink, Echo { bytes: self.payload.clone() });
+            ctx.defer(asked, move |this, answer, ctx| {
+                if let Err(error) = answer {
+                    return report(&mut this.done, Err(error));
+                }
+                let now = this.start.get().elapsed();
+                this.requests.answered(request, now);
+                this.ask(now, ctx);
+            });
         }
-        self.left -= 1;
-        let sent = if again { due } else { Instant::now() };
-        let bytes = self.payload.clone();
-        let asked = ctx.ask(&self.sink, Echo { bytes });
-        ctx.defer(asked, move |this, answer, ctx| {
-            let now = Instant::now();
-            this.asked.sent.record((now - sent).as_nanos() as u64);
-            if !again {
-                this.asked.due.record((now - due).as_nanos() as u64);
-            }
-            this.answered(answer);
-            if again {
-                this.ask(now, again, ctx);
-            }
-        });
-    }
-
-    fn answered(&mut self, answer: Result<Blob, AskError>) {
-        self.unanswered -= 1;
-        let ended = match answer {
-            Err(error) => Err(error),
-            Ok(_) if self.unanswered == 0 => Ok(Asked {
-                sent: std::mem::take(&mut self.asked.sent),
-                due: std::mem::take(&mut self.asked.due),
-            }),
-            Ok(_) => return,
-        };
-        if let Some(done) = self.done.take() {
-            // An error means that the benchmark has stopped waiting.
-            drop(done.send(ended));
+        if let Some(outcome) = self.requests.finish(now) {
+            report(&mut self.done, Ok(outcome));
         }
     }
 }
@@ -336,97 +323,55 @@ impl Actor for Asker {
 }
 
 impl Process for Asker {
-    type Protocol = Asking;
-    // Scheduled requests wait here while the server stalls.
+    type Protocol = Sending;
+    // The messages of the pacing thread wait here while this node stalls.
     const CAPACITY: u32 = u32::MAX;
 }
 
-impl Handler<Begin> for Asker {
+impl Handler<Burst> for Asker {
     type Result = ();
-    fn handle(&mut self, _: Begin, ctx: &mut Context<Self>) {
-        for _ in 0..self.in_flight {
-            self.ask(Instant::now(), true, ctx);
-        }
+    fn handle(&mut self, _: Burst, ctx: &mut Context<Self>) {
+        self.ask(self.start.get().elapsed(), ctx);
     }
 }
 
-impl Handler<Due> for Asker {
-    type Result = ();
-    fn handle(&mut self, Due { nanoseconds }: Due, ctx: &mut Context<Self>) {
-        self.ask(self.began + Duration::from_nanos(nanoseconds), false, ctx);
+/// Sends requests from one process for each sink.
+async fn ask(node: &Node, plan: Plan, sinks: &[Pid<Sinking>]) -> io::Result<Outcome> {
+    let (payload, start) = (Blob::from(vec![7; plan.case.bytes]), Start::default());
+    let (mut askers, mut results) = (Vec::new(), Vec::new());
+    for (number, sink) in (0..).zip(sinks) {
+        let (done, result) = oneshot::channel();
+        let asker = Asker {
+            sink: sink.clone(),
+            payload: payload.clone(),
+            start: start.clone(),
+            requests: Requests::new(plan, number),
+            done: Some(done),
+        };
+        askers.push(node.spawn(&format!("asker-{number}"), asker));
+        results.push(result);
     }
-}
-
-/// Creates a process for `case`, and the channel for its result.
-#[allow(clippy::type_complexity, reason = "a channel of a result, once")]
-fn asker(
-    case: Case,
-    sink: &Pid<Sinking>,
-    in_flight: u64,
-    began: Instant,
-) -> (Asker, oneshot::Receiver<Result<Asked, AskError>>) {
-    let (done, finished) = oneshot::channel();
-    let asker = Asker {
-        sink: sink.clone(),
-        payload: Blob::from(vec![7; case.bytes]),
-        in_flight,
-        began,
-        left: case.count,
-        unanswered: case.count,
-        asked: Asked { sent: Latency::new(), due: Latency::new() },
-        done: Some(done),
-    };
-    (asker, finished)
-}
-
-/// Sends requests, with `in_flight` at the same time.
-async fn ask(
-    node: &Node,
-    case: Case,
-    sink: &Pid<Sinking>,
-    in_flight: u64,
-) -> io::Result<Vec<Reading>> {
-    node.ask(sink, Count {}).await.map_err(io::Error::other)?;
-    let (asker, finished) = asker(case, sink, in_flight, Instant::now());
-    let asker = node.spawn("asker", asker);
-    let began = Instant::now();
-    node.tell(&asker, Begin {});
-    let asked = finished.await.map_err(io::Error::other)?.map_err(io::Error::other)?;
-    let each = began.elapsed().as_nanos() as f64 / case.count as f64;
-    Ok(vec![Reading::time(case.name, case.of, each).with_latency(asked.sent)])
+    let (askers, began) = (Arc::new(askers), start.get());
+    askers.iter().for_each(|asker| node.tell(asker, Burst {}));
+    if let Some(rate) = plan.rate() {
+        let (node, askers, turn) = (node.clone(), Arc::downgrade(&askers), Cell::new(0));
+        pace::start_while(began, rate, plan.case.count, move |_| {
+            let turn = turn.replace(turn.get() + 1);
+            askers.upgrade().map(|all| node.tell(&all[turn % all.len()], Burst {})).is_some()
+        });
+    }
+    merged(results).await
 }
 
 /// Sends requests to the first of the processes while the others are overloaded.
-async fn beside_busy(node: &Node, case: Case, sinks: &[Pid<Sinking>]) -> io::Result<Vec<Reading>> {
+async fn beside_busy(node: &Node, plan: Plan, sinks: &[Pid<Sinking>]) -> io::Result<Outcome> {
     let nanoseconds = LABOUR.as_nanos() as u64;
-    let [idle, busy @ ..] = sinks else {
-        return Ok(Vec::new());
-    };
-    for busy in busy.iter().cycle().take((case.count * LABOUR_EACH) as usize) {
+    let (idle, busy) = sinks.split_at(1);
+    for busy in busy.iter().cycle().take((plan.case.count * LABOUR_EACH) as usize) {
         node.tell(busy, Labour { nanoseconds });
     }
-    let readings = ask(node, case, idle, 1).await?;
+    let outcome = ask(node, plan, idle).await?;
     // Wait for the busy processes, so that they do not disturb the next measurement.
     counted(node, busy).await?;
-    Ok(readings)
-}
-
-/// Sends requests on schedule, without waiting for responses.
-async fn paced(
-    node: &Node,
-    case: Case,
-    sink: &Pid<Sinking>,
-    per_second: u64,
-) -> io::Result<Vec<Reading>> {
-    node.ask(sink, Count {}).await.map_err(io::Error::other)?;
-    let began = Instant::now();
-    let (asker, finished) = asker(case, sink, 1, began);
-    let asker = node.spawn("asker", asker);
-    let teller = node.clone();
-    let pacer = pace::start(began, per_second, case.count, move |nanoseconds| {
-        teller.tell(&asker, Due { nanoseconds });
-    });
-    let asked = finished.await.map_err(io::Error::other)?.map_err(io::Error::other)?;
-    pace::ended(pacer)?;
-    Ok(pace::readings(case.name, asked.due, asked.sent))
+    Ok(outcome)
 }

@@ -1,4 +1,4 @@
-//! The server side of the benchmark: a node with receivers, and raw sockets on separate threads.
+//! The server side of the benchmark: a node with receivers, and raw sockets.
 
 use std::io::{self, Read as _};
 use std::net::{IpAddr, SocketAddr, TcpListener};
@@ -6,11 +6,15 @@ use std::sync::Arc;
 use std::thread;
 
 use anyhow::{Context as _, ensure};
+use hyper::upgrade::OnUpgrade;
+use hyper_util::rt::TokioIo;
 use libproc::Node;
+use libproc::http::{Body, Connection, Request, Response, StatusCode};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 
 use super::case::TARGETS;
+use super::plan::PEER_BUFFER;
 use super::sink::{self, Bare, INFO, InfoProcess, Sink};
 use super::tls::TlsArgs;
 use super::{echo, floor};
@@ -59,8 +63,9 @@ pub fn serve(args: &ServeArgs) -> anyhow::Result<()> {
     }
     let address = args.bind.to_string();
     let served = libproc::run(async {
-        let node = Node::builder().workers(args.arbiters).security(security).bind(&address).await?;
-        furnish(&node, bare);
+        let node = Node::builder().workers(args.arbiters).security(security);
+        let node = node.peer_buffer(PEER_BUFFER).bind(&address).await?;
+        furnish(&node, bare, args.arbiters);
         let bound = SocketAddr::new(args.bind.ip(), node.address().port());
         output::line(format_args!("listening on {bound}"))?;
         tokio::signal::ctrl_c().await?;
@@ -71,14 +76,33 @@ pub fn serve(args: &ServeArgs) -> anyhow::Result<()> {
 }
 
 /// Starts the processes of the server on `node`.
-fn furnish(node: &Node, bare: Bare) {
+fn furnish(node: &Node, bare: Bare, arbiters: usize) {
     for number in 0..TARGETS {
         node.spawn(&sink::id(number), Sink::default());
     }
-    node.spawn(INFO, InfoProcess(bare));
+    node.spawn(INFO, InfoProcess { bare, arbiters, next_sink: TARGETS });
 }
 
-/// Starts the raw sockets on `ip`.
+/// Turns the connection of an HTTP request into a raw socket, so that the baselines need no port of their own.
+pub(super) fn upgrade<F>(mut request: Request, serve: fn(Connection) -> F) -> Response
+where
+    F: Future<Output = io::Result<()>> + Send + 'static,
+{
+    let mut response = Response::new(Body::Full(bytes::Bytes::new()));
+    let Some(upgrade) = request.extensions_mut().remove::<OnUpgrade>() else {
+        *response.status_mut() = StatusCode::UPGRADE_REQUIRED;
+        return response;
+    };
+    // The client reports a broken connection. It sends nothing before the response, so hyper has buffered nothing.
+    tokio::spawn(async move {
+        let parts = upgrade.await.ok()?.downcast::<TokioIo<Connection>>().ok()?;
+        serve(parts.io.into_inner()).await.ok()
+    });
+    *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
+    response
+}
+
+/// Starts raw sockets on further ports of `ip`, for clients of 0.1.7 or earlier.
 fn start_bare(ip: IpAddr) -> anyhow::Result<Bare> {
     Ok(Bare {
         floor: start("floor", SocketAddr::new(ip, 0), floor::serve)?,
@@ -87,18 +111,19 @@ fn start_bare(ip: IpAddr) -> anyhow::Result<Bare> {
 }
 
 /// Listens on `address`, and serves connections on a new thread. Returns the port.
-fn start<F: Future<Output = io::Result<()>>>(
+fn start<F: Future<Output = io::Result<()>> + 'static>(
     name: &str,
     address: SocketAddr,
-    serve: impl FnOnce(tokio::net::TcpListener) -> F + Send + 'static,
+    serve: fn(TcpStream) -> F,
 ) -> anyhow::Result<u16> {
     let listener = TcpListener::bind(address)
         .with_context(|| format!("could not listen on {}", address.ip()))?;
     listener.set_nonblocking(true)?;
     let port = listener.local_addr()?.port();
     let serve = move || {
-        let served =
-            libproc::run_alone(async { serve(tokio::net::TcpListener::from_std(listener)?).await });
+        let served = libproc::run_alone(async {
+            each_connection(tokio::net::TcpListener::from_std(listener)?, serve).await
+        });
         if let Err(error) = served {
             eprintln!("tepui: raw sockets failed: {error}");
         }
@@ -108,7 +133,7 @@ fn start<F: Future<Output = io::Result<()>>>(
 }
 
 /// Calls `each` for every connection, with a limit for concurrent ones.
-pub(super) async fn each_connection<F: Future<Output = io::Result<()>> + 'static>(
+async fn each_connection<F: Future<Output = io::Result<()>> + 'static>(
     listener: tokio::net::TcpListener,
     each: impl Fn(TcpStream) -> F,
 ) -> io::Result<()> {
@@ -133,8 +158,8 @@ pub(super) fn serve_in_thread() -> SocketAddr {
     let (say, said) = std::sync::mpsc::channel();
     thread::spawn(move || {
         libproc::run_alone(async {
-            let node = Node::bind("127.0.0.1:0").await?;
-            furnish(&node, bare);
+            let node = Node::builder().peer_buffer(PEER_BUFFER).bind("127.0.0.1:0").await?;
+            furnish(&node, bare, 1);
             say.send(node.address()).map_err(io::Error::other)?;
             std::future::pending::<io::Result<()>>().await
         })

@@ -7,7 +7,12 @@ use libproc::Blob;
 use libproc::prelude::*;
 use serde::{Deserialize, Serialize};
 
+use super::case::TARGETS;
+use super::serve::upgrade;
+use super::{By, echo, floor};
 use crate::measure::cpu::processor_time;
+use crate::measure::machine::{Machine, host_name};
+use crate::measure::page::UNOPTIMIZED;
 
 /// Queue capacity of a sink. Larger than a sender's window.
 const CAPACITY: u32 = 1 << 20;
@@ -32,6 +37,8 @@ protocol! {
 #[derive(Default)]
 pub(super) struct Sink {
     count: u64,
+    /// The process of a client with which this sink ends. `None`: all clients share the sink.
+    owner: Option<Upid>,
 }
 
 /// Returns the id of the sink `number`.
@@ -41,6 +48,19 @@ pub(super) fn id(number: usize) -> String {
 
 impl Actor for Sink {
     type Context = Context<Self>;
+
+    fn started(&mut self, ctx: &mut Context<Self>) {
+        if let Some(owner) = &self.owner {
+            ctx.link(owner);
+        }
+    }
+}
+
+impl Handler<Exited> for Sink {
+    type Result = ();
+    fn handle(&mut self, _: Exited, ctx: &mut Context<Self>) {
+        ctx.stop();
+    }
 }
 
 impl Process for Sink {
@@ -101,6 +121,22 @@ pub(super) struct Bare {
     pub(super) echo: u16,
 }
 
+/// One side of the benchmark.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct Host {
+    pub(super) name: String,
+    pub(super) machine: Machine,
+    pub(super) arbiters: usize,
+    pub(super) optimized: bool,
+}
+
+impl Host {
+    pub(super) fn here(arbiters: usize) -> Host {
+        let optimized = UNOPTIMIZED.is_none();
+        Host { name: host_name(), machine: Machine::here(), arbiters, optimized }
+    }
+}
+
 protocol! {
     /// Messages of the process that clients contact first.
     pub(super) protocol ServerInfo {
@@ -108,6 +144,10 @@ protocol! {
         message Where {} -> Bare;
         /// Returns the CPU time of the server so far, in nanoseconds.
         message Used {} -> u64;
+        /// Describes the server. Servers of 0.1.7 or earlier accept neither this message nor `Reserve`.
+        message Describe {} -> Host;
+        /// Starts sinks with consecutive numbers that end with `owner`, and returns the first number.
+        message Reserve { owner: Upid, sinks: usize } -> usize;
     }
 }
 
@@ -115,7 +155,11 @@ protocol! {
 pub(super) const INFO: &str = "bench";
 
 /// Answers clients when they connect.
-pub(super) struct InfoProcess(pub(super) Bare);
+pub(super) struct InfoProcess {
+    pub(super) bare: Bare,
+    pub(super) arbiters: usize,
+    pub(super) next_sink: usize,
+}
 
 impl Actor for InfoProcess {
     type Context = Context<Self>;
@@ -123,12 +167,36 @@ impl Actor for InfoProcess {
 
 impl Process for InfoProcess {
     type Protocol = ServerInfo;
+
+    fn routes(routes: &mut Routes<Self>) {
+        routes.get(By::Floor.name(), |_, request, _| upgrade(request, floor::serve));
+        routes.get(By::Echo.name(), |_, request, _| upgrade(request, echo::serve));
+    }
+}
+
+impl Handler<Describe> for InfoProcess {
+    type Result = Reply<Host>;
+    fn handle(&mut self, _: Describe, _: &mut Context<Self>) -> Reply<Host> {
+        Reply(Host::here(self.arbiters))
+    }
+}
+
+impl Handler<Reserve> for InfoProcess {
+    type Result = usize;
+    fn handle(&mut self, Reserve { owner, sinks }: Reserve, ctx: &mut Context<Self>) -> usize {
+        let first = self.next_sink;
+        self.next_sink += sinks.min(TARGETS);
+        for number in first..self.next_sink {
+            ctx.node().spawn(&id(number), Sink { count: 0, owner: Some(owner.clone()) });
+        }
+        first
+    }
 }
 
 impl Handler<Where> for InfoProcess {
     type Result = Reply<Bare>;
     fn handle(&mut self, _: Where, _: &mut Context<Self>) -> Reply<Bare> {
-        Reply(self.0)
+        Reply(self.bare)
     }
 }
 

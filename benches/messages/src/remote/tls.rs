@@ -12,7 +12,7 @@ const CERTIFICATE: &str = "TEPUI_TLS_CERT";
 const KEY: &str = "TEPUI_TLS_KEY";
 const AUTHORITIES: &str = "TEPUI_TLS_CA";
 
-/// Files for TLS between the nodes, which need all three. Raw sockets are not encrypted.
+/// Files for TLS between the nodes, which need all three.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct TlsArgs {
     /// Certificate for TLS between the nodes, made by `tepui certs`

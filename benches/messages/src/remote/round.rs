@@ -1,0 +1,135 @@
+//! One round, for actors and raw sockets alike: when requests are sent, and the result.
+
+use std::time::{Duration, Instant};
+
+use super::plan::Plan;
+use crate::measure::latency::Latency;
+use crate::measure::pace;
+use crate::measure::reading::Reading;
+
+/// Time after the end of a schedule in which late requests are still sent.
+const CATCH_UP: Duration = Duration::from_secs(1);
+
+/// The result of a round.
+#[derive(Default)]
+pub(super) struct Outcome {
+    /// Number of confirmed messages.
+    pub(super) count: u64,
+    elapsed: Duration,
+    /// Latencies from when requests were sent.
+    sent: Latency,
+    /// Latencies from when requests were due.
+    due: Latency,
+    /// CPU time of both sides.
+    pub(super) cpu: Duration,
+}
+
+impl Outcome {
+    /// Returns the result of one-way messages whose last has just been confirmed.
+    pub(super) fn since(began: Instant, count: u64) -> Outcome {
+        Outcome { count, elapsed: began.elapsed(), ..Outcome::default() }
+    }
+
+    /// Adds the result of another sender.
+    pub(super) fn merge(&mut self, other: &Outcome) {
+        self.count += other.count;
+        self.elapsed = self.elapsed.max(other.elapsed);
+        self.sent.merge(&other.sent);
+        self.due.merge(&other.due);
+    }
+
+    pub(super) fn per_second(&self, plan: &Plan) -> f64 {
+        // A constant latency shifts a schedule without lowering its rate.
+        let shifted = self.elapsed.saturating_sub(Duration::from_nanos(self.due.at(0.0)));
+        self.count as f64
+            / plan.rate().map_or(self.elapsed, |_| shifted.max(plan.time)).as_secs_f64()
+    }
+
+    pub(super) fn readings(self, plan: &Plan, by: &str) -> Vec<Reading> {
+        let each = |time: Duration| time.as_nanos() as f64 / self.count as f64;
+        let reading = Reading::time(plan.case.name, plan.case.of, each(self.elapsed));
+        let readings = match plan.rate() {
+            Some(_) => pace::readings(plan.case.name, self.due, self.sent),
+            None if self.sent.count() > 0 => vec![reading.with_latency(self.sent)],
+            None => vec![reading],
+        };
+        readings.into_iter().map(|it| Reading { cpu: Some(each(self.cpu)), ..it.by(by) }).collect()
+    }
+}
+
+/// A request in flight: its place in the schedule, and the nanoseconds from the start of the round until it was sent.
+#[derive(Clone, Copy)]
+pub(super) struct Request {
+    number: u64,
+    sent: u64,
+}
+
+/// The requests of one sender. All times count from the start of the round.
+pub(super) struct Requests {
+    plan: Plan,
+    /// Number of the next request. The senders take turns.
+    number: u64,
+    window: u64,
+    unanswered: u64,
+    deadline: Duration,
+    outcome: Outcome,
+}
+
+impl Requests {
+    pub(super) fn new(plan: Plan, sender: u64) -> Requests {
+        let deadline = plan.rate().map_or(plan.time, |_| plan.time.saturating_add(CATCH_UP));
+        let (window, outcome) = (plan.window(), Outcome::default());
+        Requests { plan, number: sender, window, unanswered: 0, deadline, outcome }
+    }
+
+    fn has_more(&self, now: Duration) -> bool {
+        self.number < self.plan.case.count && (now < self.deadline || self.number == 0)
+    }
+
+    /// Returns the next request, if it may be sent now.
+    pub(super) fn next(&mut self, now: Duration) -> Option<Request> {
+        let number = self.number;
+        let is_due = self.plan.rate().is_none_or(|rate| pace::due(number, rate) <= now);
+        (self.unanswered < self.window && is_due && self.has_more(now)).then(|| {
+            self.number += self.plan.senders;
+            self.unanswered += 1;
+            Request { number, sent: now.as_nanos() as u64 }
+        })
+    }
+
+    pub(super) fn answered(&mut self, request: Request, now: Duration) {
+        self.unanswered -= 1;
+        self.outcome.count += 1;
+        self.outcome.elapsed = now;
+        self.outcome.sent.record(now.as_nanos() as u64 - request.sent);
+        if let Some(rate) = self.plan.rate() {
+            self.outcome.due.record((now - pace::due(request.number, rate)).as_nanos() as u64);
+        }
+    }
+
+    /// Takes the result, if the round has ended.
+    pub(super) fn finish(&mut self, now: Duration) -> Option<Outcome> {
+        (self.unanswered == 0 && !self.has_more(now)).then(|| std::mem::take(&mut self.outcome))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::remote::plan::tests::plans;
+
+    #[test]
+    fn overloaded_schedule_ends_on_time_and_counts_the_wait_as_latency() {
+        let plan = plans("--rate=1000 --in-flight=1").expect("the options are valid")[0];
+        let (mut requests, mut now) = (Requests::new(plan, 0), Duration::ZERO);
+        while let Some(request) = requests.next(now) {
+            assert!(requests.next(now).is_none());
+            now += Duration::from_millis(100);
+            requests.answered(request, now);
+        }
+        let outcome = requests.finish(now).expect("the round has ended");
+        assert_eq!((outcome.count, now.as_secs()), (20, 2));
+        assert!(outcome.due.at(1.0) > 19 * outcome.sent.at(1.0));
+        assert!(outcome.per_second(&plan) < 11.0);
+    }
+}
