@@ -339,13 +339,13 @@ impl Handler<Burst> for Asker {
 async fn ask(node: &Node, plan: Plan, sinks: &[Pid<Sinking>]) -> io::Result<Outcome> {
     let (payload, start) = (Blob::from(vec![7; plan.case.bytes]), Start::default());
     let (mut askers, mut results) = (Vec::new(), Vec::new());
-    for (number, sink) in (0..).zip(sinks) {
+    for (number, (sink, requests)) in sinks.iter().zip(Requests::of_senders(plan)).enumerate() {
         let (done, result) = oneshot::channel();
         let asker = Asker {
             sink: sink.clone(),
             payload: payload.clone(),
             start: start.clone(),
-            requests: Requests::new(plan, number),
+            requests,
             done: Some(done),
         };
         askers.push(node.spawn(&format!("asker-{number}"), asker));

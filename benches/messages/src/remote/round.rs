@@ -1,5 +1,6 @@
 //! One round, for actors and raw sockets alike: when requests are sent, and the result.
 
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use super::plan::Plan;
@@ -9,6 +10,8 @@ use crate::measure::reading::Reading;
 
 /// Time after the end of a schedule in which late requests are still sent.
 const CATCH_UP: Duration = Duration::from_secs(1);
+/// Number of responses that a sender collects before it locks the shared result.
+const ANSWERS_MAX: usize = 16;
 
 /// The result of a round.
 #[derive(Default)]
@@ -72,14 +75,22 @@ pub(super) struct Requests {
     window: u64,
     unanswered: u64,
     deadline: Duration,
-    outcome: Outcome,
+    /// Requests with the times of their responses, which are not in `shared` yet.
+    answers: Vec<(Request, Duration)>,
+    /// The result of all senders, because a histogram for each would slow them down. `None`: this sender has finished.
+    shared: Option<Arc<Mutex<Outcome>>>,
 }
 
 impl Requests {
-    pub(super) fn new(plan: Plan, sender: u64) -> Requests {
+    /// Returns the requests of each sender.
+    pub(super) fn of_senders(plan: Plan) -> Vec<Requests> {
         let deadline = plan.rate().map_or(plan.time, |_| plan.time.saturating_add(CATCH_UP));
-        let (window, outcome) = (plan.window(), Outcome::default());
-        Requests { plan, number: sender, window, unanswered: 0, deadline, outcome }
+        let (window, shared) = (plan.window(), Some(Arc::default()));
+        let new = |number| {
+            let (answers, shared) = (Vec::with_capacity(ANSWERS_MAX), shared.clone());
+            Requests { plan, number, window, unanswered: 0, deadline, answers, shared }
+        };
+        (0..plan.senders).map(new).collect()
     }
 
     fn has_more(&self, now: Duration) -> bool {
@@ -99,17 +110,33 @@ impl Requests {
 
     pub(super) fn answered(&mut self, request: Request, now: Duration) {
         self.unanswered -= 1;
-        self.outcome.count += 1;
-        self.outcome.elapsed = now;
-        self.outcome.sent.record(now.as_nanos() as u64 - request.sent);
-        if let Some(rate) = self.plan.rate() {
-            self.outcome.due.record((now - pace::due(request.number, rate)).as_nanos() as u64);
+        self.answers.push((request, now));
+        if self.answers.len() == ANSWERS_MAX {
+            self.record();
         }
     }
 
-    /// Takes the result, if the round has ended.
+    fn record(&mut self) {
+        let Some(shared) = &self.shared else { return };
+        let mut outcome = shared.lock().unwrap_or_else(PoisonError::into_inner);
+        for (request, time) in self.answers.drain(..) {
+            outcome.count += 1;
+            outcome.elapsed = outcome.elapsed.max(time);
+            outcome.sent.record(time.as_nanos() as u64 - request.sent);
+            if let Some(rate) = self.plan.rate() {
+                outcome.due.record((time - pace::due(request.number, rate)).as_nanos() as u64);
+            }
+        }
+    }
+
+    /// Returns a result once, at the end of this sender: that of all senders if it is the last, or an empty one.
     pub(super) fn finish(&mut self, now: Duration) -> Option<Outcome> {
-        (self.unanswered == 0 && !self.has_more(now)).then(|| std::mem::take(&mut self.outcome))
+        if self.unanswered > 0 || self.has_more(now) {
+            return None;
+        }
+        self.record();
+        let all = Arc::into_inner(self.shared.take()?).unwrap_or_default();
+        Some(all.into_inner().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
@@ -121,7 +148,7 @@ mod tests {
     #[test]
     fn overloaded_schedule_ends_on_time_and_counts_the_wait_as_latency() {
         let plan = plans("--rate=1000 --in-flight=1").expect("the options are valid")[0];
-        let (mut requests, mut now) = (Requests::new(plan, 0), Duration::ZERO);
+        let (mut requests, mut now) = (Requests::of_senders(plan).remove(0), Duration::ZERO);
         while let Some(request) = requests.next(now) {
             assert!(requests.next(now).is_none());
             now += Duration::from_millis(100);

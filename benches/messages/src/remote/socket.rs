@@ -131,7 +131,8 @@ impl Socket {
         put: impl Fn(&mut BytesMut) -> io::Result<()>,
         take: impl Fn(&mut BytesMut) -> io::Result<usize>,
     ) -> io::Result<Outcome> {
-        let (mut requests, mut unanswered) = (Requests::new(plan, 0), VecDeque::new());
+        let (mut requests, mut unanswered) =
+            (Requests::of_senders(plan).remove(0), VecDeque::new());
         let (due, began) = (Arc::new(Notify::new()), Instant::now());
         if let Some(rate) = plan.rate() {
             let due = Arc::downgrade(&due);
