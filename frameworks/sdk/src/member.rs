@@ -2,6 +2,7 @@
 
 use std::env;
 use std::ffi::OsString;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,7 +32,22 @@ const ATTEMPT: Duration = Duration::from_secs(5);
 /// Validity of the certificate of a member's node. Longer than any program runs.
 const LIFE: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
+/// The settings of [`Options::user`].
+#[derive(Debug, Clone)]
+pub(crate) struct User {
+    role: Role,
+    token_file: Option<PathBuf>,
+}
+
 impl Options {
+    /// Sets the role and the credentials in place of their environment variables, for programs that have options for
+    /// them. With a `token_file`, `security` is the result of [`SecurityFiles::load_for_token`].
+    #[must_use]
+    pub fn user(mut self, role: Role, security: Security, token_file: Option<PathBuf>) -> Options {
+        self.user = Some(Box::new(User { role, token_file }));
+        self.security(security)
+    }
+
     /// Applies `TEPUI_ROLE` and `TEPUI_TOKEN_FILE`, as the commands of `tepui` do. [`run`](crate::run()) and the other
     /// entry points call this if the program needs its token.
     ///
@@ -47,15 +63,22 @@ impl Options {
         }
         let set = |name| env::var_os(name).filter(|value| !value.is_empty());
         let mut has_role = info.roles != [Role::any()];
+        let mut file = self.token_file();
+        if let Some(user) = self.user.take() {
+            (info, has_role, file) = (info.role(user.role), true, user.token_file.map(Into::into));
+        }
         if let Some(role) = set(ROLE).filter(|_| !has_role) {
             let role = Role::new(&*role.to_string_lossy());
             info = info.role(role.map_err(|why| Error::Failed(format!("invalid {ROLE}: {why}")))?);
             has_role = true;
         }
-        let Some(file) = self.token_file() else {
+        let Some(file) = file else {
             return Ok((self, info));
         };
-        let security = SecurityFiles::from_env().load_for_token()?;
+        let security = match self.security.take() {
+            Some(security) => security,
+            None => SecurityFiles::from_env().load_for_token()?,
+        };
         let reached = Box::pin(async {
             let master = connection(&self.master, &security).await?;
             let master = master.token_file(file.as_ref())?;
@@ -81,12 +104,15 @@ impl Options {
         Ok((self, info))
     }
 
-    /// Calls [`for_user`](Options::for_user) if the program has only a token, and the masters require credentials.
+    /// Calls [`for_user`](Options::for_user) if the program has set a [`user`](Options::user), or if it has only a
+    /// token and the masters require credentials.
     pub(crate) async fn with_needed_token(
         self,
         info: FrameworkInfo,
     ) -> Result<(Options, FrameworkInfo)> {
-        if self.token_file().is_none() || Box::pin(is_open(&self.master)).await {
+        if self.user.is_none()
+            && (self.token_file().is_none() || Box::pin(is_open(&self.master)).await)
+        {
             return Ok((self, info));
         }
         Box::pin(self.for_user(info)).await

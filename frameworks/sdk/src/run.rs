@@ -19,6 +19,7 @@ use crate::framework::Framework;
 use crate::http::HttpMaster;
 use crate::keeping::KeptIn;
 use crate::leading;
+use crate::member::User;
 use crate::prepare::{Interrupts, Prepared, prepare};
 use crate::start::{AnyFramework, Handle, Remote, start_any};
 
@@ -204,6 +205,8 @@ pub struct Options {
     pub(crate) http: bool,
     /// The connection of a client with an access token. `None`: no token is used.
     pub(crate) with_token: Option<HttpMaster>,
+    /// `None`: the role and the token come from the environment.
+    pub(crate) user: Option<Box<User>>,
     pub(crate) kept_in: KeptIn,
     pub(crate) end_tasks: bool,
     pub(crate) sends_program: bool,
@@ -230,6 +233,7 @@ impl Default for Options {
             security: None,
             http: false,
             with_token: None,
+            user: None,
             kept_in: KeptIn::Memory,
             end_tasks: false,
             sends_program: false,
