@@ -174,7 +174,7 @@ impl Fleet {
             false => format!(" and satisfies {}", among.join(" and ")),
         };
         let need = class.need();
-        match class.team {
+        match class.team.as_ref().filter(|members| members.end - members.start > 1) {
             Some(_) => format!(
                 "a team starts as a whole, and not each of its {} members finds an agent that has {need} free{among}",
                 class.waiting.len()
