@@ -127,7 +127,7 @@ class Reader:
         for language, block in BLOCK.findall((ROOT / "docs" / page).read_text()):
             if language == "console":
                 for command, expected in steps(block):
-                    if command.startswith("tepui bench"):
+                    if "tepui bench" in command:
                         # An unoptimized build would take minutes for the full number of messages.
                         short = re.sub("bench (actors|remote)", r"\g<0> --rounds=1 --scale=0.01", command)
                         self.type(short, expected, without_figures)

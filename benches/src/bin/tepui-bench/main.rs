@@ -33,6 +33,8 @@ use message_benches::Benchmark;
     propagate_version = true,
     max_term_width = 100,
     after_help = "\
+`tepui bench cluster` measures messages between the machines of a running cluster.
+
 Examples:
   tepui bench actors
   tepui bench actors --patterns=ring,ask-1 --arbiters=1,2,4 --rounds=9

@@ -3,6 +3,8 @@
 //! With the other benchmarks and the simulations of `tepui log check --hours`, this program would
 //! take longer to build.
 
+mod cluster;
+
 use std::env;
 use std::ffi::OsString;
 use std::io;
@@ -30,7 +32,7 @@ In a checkout, the first of them builds it, which takes some minutes:
 
 Then `tepui bench --help` lists all.";
 
-/// Measures actors, messages, tasks, allocation or the API on this machine.
+/// Measures actors, messages, tasks, allocation or the API.
 ///
 /// The benchmarks of messages run at once. All others are in the separate program `tepui-bench`,
 /// which is installed beside this one or on the PATH. In a checkout it is built at the first use.
@@ -41,6 +43,7 @@ Then `tepui bench --help` lists all.";
 Examples:
   tepui bench actors
   tepui bench remote
+  tepui bench cluster
   tepui bench tasks           # in tepui-bench
   tepui bench help            # the list of all benchmarks
 "
@@ -54,6 +57,7 @@ pub(crate) struct Args {
 enum What {
     #[command(flatten)]
     Messages(Box<Benchmark>),
+    Cluster(Box<cluster::Args>),
     #[command(external_subcommand)]
     Other(Vec<OsString>),
 }
@@ -74,6 +78,7 @@ pub(crate) struct LogArgs {
 pub(crate) fn run(args: &Args) -> Result<ExitCode> {
     match &args.what {
         Some(What::Messages(benchmark)) => benchmark.run(itself).map(|()| ExitCode::SUCCESS),
+        Some(What::Cluster(args)) => cluster::run(args),
         Some(What::Other(words)) => separately(words.clone()),
         None => separately(vec!["help".into()]),
     }
@@ -123,7 +128,7 @@ fn separately(words: Vec<OsString>) -> Result<ExitCode> {
         }
         let name = words.first().map(|word| word.to_string_lossy()).unwrap_or_default();
         if name != "log" && !SEPARATE.contains(&&*name) {
-            let own = Benchmark::augment_subcommands(clap::Command::new("bench"));
+            let own = What::augment_subcommands(clap::Command::new("bench"));
             let own = own.get_subcommands().filter(|it| !it.is_hide_set());
             let names: Vec<&str> = own.map(clap::Command::get_name).chain(SEPARATE).collect();
             bail!("unknown benchmark {name:?}: expected one of {}", names.join(", "));

@@ -5,6 +5,7 @@
 mod access;
 mod actors;
 mod bench;
+mod bench_cluster;
 mod changes;
 mod clients;
 mod compose;
