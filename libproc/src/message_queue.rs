@@ -71,6 +71,7 @@ impl Drop for Unhandled {
 }
 
 /// State of a message queue after a turn.
+#[repr(u8)] // a separate tag takes fewer instructions to match
 pub(crate) enum Finished {
     /// There are messages left.
     More,

@@ -27,7 +27,14 @@ pub(super) enum Idle {
 impl Worker {
     /// Takes work that other threads have left, first that for this worker only. If there is none,
     /// marks the worker as sleeping.
+    #[inline]
     pub(super) fn idle(&self, cx: &task::Context<'_>) -> Idle {
+        // The only worker of a node is usually still marked, so other threads wake it for all later work.
+        let is_marked = self.local.shared.sleeping.load(Ordering::SeqCst);
+        if is_marked && !self.has_jobs() && !self.local.node.is_over() && !self.is_retired() {
+            self.local.asleep.set(true);
+            return Idle::Sleep;
+        }
         if self.has_jobs() && (self.take_pinned() > 0 || self.take_injected(TAKEN_MAX) > 0) {
             return Idle::Work;
         }
@@ -133,6 +140,7 @@ impl Worker {
         }
     }
 
+    #[cold]
     fn share_queue(&self) {
         let pool = self.local.node.pool();
         if self.local.is_reserved || pool.sleeping.load(Ordering::Relaxed) == 0 {

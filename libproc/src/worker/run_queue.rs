@@ -46,6 +46,7 @@ impl RunQueue {
         self.pop_either()
     }
 
+    #[cold]
     #[inline(never)]
     fn pop_either(&mut self) -> Option<(u32, bool)> {
         let quick = match self.ahead {
@@ -94,9 +95,11 @@ impl RunQueue {
     }
 
     /// Frees the capacity that a burst has left.
+    #[inline]
     pub(super) fn trim(&mut self) {
         for queue in [&mut self.quick, &mut self.busy] {
             if queue.is_empty() && queue.capacity() > KEPT {
+                std::hint::cold_path();
                 *queue = Ring::default();
             }
         }

@@ -76,18 +76,6 @@ impl Taken {
         mut mailbox: Opened<'_>,
         finished: Finished,
     ) -> Option<CapacityClass> {
-        let mut more = mailbox.woken;
-        let mut grown = None;
-        let mut rests = Scheduled::No;
-        match finished {
-            Finished::More => more = true,
-            Finished::Empty(capacity_class) if capacity_class > mailbox.capacity_class && !more => {
-                mailbox.capacity_class = capacity_class;
-                grown = Some(capacity_class);
-            }
-            Finished::Empty(_) => {}
-            Finished::Awaiting => rests = Scheduled::Awaiting,
-        }
         match self {
             Taken::Movable(body) => {
                 debug_assert!(mailbox.body.is_none());
@@ -97,9 +85,19 @@ impl Taken {
                 drop(local.settled.borrow_mut().insert(queued & !PINNED, body));
             }
         }
-        if !more {
-            mailbox.scheduled = rests;
-            return grown;
+        if !mailbox.woken {
+            if let Finished::Empty(capacity_class) = finished {
+                mailbox.scheduled = Scheduled::No;
+                if capacity_class <= mailbox.capacity_class {
+                    return None;
+                }
+                mailbox.capacity_class = capacity_class;
+                return Some(capacity_class);
+            }
+            if let Finished::Awaiting = finished {
+                mailbox.scheduled = Scheduled::Awaiting;
+                return None;
+            }
         }
         let is_busy = mailbox.cost.had_long_turn();
         drop(mailbox);
