@@ -116,18 +116,23 @@ impl<P: MessageTable> TurnMessages<P> {
     /// Puts the remaining messages back after a turn, in front of newer ones.
     #[inline]
     pub(crate) fn finish(self, mailbox: &mut Option<Box<dyn AnyQueue>>) -> Finished {
-        let since = mailbox.take().and_then(cast_box::<MessageQueue<P>, _>);
-        let mut queue = match (self.0, since) {
-            (Some(queue), Some(since)) => queue.joined(since),
-            (Some(queue), None) | (None, Some(queue)) => queue,
-            (None, None) => return Finished::Empty(CapacityClass::Zero),
-        };
-        queue.envelopes.rewind();
-        let finished = match queue.room() {
-            _ if !queue.envelopes.is_empty() => Finished::More,
-            CapacityClass::Large | CapacityClass::Huge => Finished::Empty(queue.recycle()),
-            small => Finished::Empty(small),
-        };
+        let mut queue = self.0;
+        if mailbox.is_some()
+            && let Some(since) = mailbox.take().and_then(cast_box::<MessageQueue<P>, _>)
+        {
+            queue = Some(match queue {
+                Some(queue) => queue.joined(since),
+                None => since,
+            });
+        }
+        let Some(mut queue) = queue else { return Finished::Empty(CapacityClass::Zero) };
+        let mut finished = Finished::More;
+        if queue.envelopes.is_empty() {
+            queue.envelopes.rewind();
+            let is_small = queue.bytes() <= SMALL_BYTES;
+            finished =
+                Finished::Empty(if is_small { CapacityClass::Small } else { queue.recycle() });
+        }
         debug_assert!(mailbox.is_none());
         std::mem::forget(mailbox.replace(queue)); // the old value is `None`: skip its drop check
         finished
@@ -189,6 +194,7 @@ impl<P: MessageTable> MessageQueue<P> {
     }
 
     /// Frees the capacity after a burst if it is large.
+    #[cold]
     #[inline(never)]
     fn recycle(&mut self) -> CapacityClass {
         if self.bytes() > KEEP_BYTES {

@@ -34,6 +34,17 @@ pub fn open<A: Process + Handler<M>, M: Wire>(
     if reply.is_none() {
         return actor.handle(message, ctx).handle(ctx, None);
     }
+    open_ask(actor, ctx, message, reply);
+}
+
+/// Not inlined, so that messages without an answer do not pay for its stack frame.
+#[inline(never)]
+fn open_ask<A: Process + Handler<M>, M: Wire>(
+    actor: &mut A,
+    ctx: &mut Context<A>,
+    message: M,
+    reply: &mut Option<ReplyTo>,
+) {
     if is_refused(reply, ctx.node()) {
         return;
     }
@@ -106,7 +117,7 @@ struct Due<'a> {
 }
 
 impl Due<'_> {
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn send<T: Send + 'static>(self, value: T, encode: Encode<T>) {
         // The common case.
         if let Some(ReplyTo(Asker::Process { at, number })) = *self.reply {
