@@ -47,8 +47,13 @@ pub(crate) struct AnswerReceiver(Option<Arc<AnswerCell>>);
 
 #[inline]
 pub(crate) fn answer_cell() -> (AnswerSender, AnswerReceiver) {
-    let cell = SPARE.try_with(Cell::take).ok().flatten().unwrap_or_default();
+    let cell = SPARE.try_with(Cell::take).ok().flatten().unwrap_or_else(new_cell);
     (AnswerSender(Some(cell.clone())), AnswerReceiver(Some(cell)))
+}
+
+#[inline(never)]
+fn new_cell() -> Arc<AnswerCell> {
+    Arc::default()
 }
 
 /// Drops the spare cell of this thread, whose waker would keep the files of an ended runtime open.
@@ -56,17 +61,26 @@ pub(crate) fn forget_spare() {
     drop(SPARE.try_with(Cell::take));
 }
 
+#[cold]
+#[inline(never)]
+fn lost() -> Outcome {
+    Err(AskError::Lost)
+}
+
 impl AnswerSender {
     #[inline]
     pub(crate) fn send(&mut self, outcome: Outcome) {
         let Some(cell) = self.0.take() else { return };
         let mut state = cell.state.lock();
-        state.outcome = Some(outcome);
+        debug_assert!(state.outcome.is_none());
+        std::mem::forget(state.outcome.replace(outcome)); // the old value is `None`: skip its drop check
         cell.is_used.store(true, Ordering::Release);
         let waker = state.waker.take();
         drop(state);
-        if let Some(waker) = waker.as_ref().or(cell.previous.as_ref()) {
+        if let Some(waker) = waker {
             waker.wake_by_ref();
+        } else if let Some(previous) = &cell.previous {
+            previous.wake_by_ref();
         }
     }
 }
@@ -75,7 +89,7 @@ impl Drop for AnswerSender {
     #[inline]
     fn drop(&mut self) {
         if self.0.is_some() {
-            self.send(Err(AskError::Lost));
+            self.send(lost());
         }
     }
 }
@@ -84,15 +98,17 @@ impl AnswerReceiver {
     /// Returns the answer once it has arrived.
     #[inline]
     pub(crate) fn poll<T: 'static>(&mut self, cx: &mut Context<'_>) -> Poll<Result<T, AskError>> {
-        self.poll_outcome(cx).map(|mut outcome| unbox(&mut outcome))
-    }
-
-    fn poll_outcome(&mut self, cx: &mut Context<'_>) -> Poll<Outcome> {
-        let cell = self.0.as_mut().expect("a future is not polled after its end");
+        let cell = self.0.as_ref().expect("a future is not polled after its end");
         let is_previous = cell.previous.as_ref().is_some_and(|it| it.will_wake(cx.waker()));
         if is_previous && !cell.is_used.load(Ordering::Acquire) {
             return Poll::Pending;
         }
+        self.poll_outcome(cx, is_previous).map(|mut outcome| unbox(&mut outcome))
+    }
+
+    /// `is_previous` is true if the current task has received the previous answer of the cell.
+    fn poll_outcome(&mut self, cx: &mut Context<'_>, is_previous: bool) -> Poll<Outcome> {
+        let cell = self.0.as_mut().expect("checked by `poll`");
         // Other tasks must run also if each ask of this one fails at once.
         let budget = ready!(tokio::task::coop::poll_proceed(cx));
         let outcome = if let Some(own) = Arc::get_mut(cell) {
@@ -103,7 +119,7 @@ impl AnswerReceiver {
             }
             let cell = self.0.take();
             drop(SPARE.try_with(|spare| spare.replace(cell)));
-            outcome.unwrap_or(Err(AskError::Lost))
+            outcome.unwrap_or_else(lost)
         } else {
             // Wakers are cloned and dropped outside the lock, because they can run any code.
             let mut waker = Some(cx.waker().clone());

@@ -125,14 +125,16 @@ impl Due<'_> {
             let (node, outcome) = (self.worker.node(), Ok(answer(value)));
             return node.answer(at, number, outcome, Some(&self.worker));
         }
+        if let Some(ReplyTo(Asker::Cell(sender))) = self.reply {
+            sender.send(Ok(answer(value)));
+            return std::mem::forget(self.reply.take()); // the sender has released its cell
+        }
         self.send_away(value, encode);
     }
 
     fn send_away<T: Send + 'static>(self, value: T, encode: Encode<T>) {
-        match self.reply.take() {
-            Some(ReplyTo(Asker::Cell(mut sender))) => sender.send(Ok(answer(value))),
-            Some(reply) => reply.send(Ok(value), encode, self.worker.node(), Some(&self.worker)),
-            None => {}
+        if let Some(reply) = self.reply.take() {
+            reply.send(Ok(value), encode, self.worker.node(), Some(&self.worker));
         }
     }
 
