@@ -268,7 +268,7 @@ impl<P: MessageTable> AnyQueue for MessageQueue<P> {
     }
 
     fn answer(&mut self, number: u64, outcome: Outcome) {
-        self.envelopes.push_with(|| Envelope::System(System::Reply { number, outcome }));
+        self.envelopes.push_with(move || Envelope::System(System::Reply { number, outcome }));
     }
 
     fn append(&mut self, from: &mut dyn AnyQueue, most: usize) {

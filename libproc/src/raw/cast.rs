@@ -23,7 +23,7 @@ unsafe impl<T: 'static> HasType for T {
 #[inline]
 pub(crate) fn cast_mut<T: 'static, D: HasType + ?Sized>(value: &mut D) -> Option<&mut T> {
     // Not `value.is_type`, which would be about the reference.
-    if !D::is_type(value, &TypeId::of::<T>()) {
+    if !D::is_type(value, const { &TypeId::of::<T>() }) {
         return None;
     }
     // SAFETY: the value is a `T`, by the contract of `HasType`, and exclusively borrowed.
@@ -33,7 +33,7 @@ pub(crate) fn cast_mut<T: 'static, D: HasType + ?Sized>(value: &mut D) -> Option
 /// Returns the owned value behind a trait object if it is a `T`, and drops it otherwise.
 #[inline]
 pub(crate) fn cast_box<T: 'static, D: HasType + ?Sized>(value: Box<D>) -> Option<Box<T>> {
-    if !D::is_type(&value, &TypeId::of::<T>()) {
+    if !D::is_type(&value, const { &TypeId::of::<T>() }) {
         return None;
     }
     // SAFETY: the value is a `T`, by the contract of `HasType`, so its box was allocated for a `T`.
