@@ -172,6 +172,7 @@ pub fn lent_bytes(bytes: &[u8]) -> Bytes {
 }
 
 impl<'de> Deserialize<'de> for Blob {
+    #[inline]
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Blob, D::Error> {
         deserializer.deserialize_byte_buf(Reading)
     }
@@ -266,9 +267,15 @@ pub(crate) fn part(bytes: &[u8]) -> Blob {
         if start > end || end > all.len().min(u32::MAX as usize) {
             return known_or_copied(known, bytes);
         }
-        let buffer = buffer.get_or_insert_with(|| Arc::new(Buffer::Read(all.clone())));
+        let buffer = buffer.get_or_insert_with(|| read_buffer(all));
         Blob { buffer: Some(buffer.clone()), place: (start as u64) << 32 | bytes.len() as u64 }
     })
+}
+
+#[cold]
+#[inline(never)]
+fn read_buffer(bytes: &Bytes) -> Arc<Buffer> {
+    Arc::new(Buffer::Read(bytes.clone()))
 }
 
 #[cold]

@@ -9,18 +9,19 @@
 
 mod container;
 mod encoder;
+mod error;
 mod field;
 mod own_bytes;
 mod somes;
 mod values;
 
-use rmp_serde::decode::Error;
 use serde::de::value::BorrowedStrDeserializer;
 use serde::de::{self, DeserializeOwned, DeserializeSeed, EnumAccess, VariantAccess, Visitor};
 use serde::ser::Serialize;
 
 use container::{Choice, Container};
 use encoder::Encoder;
+use error::{DecodeError, Error};
 use own_bytes::{WITH_ITS_BYTES, with_its_bytes};
 use somes::SOME;
 use values::{Decoder, Found, text, unknown};
@@ -36,7 +37,7 @@ const NIL: u8 = 0xc0;
 /// # Errors
 /// If the bytes are not a valid `T`, or contain more than 64 levels of nested containers.
 #[inline]
-pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
+pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
     match bytes {
         [.., SOME] => decode_with_trailer(bytes),
         _ => decode_within(bytes, DEPTH_MAX),
@@ -45,7 +46,7 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
 
 /// Ignores a trailer that does not fit `T`: the sender may have another version of the type.
 #[cold]
-fn decode_with_trailer<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
+fn decode_with_trailer<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
     if let Some(expanded) = somes::expanded(bytes)
         && let value @ Ok(_) = decode_within(&expanded, DEPTH_MAX)
     {
@@ -60,8 +61,11 @@ fn decode_with_trailer<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
 /// # Errors
 /// As for [`decode`].
 #[inline(never)] // as the only caller of `deserialize`, it can inline that
-pub fn decode_within<T: DeserializeOwned>(bytes: &[u8], depth: u32) -> Result<T, Error> {
-    T::deserialize(&mut Decoder { rest: bytes, depth })
+pub fn decode_within<T: DeserializeOwned>(bytes: &[u8], depth: u32) -> Result<T, DecodeError> {
+    match T::deserialize(&mut Decoder { rest: bytes, depth }) {
+        Ok(value) => Ok(value),
+        Err(error) => Err(error.into_inner()),
+    }
 }
 
 /// Appends a value with field names, so that fields can be added later. Returns false if its type
@@ -149,14 +153,9 @@ impl<'de> de::Deserializer<'de> for &mut Decoder<'de> {
 
     #[inline]
     fn deserialize_bytes<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        if let Some(bytes) = self.short_bytes() {
-            return visitor.visit_borrowed_bytes(bytes);
-        }
-        match self.find() {
-            Ok(Found::Bytes(bytes) | Found::Text(bytes)) => visitor.visit_borrowed_bytes(bytes),
-            Ok(Found::List(length)) => seq(self.open(length), visitor),
-            Ok(other) => Err(other.unexpected(&visitor)),
-            Err(error) => Err(error),
+        match self.short_bytes() {
+            Some(bytes) => visitor.visit_borrowed_bytes(bytes),
+            None => other_bytes(self, visitor),
         }
     }
 
@@ -313,6 +312,20 @@ impl<'de> de::Deserializer<'de> for &mut Decoder<'de> {
     }
 }
 
+/// Decodes bytes in any form. Not inlined, so that short ones do not pay for its stack frame.
+#[inline(never)]
+fn other_bytes<'de, V: Visitor<'de>>(
+    decoder: &mut Decoder<'de>,
+    visitor: V,
+) -> Result<V::Value, Error> {
+    match decoder.find() {
+        Ok(Found::Bytes(bytes) | Found::Text(bytes)) => visitor.visit_borrowed_bytes(bytes),
+        Ok(Found::List(length)) => seq(decoder.open(length), visitor),
+        Ok(other) => Err(other.unexpected(&visitor)),
+        Err(error) => Err(error),
+    }
+}
+
 /// Decodes the elements of a list.
 #[inline]
 fn seq<'de, V: Visitor<'de>>(
@@ -344,7 +357,7 @@ fn map<'de, V: Visitor<'de>>(
 }
 
 fn sixteen(bytes: &[u8]) -> Result<[u8; 16], Error> {
-    bytes.try_into().map_err(|_| Error::OutOfRange)
+    bytes.try_into().map_err(|_| DecodeError::OutOfRange.into())
 }
 
 impl<'de> EnumAccess<'de> for &mut Decoder<'de> {
@@ -421,7 +434,7 @@ mod tests {
             let body = rmp_serde::to_vec_named(&nest(depth)).expect("encoding succeeds");
             match decode::<Nest>(&body) {
                 Ok(read) => assert!(allowed && read == nest(depth)),
-                Err(error) => assert!(!allowed && matches!(error, Error::DepthLimitExceeded)),
+                Err(error) => assert!(!allowed && matches!(error, DecodeError::DepthLimitExceeded)),
             }
             let list = [vec![0x91; depth], vec![7]].concat();
             assert_eq!(decode::<serde_json::Value>(&list).is_ok(), allowed);

@@ -1,8 +1,8 @@
 //! Decodes containers: lists, maps, struct fields and enum variants.
 
-use rmp_serde::decode::Error;
 use serde::de::{DeserializeSeed, Expected, MapAccess, SeqAccess};
 
+use super::error::{DecodeError, Error};
 use super::field::Field;
 use super::values::{Decoder, Found, text};
 
@@ -11,7 +11,7 @@ impl<'de> Decoder<'de> {
     /// [`close`](Container::close).
     #[inline]
     pub(super) fn open(&mut self, left: u32) -> Result<Container<'_, 'de>, Error> {
-        self.depth = self.depth.checked_sub(1).ok_or(Error::DepthLimitExceeded)?;
+        self.depth = self.depth.checked_sub(1).ok_or_else(too_deep)?;
         Ok(Container { decoder: self, length: left, left, names: &[], unnamed: None })
     }
 
@@ -101,7 +101,7 @@ impl<'de> Container<'_, 'de> {
     pub(super) fn close<T>(self, value: Result<T, Error>) -> Result<T, Error> {
         self.decoder.depth += 1;
         match value {
-            Ok(_) if self.left > 0 => Err(Error::LengthMismatch(self.length - self.left)),
+            Ok(_) if self.left > 0 => Err(too_long(self.length - self.left)),
             value => value,
         }
     }
@@ -195,10 +195,31 @@ impl<'de> MapAccess<'de> for Container<'_, 'de> {
     }
 }
 
+#[cold]
+fn too_deep() -> Error {
+    DecodeError::DepthLimitExceeded.into()
+}
+
+#[cold]
+fn too_long(expected: u32) -> Error {
+    DecodeError::LengthMismatch(expected).into()
+}
+
 /// Compares two short names. `==` would call the C library, which takes longer than the comparison.
 #[inline]
 fn is_same(one: &[u8], other: &[u8]) -> bool {
-    one.len() == other.len() && one.iter().zip(other).all(|(one, other)| one == other)
+    if one.len() != other.len() {
+        return false;
+    }
+    // Without iterators, which are not inlined across codegen units.
+    let mut index = 0;
+    while index < one.len() {
+        if one[index] != other[index] {
+            return false;
+        }
+        index += 1;
+    }
+    true
 }
 
 /// Like `value.map(Some)`, but without a closure that would be compiled for each type.
@@ -207,5 +228,23 @@ fn some<T>(value: Result<T, Error>) -> Result<Option<T>, Error> {
     match value {
         Ok(value) => Ok(Some(value)),
         Err(error) => Err(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_differ_by_any_byte_and_by_their_length() {
+        for length in 1..32 {
+            let name = vec![b'a'; length];
+            assert!(is_same(&name, &name) && !is_same(&name, &name[1..]));
+            for index in 0..length {
+                let mut other = name.clone();
+                other[index] = b'b';
+                assert!(!is_same(&name, &other), "byte {index} of {length}");
+            }
+        }
     }
 }

@@ -1,8 +1,9 @@
 //! Struct fields that are identified without parsing their names.
 
-use rmp_serde::decode::Error;
 use serde::de::{Deserializer, Visitor};
 use serde::forward_to_deserialize_any;
+
+use super::error::Error;
 
 /// Identifies the field that a value belongs to.
 pub(super) enum Field {

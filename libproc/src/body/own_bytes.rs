@@ -1,9 +1,9 @@
 //! Values that are decoded together with their encoded bytes.
 
-use rmp_serde::decode::Error;
 use serde::de::value::BorrowedBytesDeserializer;
 use serde::de::{DeserializeSeed, MapAccess, Visitor};
 
+use super::error::Error;
 use super::values::Decoder;
 
 /// A type that deserializes as a newtype struct of this name receives a map with one entry: from

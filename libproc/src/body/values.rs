@@ -2,10 +2,10 @@
 
 use std::io;
 
-use rmp_serde::decode::Error;
 use serde::de::{self, Unexpected};
 
 use super::NIL;
+use super::error::{DecodeError, Error};
 use super::somes::SOME;
 
 /// The remaining bytes, and the number of container levels that may still be entered.
@@ -128,12 +128,12 @@ impl<'de> Decoder<'de> {
 
 #[cold]
 fn cut_short() -> Error {
-    Error::InvalidDataRead(io::ErrorKind::UnexpectedEof.into())
+    DecodeError::InvalidDataRead(io::ErrorKind::UnexpectedEof.into()).into()
 }
 
 #[cold]
 pub(super) fn unknown(marker: u8) -> Error {
-    Error::Syntax(format!("{marker:#04x} is not a supported MessagePack marker"))
+    DecodeError::Syntax(format!("{marker:#04x} is not a supported MessagePack marker")).into()
 }
 
 impl Found<'_> {
@@ -162,5 +162,5 @@ impl Found<'_> {
 
 #[inline]
 pub(super) fn text(text: &[u8]) -> Result<&str, Error> {
-    str::from_utf8(text).map_err(Error::Utf8Error)
+    str::from_utf8(text).map_err(|error| DecodeError::Utf8Error(error).into())
 }
