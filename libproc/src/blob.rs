@@ -61,6 +61,7 @@ impl Blob {
         Blob { buffer: Some(Arc::new(Buffer::Short(copy))), place: bytes.len() as u64 }
     }
 
+    #[inline]
     fn range(&self) -> std::ops::Range<usize> {
         let start = (self.place >> 32) as usize;
         start..start + self.place as u32 as usize
@@ -69,6 +70,7 @@ impl Blob {
 
 impl Deref for Blob {
     type Target = [u8];
+    #[inline]
     fn deref(&self) -> &[u8] {
         match self.buffer.as_deref() {
             None => &[],
@@ -142,6 +144,7 @@ impl fmt::Debug for Blob {
 }
 
 impl Serialize for Blob {
+    #[inline]
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let bytes: &[u8] = self;
         let _lent = (bytes.len() >= LARGE).then(|| lend(self));

@@ -119,6 +119,12 @@ impl Upid {
         self.0.home.address
     }
 
+    /// Returns true if the node has the address of `home`. Compares the addresses without copying them.
+    #[inline]
+    pub(crate) fn has_address_of(&self, home: &Home) -> bool {
+        self.0.home.address == home.address
+    }
+
     /// Returns the authenticated peer that this address was received from.
     pub(crate) fn caller(&self) -> &Caller {
         &self.0.home.caller

@@ -169,6 +169,7 @@ impl Batch {
     }
 
     /// Adds the messages to the outbox of the peer.
+    #[inline(never)]
     fn flush(&mut self) {
         if self.bytes.is_empty() {
             return;

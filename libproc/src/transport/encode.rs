@@ -34,12 +34,12 @@ pub(crate) type Write<'a> = &'a dyn Fn(&mut Vec<u8>) -> bool;
 /// Completes the frame that starts at `start` with the output of `write`. Returns its length, or
 /// removes the frame if that fails. A panic in `write` must not leave a part of the frame, which would make
 /// all following ones unreadable.
+#[cfg_attr(not(debug_assertions), inline(always))]
 pub(super) fn finish(bytes: &mut Vec<u8>, start: usize, write: Write<'_>) -> Result<usize, Unfit> {
     let encoded = catch_unwind(AssertUnwindSafe(|| write(bytes))).unwrap_or(false);
     let length = bytes.len() - start - LENGTH;
     if !encoded || length > FRAME_MAX {
-        bytes.truncate(start);
-        bytes.shrink_to(KEEP);
+        discard(bytes, start);
         return Err(match encoded {
             true => Unfit::TooLarge,
             false => Unfit::Unencodable,
@@ -47,6 +47,14 @@ pub(super) fn finish(bytes: &mut Vec<u8>, start: usize, write: Write<'_>) -> Res
     }
     bytes[start..start + LENGTH].copy_from_slice(&(length as u32).to_le_bytes());
     Ok(LENGTH + length)
+}
+
+/// Removes the frame that starts at `start`.
+#[cold]
+#[inline(never)]
+fn discard(bytes: &mut Vec<u8>, start: usize) {
+    bytes.truncate(start);
+    bytes.shrink_to(KEEP);
 }
 
 /// Returns true if a message with `parts` as fields, plus `rest` further bytes, is small enough to

@@ -471,18 +471,21 @@ impl Outbox {
     }
 
     /// Returns the chunk to write to.
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn chunk(&mut self) -> &mut Chunk {
-        let full = self.chunks.back().is_none_or(|last| last.bytes.len() >= CHUNK);
-        if full {
-            // The first chunk of a burst grows as needed. Later ones are likely to be filled.
-            let room = if self.chunks.is_empty() { 0 } else { CHUNK + CHUNK / 4 };
-            let spare = self.spare.pop();
-            let bytes = spare.unwrap_or_else(|| Vec::with_capacity(room));
-            self.chunks.push_back(Chunk { bytes, ..Chunk::default() });
+        if self.chunks.back().is_none_or(|last| last.bytes.len() >= CHUNK) {
+            self.begin_chunk();
         }
         let last = self.chunks.len() - 1;
         &mut self.chunks[last]
+    }
+
+    #[inline(never)]
+    fn begin_chunk(&mut self) {
+        // The first chunk of a burst grows as needed. Later ones are likely to be filled.
+        let room = if self.chunks.is_empty() { 0 } else { CHUNK + CHUNK / 4 };
+        let bytes = self.spare.pop().unwrap_or_else(|| Vec::with_capacity(room));
+        self.chunks.push_back(Chunk { bytes, ..Chunk::default() });
     }
 
     /// Adds an ordered frame with a short text.
