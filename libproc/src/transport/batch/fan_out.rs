@@ -2,7 +2,7 @@
 //!
 //! The sender is told that such a message is queued, so a batch is added also to a full outbox. That ends the burst.
 
-use super::super::frame::{self, ADDRESS, HEAD};
+use super::super::frame::{ADDRESS, HEAD, LENGTH};
 use super::{BURST, Batch, LAST, Last, Outgoing, Route, with_batch};
 use crate::node::Node;
 use crate::pid::{Pid, Upid};
@@ -58,7 +58,7 @@ impl Batch {
     /// Adds the messages to the outboxes of all receivers.
     pub(super) fn flush_to_many(&mut self) {
         let (messages, mut is_open) = (std::mem::take(&mut self.messages), true);
-        for route @ Route { peer, from, to, .. } in &self.fan_out {
+        for (index, route @ Route { peer, from, to, .. }) in self.fan_out.iter().enumerate() {
             let mut state = peer.lock();
             if state.is_retired() {
                 drop(state);
@@ -66,13 +66,13 @@ impl Batch {
                 is_open = false;
                 continue;
             }
-            let (header, mut start) = (state.outbox.header(to, Some(from), route.name), 0);
-            self.copy.clone_from(&self.bytes);
-            for frame in frame::all(&self.bytes) {
-                self.copy[start + HEAD..][..ADDRESS].copy_from_slice(&header);
-                start += frame.length();
+            set_headers(&mut self.bytes, state.outbox.header(to, Some(from), route.name));
+            if index + 1 < self.fan_out.len() {
+                self.copy.clone_from(&self.bytes);
+                state.outbox.append(&mut self.copy, messages);
+            } else {
+                state.outbox.append(&mut self.bytes, messages);
             }
-            state.outbox.append(&mut self.copy, messages);
             is_open &= !state.is_paused(to.id()) && !state.outbox.is_busy();
             peer.sent(state);
         }
@@ -81,5 +81,15 @@ impl Batch {
         if !is_open {
             self.fan_out.clear();
         }
+    }
+}
+
+/// Replaces the header that all `frames` have. Connections with the same history need the same one.
+fn set_headers(mut frames: &mut [u8], header: [u8; ADDRESS]) {
+    while let Some(&length) = frames.first_chunk::<LENGTH>()
+        && frames[HEAD..HEAD + ADDRESS] != header
+    {
+        frames[HEAD..HEAD + ADDRESS].copy_from_slice(&header);
+        frames = &mut frames[LENGTH + u32::from_le_bytes(length) as usize..];
     }
 }
