@@ -133,8 +133,10 @@ impl Due<'_> {
     }
 
     fn send_away<T: Send + 'static>(self, value: T, encode: Encode<T>) {
-        if let Some(reply) = self.reply.take() {
-            reply.send(Ok(value), encode, self.worker.node(), Some(&self.worker));
+        match self.reply.take() {
+            Some(ReplyTo(Asker::Peer(peer))) => peer.send(Ok(&|body| encode(&value, body))),
+            Some(reply) => reply.send(Ok(value), encode, self.worker.node(), Some(&self.worker)),
+            None => {}
         }
     }
 

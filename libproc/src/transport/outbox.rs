@@ -360,7 +360,7 @@ impl Outbox {
         self.answer(Kind::Failed, number, &|bytes| crate::body::encode(json, bytes))
     }
 
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn answer(&mut self, kind: Kind, number: u64, write: Write<'_>) -> Result<bool, Unfit> {
         let busy = self.is_unread();
         let chunk = self.chunk();

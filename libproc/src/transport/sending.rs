@@ -266,6 +266,7 @@ pub(super) fn report(
 }
 
 /// Puts a message into the outbox of its peer. Takes `reply` on success.
+#[cfg_attr(not(debug_assertions), inline(always))]
 fn try_send(
     node: &Node,
     from: Option<&Upid>,
@@ -418,6 +419,7 @@ pub(crate) fn forget_peers(node: usize) {
 
 impl Peer {
     /// Handles an answer of the peer. Returns where to send it.
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(super) fn answered(
         &self,
         epoch: u64,
@@ -450,6 +452,7 @@ impl Peer {
         Some((pending.reply, Err(error)))
     }
 
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn pending(&self, epoch: u64, number: u64) -> Option<Pending> {
         let mut state = self.lock();
         state.is_epoch(epoch).then(|| state.asks.remove(&(number & !FLAGS))).flatten()

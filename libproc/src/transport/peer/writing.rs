@@ -74,7 +74,7 @@ impl Peer {
     }
 
     /// Writes full chunks, and wakes the writer if it is idle and frames are left.
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn wake_writer(&self, mut state: MutexGuard<'_, State>) {
         if state.outbox.has_full_chunk() {
             self.write_chunks(&mut state);

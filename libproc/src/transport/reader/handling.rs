@@ -175,17 +175,19 @@ impl Reader<'_> {
     }
 
     /// Delivers the result of an ask, after earlier messages for the same process.
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(super) fn deliver_answer(&mut self, answered: Option<(ReplyTo, Outcome)>) {
         let Some((reply, outcome)) = answered else {
             return;
         };
-        if let Asker::Process { at, number } = reply.0
-            && let Some(messages) = self.held_messages.of(&mut self.peer_numbers, at)
-        {
-            return messages.answer(number, outcome);
+        let Asker::Process { at, number } = reply.0 else {
+            return reply.pass(outcome, &self.node, None);
+        };
+        std::mem::forget(reply); // holds nothing to drop
+        match self.held_messages.of(&mut self.peer_numbers, at) {
+            Some(messages) => messages.answer(number, outcome),
+            None => self.node.answer(at, number, outcome, None),
         }
-        reply.pass(outcome, &self.node, None);
     }
 
     #[inline]
