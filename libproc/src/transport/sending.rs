@@ -426,13 +426,19 @@ impl Peer {
         number: u64,
         body: &[u8],
     ) -> Option<(ReplyTo, Outcome)> {
-        let Pending { reply, decode } = self.pending(epoch, number)?;
+        Some(self.decode_answer(self.pending(epoch, number)?, body))
+    }
+
+    /// Decodes the answer to an ask. Returns where to send it.
+    #[cfg_attr(not(debug_assertions), inline(always))]
+    pub(super) fn decode_answer(&self, ask: Pending, body: &[u8]) -> (ReplyTo, Outcome) {
+        let Pending { reply, decode } = ask;
         let outcome = catch_unwind(|| decode(body)).unwrap_or_else(|panic| {
             let (peer, panic) = (self.address(), panic_text(&*panic));
             tracing::warn!(%peer, %panic, "undecodable answer: its `Deserialize` implementation panicked");
             Err(AskError::Undecodable)
         });
-        Some((reply, outcome))
+        (reply, outcome)
     }
 
     /// Handles the error of an ask. Returns where to send it.

@@ -7,6 +7,7 @@ mod common;
 mod asks_of_tasks;
 mod awaiting;
 mod between_nodes;
+mod bursts;
 mod busy;
 #[cfg(feature = "sim")]
 mod busy_simulation;

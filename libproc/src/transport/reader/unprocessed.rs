@@ -1,6 +1,7 @@
 //! Reports the messages that a connection has received, but not processed, when it ends.
 
 use super::Reader;
+use crate::ask::AskError;
 use crate::dead::DeadReason;
 use crate::envelope::Sender;
 use crate::transport::frame::{self, Kind};
@@ -42,6 +43,9 @@ impl Drop for Reader<'_> {
     fn drop(&mut self) {
         let reason = DeadReason::Disconnected;
         self.deliver();
+        for (ask, _) in self.answered.drain(..) {
+            ask.reply.fail(AskError::Unreachable, &self.node);
+        }
         let replaced = !self.peer.lock().is_epoch(self.epoch);
         self.held_messages.end(&self.node, &mut self.peer_numbers, replaced);
         self.report_unprocessed(reason);
