@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::cmp::Ordering;
 use std::fmt;
 use std::hash::{Hash, Hasher};
+use std::num::NonZeroU64;
 use std::ops::Deref;
 
 use bytes::Bytes;
@@ -30,13 +31,15 @@ const TRUSTED: usize = 4096;
 ///
 /// Consists of two words, which fit into registers. A larger value is copied several times while a
 /// message is decoded, and each copy waits until the one before has reached the processor's cache.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub struct Blob {
     /// `None`: empty.
     buffer: Option<Arc<Buffer>>,
     /// For a part of a read buffer: its start in the upper and its length in the lower half. For a
-    /// short copy: its length.
-    place: u64,
+    /// short copy: its length. Unused otherwise.
+    ///
+    /// Never zero, so that an `Option<Blob>` has two words too, and an answer holds it without an allocation.
+    place: NonZeroU64,
 }
 
 enum Buffer {
@@ -55,16 +58,29 @@ impl Blob {
         Blob::from(self.to_vec())
     }
 
+    #[inline]
+    fn new(buffer: Option<Arc<Buffer>>, place: u64) -> Blob {
+        Blob { buffer, place: NonZeroU64::new(place).unwrap_or(NonZeroU64::MIN) }
+    }
+
+    /// Copies `bytes`, which must not be empty.
     fn short(bytes: &[u8]) -> Blob {
         let mut copy = [0; COPIED];
         copy[..bytes.len()].copy_from_slice(bytes);
-        Blob { buffer: Some(Arc::new(Buffer::Short(copy))), place: bytes.len() as u64 }
+        Blob::new(Some(Arc::new(Buffer::Short(copy))), bytes.len() as u64)
     }
 
     #[inline]
     fn range(&self) -> std::ops::Range<usize> {
-        let start = (self.place >> 32) as usize;
-        start..start + self.place as u32 as usize
+        let start = (self.place.get() >> 32) as usize;
+        start..start + self.place.get() as u32 as usize
+    }
+}
+
+impl Default for Blob {
+    #[inline]
+    fn default() -> Blob {
+        Blob::new(None, 0)
     }
 }
 
@@ -122,7 +138,7 @@ impl From<Vec<u8>> for Blob {
 impl From<Bytes> for Blob {
     fn from(bytes: Bytes) -> Blob {
         let buffer = (!bytes.is_empty()).then(|| Arc::new(Buffer::Whole(bytes)));
-        Blob { buffer, place: 0 }
+        Blob::new(buffer, 0)
     }
 }
 
@@ -271,7 +287,7 @@ pub(crate) fn part(bytes: &[u8]) -> Blob {
             return known_or_copied(known, bytes);
         }
         let buffer = buffer.get_or_insert_with(|| read_buffer(all));
-        Blob { buffer: Some(buffer.clone()), place: (start as u64) << 32 | bytes.len() as u64 }
+        Blob::new(Some(buffer.clone()), (start as u64) << 32 | bytes.len() as u64)
     })
 }
 
@@ -290,6 +306,12 @@ fn known_or_copied(known: &[Blob], bytes: &[u8]) -> Blob {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    #[cfg(target_pointer_width = "64")]
+    fn answer_holds_a_blob_without_an_allocation() {
+        assert!(!crate::asker::answer(Blob::default()).is_heap());
+    }
 
     fn lies_in(part: &[u8], whole: &[u8]) -> bool {
         whole.as_ptr_range().contains(&part.as_ptr())
