@@ -62,8 +62,8 @@ impl Worker {
         if !was_marked {
             pool.sleeping.fetch_add(1, Ordering::SeqCst);
         }
-        // `stop` only wakes workers that are marked as sleeping, so it may have missed this one.
-        let called = self.has_jobs() || self.local.node.is_over();
+        // `stop` and `abandon_worker` only wake workers that are marked as sleeping, so they may have missed this one.
+        let called = self.has_jobs() || self.local.node.is_over() || self.is_retired();
         if !called {
             self.local.asleep.set(true);
             return Idle::Sleep;
