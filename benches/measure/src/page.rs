@@ -142,8 +142,7 @@ impl Page {
         let mut head = vec!["program", "pattern", "threads", "median", "CPU time", "per second"];
         head.extend(["best round", "worst round"]);
         let mut legend = "Figures are for one operation, which is named in brackets.".to_owned();
-        let has_threads = self.rows.iter().any(|row| row.arbiters > 0);
-        legend += if has_threads { " CPU time is that of all threads.\n" } else { "\n" };
+        legend += " CPU time is that of all threads.\n";
         if self.rows.iter().any(|row| row.latency.is_some()) {
             head.extend(QUANTILES.map(|(name, _)| name));
             legend += "p50 to max: latencies of single operations. Timing each of them adds tens of nanoseconds.\n";
@@ -167,13 +166,7 @@ impl Page {
             }
             cells
         };
-        let mut lines: Vec<_> = self.rows.iter().map(line).collect();
-        let is_unknown = |name: &&str| !has_threads && matches!(*name, "threads" | "CPU time");
-        while let Some(column) = head.iter().position(is_unknown) {
-            head.remove(column);
-            lines.iter_mut().for_each(|line| drop(line.remove(column)));
-        }
-        legend + &table(&head, 2, lines)
+        legend + &table(&head, 2, self.rows.iter().map(line).collect())
     }
 
     /// Returns the table of `ratios`, which are not empty and have the same baseline.

@@ -7,7 +7,9 @@ use svg::node::element::{Group, Line, Polyline, Rectangle, Text};
 use super::page::{program, time};
 use super::reading::Row;
 
-/// Width of the image.
+/// Upper estimate for the average width of a character in the legend.
+const CHARACTER_WIDTH: f64 = 8.0;
+/// Minimum width of the image. A long legend extends it.
 const WIDTH: f64 = 960.0;
 /// Height of the image.
 const HEIGHT: f64 = 560.0;
@@ -70,11 +72,13 @@ pub(crate) fn with_heading(heading: &str, rows: &[Row]) -> Option<String> {
         low,
         high: (most.max(1) as f64).log10().ceil().max(low + 1.0),
     };
+    let longest = curves.iter().map(|(row, _)| legend(row).chars().count()).max()?;
+    let width = WIDTH.max(WIDTH - MARGIN.2 + 56.0 + CHARACTER_WIDTH * longest as f64);
     let mut picture = Document::new()
-        .set("viewBox", (0, 0, WIDTH as i32, HEIGHT as i32))
+        .set("viewBox", (0, 0, width as i32, HEIGHT as i32))
         .set("font-family", "Helvetica, Arial, sans-serif")
         .set("font-size", 13)
-        .add(rectangle("white", 0.0, 0.0, WIDTH, HEIGHT))
+        .add(rectangle("white", 0.0, 0.0, width, HEIGHT))
         .add(label(MARGIN.0, 28.0, "start", heading).set("font-size", 17))
         .add(scales(&frame));
     for (place, (row, latency)) in curves.into_iter().enumerate() {
@@ -94,15 +98,18 @@ pub(crate) fn with_heading(heading: &str, rows: &[Row]) -> Option<String> {
             .set("stroke-width", 2)
             .set("stroke-dasharray", dashes);
         let (x, y) = (WIDTH - MARGIN.2 + 16.0, MARGIN.1 + 8.0 + 20.0 * place as f64);
-        let name = match row.arbiters {
-            0 => format!("{} {}", program(&row.by), row.name),
-            threads => format!("{} {}, threads: {threads}", program(&row.by), row.name),
-        };
         let key =
             line(x, y, x + 24.0, y, colour).set("stroke-width", 2).set("stroke-dasharray", dashes);
-        picture = picture.add(curve).add(key).add(label(x + 32.0, y + 4.0, "start", &name));
+        picture = picture.add(curve).add(key).add(label(x + 32.0, y + 4.0, "start", &legend(row)));
     }
     Some(picture.to_string())
+}
+
+fn legend(row: &Row) -> String {
+    match row.arbiters {
+        0 => format!("{}, {}", row.by, row.name),
+        threads => format!("{} {}, threads: {threads}", program(&row.by), row.name),
+    }
 }
 
 /// Returns the grid and the axis labels.
@@ -191,6 +198,7 @@ mod tests {
         let drawn = percentiles("actors", &rows.finish()).expect("two results have latencies");
         assert_eq!(drawn.matches("<polyline").count(), 2, "{drawn}");
         assert!(drawn.contains("libproc ping-pong, threads: 1"), "{drawn}");
+        assert!(drawn.contains("0 0 998 560"), "the legend widens the image: {drawn}");
         assert!(!drawn.contains("ring"), "{drawn}");
     }
 

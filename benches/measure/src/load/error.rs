@@ -17,11 +17,11 @@ pub enum Error {
     Failed {
         /// Name of the operation.
         name: String,
-        /// Number of failed operations in the last round.
+        /// Number of failed operations.
         failed: u64,
-        /// Number of successful operations in the last round.
+        /// Number of successful operations.
         succeeded: u64,
-        /// The first error of the last round.
+        /// The first error.
         first: String,
     },
 }

@@ -1,5 +1,6 @@
-//! Puts load on an asynchronous operation, in rounds.
+//! Puts a continuous load on an asynchronous operation.
 
+mod driver;
 mod error;
 mod report;
 mod round;
@@ -73,17 +74,17 @@ impl Load {
         Load { rounds, ..self }
     }
 
-    /// Sets the time for which each round starts operations (default: 1 s).
+    /// Sets the minimum duration of a round (default: 1 s). A round ends with an operation, so slow ones extend it.
     pub fn round_time(self, round_time: Duration) -> Load {
         Load { round_time, ..self }
     }
 
-    /// Sets how long a round waits for its last operations (default: 10 s). They then count as failed.
+    /// Sets how long each operation may take (default: 10 s). It is then dropped, and counts as failed.
     pub fn timeout(self, timeout: Duration) -> Load {
         Load { timeout, ..self }
     }
 
-    /// Counts failed operations and continues, as long as one operation of each round succeeds.
+    /// Counts failed operations and continues, as long as one operation after the warm-up succeeds.
     pub fn allow_failures(self) -> Load {
         Load { allows_failures: true, ..self }
     }
@@ -95,7 +96,7 @@ impl Load {
     pub async fn run<F, T, E>(
         self,
         name: &str,
-        mut operation: impl FnMut() -> F,
+        operation: impl FnMut() -> F,
     ) -> Result<Measurement, Error>
     where
         F: IntoFuture<Output = Result<T, E>>,
@@ -106,16 +107,11 @@ impl Load {
             return Err(Error::NestedResult);
         }
         self.check()?;
-        let mut all = Measurement::new(name, self);
-        for number in usize::from(self.warm_up.is_zero())..=self.rounds {
-            let time = if number == 0 { self.warm_up } else { self.round_time };
-            let ended = round::run(Load { round_time: time, ..self }, &mut operation).await;
-            all.add(ended, number == 0)?;
-        }
-        Ok(all)
+        driver::run(name, self, operation).await
     }
 
-    /// Like [`run`](Load::run), for the call of a method that returns a `Result`. Both errors are failures.
+    /// Like [`run`](Load::run), for an actor's method that returns a `Result`. Both errors are failures.
+    /// The call of an entity has only one `Result`, and needs `run`.
     ///
     /// # Errors
     /// As for [`run`](Load::run).

@@ -5,9 +5,8 @@ use std::{fmt, io};
 
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::round::Tally;
-use super::{Error, Load, Round};
-use crate::latency::Latency;
+use super::{Load, Round};
+use crate::latency::{Latency, QUANTILES};
 use crate::machine::{Machine, host_name};
 use crate::page::{self, Page, UNOPTIMIZED};
 use crate::reading::{Row, Unit, median};
@@ -31,12 +30,16 @@ pub struct Measurement {
     pub optimized: bool,
     /// The rounds, without the warm-up.
     pub rounds: Vec<Round>,
-    /// Latencies of the successful operations of all rounds.
+    /// Latencies of the successful operations that started after the warm-up, whenever they ended.
     pub latency: Latency,
     /// Number of operations that failed or timed out, including the warm-up.
     pub failed: u64,
     /// `None`: no operation has failed.
     pub first_error: Option<String>,
+    /// Number of operations at a fixed rate that were due, but could not start within the timeout after the last round.
+    pub skipped: u64,
+    /// True if operations at a fixed rate had to wait because of [`Load::max_in_flight`].
+    pub reached_limit: bool,
 }
 
 impl Measurement {
@@ -51,24 +54,16 @@ impl Measurement {
             latency: Latency::new(),
             failed: 0,
             first_error: None,
+            skipped: 0,
+            reached_limit: false,
         }
     }
 
-    /// Adds a round. Fails if its failures end the measurement.
-    pub(super) fn add(&mut self, tally: Tally, is_warm_up: bool) -> Result<(), Error> {
-        let round @ Round { succeeded, failed, .. } = tally.round();
-        if let Some(first) = tally.first_error {
-            if !self.load.allows_failures || (succeeded == 0 && !is_warm_up) {
-                return Err(Error::Failed { name: self.name.clone(), failed, succeeded, first });
-            }
-            self.failed += failed;
-            self.first_error.get_or_insert(first);
-        }
-        if !is_warm_up {
-            self.rounds.push(round);
-            self.latency.merge(&tally.latency);
-        }
-        Ok(())
+    /// Returns the successful operations per second over all rounds.
+    #[must_use]
+    pub fn rate(&self) -> f64 {
+        let succeeded: u64 = self.rounds.iter().map(|round| round.succeeded).sum();
+        succeeded as f64 / self.rounds.iter().map(|round| round.seconds).sum::<f64>()
     }
 
     /// Returns the successful operations per second: the median and the range of the rounds.
@@ -77,15 +72,19 @@ impl Measurement {
         Spread::of(self.rounds.iter().map(|round| round.per_second).collect()).unwrap_or_default()
     }
 
-    /// Returns true if a round at a fixed rate has skipped operations, or stayed below 95 % of that rate.
+    /// Returns true if the [`rate`](Self::rate) is below 95 % of the requested one.
     #[must_use]
     pub fn missed_rate(&self) -> bool {
-        let missed = |rate| self.skipped() > 0 || !pace::is_reached(rate, self.per_second().low);
-        self.load.per_second.is_some_and(missed)
+        self.load.per_second.is_some_and(|rate| !pace::is_reached(rate, self.rate()))
     }
 
-    fn skipped(&self) -> u64 {
-        self.rounds.iter().map(|round| round.skipped).sum()
+    fn cells(&self) -> Vec<String> {
+        let Spread { low, high, .. } = self.per_second();
+        let mut cells = vec![self.name.clone(), self.load.to_string()];
+        cells.extend([self.rate(), low, high].map(precise_rate));
+        cells.push(page::time(self.latency.mean()));
+        cells.extend(QUANTILES.map(|(_, quantile)| page::time(self.latency.at(quantile) as f64)));
+        cells
     }
 
     /// Returns the result as a row of a [`Page`].
@@ -106,15 +105,15 @@ impl Measurement {
             rounds,
             cpu: None,
             cpus: Vec::new(),
-            per_second: Some(self.per_second().median),
+            per_second: Some(self.rate()),
             latency: Some(self.latency.clone()),
         }
     }
 
-    /// Returns warnings about failed operations, and about a rate that was not reached.
+    /// Returns warnings about failed, delayed and skipped operations, and about a rate that was not reached.
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
-        let Measurement { name, load, failed, .. } = self;
+        let Measurement { name, load, failed, skipped, .. } = self;
         let mut warnings = Vec::new();
         if let Some(first) = &self.first_error {
             warnings.push(format!(
@@ -122,13 +121,27 @@ impl Measurement {
             ));
         }
         if self.missed_rate() {
-            let (reached, skipped) = (self.per_second(), self.skipped());
+            warnings
+                .push(format!("{name} did not reach {load}, only {}.", precise_rate(self.rate())));
+        }
+        if self.reached_limit {
+            let limit = load.in_flight;
             warnings.push(format!(
-                "{name} did not reach {load} in every round: {reached:.0}, with {skipped} operations skipped."
-            ));
+"{name}, {load}: operations waited at the limit of {limit} in flight, which counts as latency."
+));
+        }
+        if *skipped > 0 {
+            warnings.push(format!(
+"{name}, {load}: {skipped} operations never started, so the latencies are too low. Lower the rate."
+));
         }
         warnings
     }
+}
+
+/// Formats a rate, with decimals for slow operations.
+fn precise_rate(per_second: f64) -> String {
+    if per_second < 10.0 { format!("{per_second:.2} /s") } else { page::rate(per_second) }
 }
 
 impl fmt::Display for Measurement {
@@ -179,7 +192,12 @@ impl Report {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.page().text().trim_end())
+        let Page { machine, notes, .. } = self.page();
+        let mut head =
+            vec!["operation", "load", "rate", "worst round", "best round", "mean latency"];
+        head.extend(QUANTILES.map(|(name, _)| name));
+        let table = page::table(&head, 2, self.0.iter().map(Measurement::cells).collect());
+        f.write_str(format!("{}\n\n{table}\n{}", machine.line(), notes.join("\n")).trim_end())
     }
 }
 

@@ -1,183 +1,158 @@
-//! One round of a load: when operations start, and what their results add up to.
+//! Decides when the operations of a continuous load start, and divides their results into rounds.
 
 use std::fmt::Display;
-use std::future::poll_fn;
-use std::sync::Arc;
-use std::task::Poll;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::mem;
+use std::time::Duration;
 
-use futures_util::stream::FuturesUnordered;
-use futures_util::task::AtomicWaker;
-use futures_util::{FutureExt as _, StreamExt as _};
 use serde::{Deserialize, Serialize};
 
-use super::Load;
-use crate::latency::Latency;
+use super::{Error, Load, Measurement};
 use crate::pace;
 
-/// Interval at which the end of a round is checked while no operation ends.
-const TICK: Duration = Duration::from_millis(10);
-/// Maximum number of operations that start in one poll. Lets other tasks of the thread run.
-const STARTS_MAX: usize = 256;
-
-/// The counts of one round.
+/// The operations that ended within one time window of a load.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Round {
+    /// Duration in seconds. At least the [`round_time`](Load::round_time).
+    pub seconds: f64,
     /// Number of successful operations.
     pub succeeded: u64,
     /// Number of operations that failed or timed out.
     pub failed: u64,
-    /// Number of operations at a fixed rate that could not be started in time.
-    pub skipped: u64,
     /// Successful operations per second.
     pub per_second: f64,
     /// Mean latency in nanoseconds.
     pub mean_ns: f64,
 }
 
-/// The state of a round. All times count from its start.
-pub(super) struct Tally {
-    load: Load,
+/// An operation in progress.
+#[derive(Clone, Copy)]
+pub(super) struct Operation {
+    pub(super) number: u64,
+    due: Duration,
+    is_warm_up: bool,
+}
+
+/// The warm-up, the current round, or the time after the last round.
+#[derive(Default)]
+struct Window {
+    began: Duration,
     started: u64,
+    succeeded: u64,
     failed: u64,
-    last_success: Duration,
-    pub(super) latency: Latency,
-    pub(super) first_error: Option<String>,
+    total_latency: Duration,
+}
+
+/// The state of a load. All times count from its start.
+pub(super) struct Tally {
+    result: Measurement,
+    started: u64,
+    succeeded: u64,
+    is_warm_up: bool,
+    window: Window,
 }
 
 impl Tally {
-    pub(super) fn new(load: Load) -> Tally {
-        let (last_success, latency) = (Duration::ZERO, Latency::new());
-        Tally { load, started: 0, failed: 0, last_success, latency, first_error: None }
+    pub(super) fn new(name: &str, load: Load) -> Tally {
+        let (result, is_warm_up) = (Measurement::new(name, load), !load.warm_up.is_zero());
+        Tally { result, started: 0, succeeded: 0, is_warm_up, window: Window::default() }
     }
 
     fn in_flight(&self) -> u64 {
-        self.started - self.failed - self.latency.count()
+        self.started - self.succeeded - self.result.failed
     }
 
-    /// Returns the number of operations in the schedule, which is 0 without a fixed rate.
-    fn scheduled(&self) -> u64 {
-        let rate = u128::from(self.load.per_second.unwrap_or(0));
-        (self.load.round_time.as_nanos() * rate).div_ceil(1_000_000_000) as u64
+    fn has_all_rounds(&self) -> bool {
+        self.result.rounds.len() == self.result.load.rounds
     }
 
-    /// Returns the duration of the round. At a fixed rate, it is a whole number of intervals.
-    fn length(&self) -> Duration {
-        self.load.per_second.map_or(self.load.round_time, |rate| pace::due(self.scheduled(), rate))
+    fn is_aborted(&self) -> bool {
+        self.result.failed > 0 && !self.result.load.allows_failures
     }
 
-    /// Returns the time from which no operation starts. A schedule that is behind gets time to catch up.
-    fn closing_time(&self) -> Duration {
-        self.length().saturating_mul(if self.started < self.scheduled() { 2 } else { 1 })
+    /// Returns the number of operations that were due before the current window, and have not started.
+    fn backlog(&self) -> u64 {
+        let rate = u128::from(self.result.load.per_second.unwrap_or(0));
+        let due = (self.window.began.as_nanos() * rate).div_ceil(1_000_000_000) as u64;
+        due.saturating_sub(self.started)
     }
 
+    /// Returns true while operations remain to be started. The timeout bounds the backlog of an overload.
     fn is_open(&self, now: Duration) -> bool {
-        let is_aborted = self.failed > 0 && !self.load.allows_failures;
-        self.started == 0 || (!is_aborted && now < self.closing_time())
+        !self.has_all_rounds()
+            || (self.backlog() > 0 && now - self.window.began < self.result.load.timeout)
     }
 
-    /// Counts an operation as started if one may start, and returns the time from which its latency counts.
-    pub(super) fn start(&mut self, now: Duration) -> Option<Duration> {
-        let due = self.load.per_second.map_or(now, |rate| pace::due(self.started, rate));
-        let has_room = self.in_flight() < self.load.in_flight as u64;
-        (has_room && due <= now && self.is_open(now)).then(|| {
-            self.started += 1;
-            due
-        })
+    pub(super) fn is_finished(&self, now: Duration) -> bool {
+        self.is_aborted() || (self.in_flight() == 0 && !self.is_open(now))
     }
 
-    pub(super) fn succeed(&mut self, due: Duration, now: Duration) {
-        self.latency.record((now - due).as_nanos() as u64);
-        self.last_success = now;
+    /// Returns the next operation if it may start, and counts it as started.
+    pub(super) fn start(&mut self, now: Duration) -> Option<Operation> {
+        let Load { per_second, in_flight, .. } = self.result.load;
+        let due = per_second.map_or(now, |rate| pace::due(self.started, rate));
+        if due > now || !self.is_open(now) {
+            return None;
+        }
+        if self.in_flight() == in_flight as u64 {
+            self.result.reached_limit |= per_second.is_some() && !self.is_warm_up;
+            return None;
+        }
+        self.started += 1;
+        self.window.started += 1;
+        Some(Operation { number: self.started, due, is_warm_up: self.is_warm_up })
     }
 
-    pub(super) fn fail(&mut self, count: u64, error: &dyn Display) {
-        self.failed += count;
-        self.first_error.get_or_insert_with(|| error.to_string());
+    pub(super) fn succeed(&mut self, operation: Operation, now: Duration) {
+        let latency = now - operation.due;
+        if !operation.is_warm_up {
+            self.result.latency.record(latency.as_nanos() as u64);
+        }
+        self.succeeded += 1;
+        self.window.succeeded += 1;
+        self.window.total_latency += latency;
+        self.advance(now);
     }
 
-    /// Counts the operations in flight as failed.
-    fn time_out(&mut self) {
-        let timeout = self.load.timeout;
-        let error = format!("timed out {timeout:?} after the end of the round");
-        self.fail(self.in_flight(), &error);
+    pub(super) fn fail(&mut self, error: &dyn Display, now: Duration) {
+        self.result.failed += 1;
+        self.result.first_error.get_or_insert_with(|| error.to_string());
+        self.window.failed += 1;
+        self.advance(now);
     }
 
-    pub(super) fn round(&self) -> Round {
-        // A constant latency shifts a schedule without lowering its rate.
-        let shift = self.load.per_second.map_or(0, |_| self.latency.at(0.0));
-        let time = self.last_success.saturating_sub(Duration::from_nanos(shift)).max(self.length());
-        Round {
-            succeeded: self.latency.count(),
-            failed: self.failed,
-            skipped: self.scheduled().saturating_sub(self.started),
-            per_second: self.latency.count() as f64 / time.as_secs_f64(),
-            mean_ns: self.latency.mean(),
+    /// Begins the next window if the operation that has just ended completes the current one.
+    ///
+    /// The operations of a closed loop can end in batches, so its windows hold a multiple of the number in flight.
+    /// A window of a fixed length could hold one batch more than its share, and show an impossible rate.
+    fn advance(&mut self, now: Duration) {
+        let Window { began, started, succeeded, failed, total_latency } = self.window;
+        let load = &self.result.load;
+        let least = if self.is_warm_up { load.warm_up } else { load.round_time };
+        let batch = if load.per_second.is_some() { 1 } else { load.in_flight as u64 };
+        let is_complete =
+            now - began >= least && started > 0 && (succeeded + failed).is_multiple_of(batch);
+        if !is_complete || self.has_all_rounds() {
+            return;
+        }
+        self.window = Window { began: now, ..Window::default() };
+        if !mem::take(&mut self.is_warm_up) {
+            // Without a warm-up, a schedule starts with an operation, but the interval before it is missing.
+            let scheduled =
+                load.per_second.filter(|_| began.is_zero()).map(|rate| pace::due(succeeded, rate));
+            let seconds = (now - began).max(scheduled.unwrap_or_default()).as_secs_f64();
+            let per_second = succeeded as f64 / seconds;
+            let mean_ns = total_latency.as_nanos() as f64 / succeeded.max(1) as f64;
+            self.result.rounds.push(Round { seconds, succeeded, failed, per_second, mean_ns });
         }
     }
-}
 
-/// Runs one round.
-pub(super) async fn run<F, T, E>(load: Load, operation: &mut impl FnMut() -> F) -> Tally
-where
-    F: IntoFuture<Output = Result<T, E>>,
-    E: Display,
-{
-    let (mut tally, mut pending) = (Tally::new(load), FuturesUnordered::new());
-    let began = Instant::now();
-    let ticks = start_ticks(began, load.per_second.unwrap_or(1), tally.scheduled());
-    let mut closed_at = None;
-    poll_fn(|cx| {
-        ticks.register(cx.waker());
-        let mut now = began.elapsed();
-        for _ in 0..STARTS_MAX {
-            while let Poll::Ready(Some((due, result))) = pending.poll_next_unpin(cx) {
-                now = began.elapsed();
-                match result {
-                    Ok(_) => tally.succeed(due, now),
-                    Err::<T, E>(error) => tally.fail(1, &error),
-                }
-            }
-            if let Some(due) = tally.start(now) {
-                pending.push(operation().into_future().map(move |result| (due, result)));
-                now = began.elapsed();
-                continue;
-            }
-            if tally.is_open(now) {
-                return Poll::Pending;
-            }
-            if !pending.is_empty() {
-                if now - *closed_at.get_or_insert(now) < load.timeout {
-                    return Poll::Pending;
-                }
-                tally.time_out();
-            }
-            return Poll::Ready(());
+    pub(super) fn finish(self) -> Result<Measurement, Error> {
+        if self.is_aborted() || self.result.latency.count() == 0 {
+            let Measurement { name, failed, first_error, .. } = self.result;
+            let first = first_error.unwrap_or_default();
+            return Err(Error::Failed { name, failed, succeeded: self.succeeded, first });
         }
-        cx.waker().wake_by_ref();
-        Poll::Pending
-    })
-    .await;
-    tally
-}
-
-/// Wakes a task when each of `count` operations is due, and then at every [`TICK`], until the waker is dropped.
-///
-/// Uses a thread, because tokio's timers would add up to a millisecond to each latency.
-fn start_ticks(began: Instant, per_second: u64, count: u64) -> Arc<AtomicWaker> {
-    let waker = Arc::new(AtomicWaker::new());
-    let weak = Arc::downgrade(&waker);
-    thread::spawn(move || {
-        for number in 1.. {
-            match number <= count {
-                true => pace::wait_until(began + pace::due(number, per_second)),
-                false => thread::sleep(TICK),
-            }
-            let Some(waker) = weak.upgrade() else { return };
-            waker.wake();
-        }
-    });
-    waker
+        Ok(Measurement { skipped: self.backlog(), ..self.result })
+    }
 }

@@ -1,6 +1,6 @@
 //! Tests of loads. Those of schedules use a simulated clock.
 
-use std::collections::VecDeque;
+use std::collections::BTreeMap;
 use std::future::{pending, ready};
 
 use super::round::Tally;
@@ -8,20 +8,19 @@ use super::*;
 
 const MS: Duration = Duration::from_millis(1);
 
-/// Simulates one round. `end` maps the start of an operation to its end, in milliseconds.
+/// Simulates a load. `end` maps the start of an operation to its end, in milliseconds.
 fn simulate(load: Load, mut end: impl FnMut(u32) -> u32) -> Measurement {
-    let (mut tally, mut running) = (Tally::new(load), VecDeque::new());
-    for now in 0..5000 {
-        while let Some((due, _)) = running.pop_front_if(|(_, end)| *end <= now) {
-            tally.succeed(due, MS * now);
+    let (mut tally, mut running, mut now) = (Tally::new("get", load), BTreeMap::new(), 0);
+    while !tally.is_finished(MS * now) {
+        while let Some(operation) = tally.start(MS * now) {
+            running.insert((end(now), operation.number), operation);
         }
-        while let Some(due) = tally.start(MS * now) {
-            running.push_back((due, end(now)));
+        match running.first_entry().filter(|it| it.key().0 <= now) {
+            Some(ended) => tally.succeed(ended.remove(), MS * now),
+            None => now += 1,
         }
     }
-    let mut all = Measurement::new("get", load);
-    all.add(tally, false).expect("no operation fails");
-    all
+    tally.finish().expect("no operation fails")
 }
 
 fn short(load: Load) -> Load {
@@ -29,39 +28,73 @@ fn short(load: Load) -> Load {
 }
 
 #[test]
-fn closed_loop_keeps_its_number_in_flight() {
-    assert_eq!(simulate(Load::in_flight(4), |now| now + 10).per_second().median, 400.0);
+fn every_round_has_the_true_rate_at_any_latency() {
+    for latency in [1, 10, 700, 1000, 3300] {
+        for (load, rate) in [
+            (Load::in_flight(4), 4000.0 / f64::from(latency)),
+            (Load::in_flight(4).warm_up(Duration::ZERO), 4000.0 / f64::from(latency)),
+            (Load::per_second(100), 100.0),
+            (Load::per_second(1).round_time(MS), 1.0),
+        ] {
+            let result = simulate(load, |now| now + latency);
+            assert!(
+                result.rounds.iter().all(|it| (it.per_second / rate - 1.0).abs() < 1e-6),
+                "{result}"
+            );
+            assert!(result.warnings().is_empty(), "{result}");
+        }
+    }
+    let cold = simulate(Load::per_second(2).warm_up(Duration::ZERO), |now| now + 1);
+    assert_eq!(cold.per_second().high, 2.0);
 }
 
 #[test]
-fn stall_counts_for_all_operations_that_it_delays() {
-    let result = simulate(Load::per_second(100).max_in_flight(1), |now| now.max(500) + 1);
-    assert_eq!(result.latency.count(), 100);
-    assert!(result.latency.at(0.75) > 250_000_000, "{result}");
+fn rare_slow_operations_do_not_interrupt_the_load() {
+    for (load, rate) in [(Load::in_flight(16), 16.0 / 0.0189), (Load::per_second(500), 500.0)] {
+        let mut count = 0;
+        let result = simulate(load, |now| {
+            count += 1;
+            now + if count % 100 == 0 { 900 } else { 10 }
+        });
+        assert!((result.rate() / rate - 1.0).abs() < 0.02, "{result}");
+    }
 }
 
 #[test]
-fn long_latency_does_not_lower_the_rate() {
-    assert!(!simulate(Load::per_second(100), |now| now + 700).missed_rate());
+fn stall_at_the_end_of_a_round_counts_for_all_operations_that_it_delays() {
+    for (limit, from) in [(1, 1990), (1, 5990), (1000, 1990), (1000, 5990)] {
+        let end = |now: u32| if now < from { now + 1 } else { now.max(from + 500) + 1 };
+        let result = simulate(Load::per_second(100).max_in_flight(limit), end);
+        assert!(result.latency.at(0.99) > 400_000_000, "{result}");
+    }
 }
 
 #[test]
-fn missed_rate_is_reported() {
-    let limited = simulate(Load::per_second(100).max_in_flight(1), |now| now + 100);
-    assert!(limited.to_string().contains("80 operations skipped"), "{limited}");
+fn latency_of_the_warm_up_is_not_recorded() {
+    let result = simulate(Load::per_second(100), |now| now + if now == 0 { 3000 } else { 1 });
+    assert!(result.latency.at(1.0) < 2_000_000, "{result}");
+}
+
+#[test]
+fn overload_accumulates_and_is_reported() {
     let queued = simulate(Load::per_second(100), |now| now * 2 + 20);
-    assert!(queued.to_string().contains("did not reach 100 per second"), "{queued}");
+    assert_eq!(queued.warnings(), ["get did not reach 100 per second, only 50 /s."]);
+    assert!(queued.latency.at(1.0) > 6_000_000_000, "{queued}");
+    let limited = simulate(Load::per_second(100).max_in_flight(1), |now| now + 100).to_string();
+    assert!(limited.contains("limit of 1 in flight"), "{limited}");
+    assert!(limited.contains("440 operations never started"), "{limited}");
 }
 
 #[test]
 fn allowed_failures_are_reported_and_not_timed() {
-    let load = Load::in_flight(3).allow_failures();
-    let (mut tally, mut result) = (Tally::new(load), Measurement::new("get", load));
-    tally.succeed(Duration::ZERO, MS);
-    tally.fail(2, &"busy");
-    result.add(tally, false).expect("failures are allowed");
-    assert_eq!(result.per_second().median, 1.0);
-    assert!(result.to_string().contains("2 operations failed"), "{result}");
+    let load = Load::in_flight(2).allow_failures().warm_up(Duration::ZERO).rounds(1);
+    let mut tally = Tally::new("get", load);
+    let [first, _] = [(); 2].map(|()| tally.start(Duration::ZERO).expect("two may start"));
+    tally.succeed(first, MS);
+    tally.fail(&"busy", MS * 1000);
+    let result = tally.finish().expect("failures are allowed");
+    assert_eq!((result.rate(), result.latency.count()), (1.0, 1));
+    assert!(result.to_string().contains("First error: busy"), "{result}");
 }
 
 #[tokio::test]
