@@ -63,7 +63,11 @@ fn member_finds_the_slow_link_and_ctrl_c_leaves_nothing() {
     fs::write(place.path().join("token"), operator("admin token ann").unwrap()).unwrap();
     let bench = |options| tepui(1, &format!("bench cluster --token-file=token {options}"));
 
-    let report = finish(bench("--seconds=0.1 --in-flight=2 --json=- --plot=links.svg")).json();
+    let done = finish(bench("--seconds=0.1 --rounds=2 --in-flight=2 --json=- --plot=links.svg"));
+    for progress in ["starting an actor on n3", "  n1 to n2: ", "measuring n3 to n2 again"] {
+        assert!(done.stderr.contains(progress), "{}", done.stderr);
+    }
+    let report = done.json();
     assert_eq!(report["directions"].as_array().unwrap().len(), 6, "{report}");
     // Other tests can slow down further links, but by much less.
     assert_eq!(report["outliers"][0]["kind"], "link", "{report}");

@@ -1,5 +1,6 @@
 //! Decides which machines, links and directions stand out.
 
+use std::cmp::{Ordering, max_by};
 use std::collections::BTreeSet;
 use std::fmt;
 
@@ -14,7 +15,7 @@ const LATENCY_FLOOR: f64 = 100_000.0;
 pub(super) struct Figures<'a> {
     pub(super) from: &'a str,
     pub(super) to: &'a str,
-    /// Messages per second in the median round.
+    /// Messages per second over all rounds.
     pub(super) rate: f64,
     /// Messages per second in the best round.
     pub(super) best_rate: f64,
@@ -33,12 +34,36 @@ pub(super) enum Kind {
     Direction,
 }
 
+#[derive(Debug, Clone, Copy, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum Metric {
+    Rate,
+    Latency,
+}
+
+/// The metric that is furthest from its reference, and how many times worse it is.
+#[derive(Debug, Clone, Copy, Serialize)]
+struct Slowdown {
+    metric: Metric,
+    factor: f64,
+}
+
+impl Slowdown {
+    fn compare(&self, other: &Slowdown) -> Ordering {
+        self.factor.total_cmp(&other.factor)
+    }
+}
+
+/// The sender and the receiver of a direction, and its slowdown.
+type Compared<'a> = ([&'a str; 2], Slowdown);
+
 /// A part of the cluster that is slower than the rest.
 #[derive(Debug, Serialize)]
 pub(super) struct Outlier<'a> {
     kind: Kind,
     machines: Vec<&'a str>,
-    factor: f64,
+    #[serde(flatten)]
+    slowdown: Slowdown,
 }
 
 impl fmt::Display for Outlier<'_> {
@@ -48,8 +73,12 @@ impl fmt::Display for Outlier<'_> {
             Kind::Link => ("link between", " and "),
             Kind::Direction => ("direction from", " to "),
         };
-        let (machines, factor) = (self.machines.join(separator), self.factor);
-        write!(f, "the {subject} {machines} is {factor:.1} times slower")
+        let (machines, factor) = (self.machines.join(separator), self.slowdown.factor);
+        let metric = match self.slowdown.metric {
+            Metric::Rate => "lower rate",
+            Metric::Latency => "higher latency",
+        };
+        write!(f, "the {subject} {machines} has a {factor:.1} times {metric}")
     }
 }
 
@@ -57,7 +86,7 @@ impl fmt::Display for Outlier<'_> {
 ///
 /// The reference is the better quartile, because one slow machine among three already spoils the median. A direction
 /// counts with its best round, so that a short disturbance has no effect.
-fn factors(all: &[Figures<'_>]) -> Vec<f64> {
+fn compare<'a>(all: &[Figures<'a>]) -> Vec<Compared<'a>> {
     let quartile = |cost: fn(&Figures<'_>) -> f64| {
         let mut costs = Vec::from_iter(all.iter().map(cost));
         costs.sort_by(f64::total_cmp);
@@ -65,35 +94,59 @@ fn factors(all: &[Figures<'_>]) -> Vec<f64> {
     };
     let rate = -quartile(|it| -it.rate);
     let latency = quartile(|it| it.latency).max(LATENCY_FLOOR);
-    all.iter().map(|it| (rate / it.best_rate).max(it.latency / latency)).collect()
+    let compared = all.iter().map(|it| {
+        let rate = Slowdown { metric: Metric::Rate, factor: rate / it.best_rate };
+        let latency = Slowdown { metric: Metric::Latency, factor: it.latency / latency };
+        ([it.from, it.to], max_by(rate, latency, Slowdown::compare))
+    });
+    compared.collect()
+}
+
+/// Returns the positions of the directions that stand out.
+pub(super) fn suspects(all: &[Figures<'_>]) -> Vec<usize> {
+    let compared = compare(all);
+    (0..all.len()).filter(|it| compared[*it].1.factor >= FACTOR).collect()
+}
+
+/// Returns the slow machine that explains the most directions.
+fn slow_machine<'a>(directions: &[Compared<'a>]) -> Option<(&'a str, Slowdown)> {
+    let machines = BTreeSet::from_iter(directions.iter().flat_map(|(ends, _)| *ends));
+    let slow = machines.into_iter().filter_map(|machine| {
+        let least = |end: usize| {
+            let own = directions.iter().filter(|(ends, _)| ends[end] == machine).map(|it| it.1);
+            // With only one partner, the cause could be at either end.
+            own.clone()
+                .min_by(Slowdown::compare)
+                .filter(|it| it.factor >= FACTOR && own.count() >= 2)
+        };
+        Some((machine, (0..2).filter_map(least).max_by(Slowdown::compare)?))
+    });
+    let explained = |machine| {
+        directions.iter().filter(|it| it.0.contains(&machine) && it.1.factor >= FACTOR).count()
+    };
+    slow.max_by(|one, other| {
+        explained(one.0).cmp(&explained(other.0)).then(one.1.compare(&other.1))
+    })
 }
 
 /// Returns the outliers, with the slowest first. A slow machine stands for its links, except for much slower ones.
 pub(super) fn find<'a>(all: &[Figures<'a>]) -> Vec<Outlier<'a>> {
-    let directions = Vec::from_iter(all.iter().map(|it| [it.from, it.to]).zip(factors(all)));
-    let (mut found, mut slow) = (Vec::new(), directions.clone());
-    slow.retain(|(_, factor)| *factor >= FACTOR);
-    for machine in BTreeSet::from_iter(slow.iter().flat_map(|(ends, _)| *ends)) {
-        // With only one partner, the cause could be at either end.
-        let least = |end: usize| {
-            let own = directions.iter().filter(|(ends, _)| ends[end] == machine).map(|it| it.1);
-            if own.clone().count() < 2 { 0.0 } else { own.fold(f64::INFINITY, f64::min) }
-        };
-        let factor = least(0).max(least(1));
-        if factor >= FACTOR {
-            found.push(Outlier { kind: Kind::Machine, machines: vec![machine], factor });
-            slow.retain(|(ends, own)| !ends.contains(&machine) || *own >= FACTOR * factor);
-        }
+    let (mut directions, mut found, mut slow) = (compare(all), Vec::new(), Vec::new());
+    while let Some((machine, slowdown)) = slow_machine(&directions) {
+        found.push(Outlier { kind: Kind::Machine, machines: vec![machine], slowdown });
+        let own = directions.extract_if(.., |(ends, _)| ends.contains(&machine));
+        slow.extend(own.filter(|it| it.1.factor >= FACTOR * slowdown.factor));
     }
-    for &([from, to], factor) in &slow {
-        let (kind, factor) = match slow.iter().find(|(ends, _)| *ends == [to, from]) {
+    slow.extend(directions.into_iter().filter(|it| it.1.factor >= FACTOR));
+    for &([from, to], slowdown) in &slow {
+        let (kind, slowdown) = match slow.iter().find(|(ends, _)| *ends == [to, from]) {
             Some(_) if to < from => continue,
-            Some((_, reverse)) => (Kind::Link, factor.max(*reverse)),
-            None => (Kind::Direction, factor),
+            Some((_, reverse)) => (Kind::Link, max_by(slowdown, *reverse, Slowdown::compare)),
+            None => (Kind::Direction, slowdown),
         };
-        found.push(Outlier { kind, machines: vec![from, to], factor });
+        found.push(Outlier { kind, machines: vec![from, to], slowdown });
     }
-    found.sort_by(|one, other| other.factor.total_cmp(&one.factor));
+    found.sort_by(|one, other| other.slowdown.compare(&one.slowdown));
     found
 }
 
@@ -126,7 +179,7 @@ mod tests {
             (5, "ba bc bd be", "machine b"),
             (4, "ad bd cd", "machine d"),
         ] {
-            let expected = format!("the {subject} is 10.0 times slower");
+            let expected = format!("the {subject} has a 10.0 times lower rate");
             assert_eq!(found(&cluster(count, &[(slow, 10.0)])), expected);
         }
     }
@@ -135,7 +188,19 @@ mod tests {
     fn slow_machine_does_not_hide_a_much_slower_link() {
         assert_eq!(
             found(&cluster(3, &[("ab ba", 4.0), ("bc cb", 50.0)])),
-            "the link between b and c is 50.0 times slower; the machine b is 4.0 times slower"
+            "the link between b and c has a 50.0 times lower rate; the machine b has a 4.0 times lower rate"
+        );
+    }
+
+    #[test]
+    fn direction_counts_against_only_one_machine() {
+        let all = cluster(4, &[("ad bd cd da db dc", 10.0), ("ab", 4.0)]);
+        assert_eq!(suspects(&all), [0, 2, 5, 8, 9, 10, 11]);
+        // In this sample, all directions from a are slow, but d explains one of the two.
+        let sample = Vec::from_iter(all.into_iter().filter(|it| [it.from, it.to] != ["a", "c"]));
+        assert_eq!(
+            found(&sample),
+            "the machine d has a 10.0 times lower rate; the direction from a to b has a 4.0 times lower rate"
         );
     }
 
@@ -143,7 +208,7 @@ mod tests {
     fn high_latency_stands_out_at_a_normal_rate() {
         let mut all = cluster(3, &[]);
         (all[0].latency, all[2].latency) = (2e6, 2e6);
-        assert_eq!(found(&all), "the link between a and b is 20.0 times slower");
+        assert_eq!(found(&all), "the link between a and b has a 20.0 times higher latency");
     }
 
     #[test]
@@ -157,7 +222,7 @@ mod tests {
     #[test]
     fn two_machines_only_have_their_directions_compared() {
         assert_eq!(found(&cluster(2, &[("ab ba", 10.0)])), "");
-        let expected = "the direction from b to a is 10.0 times slower";
+        let expected = "the direction from b to a has a 10.0 times lower rate";
         assert_eq!(found(&cluster(2, &[("ba", 10.0)])), expected);
         assert_eq!(found(&[]), "");
     }

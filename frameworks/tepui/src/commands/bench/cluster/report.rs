@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::Result;
 use measure::page::{self, Outputs, UNOPTIMIZED};
@@ -17,6 +18,9 @@ const CURVES_MAX: usize = 16;
 /// A measured direction of a link.
 #[derive(Serialize)]
 pub(super) struct Direction {
+    /// The numbers of the sender and the receiver in this run.
+    #[serde(skip)]
+    pub(super) ends: [usize; 2],
     pub(super) from: String,
     pub(super) to: String,
     #[serde(flatten)]
@@ -53,22 +57,22 @@ impl Report {
         json.and(plot).and(table)
     }
 
-    fn figures(&self) -> Vec<Figures<'_>> {
-        let all = self.directions.iter().map(|Direction { from, to, measured }| {
-            let (rate, latency) =
-                (measured.throughput.per_second(), measured.round_trip.latency.at(0.5) as f64);
-            Figures { from, to, rate: rate.median, best_rate: rate.high, latency }
+    pub(super) fn figures(&self) -> Vec<Figures<'_>> {
+        let all = self.directions.iter().map(|Direction { from, to, measured, .. }| {
+            let (rate, best_rate) =
+                (measured.throughput.rate(), measured.throughput.per_second().high);
+            Figures { from, to, rate, best_rate, latency: measured.latency() }
         });
         all.collect()
     }
 
     fn text(&self) -> String {
-        let (bytes, [light, heavy]) = (self.settings.bytes, self.settings.loads());
-        let row = |Direction { from, to, measured }: &Direction| {
-            let rate = measured.throughput.per_second();
+        let (bytes, [light, heavy]) = (self.settings.bytes, self.settings.loads(Duration::ZERO));
+        let row = |Direction { from, to, measured, .. }: &Direction| {
+            let (rate, rounds) = (measured.throughput.rate(), measured.throughput.per_second());
             let mut row = vec![from.clone(), to.clone()];
-            row.extend([rate.median, rate.low, rate.high].map(page::rate));
-            row.push(format!("{:.2}", rate.median * bytes as f64 / 1e6));
+            row.extend([rate, rounds.low, rounds.high].map(page::rate));
+            row.push(format!("{:.2}", rate * bytes as f64 / 1e6));
             row.extend([0.5, 0.99].map(|it| page::time(measured.round_trip.latency.at(it) as f64)));
             row
         };
@@ -82,7 +86,7 @@ impl Report {
         ];
         let outliers = outliers::find(&self.figures());
         lines.extend(outliers.iter().map(|it| format!("Stands out: {it}.")));
-        if self.directions.len() <= 2 {
+        if outliers.is_empty() && self.directions.len() <= 2 {
             lines.push("There are too few results to compare links.".to_owned());
         } else if outliers.is_empty() {
             lines.push(format!(
@@ -92,6 +96,12 @@ impl Report {
         lines.extend(self.failed.iter().map(|it| format!("Failed: {}.", it.reason)));
         lines.extend(self.skipped.iter().map(|it| format!("Skipped: {}.", it.reason)));
         lines.extend(self.directions.iter().flat_map(|it| it.measured.throughput.warnings()));
+        if self.directions.iter().any(|it| it.measured.throughput.reached_limit) {
+            lines.push(
+                "Raise --in-flight to see whether the limit or the link delays messages."
+                    .to_owned(),
+            );
+        }
         lines.extend(self.sample.clone());
         lines.extend(UNOPTIMIZED.map(str::to_owned));
         lines.join("\n")
